@@ -434,6 +434,10 @@ impl ClusterView {
         enough(others) && (local.iter().all(is_read) || enough(&local))
     }
 
+    pub(crate) fn is_linearizable(&self, keyspace: KeyspaceId) -> bool {
+        self.conflict_mode(keyspace) == ConflictMode::Linearizable
+    }
+
     /// How a keyspace resolves concurrent writes. An unknown keyspace counts as causal.
     pub(crate) fn conflict_mode(&self, keyspace: KeyspaceId) -> ConflictMode {
         self.keyspace(keyspace).map_or(ConflictMode::Causal, |keyspace| keyspace.mode)

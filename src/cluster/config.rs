@@ -93,6 +93,12 @@ pub enum Protection {
     CopyBeforeJoin,
     /// In partitions that a store has just gained, a missing write does not count as replaced.
     GainedLeaves,
+    /// A replica of a linearizable keyspace syncs a vote before it answers.
+    DurableVotes,
+    /// A replica of a linearizable keyspace refuses ballots below its promise.
+    Promises,
+    /// Only proposers and replicas with the same epoch work together.
+    VoteEpochs,
     /// While keys move, reads and writes need enough of their previous and of their next replicas.
     BothRings,
 }

@@ -11,6 +11,7 @@
 //! | [`causality`] | which write replaces which: dots, version vectors, siblings, contexts |
 //! | [`membership`] | the members and their state: gossip and the failure detector |
 //! | [`formation`] | how nodes become a cluster and agree on its state |
+//! | [`consensus`] | how replicas agree on the values of linearizable keyspaces |
 //! | [`request`] | client requests, consistency levels, results |
 //! | [`coordinator`] | runs requests: reads, writes, scans, read repair |
 //! | `replica` | reads and writes the node's store, for coordinators and for other replicas |
@@ -29,6 +30,7 @@ pub mod causality;
 mod cluster_view;
 mod component;
 mod config;
+pub mod consensus;
 pub mod coordinator;
 mod event;
 pub mod formation;

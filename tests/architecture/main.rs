@@ -81,17 +81,32 @@ const CLUSTER_IMPORTS: &[(&str, &[&str])] = &[
     ("causality", &[]),
     ("ring", &["id"]),
     ("membership", &["causality", "id", "random"]),
+    ("consensus", &["causality", "id", "ring"]),
     ("config", &["causality", "ring"]),
-    ("store", &["causality", "config", "id", "ring"]),
+    ("store", &["consensus", "causality", "config", "id", "ring"]),
     ("state", &["id", "ring", "store"]),
     ("request", &["causality", "id", "store"]),
-    ("message", &["causality", "id", "membership", "component", "request", "ring", "state", "store"]),
+    (
+        "message",
+        &["consensus", "causality", "id", "membership", "component", "request", "ring", "state", "store"],
+    ),
     ("event", &["causality", "id", "message", "request", "store"]),
     ("outbox", &["event", "id", "message", "component", "request", "store"]),
     ("cluster_view", &["causality", "id", "request", "ring", "state", "store"]),
     (
         "replica",
-        &["causality", "cluster_view", "event", "id", "message", "component", "outbox", "ring", "store"],
+        &[
+            "consensus",
+            "causality",
+            "cluster_view",
+            "event",
+            "id",
+            "message",
+            "component",
+            "outbox",
+            "ring",
+            "store",
+        ],
     ),
     (
         "handoff",
@@ -110,7 +125,18 @@ const CLUSTER_IMPORTS: &[(&str, &[&str])] = &[
     ),
     (
         "rebuild",
-        &["cluster_view", "event", "id", "message", "component", "outbox", "request", "ring", "store"],
+        &[
+            "consensus",
+            "cluster_view",
+            "event",
+            "id",
+            "message",
+            "component",
+            "outbox",
+            "request",
+            "ring",
+            "store",
+        ],
     ),
     (
         "anti_entropy",
@@ -151,6 +177,7 @@ const CLUSTER_IMPORTS: &[(&str, &[&str])] = &[
     (
         "coordinator",
         &[
+            "consensus",
             "causality",
             "config",
             "cluster_view",

@@ -20,6 +20,8 @@ pub enum ConflictMode {
     Causal,
     /// The write with the latest time stays. Other concurrent writes are lost.
     LastWriteWins,
+    /// No writes are concurrent: a majority of the replicas [agrees](crate::consensus) on their order.
+    Linearizable,
 }
 
 /// Everything that a replica knows of one key: a version vector, and the values that no known write has replaced.
@@ -74,6 +76,11 @@ impl SiblingSet {
         self.siblings.iter().filter(move |sibling| sibling.is_visible(wall_millis))
     }
 
+    /// The latest value or tombstone.
+    pub fn newest(&self) -> Option<&Sibling> {
+        self.siblings.iter().max_by_key(|sibling| sibling.dot.age())
+    }
+
     fn find(&self, dot: Dot) -> Option<&Sibling> {
         self.siblings.binary_search_by_key(&dot, |sibling| sibling.dot).ok().map(|at| &self.siblings[at])
     }
@@ -92,7 +99,7 @@ impl SiblingSet {
     /// [every exception](SiblingSet::unknown_to) of `seen`.
     pub fn put(&mut self, seen: &Context, sibling: Sibling, mode: ConflictMode) {
         debug_assert!(!self.clock.covers(sibling.dot), "a dot is given once");
-        debug_assert!(mode == ConflictMode::LastWriteWins || self.unknown_to(seen).is_none());
+        debug_assert!(mode != ConflictMode::Causal || self.unknown_to(seen).is_none());
         self.clock.join(seen.clock());
         self.clock.insert(sibling.dot);
         self.siblings.retain(|old| !seen.covers(old.dot));
@@ -125,9 +132,9 @@ impl SiblingSet {
         is_new || !same_dots(&self.siblings, &before)
     }
 
-    /// In last-write-wins mode, keeps only the latest sibling.
+    /// Except in causal mode, keeps only the latest sibling.
     fn settle(&mut self, mode: ConflictMode) {
-        if mode == ConflictMode::LastWriteWins
+        if mode != ConflictMode::Causal
             && let Some(last) = self.siblings.iter().map(|sibling| sibling.dot).max_by_key(|dot| dot.age())
         {
             self.siblings.retain(|sibling| sibling.dot == last);

@@ -1,4 +1,5 @@
 //! [`ForwardTask`]: a write that is forwarded to a replica of its key, because this node cannot create the new version.
+//! Requests for linearizable keyspaces are forwarded to their proposer in the same way.
 //!
 //! Only the node that the client asked forwards a write. It tries the next replica only after the previous one answered
 //! that it did nothing. If two replicas took the same write, it would become two versions.
@@ -35,7 +36,18 @@ impl ForwardTask {
         env: &mut TaskEnv<'_, '_>,
     ) -> Option<ForwardTask> {
         let me = env.me();
-        let mut remaining = env.by_preference(candidates.into_iter().filter(|&node| node != me));
+        let candidates = env.by_preference(candidates.into_iter().filter(|&node| node != me));
+        ForwardTask::in_order(requester, request, candidates, deadline, env)
+    }
+
+    /// Forwards the request to the first of these nodes that takes it. This node may be one of them.
+    pub(super) fn in_order(
+        requester: Requester,
+        request: Request,
+        mut remaining: Vec<NodeId>,
+        deadline: Duration,
+        env: &mut TaskEnv<'_, '_>,
+    ) -> Option<ForwardTask> {
         remaining.reverse();
         let mut task = ForwardTask { requester, request, remaining, asked: None, deadline };
         env.counters.forwarded += 1;
@@ -79,6 +91,15 @@ impl ForwardTask {
                 }
                 Response::Rejected(Rejection::NotReady(why))
             }
+            // A read can be repeated.
+            Reply::Forward(Response::Unknown { .. }) | Reply::ConnectionLost
+                if !self.request.operation.is_write() =>
+            {
+                if self.forward_next(env) {
+                    return Progress::Waiting;
+                }
+                Response::Rejected(Rejection::NotReady("no replica of the key can be reached".to_owned()))
+            }
             Reply::Forward(response) => response,
             _ => Response::Unknown {
                 acks: 0,
@@ -97,7 +118,11 @@ impl ForwardTask {
             env.latencies.record_overdue(node);
         }
         let why = "the replica that had the write did not answer in time".to_owned();
-        env.respond(&self.requester, Response::Unknown { acks: 0, why });
+        let response = match self.request.operation.is_write() {
+            true => Response::Unknown { acks: 0, why },
+            false => Response::Rejected(Rejection::Timeout { have: 0, need: 1 }),
+        };
+        env.respond(&self.requester, response);
         Progress::Done
     }
 }

@@ -11,6 +11,7 @@
 //!   (`write`). If no replica takes writes, a fallback may coordinate the write instead.
 //! - A scan asks all readable nodes for a page of their records and joins the pages (`scan`).
 //! - Clearing a keyspace asks all readable nodes what they have, and then tells the nodes to delete it (`clear`).
+//! - Reads and writes of linearizable keyspaces use consensus instead (`linearizable`).
 
 mod catch_up;
 mod clear;
@@ -18,6 +19,7 @@ mod coverage;
 mod forward;
 mod heal;
 mod latency;
+mod linearizable;
 mod read;
 mod scan;
 mod task;
@@ -43,6 +45,7 @@ use clear::ClearTask;
 use forward::ForwardTask;
 use heal::HealTask;
 use latency::Latencies;
+use linearizable::{ProposalTask, Proposer, VoteReadTask};
 use read::ReadTask;
 use scan::ScanTask;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,6 +83,8 @@ enum Task {
     Scan(ScanTask),
     Heal(HealTask),
     Clear(ClearTask),
+    VoteRead(VoteReadTask),
+    Proposal(ProposalTask),
 }
 
 impl Task {
@@ -92,6 +97,8 @@ impl Task {
             Task::Scan(task) => task.next_timer(),
             Task::Heal(task) => task.next_timer(),
             Task::Clear(task) => task.next_timer(),
+            Task::VoteRead(task) => task.next_timer(),
+            Task::Proposal(task) => task.next_timer(),
         }
     }
 }
@@ -111,6 +118,8 @@ enum Reply {
     ConnectionLost,
     /// This node's store created the new version. It is visible, but not durable yet.
     VersionCreated(SiblingSet, Context),
+    /// This node's store has the writes of its proposal. They are not durable yet.
+    Accepted,
     /// This node's store did not create the new version.
     VersionFailed(StoreFailure),
 }
@@ -154,6 +163,7 @@ struct Shared {
     counters: Counters,
     /// Unreadable records for which no healing has begun.
     damaged: Vec<DamagedRecord>,
+    proposer: Proposer,
 }
 
 impl Shared {
@@ -176,6 +186,7 @@ impl Shared {
             latencies: &mut self.latencies,
             counters: &mut self.counters,
             damaged: &mut self.damaged,
+            proposer: &mut self.proposer,
             answered: false,
         }
     }
@@ -230,6 +241,12 @@ impl Coordinator {
         self.open += 1;
         let mut env = self.shared.task_env(id, node_env, out);
         let begun = match request.operation {
+            Operation::Atomic { .. } => linearizable::begin(requester, request, &mut env),
+            Operation::Get { .. } | Operation::Write { .. } | Operation::Clear
+                if env.view.is_linearizable(request.keyspace) =>
+            {
+                linearizable::begin(requester, request, &mut env)
+            }
             Operation::Get { .. } => ReadTask::begin(requester, request, &mut env).map(Task::Read),
             Operation::Scan { .. } => ScanTask::begin(requester, request, &mut env).map(Task::Scan),
             Operation::Write { .. } => write::begin(requester, request, &mut env),
@@ -242,6 +259,7 @@ impl Coordinator {
         if let Some(task) = begun {
             self.insert_task(id, Box::new(task));
         }
+        self.wake_proposals(node_env, out);
         self.begin_healing(node_env, out);
     }
 
@@ -294,10 +312,33 @@ impl Coordinator {
             Task::Scan(task) => task.on_reply(node, reply, env),
             Task::Heal(task) => task.on_reply(node, reply, env),
             Task::Clear(task) => task.on_reply(node, reply, env),
+            Task::VoteRead(task) => task.on_reply(node, reply, env),
+            Task::Proposal(task) => task.on_reply(node, reply, env),
         });
     }
 
+    /// Runs a step of a task, and then the proposals whose turn has come.
     fn run_task(
+        &mut self,
+        id: TaskId,
+        node_env: &mut NodeEnv<'_>,
+        out: &mut Outbox<'_>,
+        step: impl FnOnce(&mut Task, &mut TaskEnv<'_, '_>) -> Progress,
+    ) {
+        self.step_task(id, node_env, out, step);
+        self.wake_proposals(node_env, out);
+    }
+
+    fn wake_proposals(&mut self, node_env: &mut NodeEnv<'_>, out: &mut Outbox<'_>) {
+        while let Some(id) = self.shared.proposer.next_woken() {
+            self.step_task(id, node_env, out, |task, env| match task {
+                Task::Proposal(task) => task.on_turn(env),
+                _ => Progress::Waiting,
+            });
+        }
+    }
+
+    fn step_task(
         &mut self,
         id: TaskId,
         node_env: &mut NodeEnv<'_>,
@@ -408,6 +449,7 @@ impl Coordinator {
                 self.shared.counters.clock_truncated += truncated as u64;
                 (question, Reply::VersionCreated(set, context))
             }
+            VersionResult::Accepted { question } => (question, Reply::Accepted),
             VersionResult::Failed { question, failure } => (question, Reply::VersionFailed(failure)),
         };
         // If the version was created, the question stays open: its answer will say whether the write is durable.
@@ -454,8 +496,11 @@ impl Coordinator {
                 Task::Scan(task) => task.on_timer(env),
                 Task::Heal(task) => task.on_timer(env),
                 Task::Clear(task) => task.on_timer(env),
+                Task::VoteRead(task) => task.on_timer(env),
+                Task::Proposal(task) => task.on_timer(env),
             });
         }
+        self.shared.proposer.forget_old(out.now.monotonic);
         let horizon = out.now.monotonic.saturating_sub(MAX_ANSWER_TIME);
         // Question numbers grow with time, so the oldest questions come first.
         while self.shared.questions.first_key_value().is_some_and(|(_, asked)| asked.at < horizon) {
@@ -485,10 +530,8 @@ fn check(request: &Request, node_env: &NodeEnv<'_>) -> Result<(), Rejection> {
     let limit = node_env.config.max_pair_bytes;
     let bytes = match &request.operation {
         Operation::Get { key, .. } => key.len(),
-        Operation::Write { key, change: crate::store::Change::Put { value, .. }, .. } => {
-            key.len() + value.len()
-        }
-        Operation::Write { key, .. } => key.len(),
+        Operation::Write { key, change, .. } => key.len() + change.value_len(),
+        Operation::Atomic { keys, .. } => keys.iter().map(linearizable::pair_len).max().unwrap_or(0),
         Operation::Scan { .. } | Operation::Clear => 0,
     };
     if bytes > limit {

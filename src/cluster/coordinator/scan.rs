@@ -10,6 +10,7 @@ use super::coverage::Coverage;
 use super::read::{refusal_text, versions};
 use super::task::{Progress, Requester, TaskEnv};
 use crate::causality::{ConflictMode, SiblingSet};
+use crate::consensus::is_journal;
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::{Level, Operation, Rejection, Request, Response};
@@ -151,7 +152,7 @@ impl ScanTask {
             .into_iter()
             .filter(|(storage_key, _)| is_inside(storage_key))
             .map(|(_, (key, set))| (key, versions(&set, wall)))
-            .filter(|(_, versions)| !versions.is_empty())
+            .filter(|(key, versions)| !versions.is_empty() && !is_journal(key))
             .map(|(key, versions)| (key, if self.values { versions } else { Vec::new() }))
             .collect();
         env.respond(&self.requester, Response::Scanned { pairs, next: end });

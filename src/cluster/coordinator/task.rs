@@ -2,6 +2,7 @@
 
 use super::heal::DamagedRecord;
 use super::latency::Latencies;
+use super::linearizable::Proposer;
 use super::{Counters, Task};
 use crate::causality::SiblingSet;
 use crate::cluster_view::ClusterView;
@@ -93,6 +94,7 @@ pub(super) struct TaskEnv<'a, 'b> {
     pub(super) counters: &'a mut Counters,
     /// Records that replicas reported as unreadable.
     pub(super) damaged: &'a mut Vec<DamagedRecord>,
+    pub(super) proposer: &'a mut Proposer,
     /// Whether the task has answered its request.
     pub(super) answered: bool,
 }

@@ -4,12 +4,13 @@ pub mod encoding;
 
 use crate::causality::{ConflictMode, Period, SiblingSet, VectorClock};
 use crate::component::{Component, component_of};
+use crate::consensus::Ballot;
 use crate::id::{Address, NodeId};
 use crate::membership::{Gossip, MemberInfo};
 use crate::request::{Request, Response};
 use crate::ring::Token;
 use crate::state::ClusterState;
-use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, StoreFailure};
+use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, StoreFailure, Vote};
 use esker::{Durability, Slice};
 
 /// Identifies a question to another node. The sender chooses the number, and the answer repeats it.
@@ -123,6 +124,30 @@ pub enum Message {
         question: QuestionId,
         /// `Ok` if the write is as durable as requested.
         result: Result<(), Refusal>,
+    },
+    /// Asks a replica of a linearizable keyspace to take part in consensus. The answer is a `PageAnswer` for [`Vote::Prepare`],
+    /// and a `WriteAnswer` for [`Vote::Accept`].
+    Vote {
+        /// The sender's number for the question.
+        question: QuestionId,
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The epoch of the sender's cluster state. A receiver with another one refuses.
+        epoch: u64,
+        /// What the sender asks for.
+        vote: Vote,
+    },
+    /// Asks for the receiver's highest promise, for a store that may have lost its own.
+    PromiseWanted {
+        /// The sender's number for the question.
+        question: QuestionId,
+    },
+    /// The answer to [`PromiseWanted`](Message::PromiseWanted).
+    Promised {
+        /// The number of the question.
+        question: QuestionId,
+        /// At least as high as every promise of the sender.
+        ballot: Ballot,
     },
     /// Forwards a client's write to a replica of the key.
     Forward {
@@ -256,6 +281,7 @@ impl Message {
             Message::Read { .. }
             | Message::Write { .. }
             | Message::Forward { .. }
+            | Message::Vote { .. }
             | Message::Page { .. }
             | Message::CopyLeaves { .. }
             | Message::Known { .. }

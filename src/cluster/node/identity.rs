@@ -202,7 +202,10 @@ impl Node {
     /// must not take part in such reads: clients may have seen writes that its store has lost.
     pub(super) fn is_blocked_by_isolation(&self, message: &Message) -> bool {
         let of_reads = match message {
-            Message::Read { .. } | Message::ReadAnswer { .. } | Message::Page { replica: None, .. } => true,
+            Message::Vote { .. }
+            | Message::Read { .. }
+            | Message::ReadAnswer { .. }
+            | Message::Page { replica: None, .. } => true,
             Message::PageAnswer { question, .. } => component_of(question.0) == Component::Coordinator,
             _ => false,
         };

@@ -3,6 +3,7 @@
 use super::{FORWARDED_FOR, Node, ReportedEpoch, node_env, outbox};
 use crate::cluster_view::{ClusterView, SUPPORTS_CLEAR};
 use crate::component::{Component, component_of};
+use crate::config::protected;
 use crate::coordinator::{DamagedRecord, NodeEnv, Requester};
 use crate::event::Notice;
 use crate::event::{Effect, Moment};
@@ -12,7 +13,7 @@ use crate::message::{Envelope, Message, Refusal};
 use crate::outbox::Outbox;
 use crate::replica::Replica;
 use crate::request::{Rejection, Response};
-use crate::store::{Copy, HintKey};
+use crate::store::{Copy, HintKey, KeyspaceId, Vote};
 
 impl Node {
     pub(super) fn receive(&mut self, now: Moment, envelope: Envelope, effects: &mut Vec<Effect>) {
@@ -133,6 +134,19 @@ impl Node {
                 let mut out = outbox!(self, now, effects);
                 answer_question(question, from, &reply_to, limit, &self.view, &mut self.replica, &mut out);
             }
+            Message::Vote { question, keyspace, epoch, vote } => {
+                let refusal = self.vote_refusal(from, keyspace, epoch, &vote);
+                let mut out = outbox!(self, now, effects);
+                self.replica.vote(&reply_to, question, keyspace, vote, refusal, &mut out);
+            }
+            Message::PromiseWanted { question } => {
+                self.replica.highest_promise(&reply_to, question, &mut outbox!(self, now, effects));
+            }
+            Message::Promised { question, ballot } => {
+                if let Some(rebuild) = &mut self.rebuild {
+                    rebuild.on_promised(question, ballot, &mut outbox!(self, now, effects));
+                }
+            }
             question @ (Message::Compare { .. } | Message::ListKeys { .. }) => {
                 if let Message::ListKeys { keyspace, leaves, .. } = &question {
                     self.anti_entropy.examined_by(from, *keyspace, leaves);
@@ -141,6 +155,20 @@ impl Node {
                 self.replica.compare(&reply_to, from, question, &self.view, &mut out);
             }
             answer => self.on_answer(now, answer, effects),
+        }
+    }
+
+    /// Why this node takes no part in a vote, if it does not.
+    fn vote_refusal(&self, from: NodeId, keyspace: KeyspaceId, epoch: u64, vote: &Vote) -> Option<Refusal> {
+        let view = &self.view;
+        let is_replica = || vote.group().is_some_and(|group| view.answers_for(keyspace, group.key()));
+        let shares_ring = || epoch == view.epoch && view.members.contains_key(&from) && is_replica();
+        if view.address_mismatch {
+            Some(Refusal::NotReady)
+        } else if protected!(self.config, VoteEpochs) && !shares_ring() {
+            Some(Refusal::NotReplica)
+        } else {
+            (self.replica.len() >= self.config.max_questions).then_some(Refusal::Overloaded)
         }
     }
 

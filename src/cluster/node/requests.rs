@@ -29,7 +29,7 @@ impl Node {
             self.coordinator.request(requester, request, &mut node_env!(self), &mut out);
             return;
         }
-        let is_read = !matches!(request.operation, Operation::Write { .. });
+        let is_read = !request.operation.is_write();
         let alone = self.formation.state().is_some_and(|state| state.members.len() == 1);
         let mut out = outbox!(self, now, effects);
         if is_read && alone && !self.formation.is_sealed() {
@@ -72,7 +72,7 @@ impl Node {
         let unwritten = known.is_some_and(|members| self.unsealed.len() + 1 >= majority(members));
         let mut out = outbox!(self, now, effects);
         for queued in std::mem::take(&mut self.queued) {
-            let is_read = !matches!(queued.request.operation, Operation::Write { .. });
+            let is_read = !queued.request.operation.is_write();
             if is_read && unwritten && queued.probe < self.probe && !self.formation.is_sealed() {
                 queued.requester.answer(nothing_written(&queued.request), &mut out);
             } else if now.monotonic >= queued.until {
@@ -97,7 +97,11 @@ impl Node {
 
 /// The answer to a read, or to a request to clear a keyspace, before anything was written.
 fn nothing_written(request: &Request) -> Response {
-    match request.operation {
+    match &request.operation {
+        Operation::Atomic { keys, .. } => Response::Scanned {
+            pairs: keys.iter().map(|key| (key.key.clone(), Vec::new())).collect(),
+            next: None,
+        },
         Operation::Scan { .. } => Response::Scanned { pairs: Vec::new(), next: None },
         _ => Response::Found { versions: Vec::new(), context: Context::default(), replied: 1 },
     }

@@ -304,6 +304,12 @@ impl Node {
         if self.formation.state().is_none() {
             return Err("this node is not part of a cluster yet".to_owned());
         }
+        // The release that can resize keyspaces is the first that knows this mode.
+        if mode == ConflictMode::Linearizable && !self.all_resize() {
+            return Err(
+                "a member was not heard from yet, or its release has no linearizable keyspaces".to_owned()
+            );
+        }
         let name = name.to_owned();
         self.local.push_back(Message::Wanted(WantedChange::DefineKeyspace { name, mode, replicas }));
         Ok(())

@@ -23,6 +23,7 @@
 //! A store in use that gains partitions copies only those. It copies each of them from one member that has it.
 
 mod known;
+mod promises;
 
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -81,6 +82,10 @@ struct SourceProgress {
     gained: Option<KeyspaceLeaves>,
     /// Whether the source lacked data itself, or could not read some of its records.
     incomplete: bool,
+    /// Whether this store has taken over the source's highest promise.
+    has_promises: bool,
+    /// The operation that stores this promise.
+    promising: Option<Ticket>,
 }
 
 /// A condition that a rebuild cannot resolve by itself.
@@ -213,6 +218,9 @@ impl Rebuild {
             if busy || now < source.next_try || !view.is_reachable(node) {
                 continue;
             }
+            if !self.is_of_gained && source.ask_for_promises(node, view, out) {
+                continue;
+            }
             source.skip_others(&self.keyspaces);
             let (Some(&keyspace), Some(address)) = (self.keyspaces.get(source.keyspace), view.address(node))
             else {
@@ -305,6 +313,7 @@ impl Rebuild {
     pub(crate) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome, now: Duration) {
         match outcome {
             _ if self.known.on_store_outcome(ticket, outcome) => {}
+            StoreOutcome::Promised(_) => self.on_promise_stored(ticket, now),
             StoreOutcome::Failed(StoreFailure::Unreadable(_)) => self.record_done(ticket, now),
             StoreOutcome::Failed(_) => self.record_failed(ticket, now),
             _ => {}

@@ -10,6 +10,7 @@
 mod clear;
 mod comparison;
 mod pending;
+mod votes;
 
 pub(crate) use pending::{NewVersion, VersionResult};
 
@@ -235,7 +236,7 @@ impl Replica {
             bodies,
         };
         let reader = replica.map_or(PageReader::Scan, PageReader::Replica);
-        self.read_page(reply_to, question, OperationKind::Page(keyspace, reader), operation, out);
+        self.begin_read(reply_to, question, OperationKind::Page(keyspace, reader), operation, out);
     }
 
     /// Sends records of leaves to a node that will store them.
@@ -257,10 +258,10 @@ impl Replica {
         let (records, bytes) = ((records as usize).clamp(1, PAGE_RECORDS), PAGE_BYTES);
         let operation = StoreOperation::PageOf { keyspace, leaves, from, records, bytes };
         let kind = OperationKind::Page(keyspace, PageReader::Copier);
-        self.read_page(reply_to, question, kind, operation, out);
+        self.begin_read(reply_to, question, kind, operation, out);
     }
 
-    fn read_page(
+    fn begin_read(
         &mut self,
         reply_to: &Address,
         question: QuestionId,
@@ -324,6 +325,13 @@ impl Replica {
             }
             (OperationKind::NewVersion(_), StoreOutcome::Minted { set, context, truncated }) => {
                 Some(VersionResult::Created { question, set, context, truncated })
+            }
+            (OperationKind::NewVersion(_), StoreOutcome::Accepted) => {
+                Some(VersionResult::Accepted { question })
+            }
+            (OperationKind::Prepare(_) | OperationKind::Promised, outcome) => {
+                self.answer_vote(ticket, outcome, out);
+                None
             }
             (OperationKind::Page(keyspace, reader), StoreOutcome::Page(page)) => {
                 let records = match reader {
@@ -465,7 +473,11 @@ impl Replica {
             OperationKind::ReadClears => self.cleared = None,
             // The removal of cleared records continues when the clears are read again, at the latest after a restart.
             OperationKind::RemoveCleared(_) | OperationKind::Digests | OperationKind::ListKeys => {}
-            OperationKind::Page(..) => self.page_answer(&reply_to, question, Err(refusal), out),
+            // The other node asks again.
+            OperationKind::Promised => {}
+            OperationKind::Page(..) | OperationKind::Prepare(_) => {
+                self.page_answer(&reply_to, question, Err(refusal), out)
+            }
             OperationKind::Write(key) => {
                 self.finish_write(&key, ticket, Ok(()), out);
                 out.send(&reply_to, Message::WriteAnswer { question, result: Err(refusal) });
@@ -527,6 +539,10 @@ impl Replica {
                 (Err(failure), Message::ReadAnswer { question, .. }) if answer.read > ticket => {
                     let refused = Err(Refusal::Store(failure.clone()));
                     out.send(&answer.reply_to, Message::ReadAnswer { question: *question, result: refused });
+                }
+                (Err(failure), &Message::PageAnswer { question, ready, .. }) if answer.read > ticket => {
+                    let result = Err(Refusal::Store(failure.clone()));
+                    out.send(&answer.reply_to, Message::PageAnswer { question, ready, result });
                 }
                 _ if oldest.is_some_and(|oldest| oldest < answer.read) => kept.push(answer),
                 _ => out.send(&answer.reply_to, answer.message),

@@ -41,6 +41,10 @@ pub(super) enum OperationKind {
     CollectClock(KeyspaceId, VectorClock),
     Clear(KeyspaceId, VectorClock),
     ReadClears,
+    /// Reads the keys of a group, for a vote.
+    Prepare(Key),
+    /// Reads the highest promise.
+    Promised,
     /// Reads digests, for a comparison.
     Digests,
     /// Lists keys, for a comparison.
@@ -73,6 +77,8 @@ pub(crate) struct NewVersion {
 pub(crate) enum VersionResult {
     /// The new version was created. It is visible, but not durable yet.
     Created { question: QuestionId, set: SiblingSet, context: Context, truncated: usize },
+    /// The writes of this node's proposal are visible, but not durable yet.
+    Accepted { question: QuestionId },
     /// The new version was not created. Nothing changed.
     Failed { question: QuestionId, failure: StoreFailure },
 }
@@ -101,6 +107,10 @@ impl WriteTickets {
             None => self.first = Some(ticket),
             Some(_) => self.later.push_back(ticket),
         }
+    }
+
+    pub(super) fn last(&self) -> Option<Ticket> {
+        self.later.back().copied().or(self.first)
     }
 
     pub(super) fn remove(&mut self, ticket: Ticket) {

@@ -10,4 +10,4 @@ mod request;
 mod tests;
 
 pub use level::{Impossible, Level, Quota, majority};
-pub use request::{Operation, Rejection, Request, Response, Version};
+pub use request::{AtomicKey, Condition, Operation, Rejection, Request, Response, Version};

@@ -24,7 +24,8 @@ pub enum Operation {
         /// The new value, or a delete.
         change: Change,
         /// If given, the write replaces what this context covers, and in causal mode nothing else. Without a context, the
-        /// write replaces everything that the coordinating replica has.
+        /// write replaces everything that the coordinating replica has. In a linearizable keyspace, a write with a context is a
+        /// compare-and-set: see [`Rejection::Conflict`].
         context: Option<Context>,
     },
     /// Reads keys in the order of their tokens, a page at a time.
@@ -39,6 +40,55 @@ pub enum Operation {
     /// Deletes everything that was written to the keyspace before. Concurrent writes may stay. Rejected as invalid unless all
     /// nodes are known to support it. Those of the first release do not: with them, keys must be deleted one by one.
     Clear,
+    /// Reads or changes keys of one [group](crate::consensus::Group) in one step. Only for linearizable keyspaces.
+    ///
+    /// If there are changes and all conditions hold, the response is [`Response::Written`]. Otherwise nothing changes, and the
+    /// response is [`Response::Scanned`], with what each key holds, in the order of `keys`.
+    Atomic {
+        /// Distinct keys: at least one, and at most [`MAX_KEYS`](crate::consensus::MAX_KEYS).
+        keys: Vec<AtomicKey>,
+        /// How often the conditions of this client's earlier attempts failed. If they fail again, other nodes' requests wait
+        /// a moment for the next attempt, so that no client loses for ever.
+        losses: u8,
+    },
+}
+
+impl Operation {
+    /// Whether the operation may write keys that it names.
+    pub fn is_write(&self) -> bool {
+        match self {
+            Operation::Write { .. } => true,
+            Operation::Atomic { keys, .. } => keys.iter().any(|key| key.change.is_some()),
+            Operation::Get { .. } | Operation::Scan { .. } | Operation::Clear => false,
+        }
+    }
+}
+
+/// A key of [`Operation::Atomic`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AtomicKey {
+    /// The key.
+    pub key: Slice,
+    /// What the key must hold.
+    pub condition: Condition,
+    /// Its change, if there is one.
+    pub change: Option<Change>,
+}
+
+impl AtomicKey {
+    /// A key that is only read.
+    pub fn read(key: Slice) -> AtomicKey {
+        AtomicKey { key, condition: Condition::Any, change: None }
+    }
+}
+
+/// What a key must hold for an atomic change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// Anything.
+    Any,
+    /// The value with this [dot](Version::dot), or no value. After a failure of a replica, a value may get a new dot.
+    Holds(Option<Dot>),
 }
 
 /// A client's request.
@@ -60,11 +110,13 @@ pub struct Request {
 }
 
 impl Request {
-    /// Identifies the key in the contexts of the request and its response. Scans and clears have no key.
+    /// Identifies the key in the contexts of the request and its response. Other operations than gets and writes have none.
     pub fn context_key(&self) -> ContextKey {
         match &self.operation {
             Operation::Get { key, .. } | Operation::Write { key, .. } => self.keyspace.context_key(key),
-            Operation::Scan { .. } | Operation::Clear => self.keyspace.context_key(&[]),
+            Operation::Scan { .. } | Operation::Clear | Operation::Atomic { .. } => {
+                self.keyspace.context_key(&[])
+            }
         }
     }
 }
@@ -154,6 +206,8 @@ pub enum Rejection {
         /// The number of siblings.
         siblings: u32,
     },
+    /// The keyspace is linearizable, and the key has changed since the request that returned the context.
+    Conflict,
     /// The request is invalid. The text says why.
     Invalid(String),
     /// The node cannot take the request now. The text says why.
@@ -179,6 +233,9 @@ impl fmt::Display for Rejection {
                 f,
                 "the key has {siblings} siblings, as many as it may have: read them, and write with the context of that read"
             ),
+            Rejection::Conflict => {
+                f.write_str("the key has changed since this context: read it, and write with the new context")
+            }
             Rejection::Invalid(what) | Rejection::NotReady(what) => f.write_str(what),
         }
     }

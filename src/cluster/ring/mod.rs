@@ -53,6 +53,7 @@ mod token;
 
 pub use error::RingError;
 pub use table::{Ring, RingMember};
+pub(crate) use token::hash_tag;
 pub use token::{Partition, Token, slot_of_key};
 
 /// The largest number of partitions.

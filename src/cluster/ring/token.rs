@@ -51,7 +51,8 @@ pub fn slot_of_key(key: &[u8]) -> u16 {
     crc16(hash_tag(key).unwrap_or(key)) % SLOTS
 }
 
-fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+/// The part of a key that decides its slot, if that is not the whole key.
+pub(crate) fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     let open = key.iter().position(|byte| *byte == b'{')?;
     let behind = &key[open + 1..];
     let close = behind.iter().position(|byte| *byte == b'}')?;

@@ -8,6 +8,7 @@ use super::replicated::ReplicatedKeyspace;
 use super::store::{Store, locked};
 use super::{clear, failure, head_record, layout};
 use crate::causality::{Actor, Dot, SiblingSet};
+use crate::consensus::without_vote;
 use esker::Durability;
 
 impl Store {
@@ -29,6 +30,7 @@ impl Store {
         Store::check_key(key)?;
         let replicated = self.replicated(id)?;
         self.check_foreign(other, wall_millis)?;
+        let other = &*without_vote(other);
         let mut stripe = self.lock_key(key);
         let repair = match read_previous(&replicated, &stripe.storage_key) {
             Ok((before, set)) => prepare_repair(&replicated, &stripe.storage_key, before, set, other),

@@ -6,6 +6,7 @@
 //!                            marks                                    the known marks of the members
 //!                            condition                                the directory info
 //!                            settlement                               the progress towards settled periods
+//!                            promises                                 a ballot above all promises; see `votes.rs`
 //!                            left                                     empty: the node has left its cluster
 //!                            gained                                   leaves that may lack earlier writes; see `gained.rs`
 //!                            dirty/ ‖ target 8 ‖ bucket 2             empty: hints for this part of the ring did not fit
@@ -34,6 +35,7 @@ mod heal;
 mod hint_record;
 mod hints;
 mod identity;
+pub(crate) mod journal;
 mod key_count;
 mod keyspace;
 mod keyspace_options;
@@ -60,6 +62,7 @@ mod store;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod votes;
 
 pub use digests::{
     DIGEST_COLLECTOR_NAME, DigestRange, FANOUT, KeyDigest, KeyList, LAST_DEPTH, LEAVES, LISTED_KEYS, Parts,
@@ -78,8 +81,11 @@ pub use operation::{
 pub use pages::Keys;
 pub(crate) use pages::{COPIED_RECORDS, PAGE_BYTES, first_key};
 pub use put_all::Pair;
+pub(crate) use records::sibling_of;
 pub use settlement::Settlement;
 pub use single_key::Update;
 pub use size::DataSize;
 pub use store::Store;
 pub use sweep::Swept;
+pub(crate) use votes::MAX_ATOMIC_BYTES;
+pub use votes::Vote;

@@ -12,7 +12,7 @@ use super::marks::KnownMarks;
 use super::replicated::{CLUSTER_KEY, KEYSPACES_KEY, ReplicatedKeyspace, open_or_create};
 use super::settlement::{SETTLEMENT_KEY, Settlement, Watermark};
 use super::store::{IdentityState, Store, Stripe};
-use super::{layout, left, registry};
+use super::{layout, left, registry, votes};
 use crate::causality::{HybridClock, Period, Periods};
 #[cfg(feature = "testing")]
 use crate::config::Protection;
@@ -182,6 +182,7 @@ impl Store {
         let hints = open_or_create(&db, layout::HINTS, &watermark)?;
         let hint_usage = HintUsage::open(&node, &hints, config.hint_limit_entries, config.hint_limit_bytes)?;
         Ok(Store {
+            promises: Mutex::new(votes::load_promises(&node)?),
             db,
             node,
             hints,

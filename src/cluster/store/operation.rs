@@ -7,7 +7,9 @@
 use super::digests::{DigestRange, KeyList, Parts};
 use super::keyspace::KeyspaceId;
 use super::settlement::Settlement;
+use super::votes::Vote;
 use crate::causality::{Context, Dot, Period, Periods, SiblingSet, VectorClock};
+use crate::consensus::Ballot;
 use crate::id::NodeId;
 use crate::ring::Token;
 use esker::{Durability, Slice};
@@ -36,6 +38,16 @@ pub enum Change {
     },
     /// Deletes the key.
     Delete,
+}
+
+impl Change {
+    /// The length of the value in bytes; 0 for a delete.
+    pub fn value_len(&self) -> usize {
+        match self {
+            Change::Put { value, .. } => value.len(),
+            Change::Delete => 0,
+        }
+    }
 }
 
 /// Which copy of a key an operation uses.
@@ -104,6 +116,15 @@ pub enum StoreOperation {
         /// The wall clock, in milliseconds since 1970.
         wall_millis: u64,
     },
+    /// Takes part in consensus on keys of a linearizable keyspace. [`Vote`] names the outcomes.
+    Vote {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// What the proposer asks for.
+        vote: Vote,
+    },
+    /// Promises at least this ballot for all keys, durably. The outcome is [`StoreOutcome::Promised`].
+    PromiseAll(Ballot),
     /// Reads records in the order of their storage keys. The outcome is [`StoreOutcome::Page`].
     Page {
         /// The keyspace.
@@ -406,6 +427,10 @@ pub enum StoreOutcome {
     },
     /// The mark of this store.
     Mark(u64),
+    /// A ballot that is at least as high as every promise of the store.
+    Promised(Ballot),
+    /// The writes of a proposal are stored, but not durable yet.
+    Accepted,
     /// The operation is done. Its writes are durable, except those of [`StoreOperation::ForgetOverflows`].
     Done,
     /// The operation failed. If it was a write of a key, nothing was written.
@@ -439,6 +464,8 @@ pub enum StoreFailure {
     },
     /// The engine's background work is so far behind that the write would have to wait, or digests cannot be compared yet.
     Busy(String),
+    /// The store refuses a ballot. A proposer may try again with a ballot above this one.
+    Outvoted(Ballot),
     /// The store does not know this keyspace.
     NoSuchKeyspace(KeyspaceId),
     /// A key, a value or a batch is too large for the engine.
@@ -465,6 +492,7 @@ impl fmt::Display for StoreFailure {
                 f,
                 "a counter lies {lead_millis} ms in the future of this node's clock: set the clocks of the nodes"
             ),
+            StoreFailure::Outvoted(_) => f.write_str("a later request for the key came first"),
             StoreFailure::NoSuchKeyspace(id) => write!(f, "this node does not know the keyspace {id}"),
             StoreFailure::Busy(what) | StoreFailure::TooLong(what) | StoreFailure::Engine(what) => {
                 f.write_str(what)

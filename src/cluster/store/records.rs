@@ -8,6 +8,7 @@ use super::replicated::ReplicatedKeyspace;
 use super::store::{Store, Stripe};
 use super::{failure, layout};
 use crate::causality::{Body, ConflictMode, Content, Context, Dot, Sibling, SiblingSet, VectorClock};
+use crate::consensus::without_vote;
 use crate::ring::Token;
 use esker::{Commit, Durability, Slice, Snapshot, WriteBatch, WriteOptions};
 use std::sync::atomic::Ordering;
@@ -190,7 +191,9 @@ impl Store {
         wall_millis: u64,
     ) -> Result<Dot, StoreFailure> {
         let of_all = match mode {
-            ConflictMode::LastWriteWins => set.clock().max_counter().max(seen.max_counter()),
+            ConflictMode::LastWriteWins | ConflictMode::Linearizable => {
+                set.clock().max_counter().max(seen.max_counter())
+            }
             ConflictMode::Causal => 0,
         };
         self.next_dot(wall_millis, |actor| set.counter(actor).max(seen.counter(actor)).max(of_all))
@@ -226,6 +229,7 @@ impl Store {
         Store::check_key(key)?;
         let replicated = self.replicated(id)?;
         self.check_foreign(other, wall_millis)?;
+        let other = &*without_vote(other);
         let mut stripe = self.lock_key(key);
         let (mut before, mut set) = read_previous(&replicated, &stripe.storage_key)?;
         // A repair of the engine may have lost the bytes of a value, but not the record that refers to it. If `other` has the
@@ -338,7 +342,7 @@ impl Store {
 }
 
 /// The sibling for a write.
-pub(super) fn sibling_of(change: Change, dot: Dot) -> Sibling {
+pub(crate) fn sibling_of(change: Change, dot: Dot) -> Sibling {
     match change {
         Change::Put { value, expires_at } => Sibling::value(dot, value, expires_at),
         Change::Delete => Sibling::tombstone(dot),

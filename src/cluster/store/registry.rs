@@ -4,7 +4,7 @@
 //! ┌─────────┬──────────────┬─────────┬────────┬────────────┬─────────────────┬──────┐
 //! │ version │ count varint │  id u32 │ mode 1 │ replicas 1 │ name len varint │ name │ ... count times, by id
 //! └─────────┴──────────────┴─────────┴────────┴────────────┴─────────────────┴──────┘
-//! mode: 0 causal, 1 last-write-wins
+//! mode: 0 causal, 1 last-write-wins, 2 linearizable
 //! ```
 
 use super::keyspace::{KeyspaceDefinition, KeyspaceId};
@@ -21,6 +21,7 @@ pub(super) fn encode<'a>(definitions: impl ExactSizeIterator<Item = &'a Keyspace
         out.push(match definition.mode {
             ConflictMode::Causal => 0,
             ConflictMode::LastWriteWins => 1,
+            ConflictMode::Linearizable => 2,
         });
         out.push(definition.replicas);
         put_varint(&mut out, definition.name.len() as u64);
@@ -40,6 +41,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Vec<KeyspaceDefinition>> {
         let mode = match reader.u8()? {
             0 => ConflictMode::Causal,
             1 => ConflictMode::LastWriteWins,
+            2 => ConflictMode::Linearizable,
             _ => return None,
         };
         let replicas = reader.u8()?;

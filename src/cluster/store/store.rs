@@ -13,6 +13,7 @@ use super::replicated::ReplicatedKeyspace;
 use super::settlement::{Settlement, Watermark};
 use super::{failure, hints, layout};
 use crate::causality::{Actor, Dot, HybridClock, VectorClock, is_of_wrong_clock, millis_of};
+use crate::consensus::Promises;
 use crate::id::NodeId;
 use crate::ring::Token;
 use esker::{Commit, Db, Durability, Keyspace, KeyspaceOptions, WriteBatch, WriteOptions};
@@ -41,6 +42,8 @@ pub struct Store {
     /// Locked before the stripes.
     pub(super) settlement: Mutex<Settlement>,
     pub(super) watermark: Arc<Watermark>,
+    /// Locked before the stripes.
+    pub(super) promises: Mutex<Promises>,
     /// Locked before `settlement` and the stripes.
     pub(super) mending: Mutex<Mending>,
     /// The period in which a damaged table was last found or replaced. Verifications of this and earlier periods do not count.
@@ -205,6 +208,8 @@ impl Store {
             StoreOperation::ForgetOverflows(target) => {
                 self.forget_overflows(target).map(|()| (StoreOutcome::Done, None))
             }
+            StoreOperation::Vote { keyspace, vote } => self.vote(keyspace, vote),
+            StoreOperation::PromiseAll(ballot) => Ok((self.promise_all(ballot)?, None)),
             StoreOperation::Cleared => Ok((StoreOutcome::Cleared(self.all_cleared()), None)),
             StoreOperation::KeepMarker { target, keyspace, key, wall_millis } => {
                 Ok((self.keep_marker(HintId { target, keyspace, key: &key }, wall_millis)?, None))

@@ -8,12 +8,14 @@ use super::causal::{DOT_LEN, SET_LEAST, clock, put_clock, put_set, set};
 use super::cluster::{
     join_answer, member_info, put_join_answer, put_member_info, put_state, put_wanted, state, wanted,
 };
+use super::consensus::{put_vote, vote};
 use super::limits::{RANGES_MAX, RECORDS_MAX};
 use super::reader::{Read, Reader};
 use super::refusal::{durability, outcome, put_durability, put_outcome};
 use super::request::{put_request, put_response, request, response};
 use super::writer::Writer;
 use crate::causality::{Period, SiblingSet};
+use crate::consensus::Ballot;
 use crate::membership::encoding as gossip;
 use crate::message::{Message, QuestionId};
 use crate::request::{Operation, Response};
@@ -47,6 +49,9 @@ const COMPARE_ANSWER: u8 = 27;
 const LIST_KEYS: u8 = 28;
 const KEY_LIST: u8 = 29;
 const COPY_LEAVES: u8 = 30;
+const VOTE: u8 = 31;
+const PROMISE_WANTED: u8 = 32;
+const PROMISED: u8 = 33;
 
 /// The smallest size of a record: an empty key and an empty set.
 const RECORD_LEAST: usize = 1 + SET_LEAST;
@@ -86,6 +91,9 @@ pub(super) fn kind(message: &Message) -> u8 {
         Message::CompareAnswer { .. } => COMPARE_ANSWER,
         Message::ListKeys { .. } => LIST_KEYS,
         Message::KeyList { .. } => KEY_LIST,
+        Message::Vote { .. } => VOTE,
+        Message::PromiseWanted { .. } => PROMISE_WANTED,
+        Message::Promised { .. } => PROMISED,
     }
 }
 
@@ -143,6 +151,17 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             put_state(w, state);
         }
         Message::Wanted(change) => put_wanted(w, change),
+        Message::Vote { question, keyspace, epoch, vote } => {
+            put_question(w, *question);
+            put_keyspace(w, *keyspace);
+            w.varint(*epoch);
+            put_vote(w, vote);
+        }
+        Message::PromiseWanted { question } => put_question(w, *question),
+        Message::Promised { question, ballot } => {
+            put_question(w, *question);
+            w.u64(ballot.0);
+        }
         Message::Read { question, keyspace, key, bodies } => {
             put_question(w, *question);
             put_keyspace(w, *keyspace);
@@ -274,6 +293,14 @@ pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Read<Message> {
             state: state(r)?,
         },
         WANTED => Message::Wanted(wanted(r)?),
+        VOTE => Message::Vote {
+            question: question(r)?,
+            keyspace: keyspace(r)?,
+            epoch: r.varint()?,
+            vote: vote(r)?,
+        },
+        PROMISE_WANTED => Message::PromiseWanted { question: question(r)? },
+        PROMISED => Message::Promised { question: question(r)?, ballot: Ballot(r.u64()?) },
         READ => {
             Message::Read { question: question(r)?, keyspace: keyspace(r)?, key: r.key()?, bodies: r.flag()? }
         }

@@ -33,6 +33,7 @@ const KEYSPACE_LEAST: usize = 4;
 
 const CAUSAL: u8 = 0;
 const LAST_WRITE_WINS: u8 = 1;
+const LINEARIZABLE: u8 = 2;
 
 /// Added to the number of rings if the number of copies of a keyspace changes.
 const RESIZE: u8 = 4;
@@ -149,6 +150,7 @@ fn put_mode(w: &mut Writer<'_>, mode: ConflictMode) {
     w.u8(match mode {
         ConflictMode::Causal => CAUSAL,
         ConflictMode::LastWriteWins => LAST_WRITE_WINS,
+        ConflictMode::Linearizable => LINEARIZABLE,
     });
 }
 
@@ -156,6 +158,7 @@ fn mode(r: &mut Reader<'_>) -> Read<ConflictMode> {
     match r.u8()? {
         CAUSAL => Ok(ConflictMode::Causal),
         LAST_WRITE_WINS => Ok(ConflictMode::LastWriteWins),
+        LINEARIZABLE => Ok(ConflictMode::Linearizable),
         _ => r.wrong("the conflict mode of a keyspace is not known"),
     }
 }

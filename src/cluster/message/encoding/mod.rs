@@ -20,6 +20,7 @@
 mod body;
 mod causal;
 mod cluster;
+mod consensus;
 mod frame;
 pub mod limits;
 mod malformed;

@@ -13,6 +13,7 @@
 use super::body::{keyspace, put_keyspace};
 use super::reader::{Read, Reader};
 use super::writer::Writer;
+use crate::consensus::Ballot;
 use crate::message::Refusal;
 use crate::store::StoreFailure;
 use esker::Durability;
@@ -32,6 +33,7 @@ const TOO_LONG: u8 = 6;
 const ENGINE: u8 = 7;
 const BEHIND_CONTEXT: u8 = 8;
 const BUSY: u8 = 9;
+const OUTVOTED: u8 = 10;
 
 pub(super) fn put_outcome<T>(
     w: &mut Writer<'_>,
@@ -74,6 +76,10 @@ fn put_failure(w: &mut Writer<'_>, failure: &StoreFailure) {
         StoreFailure::TooLong(what) => (TOO_LONG, what),
         StoreFailure::Engine(what) => (ENGINE, what),
         StoreFailure::Busy(what) => (BUSY, what),
+        StoreFailure::Outvoted(ballot) => {
+            w.u8(OUTVOTED);
+            return w.u64(ballot.0);
+        }
         StoreFailure::TooManySiblings { siblings } => {
             w.u8(TOO_MANY_SIBLINGS);
             return w.len(*siblings);
@@ -105,6 +111,7 @@ fn failure(r: &mut Reader<'_>) -> Read<StoreFailure> {
         TOO_LONG => StoreFailure::TooLong(r.string()?),
         ENGINE => StoreFailure::Engine(r.string()?),
         BUSY => StoreFailure::Busy(r.string()?),
+        OUTVOTED => StoreFailure::Outvoted(Ballot(r.u64()?)),
         BEHIND_CONTEXT => StoreFailure::BehindContext { missing: r.dot()? },
         _ => return r.wrong("a store's failure is of no known kind"),
     })

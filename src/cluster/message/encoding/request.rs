@@ -2,6 +2,7 @@
 
 use super::body::{keyspace, put_keyspace};
 use super::causal::{DOT_LEN, context, put_context};
+use super::consensus::{atomic_keys, put_atomic_keys};
 use super::limits::{RECORDS_MAX, SIBLINGS_MAX};
 use super::reader::{Read, Reader};
 use super::refusal::{durability, put_durability};
@@ -15,6 +16,7 @@ const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const SCAN: u8 = 3;
 const CLEAR: u8 = 4;
+const ATOMIC: u8 = 5;
 
 const ANY: u8 = 0;
 const ONE: u8 = 1;
@@ -41,6 +43,7 @@ const PAIR_TOO_LARGE: u8 = 4;
 const TOO_MANY_SIBLINGS: u8 = 5;
 const INVALID: u8 = 6;
 const NOT_READY: u8 = 7;
+const CONFLICT: u8 = 8;
 
 /// The smallest size of a version: a dot, no expiry, an empty value.
 const VERSION_LEAST: usize = DOT_LEN + 2;
@@ -82,6 +85,11 @@ pub(super) fn put_request(w: &mut Writer<'_>, request: &Request) {
             w.flag(*values);
         }
         Operation::Clear => w.u8(CLEAR),
+        Operation::Atomic { keys, losses } => {
+            w.u8(ATOMIC);
+            put_atomic_keys(w, keys);
+            w.u8(*losses);
+        }
     }
 }
 
@@ -119,6 +127,7 @@ fn operation(r: &mut Reader<'_>) -> Read<Operation> {
         }
         SCAN => Operation::Scan { from: r.position()?, limit: r.number()?, values: r.flag()? },
         CLEAR => Operation::Clear,
+        ATOMIC => Operation::Atomic { keys: atomic_keys(r)?, losses: r.u8()? },
         _ => return r.wrong("a request is of no known kind"),
     })
 }
@@ -231,6 +240,7 @@ fn put_rejection(w: &mut Writer<'_>, rejection: &Rejection) {
             w.varint(u64::from(*need));
         }
         Rejection::Overloaded => w.u8(OVERLOADED),
+        Rejection::Conflict => w.u8(CONFLICT),
         Rejection::PairTooLarge { bytes, limit } => {
             w.u8(PAIR_TOO_LARGE);
             w.len(*bytes);
@@ -256,6 +266,7 @@ fn rejection(r: &mut Reader<'_>) -> Read<Rejection> {
         UNAVAILABLE => Rejection::Unavailable { have: r.number()?, need: r.number()?, why: r.string()? },
         TIMEOUT => Rejection::Timeout { have: r.number()?, need: r.number()? },
         OVERLOADED => Rejection::Overloaded,
+        CONFLICT => Rejection::Conflict,
         PAIR_TOO_LARGE => Rejection::PairTooLarge { bytes: r.number()?, limit: r.number()? },
         TOO_MANY_SIBLINGS => Rejection::TooManySiblings { siblings: r.number()? },
         INVALID => Rejection::Invalid(r.string()?),

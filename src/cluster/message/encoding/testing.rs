@@ -7,22 +7,23 @@ use crate::Random;
 use crate::causality::{
     Actor, Body, ConflictMode, Content, Context, Dot, Period, Sibling, SiblingSet, VectorClock,
 };
+use crate::consensus::Ballot;
 use crate::id::NodeId;
 use crate::membership::{Entry, Gossip, MemberInfo, Status, Suspicion};
 use crate::message::{Envelope, JoinAnswer, Message, QuestionId, Refusal, WantedChange};
-use crate::request::{Level, Operation, Rejection, Request, Response, Version};
+use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request, Response, Version};
 use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, MemberRecord, Resize};
 use crate::store::{
     Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, KeyspaceDefinition, KeyspaceId, LAST_DEPTH, Page,
-    Record, StoreFailure,
+    Record, StoreFailure, Vote,
 };
 use esker::{Durability, Slice};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of kinds of messages.
-pub const KINDS: u64 = 27;
+pub const KINDS: u64 = 30;
 
 /// The body of the fuzz target. Calls [`hold`] with the input as it is, and again with a correct checksum, which a fuzzer
 /// would not find.
@@ -195,6 +196,7 @@ impl Maker {
             4 => StoreFailure::NoSuchKeyspace(self.keyspace()),
             5 => StoreFailure::TooLong(self.text()),
             6 => StoreFailure::BehindContext { missing: self.dot() },
+            7 if self.yes() => StoreFailure::Outvoted(Ballot(self.number())),
             7 => StoreFailure::Busy(self.text()),
             _ => StoreFailure::Engine(self.text()),
         }
@@ -270,9 +272,38 @@ impl Maker {
                 state: self.state(),
             },
             25 => Message::Wanted(self.wanted()),
+            27 => {
+                Message::Vote { question, keyspace: self.keyspace(), epoch: self.number(), vote: self.vote() }
+            }
+            28 => Message::PromiseWanted { question },
+            29 => Message::Promised { question, ballot: Ballot(self.number()) },
             22 => Message::KeyList { question, result: self.outcome(Maker::key_list) },
             _ => Message::PageAnswer { question, ready: self.yes(), result: self.outcome(Maker::page) },
         }
+    }
+
+    fn vote(&mut self) -> Vote {
+        let ballot = Ballot(self.number());
+        match self.yes() {
+            true => Vote::Prepare { ballot: self.yes().then_some(ballot), keys: self.list(3, Maker::key) },
+            false => Vote::Accept {
+                ballot,
+                writes: self.list(3, |maker| (maker.key(), maker.change())),
+                expected: None,
+            },
+        }
+    }
+
+    fn change(&mut self) -> Change {
+        let put = self
+            .option(|maker| Change::Put { value: maker.value(), expires_at: maker.option(Maker::number) });
+        put.unwrap_or(Change::Delete)
+    }
+
+    fn atomic_key(&mut self) -> AtomicKey {
+        let condition =
+            self.option(|maker| maker.option(Maker::dot)).map_or(Condition::Any, Condition::Holds);
+        AtomicKey { key: self.key(), condition, change: self.option(Maker::change) }
     }
 
     fn wanted(&mut self) -> WantedChange {
@@ -333,14 +364,12 @@ impl Maker {
             0 => Operation::Get { key: self.key(), context: self.option(Maker::context) },
             1 => Operation::Scan { from: self.bytes(30), limit: self.small() as usize, values: self.yes() },
             4 => Operation::Clear,
-            put_or_delete => {
-                let put = |maker: &mut Maker| Change::Put {
-                    value: maker.value(),
-                    expires_at: maker.option(Maker::number),
-                };
-                let change = if put_or_delete == 2 { put(self) } else { Change::Delete };
-                Operation::Write { key: self.key(), change, context: self.option(Maker::context) }
-            }
+            3 => Operation::Atomic { keys: self.list(3, Maker::atomic_key), losses: self.small() as u8 },
+            _ => Operation::Write {
+                key: self.key(),
+                change: self.change(),
+                context: self.option(Maker::context),
+            },
         };
         Request {
             keyspace: self.keyspace(),
@@ -376,6 +405,7 @@ impl Maker {
             1 => Rejection::Timeout { have, need },
             2 => Rejection::Overloaded,
             3 => Rejection::PairTooLarge { bytes: have as usize, limit: need as usize },
+            4 if self.yes() => Rejection::Conflict,
             4 => Rejection::TooManySiblings { siblings: have },
             5 => Rejection::Invalid(self.text()),
             _ => Rejection::NotReady(self.text()),

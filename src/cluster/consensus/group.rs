@@ -1,0 +1,60 @@
+//! [`Group`]: the keys that can change together.
+
+use crate::ring::hash_tag;
+use esker::Slice;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The most keys in one atomic request.
+pub const MAX_KEYS: usize = 1000;
+
+// Each key and the journal need a counter.
+const _: () = assert!((MAX_KEYS as u64) < super::ballot::STEP);
+
+/// The end of a journal's key. The key begins with `{` and the hash tag.
+const JOURNAL: &[u8] = b"}\0esker.journal";
+
+/// The keys with one hash tag, or one key without a tag.
+///
+/// ```
+/// use esker_cluster::consensus::Group;
+///
+/// assert_eq!(Group::of(b"{ada}.balance"), Group::of(b"orders:{ada}"));
+/// assert_ne!(Group::of(b"balance"), Group::of(b"orders"));
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group(Slice);
+
+impl Group {
+    /// The group of a key.
+    pub fn of(key: &[u8]) -> Group {
+        Group(match hash_tag(key) {
+            Some(tag) => Slice::from([b"{", tag, JOURNAL].concat()),
+            None => Slice::copy_from(key),
+        })
+    }
+
+    /// The group of all these keys. `None` if they are of several groups, or if there are none.
+    pub fn of_all<'k>(keys: impl IntoIterator<Item = &'k [u8]>) -> Option<Group> {
+        let mut groups = keys.into_iter().map(Group::of);
+        groups.next().filter(|first| groups.all(|other| other == *first))
+    }
+
+    /// A key that stands for the group: the journal's, or the only key.
+    pub(crate) fn key(&self) -> &Slice {
+        &self.0
+    }
+
+    /// The key of the journal. A key without a hash tag needs none.
+    pub(crate) fn journal(&self) -> Option<&Slice> {
+        is_journal(&self.0).then_some(&self.0)
+    }
+
+    pub(crate) fn hash(&self) -> u64 {
+        xxh3_64(&self.0)
+    }
+}
+
+/// Whether this is the key of a journal. Clients cannot use such keys in linearizable keyspaces, and scans leave them out.
+pub fn is_journal(key: &[u8]) -> bool {
+    key.ends_with(JOURNAL) && hash_tag(key).is_some_and(|tag| 1 + tag.len() + JOURNAL.len() == key.len())
+}

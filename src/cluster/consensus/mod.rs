@@ -1,0 +1,37 @@
+//! Consensus on the keys of linearizable keyspaces. This module has the rules. `store/votes.rs` is the acceptor, and
+//! `coordinator/linearizable` the proposer. The members agree on the ring in the same way; see `formation/leadership.rs`.
+//!
+//! The protocol is CASPaxos (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Its unit is a [`Group`]: the
+//! keys with one hash tag, or one key without a tag.
+//!
+//! ```text
+//!   proposer ── prepare B ───────────► replicas: promise to refuse lower ballots, and return their records
+//!   proposer ── accept B, writes ────► replicas: store the writes with a vote, sync, and promise the ballot after B
+//! ```
+//! A value is *chosen* once a majority has voted for it. Clients see only chosen values.
+//!
+//! **Accepted values are ordinary records**, with the ballot as the counter of their dot. The highest one wins a join. So
+//! scans, expiry, anti-entropy, rebuilds and moves of partitions need no rules of their own. A replica may get a value from
+//! anti-entropy although it has promised a higher ballot. This is safe, because a [vote](has_voted) is never copied.
+//!
+//! **A read takes one round trip** if a majority has voted for the newest value. Otherwise the proposer writes that value again.
+//!
+//! **Promises need no sync**; see [`Promises`]. A store that lost its data asks the other replicas for theirs while it is rebuilt.
+//!
+//! **The proposer is a replica, and stores each write first.** So the comparisons that end a change of the ring, or settle a
+//! period, find every value that was proposed. Replicas vote only for proposers that have the same epoch.
+//!
+//! **Several keys change together through a journal**, a hidden key of their group. The proposer writes all changes into the
+//! journal, then into the keys, and then deletes the journal. The first step decides. Every request reads the journal, and completes
+//! what it finds there. A write of one key deletes the journal too, so that an earlier one that was not chosen cannot return.
+
+mod ballot;
+mod group;
+mod promises;
+mod tally;
+
+pub use ballot::Ballot;
+pub(crate) use ballot::{has_voted, is_of_ballot, vote_for, without_vote};
+pub use group::{Group, MAX_KEYS, is_journal};
+pub(crate) use promises::Promises;
+pub(crate) use tally::Tally;

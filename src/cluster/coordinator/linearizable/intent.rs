@@ -1,0 +1,128 @@
+//! [`Intent`]: a get, a write or an atomic request, as conditions and changes of keys.
+
+use crate::causality::{Context, Dot, Sibling, VectorClock};
+use crate::consensus::{Group, MAX_KEYS, is_journal};
+use crate::coordinator::task::{Requester, TaskEnv};
+use crate::request::{AtomicKey, Condition, Operation, Rejection, Request, Response, Version};
+use crate::store::{Change, KeyspaceId, MAX_ATOMIC_BYTES, MAX_USER_KEY_LEN};
+use esker::Slice;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A valid request for a linearizable keyspace. Its level and durability have no effect.
+#[derive(Clone, Debug)]
+pub(super) struct Intent {
+    pub(super) requester: Requester,
+    pub(super) request: Request,
+    pub(super) group: Group,
+    pub(super) keys: Vec<AtomicKey>,
+    pub(super) deadline: Duration,
+}
+
+/// The bytes of a key and of its new value.
+pub(in crate::coordinator) fn pair_len(key: &AtomicKey) -> usize {
+    key.key.len() + key.change.as_ref().map_or(0, Change::value_len)
+}
+
+pub(super) fn too_large() -> Rejection {
+    Rejection::Invalid(format!(
+        "the keys with their old and new values have more than {MAX_ATOMIC_BYTES} bytes: use fewer keys at once"
+    ))
+}
+
+impl Intent {
+    pub(super) fn of(
+        requester: Requester,
+        request: Request,
+        env: &TaskEnv<'_, '_>,
+    ) -> Result<Intent, Rejection> {
+        let keys = match &request.operation {
+            Operation::Get { key, .. } => vec![AtomicKey::read(key.clone())],
+            Operation::Write { key, change, context } => {
+                let newest =
+                    |context: &Context| context.clock().entries().iter().copied().max_by_key(|dot| dot.age());
+                let condition = context.as_ref().map(newest).map_or(Condition::Any, Condition::Holds);
+                vec![AtomicKey { key: key.clone(), condition, change: Some(change.clone()) }]
+            }
+            Operation::Atomic { keys, .. } => keys.clone(),
+            Operation::Scan { .. } | Operation::Clear => {
+                let what = "a linearizable keyspace cannot be cleared in one step: delete the keys";
+                return Err(Rejection::Invalid(what.to_owned()));
+            }
+        };
+        let (group, deadline) = (check(&keys)?, env.now() + request.timeout);
+        Ok(Intent { requester, request, group, keys, deadline })
+    }
+
+    pub(super) fn keyspace(&self) -> KeyspaceId {
+        self.request.keyspace
+    }
+
+    pub(super) fn is_write(&self) -> bool {
+        self.request.operation.is_write()
+    }
+
+    /// The keys of the request, and then the journal if the group has one.
+    pub(super) fn keys_to_read(&self) -> Vec<Slice> {
+        self.keys.iter().map(|key| &key.key).chain(self.group.journal()).cloned().collect()
+    }
+
+    /// The response if nothing is written. `held` has the chosen write of each key.
+    pub(super) fn unchanged<'s>(
+        &self,
+        held: impl Iterator<Item = Option<&'s Sibling>>,
+        replied: u32,
+        wall_millis: u64,
+    ) -> Response {
+        let mut versions = held.map(|held| {
+            let held = held.filter(|held| held.is_visible(wall_millis))?;
+            Some(Version { value: held.bytes()?.clone(), dot: held.dot, expires_at: held.expires_at })
+        });
+        match self.request.operation {
+            Operation::Get { .. } => {
+                let version = versions.next().flatten();
+                let context = context_of(version.as_ref().map(|version| version.dot));
+                Response::Found { versions: Vec::from_iter(version), context, replied }
+            }
+            Operation::Write { .. } => Response::Rejected(Rejection::Conflict),
+            _ => {
+                let keys = self.keys.iter().map(|key| key.key.clone());
+                Response::Scanned { pairs: keys.zip(versions.map(Vec::from_iter)).collect(), next: None }
+            }
+        }
+    }
+
+    /// The response if the changes were chosen with this dot.
+    pub(super) fn written(&self, dot: Dot, acks: u32) -> Response {
+        let is_put = matches!(self.keys[..], [AtomicKey { change: Some(Change::Put { .. }), .. }]);
+        Response::Written { context: context_of(is_put.then_some(dot)), acks, fallbacks: 0 }
+    }
+}
+
+/// The context of a key that holds this value. It is empty for a key without a value.
+fn context_of(dot: Option<Dot>) -> Context {
+    Context::from(VectorClock::from_iter(dot))
+}
+
+/// Checks the keys of a request, and returns their group.
+fn check(keys: &[AtomicKey]) -> Result<Group, Rejection> {
+    let names = || keys.iter().map(|key| &key.key[..]);
+    let what = match Group::of_all(names()) {
+        _ if keys.len() > MAX_KEYS => {
+            format!("{} keys are more than the {MAX_KEYS} of one atomic request", keys.len())
+        }
+        None => {
+            "the keys of an atomic request need the same hash tag, as in {ada}.name and {ada}.mail".to_owned()
+        }
+        Some(_) if names().collect::<BTreeSet<_>>().len() < keys.len() => "a key is named twice".to_owned(),
+        Some(_) if names().any(is_journal) => "keys that end with `\\0esker.journal` are reserved".to_owned(),
+        Some(group) if names().chain([&group.key()[..]]).any(|key| key.len() > MAX_USER_KEY_LEN) => {
+            format!("a key or its hash tag is too long; the limit is {MAX_USER_KEY_LEN} bytes")
+        }
+        Some(_) if keys.len() > 1 && keys.iter().map(pair_len).sum::<usize>() > MAX_ATOMIC_BYTES => {
+            return Err(too_large());
+        }
+        Some(group) => return Ok(group),
+    };
+    Err(Rejection::Invalid(what))
+}

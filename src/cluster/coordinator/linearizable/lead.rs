@@ -1,0 +1,181 @@
+//! [`Lead`]: a ballot that a majority has promised, and what the keys hold. It decides the next step of a proposal.
+
+use super::intent::{Intent, pair_len, too_large};
+use super::round::Round;
+use crate::causality::{Dot, Sibling};
+use crate::consensus::{Ballot, Group};
+use crate::id::NodeId;
+use crate::request::{AtomicKey, Condition, Rejection};
+use crate::store::{Change, MAX_ATOMIC_BYTES, journal, sibling_of};
+use esker::Slice;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long later proposals may use a lead. Its ballots fall behind the wall clock, and a replica that restarts refuses them.
+const LIFETIME: Duration = Duration::from_secs(1);
+
+/// The writes of one ballot.
+pub(super) type Writes = Vec<(Slice, Change)>;
+
+/// The right to propose one ballot for a group.
+#[derive(Debug)]
+pub(super) struct Lead {
+    pub(super) ballot: Ballot,
+    pub(super) epoch: u64,
+    pub(super) keep_until: Duration,
+    keys: BTreeMap<Slice, Register>,
+}
+
+/// What the proposer knows of a key.
+#[derive(Debug)]
+pub(super) struct Register {
+    /// The newest write at a majority.
+    pub(super) held: Option<Sibling>,
+    /// Whether a majority is known to have voted for it.
+    pub(super) is_chosen: bool,
+    /// Whether it was written under this lead.
+    is_written: bool,
+    /// The write in the proposer's own store.
+    pub(super) own: Option<Dot>,
+}
+
+impl Register {
+    /// The change that writes the same again.
+    fn rewrite(&self) -> Change {
+        let put =
+            |held: &Sibling| Some(Change::Put { value: held.bytes()?.clone(), expires_at: held.expires_at });
+        self.held.as_ref().and_then(put).unwrap_or(Change::Delete)
+    }
+
+    fn value_len(&self) -> usize {
+        self.held.as_ref().and_then(Sibling::bytes).map_or(0, |value| value.len())
+    }
+}
+
+/// The next step of a proposal.
+#[derive(Debug)]
+pub(super) enum NextRound {
+    /// Read these keys under a new ballot.
+    Prepare(Vec<Slice>),
+    /// Write again what earlier ballots wrote, so that it is chosen.
+    Confirm(Writes),
+    /// Write the changes of the journal, or delete the journal after that.
+    Complete(Writes),
+    /// Propose the changes of the request. They take effect if the first write is chosen.
+    Propose(Writes),
+    /// All keys of the request hold chosen values, and there is nothing to write.
+    None,
+}
+
+impl Lead {
+    /// The lead after a round in which a majority promised the ballot.
+    pub(super) fn of(round: &Round, ballot: Ballot, me: NodeId, now: Duration) -> Lead {
+        let register = |index: usize| Register {
+            held: round.tally.newest(index).cloned(),
+            is_chosen: round.quota.is_met(&round.tally.voters(index..index + 1)),
+            is_written: false,
+            own: round.tally.newest_at(me, index),
+        };
+        let keys = round.keys.iter().cloned().zip((0..round.keys.len()).map(register)).collect();
+        Lead { ballot, epoch: round.epoch, keep_until: now + LIFETIME, keys }
+    }
+
+    pub(super) fn get(&self, key: &Slice) -> Option<&Register> {
+        self.keys.get(key)
+    }
+
+    pub(super) fn held(&self, key: &Slice) -> Option<&Sibling> {
+        self.get(key)?.held.as_ref()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.keys.iter().map(|(key, register)| key.len() + register.value_len()).sum()
+    }
+
+    /// Records that a majority has accepted these writes, and so has promised the next ballot.
+    pub(super) fn on_chosen(&mut self, group: &Group, writes: Writes) {
+        for (index, (key, change)) in writes.into_iter().enumerate() {
+            let dot = self.ballot.dot(group.hash(), index, &key);
+            let held = Some(sibling_of(change, dot));
+            self.keys.insert(key, Register { held, is_chosen: true, is_written: true, own: Some(dot) });
+        }
+        self.ballot = self.ballot.next();
+    }
+
+    /// The next round for a request. `may_propose` is false once its changes were proposed: they must not be applied twice.
+    pub(super) fn next_round(
+        &self,
+        intent: &Intent,
+        may_propose: bool,
+        wall_millis: u64,
+    ) -> Result<NextRound, Rejection> {
+        let wanted = intent.keys_to_read();
+        if !wanted.iter().all(|key| self.keys.contains_key(key)) {
+            return Ok(NextRound::Prepare(wanted));
+        }
+        if let Some(round) = self.complete_journal(intent)? {
+            return Ok(round);
+        }
+        let holds = |AtomicKey { key, condition, .. }: &AtomicKey| {
+            let visible = self.held(key).filter(|held| held.is_visible(wall_millis));
+            [Condition::Any, Condition::Holds(visible.map(|held| held.dot))].contains(condition)
+        };
+        let proposes = may_propose && intent.is_write() && intent.keys.iter().all(holds);
+        let changes = intent.keys.iter().filter_map(|key| Some((key.key.clone(), key.change.clone()?)));
+        let no_journal = intent.group.journal().map(|key| (key.clone(), Change::Delete));
+        // The write of one key replaces the only value that it depends on, so that value need not be chosen first.
+        if proposes && intent.keys.len() == 1 {
+            return Ok(NextRound::Propose(changes.chain(no_journal).collect()));
+        }
+        let is_open = |key: &&Slice| !self.keys[*key].is_chosen;
+        if wanted.iter().any(|key| is_open(&key)) {
+            let open = intent.keys.iter().map(|key| &key.key).filter(is_open);
+            let again = open.map(|key| (key.clone(), self.keys[key].rewrite()));
+            return Ok(NextRound::Confirm(again.chain(no_journal).collect()));
+        }
+        if !proposes {
+            return Ok(NextRound::None);
+        }
+        if intent.keys.iter().map(|key| pair_len(key) + self.keys[&key.key].value_len()).sum::<usize>()
+            > MAX_ATOMIC_BYTES
+        {
+            return Err(too_large());
+        }
+        let value = journal::encode(&changes.collect::<Writes>());
+        Ok(NextRound::Propose(vec![(intent.group.key().clone(), Change::Put { value, expires_at: None })]))
+    }
+
+    /// The next round for the changes in the journal. `None` if it has none.
+    fn complete_journal(&self, intent: &Intent) -> Result<Option<NextRound>, Rejection> {
+        let key = intent.group.key();
+        let held = intent.group.journal().and_then(|key| self.held(key));
+        let Some((dot, bytes)) = held.and_then(|held| Some((held.dot, held.bytes()?))) else {
+            return Ok(None);
+        };
+        let unknown = || {
+            Rejection::NotReady(
+                "a later release wrote the journal of this hash tag: upgrade this node".to_owned(),
+            )
+        };
+        let mut changes = journal::decode(bytes).ok_or_else(unknown)?;
+        if !changes.iter().all(|(key, _)| self.keys.contains_key(key)) {
+            let wanted = intent.keys_to_read();
+            let further: Vec<Slice> =
+                changes.into_iter().map(|(key, _)| key).filter(|key| !wanted.contains(key)).collect();
+            return Ok(Some(NextRound::Prepare([wanted, further].concat())));
+        }
+        if !self.keys[key].is_chosen {
+            return Ok(Some(NextRound::Confirm(vec![(key.clone(), self.keys[key].rewrite())])));
+        }
+        changes.retain(|(key, _)| {
+            let Register { held, is_written, .. } = &self.keys[key];
+            let is_done = *is_written && held.as_ref().is_some_and(|held| held.dot.counter > dot.counter);
+            !is_done && journal::replaces(dot, held.as_ref())
+        });
+        // The delete has a ballot of its own. Otherwise anti-entropy could spread it without the changes.
+        if changes.is_empty() {
+            changes.push((key.clone(), Change::Delete));
+        }
+        Ok(Some(NextRound::Complete(changes)))
+    }
+}

@@ -1,0 +1,346 @@
+//! [`ProposalTask`]: a request that this node runs as the proposer of its group.
+//!
+//! ```text
+//!   wait for the turn ──► prepare ──► accept here ──► accept at the others ──► answer
+//!                            ▲            ▲                  │
+//!                            │            └── more to write ─┤
+//!                            └── pause ◄────── no majority ──┘
+//! ```
+//! Once this node's store has the changes, they may take effect, and are never proposed a second time. If a later prepare finds
+//! them as the newest write, the task confirms them. If it finds a newer write, the outcome is unknown.
+
+use super::cannot_propose;
+use super::intent::Intent;
+use super::lead::{Lead, NextRound, Writes};
+use super::round::{GRACE, Round};
+use crate::causality::{Dot, SiblingSet, VectorClock};
+use crate::component::Component;
+use crate::config::protected;
+use crate::consensus::Ballot;
+use crate::coordinator::Reply;
+use crate::coordinator::task::{Progress, TaskEnv};
+use crate::id::NodeId;
+use crate::message::Message;
+use crate::request::{Operation, Rejection, Response};
+use crate::store::{Vote, sibling_of};
+use esker::Slice;
+use std::time::Duration;
+
+/// How long the first round waits for answers. The time grows with each failure.
+const ROUND_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// How long the turn is kept for a client whose conditions failed, for each earlier loss.
+const KEPT_TURN: Duration = Duration::from_millis(5);
+
+/// A request that this node runs as the proposer.
+#[derive(Debug)]
+pub(in crate::coordinator) struct ProposalTask {
+    intent: Intent,
+    phase: Phase,
+    wake_at: Duration,
+    changes: Changes,
+    /// The next prepare needs a ballot above this one.
+    highest: Ballot,
+    failures: u32,
+    /// Why the last round failed.
+    rejection: Rejection,
+    /// The number of replicas that granted the last round. 0 until a round has shown that the lead is current.
+    acks: u32,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// Waits for the turn, or pauses after a failure.
+    Idle,
+    Preparing(Box<Round>, Ballot),
+    Accepting(Box<Acceptance>),
+    /// The request is answered, and the turn is kept for the client's next attempt.
+    KeepingTurn,
+}
+
+/// A round that writes.
+#[derive(Debug)]
+struct Acceptance {
+    round: Round,
+    lead: Lead,
+    writes: Writes,
+    /// Whether the first write has the changes of the request.
+    has_changes: bool,
+    /// Whether this node's store has the writes. Only then are the others asked.
+    is_stored: bool,
+}
+
+/// How far the changes of the request have come. The dot is that of the key, or of the journal if there are several keys.
+#[derive(Debug)]
+enum Changes {
+    Unproposed,
+    Proposed(Slice, Dot),
+    Chosen(Dot),
+}
+
+impl ProposalTask {
+    pub(super) fn begin(intent: Intent, env: &mut TaskEnv<'_, '_>) -> ProposalTask {
+        env.proposer.enter(env.id, &intent);
+        ProposalTask {
+            wake_at: intent.deadline,
+            intent,
+            phase: Phase::Idle,
+            changes: Changes::Unproposed,
+            highest: Ballot::default(),
+            failures: 0,
+            rejection: Rejection::Overloaded,
+            acks: 0,
+        }
+    }
+
+    pub(in crate::coordinator) fn next_timer(&self) -> Duration {
+        self.wake_at.min(self.intent.deadline)
+    }
+
+    pub(in crate::coordinator) fn on_turn(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        match env.proposer.take_lead(&self.intent, env.now()) {
+            Some(lead) => self.advance(lead, env),
+            None => self.prepare(self.intent.keys_to_read(), env),
+        }
+    }
+
+    pub(in crate::coordinator) fn on_reply(
+        &mut self,
+        node: NodeId,
+        reply: Reply,
+        env: &mut TaskEnv<'_, '_>,
+    ) -> Progress {
+        let round = match &mut self.phase {
+            Phase::Accepting(_) if matches!(reply, Reply::Accepted) => return self.ask_others(env),
+            Phase::Accepting(acceptance) => &mut acceptance.round,
+            Phase::Preparing(round, _) => round,
+            Phase::Idle | Phase::KeepingTurn => return Progress::Waiting,
+        };
+        round.on_reply(node, reply, env);
+        let is_granted = round.has_majority() && round.granted.contains(&env.me());
+        // Accepts and writes of one key do not depend on whether earlier values are chosen.
+        let needs_votes = !(round.keys.is_empty() || self.intent.is_write() && self.intent.keys.len() == 1);
+        if !round.may_succeed(env.me())
+            || !round.is_waiting()
+            || is_granted && (!needs_votes || round.is_unanimous())
+        {
+            return self.end_round(env);
+        }
+        // After a refusal, a higher ballot is likely to succeed sooner than a silent replica answers.
+        if is_granted || round.outvoted > Ballot::default() && !round.keys.is_empty() {
+            self.wake_at = self.wake_at.min(env.now() + GRACE * (1 + self.failures));
+        }
+        Progress::Waiting
+    }
+
+    pub(in crate::coordinator) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        match &self.phase {
+            Phase::KeepingTurn => self.leave(env),
+            Phase::Idle => self.prepare(self.intent.keys_to_read(), env),
+            Phase::Accepting(acceptance) if acceptance.has_changes && !acceptance.is_stored => {
+                let why = "the store of the replica that had the write did not answer in time".to_owned();
+                self.answer(Response::Unknown { acks: 0, why }, env)
+            }
+            Phase::Preparing(..) | Phase::Accepting(_) => self.end_round(env),
+        }
+    }
+
+    /// A new round, if there is time left and this node can still propose.
+    fn new_round(&self, env: &TaskEnv<'_, '_>) -> Result<Round, Rejection> {
+        if env.now() >= self.intent.deadline {
+            return Err(self.rejection.clone());
+        }
+        let round = Round::new(&self.intent, env)?;
+        if env.may_create_versions && round.voters.contains(&env.me()) {
+            Ok(round)
+        } else {
+            Err(cannot_propose())
+        }
+    }
+
+    fn wait_for_round(&mut self, env: &TaskEnv<'_, '_>) -> Progress {
+        self.wake_at = env.now() + ROUND_TIMEOUT * (1 + self.failures);
+        Progress::Waiting
+    }
+
+    fn prepare(&mut self, keys: Vec<Slice>, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let mut round = match self.new_round(env) {
+            Ok(round) => round,
+            Err(rejection) => return self.give_up(rejection, env),
+        };
+        self.highest = Ballot::at(env.out.now.wall_millis).max(self.highest.next());
+        round.prepare(Some(self.highest), keys, env);
+        self.phase = Phase::Preparing(Box::new(round), self.highest);
+        self.wait_for_round(env)
+    }
+
+    /// Continues with the lead that the round has won, or prepares again.
+    fn end_round(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let (mut round, lead) = match std::mem::replace(&mut self.phase, Phase::Idle) {
+            Phase::Preparing(round, ballot) => {
+                let lead = Lead::of(&round, ballot, env.me(), env.now());
+                (*round, lead)
+            }
+            Phase::Accepting(acceptance) => {
+                let Acceptance { round, mut lead, writes, .. } = *acceptance;
+                lead.on_chosen(&self.intent.group, writes);
+                (round, lead)
+            }
+            Phase::Idle | Phase::KeepingTurn => return Progress::Waiting,
+        };
+        round.close(env);
+        self.highest = self.highest.max(lead.ballot).max(round.outvoted);
+        if round.has_majority() && round.granted.contains(&env.me()) {
+            self.acks = round.quota.have(&round.granted) as u32;
+            return self.advance(lead, env);
+        }
+        (self.rejection, self.failures) = (round.rejection(), self.failures + 1);
+        if matches!(self.rejection, Rejection::Invalid(_)) {
+            return self.give_up(self.rejection.clone(), env);
+        }
+        if self.failures == 1 {
+            return self.prepare(self.intent.keys_to_read(), env);
+        }
+        // Two proposers must not interrupt each other for ever, so their pauses differ.
+        let random = (env.me().0 ^ self.highest.0).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+        self.wake_at = env.now() + Duration::from_micros(1 + random % (1000 << self.failures.min(7)));
+        Progress::Waiting
+    }
+
+    /// Begins the next round under a lead, or answers.
+    fn advance(&mut self, lead: Lead, env: &mut TaskEnv<'_, '_>) -> Progress {
+        self.highest = self.highest.max(lead.ballot);
+        if lead.epoch != env.view.epoch && protected!(env.config, VoteEpochs) {
+            return self.prepare(self.intent.keys_to_read(), env);
+        }
+        if let Changes::Proposed(key, dot) = &self.changes {
+            if lead.held(key).is_none_or(|held| held.dot != *dot) {
+                let why = "another replica took over the key meanwhile".to_owned();
+                return self.answer(Response::Unknown { acks: 1, why }, env);
+            }
+            if lead.get(key).is_some_and(|register| register.is_chosen) {
+                self.changes = Changes::Chosen(*dot);
+            }
+        }
+        let may_propose = matches!(self.changes, Changes::Unproposed);
+        match lead.next_round(&self.intent, may_propose, env.out.now.wall_millis) {
+            Err(rejection) => self.give_up(rejection, env),
+            Ok(NextRound::Prepare(keys)) => self.prepare(keys, env),
+            Ok(NextRound::Propose(writes)) => self.accept(lead, writes, true, env),
+            Ok(NextRound::Confirm(writes)) => {
+                let has_changes = matches!(&self.changes, Changes::Proposed(key, _) if *key == writes[0].0);
+                self.accept(lead, writes, has_changes, env)
+            }
+            Ok(NextRound::Complete(writes)) => self.accept(lead, writes, false, env),
+            // The lead is from an earlier request, and another replica may have written since.
+            Ok(NextRound::None) if self.acks == 0 => self.prepare(self.intent.keys_to_read(), env),
+            Ok(NextRound::None) => self.finish(lead, env),
+        }
+    }
+
+    /// Asks this node's store to accept writes.
+    fn accept(
+        &mut self,
+        lead: Lead,
+        writes: Writes,
+        has_changes: bool,
+        env: &mut TaskEnv<'_, '_>,
+    ) -> Progress {
+        let mut round = match self.new_round(env) {
+            Ok(round) => round,
+            Err(rejection) => return self.give_up(rejection, env),
+        };
+        let expected = Some(writes.iter().map(|(key, _)| lead.get(key)?.own).collect());
+        round.ask(env.me(), Vote::Accept { ballot: lead.ballot, writes: writes.clone(), expected }, env);
+        self.phase =
+            Phase::Accepting(Box::new(Acceptance { round, lead, writes, has_changes, is_stored: false }));
+        self.wake_at = self.intent.deadline;
+        Progress::Waiting
+    }
+
+    /// Sends the writes that this node's store has accepted to the other replicas.
+    fn ask_others(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let Phase::Accepting(acceptance) = &mut self.phase else { return Progress::Waiting };
+        let Acceptance { round, lead, writes, has_changes, is_stored } = &mut **acceptance;
+        let (keyspace, group, ballot, me) =
+            (self.intent.keyspace(), &self.intent.group, lead.ballot, env.me());
+        *is_stored = true;
+        if *has_changes {
+            let key = &writes[0].0;
+            self.changes = Changes::Proposed(key.clone(), ballot.dot(group.hash(), 0, key));
+        }
+        let replicas = env.view.replicas(keyspace, group.key()).into_all();
+        for node in replicas
+            .into_iter()
+            .chain(env.view.next_replicas(keyspace, group.key()))
+            .filter(|node| *node != me)
+        {
+            match round.voters.contains(&node) {
+                true => round.ask(node, Vote::Accept { ballot, writes: writes.clone(), expected: None }, env),
+                false => copy_to(node, &self.intent, ballot, writes, env),
+            }
+        }
+        self.wait_for_round(env)
+    }
+
+    /// Answers once nothing is left to write.
+    fn finish(&mut self, lead: Lead, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let response = match self.changes {
+            Changes::Chosen(dot) => self.intent.written(dot, self.acks),
+            _ => {
+                let held = self.intent.keys.iter().map(|key| lead.held(&key.key));
+                self.intent.unchanged(held, self.acks, env.out.now.wall_millis)
+            }
+        };
+        env.proposer.keep_lead(&self.intent, lead);
+        match (&self.intent.request.operation, &response) {
+            (&Operation::Atomic { losses, .. }, Response::Scanned { .. }) if losses > 0 => {
+                env.respond(&self.intent.requester, response);
+                env.proposer.keep_turn(&self.intent);
+                (self.phase, self.wake_at) =
+                    (Phase::KeepingTurn, env.now() + KEPT_TURN * u32::from(losses).pow(2));
+                Progress::Waiting
+            }
+            _ => self.answer(response, env),
+        }
+    }
+
+    /// Answers without further rounds. The next request for the group completes what is left.
+    fn give_up(&mut self, rejection: Rejection, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let response = match self.changes {
+            Changes::Unproposed => Response::Rejected(rejection),
+            Changes::Proposed(..) => {
+                Response::Unknown { acks: 1, why: "no majority voted for it in time".to_owned() }
+            }
+            Changes::Chosen(dot) => self.intent.written(dot, self.acks),
+        };
+        self.answer(response, env)
+    }
+
+    fn answer(&self, response: Response, env: &mut TaskEnv<'_, '_>) -> Progress {
+        env.respond(&self.intent.requester, response);
+        self.leave(env)
+    }
+
+    fn leave(&self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        env.proposer.leave(env.id, &self.intent);
+        Progress::Done
+    }
+}
+
+/// Gives the writes of a ballot to a node that stores the keys but cannot vote: at once, or later as hints.
+fn copy_to(node: NodeId, intent: &Intent, ballot: Ballot, writes: &Writes, env: &mut TaskEnv<'_, '_>) {
+    let (view, keyspace) = (env.view, intent.keyspace());
+    let Some(address) = view.address(node) else { return };
+    for (index, (key, change)) in writes.iter().enumerate() {
+        let sibling = sibling_of(change.clone(), ballot.dot(intent.group.hash(), index, key));
+        let set = SiblingSet::from_parts(VectorClock::new(), vec![sibling]);
+        if view.is_reachable(node) {
+            // Nobody waits for the answer: anti-entropy finds what is lost.
+            let question = env.out.question(Component::Coordinator);
+            env.out.send(address, Message::known(question, keyspace, key.clone(), set, false));
+        } else {
+            env.handoff.store_hint(node, keyspace, key, &set, env.config, env.out);
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! [`VoteReadTask`]: a linearizable read in one round trip.
+//!
+//! If a majority has voted for the same values, these are chosen. No later ones were chosen before the read began, because one of
+//! these replicas would have them. In any other case the read becomes a proposal.
+
+use super::intent::Intent;
+use super::propose;
+use super::round::{GRACE, Round};
+use crate::causality::Sibling;
+use crate::coordinator::Reply;
+use crate::coordinator::task::{Progress, TaskEnv};
+use crate::id::NodeId;
+use std::time::Duration;
+
+/// A read that waits for the votes of the replicas.
+#[derive(Debug)]
+pub(in crate::coordinator) struct VoteReadTask {
+    intent: Intent,
+    round: Round,
+    propose_at: Duration,
+}
+
+impl VoteReadTask {
+    pub(super) fn begin(intent: Intent, mut round: Round, env: &mut TaskEnv<'_, '_>) -> VoteReadTask {
+        round.prepare(None, intent.keys_to_read(), env);
+        VoteReadTask { propose_at: env.now() + intent.request.timeout / 2, intent, round }
+    }
+
+    pub(in crate::coordinator) fn next_timer(&self) -> Duration {
+        self.propose_at
+    }
+
+    pub(in crate::coordinator) fn on_reply(
+        &mut self,
+        node: NodeId,
+        reply: Reply,
+        env: &mut TaskEnv<'_, '_>,
+    ) -> Progress {
+        self.round.on_reply(node, reply, env);
+        let (tally, keys) = (&self.round.tally, self.intent.keys.len());
+        let journal = self.intent.group.journal().and_then(|_| tally.newest(keys));
+        if self.round.is_unanimous() && journal.is_none_or(Sibling::is_tombstone) {
+            let (held, replied) = ((0..keys).map(|key| tally.newest(key)), self.round.granted.len() as u32);
+            let response = self.intent.unchanged(held, replied, env.out.now.wall_millis);
+            env.respond(&self.intent.requester, response);
+            self.round.close(env);
+            return Progress::Done;
+        }
+        if !self.round.is_waiting() {
+            return self.on_timer(env);
+        }
+        if self.round.has_majority() {
+            self.propose_at = self.propose_at.min(env.now() + GRACE);
+        }
+        Progress::Waiting
+    }
+
+    pub(in crate::coordinator) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        self.round.close(env);
+        propose(self.intent.clone(), env).map_or(Progress::Done, |task| Progress::ReplacedBy(Box::new(task)))
+    }
+}

@@ -1,0 +1,143 @@
+//! [`Round`]: one question to the replicas of a group, and their answers.
+
+use super::intent::Intent;
+use crate::consensus::{Ballot, Tally};
+use crate::coordinator::Reply;
+use crate::coordinator::read::refusal_text;
+use crate::coordinator::task::TaskEnv;
+use crate::id::NodeId;
+use crate::message::{Message, QuestionId, Refusal};
+use crate::request::{Level, Quota, Rejection};
+use crate::store::{KeyspaceId, StoreFailure, Vote};
+use esker::Slice;
+use std::time::Duration;
+
+/// How long to wait for further replicas once a majority has answered, but has not voted for the same values. Their answers may
+/// save a write.
+pub(super) const GRACE: Duration = Duration::from_millis(20);
+
+/// One question to the replicas of a group.
+#[derive(Debug)]
+pub(super) struct Round {
+    keyspace: KeyspaceId,
+    pub(super) epoch: u64,
+    /// A majority; while keys move, one of each ring.
+    pub(super) quota: Quota,
+    /// The replicas that can vote.
+    pub(super) voters: Vec<NodeId>,
+    waiting: Vec<(NodeId, QuestionId)>,
+    /// The replicas that did what they were asked.
+    pub(super) granted: Vec<NodeId>,
+    /// The keys that are read, and their records.
+    pub(super) keys: Vec<Slice>,
+    pub(super) tally: Tally,
+    /// The highest ballot in a refusal.
+    pub(super) outvoted: Ballot,
+    pub(super) refusal: Option<Refusal>,
+}
+
+impl Round {
+    /// A round in which nobody is asked yet. Fails if no majority is available.
+    pub(super) fn new(intent: &Intent, env: &TaskEnv<'_, '_>) -> Result<Round, Rejection> {
+        let keyspace = intent.keyspace();
+        let replicas = env.view.replicas(keyspace, intent.group.key());
+        let quota =
+            env.view.quota(Level::Quorum, &replicas).ok().filter(|_| env.view.is_linearizable(keyspace));
+        let quota = quota.ok_or_else(|| Rejection::Invalid("the keyspace is not linearizable".to_owned()))?;
+        let mut voters = replicas.into_all();
+        voters.retain(|node| env.view.is_readable(*node));
+        if !quota.is_met(&voters) {
+            let (have, need) = (quota.have(&voters) as u32, quota.need() as u32);
+            let why = "a linearizable keyspace needs a majority, and the others are down, unreachable, or being rebuilt";
+            return Err(Rejection::Unavailable { have, need, why: why.to_owned() });
+        }
+        Ok(Round {
+            keyspace,
+            epoch: env.view.epoch,
+            quota,
+            voters,
+            waiting: Vec::new(),
+            granted: Vec::new(),
+            keys: Vec::new(),
+            tally: Tally::new(0),
+            outvoted: Ballot::default(),
+            refusal: None,
+        })
+    }
+
+    /// Reads keys from all voters. With a ballot, they promise it first.
+    pub(super) fn prepare(&mut self, ballot: Option<Ballot>, keys: Vec<Slice>, env: &mut TaskEnv<'_, '_>) {
+        for node in self.voters.clone() {
+            self.ask(node, Vote::Prepare { ballot, keys: keys.clone() }, env);
+        }
+        (self.tally, self.keys) = (Tally::new(keys.len()), keys);
+    }
+
+    pub(super) fn ask(&mut self, node: NodeId, vote: Vote, env: &mut TaskEnv<'_, '_>) {
+        env.ask(node, |question| {
+            self.waiting.push((node, question));
+            Message::Vote { question, keyspace: self.keyspace, epoch: self.epoch, vote }
+        });
+    }
+
+    /// Records the final answer of a replica.
+    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) {
+        self.waiting.retain(|(other, _)| *other != node);
+        let refusal = match reply {
+            Reply::Write(Ok(())) => return self.granted.push(node),
+            Reply::Page(Ok(page)) if page.is_whole() => {
+                self.tally.add(node, page.records.into_iter().map(|record| record.set).collect());
+                self.granted = self.tally.nodes();
+                return;
+            }
+            Reply::Page(Ok(page)) => {
+                page.unreadable.iter().for_each(|key| env.heal(self.keyspace, key, node));
+                Refusal::Store(StoreFailure::Unreadable("it is being healed".to_owned()))
+            }
+            Reply::Page(Err(refusal)) | Reply::Write(Err(refusal)) => refusal,
+            Reply::VersionFailed(failure) => Refusal::Store(failure),
+            _ => return,
+        };
+        if let Refusal::Store(StoreFailure::Outvoted(ballot)) = refusal {
+            self.outvoted = self.outvoted.max(ballot);
+        }
+        self.refusal = Some(refusal);
+    }
+
+    pub(super) fn has_majority(&self) -> bool {
+        self.quota.is_met(&self.granted)
+    }
+
+    /// Whether a majority has voted for the newest writes of all keys that were read.
+    pub(super) fn is_unanimous(&self) -> bool {
+        self.quota.is_met(&self.tally.voters(0..self.keys.len()))
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Whether a majority that includes this node has granted the request, or still may.
+    pub(super) fn may_succeed(&self, me: NodeId) -> bool {
+        let waiting = self.waiting.iter().map(|(node, _)| *node);
+        let possible: Vec<NodeId> = waiting.chain(self.granted.iter().copied()).collect();
+        possible.contains(&me) && self.quota.is_met(&possible)
+    }
+
+    /// Why the round has no majority.
+    pub(super) fn rejection(&self) -> Rejection {
+        let (have, need) = (self.quota.have(&self.granted) as u32, self.quota.need() as u32);
+        match &self.refusal {
+            Some(Refusal::Store(StoreFailure::TooLong(what))) => Rejection::Invalid(what.clone()),
+            Some(refusal) => Rejection::Unavailable { have, need, why: refusal_text(refusal) },
+            None => Rejection::Timeout { have, need },
+        }
+    }
+
+    /// Drops the open questions, so that a later round does not count their answers.
+    pub(super) fn close(&mut self, env: &mut TaskEnv<'_, '_>) {
+        for (_, question) in self.waiting.drain(..) {
+            env.questions.remove(&question);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! The value of a journal: the changes of several keys that take effect together. See [`crate::consensus`].
+//!
+//! ```text
+//! ┌───────────┬──────────────┬─────┬────────┬────────────┬───────┐
+//! │ version 1 │ count varint │ key │ kind 1 │ expires at │ value │ ... count times
+//! └───────────┴──────────────┴─────┴────────┴────────────┴───────┘
+//! ```
+//! The kind is 0 for a delete, 1 for a value, and 2 for a value that expires. Only 2 has a time, a varint of milliseconds since
+//! 1970. Keys and values begin with their length, a varint.
+
+use super::operation::Change;
+use super::reader::{Reader, put_varint};
+use crate::causality::{Dot, Sibling};
+use crate::consensus::is_of_ballot;
+use esker::Slice;
+
+const VERSION: u8 = 1;
+
+pub(crate) fn encode(changes: &[(Slice, Change)]) -> Slice {
+    let put_bytes = |out: &mut Vec<u8>, bytes: &[u8]| {
+        put_varint(out, bytes.len() as u64);
+        out.extend_from_slice(bytes);
+    };
+    let mut out = vec![VERSION];
+    put_varint(&mut out, changes.len() as u64);
+    for (key, change) in changes {
+        put_bytes(&mut out, key);
+        match change {
+            Change::Delete => out.push(0),
+            Change::Put { value, expires_at } => {
+                out.push(1 + u8::from(expires_at.is_some()));
+                expires_at.iter().for_each(|at| put_varint(&mut out, *at));
+                put_bytes(&mut out, value);
+            }
+        }
+    }
+    Slice::from(out)
+}
+
+/// Returns `None` if the bytes are no journal.
+pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(Slice, Change)>> {
+    let slice = |reader: &mut Reader<'_>| {
+        let len = reader.count(1)?;
+        reader.take(len).map(Slice::copy_from)
+    };
+    let mut reader = Reader::new(bytes);
+    reader.u8().filter(|&version| version == VERSION)?;
+    let mut changes = Vec::new();
+    for _ in 0..reader.count(2)? {
+        let key = slice(&mut reader)?;
+        let change = match reader.u8()? {
+            0 => Change::Delete,
+            1 => Change::Put { expires_at: None, value: slice(&mut reader)? },
+            2 => Change::Put { expires_at: Some(reader.varint()?), value: slice(&mut reader)? },
+            _ => return None,
+        };
+        changes.push((key, change));
+    }
+    (reader.left() == 0).then_some(changes)
+}
+
+/// Whether the change in a journal replaces what its key holds. Single nodes and other conflict modes do not read journals, so
+/// their later writes stay.
+pub(crate) fn replaces(journal: Dot, held: Option<&Sibling>) -> bool {
+    held.is_none_or(|held| is_of_ballot(held.dot) || held.dot.counter < journal.counter)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_journal_has_the_specified_bytes() {
+        let slice = |text: &str| Slice::copy_from(text.as_bytes());
+        let put = |value, expires_at| Change::Put { value: slice(value), expires_at };
+        let changes = vec![
+            (slice("a"), Change::Delete),
+            (slice("b"), put("", None)),
+            (slice("c"), put("v", Some(300))),
+        ];
+        let bytes = b"\x01\x03\x01a\x00\x01b\x01\x00\x01c\x02\xac\x02\x01v";
+        assert_eq!(&encode(&changes)[..], bytes);
+        assert_eq!(decode(bytes), Some(changes));
+        assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_none()));
+    }
+}
