@@ -190,7 +190,7 @@ impl World {
             return;
         }
         let Some(process) = &self.machines[machine].process else { return };
-        let subject = Subject::of(self, &operation);
+        let subject = Subject::of(self, &operation).filter(|_| !self.plan.is_linearizable());
         let before = match &subject {
             Some(subject) if subject.created_versions => subject.before(&process.store),
             _ => None,

@@ -223,6 +223,8 @@ pub(crate) struct Violation {
 /// Everything in a schedule that checkers need.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
+    /// The history of a linearizable keyspace. Its writes are recorded only here.
+    pub(crate) atomic: Option<crate::atomic::AtomicClients>,
     pub(crate) keys: Vec<KeyFacts>,
     pub(crate) writes: BTreeMap<OpId, Write>,
     pub(crate) reads: Vec<Read>,

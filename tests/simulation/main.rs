@@ -8,6 +8,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod atomic;
 mod budget;
 mod checkers;
 mod copies;
@@ -16,6 +17,7 @@ mod faults;
 mod gone_for_good;
 mod history;
 mod leavers;
+mod linearizable;
 mod machine;
 mod network;
 mod plan;
@@ -165,12 +167,21 @@ fn is_noticed(protection: Protection, focus: Focus, by: &[&str]) {
 /// saves time. If the behaviour of nodes changes, other seeds may be better. `--nocapture` prints them, `ESKER_SIM_FIRST` and
 /// `ESKER_SIM_SCHEDULES` search others.
 fn is_noticed_from(begin: u64, protection: Protection, focus: Focus, by: &[&str]) {
+    is_noticed_in(begin, protection, by, |seed, unprotected| Plan::with(seed, focus, unprotected));
+}
+
+fn is_noticed_in(
+    begin: u64,
+    protection: Protection,
+    by: &[&str],
+    plan: impl Fn(u64, Option<Protection>) -> Plan + Sync,
+) {
     // Runs in small batches, so that little runs after the first violation.
     const PIECE: u64 = 4;
     let begin = from_environment("ESKER_SIM_FIRST").unwrap_or(begin);
     let patience = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(PATIENCE);
     for first in (begin..begin + patience).step_by(PIECE as usize) {
-        let report = run_many(first, PIECE, |seed| Plan::with(seed, focus, Some(protection)));
+        let report = run_many(first, PIECE, |seed| plan(seed, Some(protection)));
         let noticed =
             |violations: &[Violation]| violations.iter().any(|violation| by.contains(&violation.checker));
         let Some((seed, violations)) = report.failing.iter().find(|(_, violations)| noticed(violations))
@@ -181,7 +192,7 @@ fn is_noticed_from(begin: u64, protection: Protection, focus: Focus, by: &[&str]
         for violation in violations.iter().filter(|violation| by.contains(&violation.checker)).take(3) {
             println!("    {}: {}", violation.checker, violation.what);
         }
-        let (sound, _) = run_seed(Plan::with(*seed, focus, None));
+        let (sound, _) = run_seed(plan(*seed, None));
         assert!(sound.is_empty(), "seed {seed} fails with {protection:?} too: {sound:?}");
         return;
     }

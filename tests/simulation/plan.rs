@@ -261,6 +261,10 @@ pub(crate) struct MachinePlan {
 }
 
 impl Plan {
+    pub(crate) fn is_linearizable(&self) -> bool {
+        self.mode == ConflictMode::Linearizable
+    }
+
     /// The plan for a seed.
     pub(crate) fn of(seed: u64) -> Plan {
         let plan = Plan::with(seed, FOCUSES[(seed % FOCUSES.len() as u64) as usize], None);

@@ -63,7 +63,11 @@ impl World {
         }
         let machine = running[self.clients.prefers(client, running.len())];
         let wall_millis = self.machines[machine].moment(self.now).wall_millis;
-        let wanted = self.clients.next(client, wall_millis);
+        let mut wanted = self.clients.next(client, wall_millis);
+        if let Some(atomic) = &self.history.atomic {
+            let writes = wanted.request.operation.is_write();
+            wanted.request.operation = atomic.operation(wanted.op, wanted.key, writes, &mut self.random);
+        }
         self.ask(Some(client), wanted.op, wanted.key, machine, wanted.request);
     }
 
@@ -80,7 +84,11 @@ impl World {
         self.trace
             .note(now, || format!("client {client:?} asks machine {machine}: {op} {}", short(&request)));
         let who = client.unwrap_or(usize::MAX);
+        if let Some(atomic) = &mut self.history.atomic {
+            atomic.on_request(op, &request, now);
+        }
         let read = match &request.operation {
+            Operation::Atomic { .. } => None,
             Operation::Write { change, context, .. } => {
                 let value = match change {
                     Change::Put { value, .. } => Some((value_hash(value), value.len())),
@@ -141,6 +149,13 @@ impl World {
     /// Handles an answer.
     pub(crate) fn answered(&mut self, machine: MachineId, op: OpId, response: Response) {
         self.trace.note(self.now, || format!("machine {machine} answers {op}: {}", short(&response)));
+        if let Some(atomic) = &mut self.history.atomic {
+            atomic.on_response(op, &response, self.now);
+            if self.requests.waiting.get(&op).is_none_or(|waiting| waiting.read.is_none()) {
+                let client = self.requests.waiting.remove(&op).and_then(|waiting| waiting.client);
+                return self.next_turn(client);
+            }
+        }
         if let Some(clear) = self.history.clears.iter_mut().find(|clear| clear.id == op) {
             clear.ret = Some(self.now);
             clear.outcome = match response {

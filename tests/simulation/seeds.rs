@@ -47,7 +47,7 @@ impl EventCounts {
             writes.values().filter(|write| is_it(&write.outcome)).count() as u64
         };
         let found = reads.iter().filter(|read| read.found().is_some()).count() as u64;
-        EventCounts {
+        let mut counts = EventCounts {
             events: ended.events,
             faults: ended.faults,
             reads: found,
@@ -59,7 +59,14 @@ impl EventCounts {
             removed: ended.history.removed,
             leaves: ended.history.leaves,
             resizes: ended.history.resizes,
+        };
+        if let Some(atomic) = &ended.history.atomic {
+            counts.reads = atomic.count(|call| call.ended.is_some() && call.wrote.is_empty());
+            counts.acknowledged = atomic.count(|call| call.ended.is_some() && !call.wrote.is_empty());
+            counts.unknown = atomic.count(|call| call.ended.is_none() && !call.wrote.is_empty());
+            counts.rejected = atomic.rejected;
         }
+        counts
     }
 
     fn add(&mut self, other: EventCounts) {

@@ -43,8 +43,9 @@ impl Clients {
     pub(crate) fn new(plan: &Plan, random: &mut Random) -> Clients {
         let clients =
             (0..plan.clients).map(|_| Client { random: random.fork(), contexts: BTreeMap::new() }).collect();
-        let keys =
-            (0..plan.hot_keys + plan.cold_keys).map(|key| Slice::from(format!("key/{key}").into_bytes()));
+        let name =
+            |key| if plan.is_linearizable() { crate::atomic::key_name(key) } else { format!("key/{key}") };
+        let keys = (0..plan.hot_keys + plan.cold_keys).map(|key| Slice::from(name(key).into_bytes()));
         Clients { plan: plan.clone(), clients, keys: keys.collect(), last_op: 0 }
     }
 

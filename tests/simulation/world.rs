@@ -3,6 +3,7 @@
 //! Time is virtual: it jumps from one event to the next. Events at the same time happen in the order in which they were
 //! scheduled. The seed determines everything.
 
+use crate::atomic::AtomicClients;
 use crate::budget::Budget;
 use crate::faults::FaultEnd;
 use crate::history::{History, KeyFacts, KeyIndex, MachineId, OpId, Violation};
@@ -131,6 +132,7 @@ impl World {
         let name = |key: &esker::Slice| String::from_utf8_lossy(key).into_owned();
         let facts = |key| KeyFacts { name: name(key), mode: plan.mode, replicas: Vec::new() };
         let keys = clients.keys().iter().map(facts).collect();
+        let atomic = plan.is_linearizable().then(|| AtomicClients::new(clients.keys()));
         World {
             random,
             now: Duration::ZERO,
@@ -146,7 +148,7 @@ impl World {
             holders: BTreeMap::new(),
             confirmed: BTreeMap::new(),
             synced: BTreeMap::new(),
-            history: History { keys, ..History::default() },
+            history: History { keys, atomic, ..History::default() },
             trace: Trace::new(keep),
             replaces_disks: false,
             left: BTreeMap::new(),

@@ -7,6 +7,7 @@ pub mod counting;
 pub mod fuzz;
 pub mod held;
 pub mod hooks;
+pub mod linearizability;
 pub mod model;
 pub mod op;
 pub mod run;

@@ -6,8 +6,10 @@
 mod level;
 #[allow(clippy::module_inception, reason = "the main type has the name of its module")]
 mod request;
+mod session;
 #[cfg(test)]
 mod tests;
 
 pub use level::{Impossible, Level, Quota, majority};
 pub use request::{AtomicKey, Condition, Operation, Rejection, Request, Response, Version};
+pub use session::{PendingToken, SessionToken};

@@ -179,9 +179,9 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     ),
     option!(
         "conflicts",
-        "causal or last_write_wins",
+        "causal, last_write_wins or linearizable",
         "Concurrent writes in a cluster that this node begins: `causal` keeps all as siblings, \
-         `last_write_wins` loses all but one.",
+         `last_write_wins` loses all but one, `linearizable` orders them.",
         |c, v| value::conflicts(v.text()?).map(|m| c.conflicts = m),
         |c| value::show_conflicts(c.conflicts)
     ),

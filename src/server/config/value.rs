@@ -58,8 +58,11 @@ pub(crate) fn path(text: &str) -> Result<String, InvalidValue> {
     }
 }
 
-const CONFLICTS: [(&str, ConflictMode); 2] =
-    [("causal", ConflictMode::Causal), ("last_write_wins", ConflictMode::LastWriteWins)];
+const CONFLICTS: [(&str, ConflictMode); 3] = [
+    ("causal", ConflictMode::Causal),
+    ("last_write_wins", ConflictMode::LastWriteWins),
+    ("linearizable", ConflictMode::Linearizable),
+];
 
 pub(crate) fn conflicts(text: &str) -> Result<ConflictMode, InvalidValue> {
     choose(text, &CONFLICTS)

@@ -9,6 +9,7 @@ mod cursors;
 mod databases;
 mod expiry;
 mod glob;
+mod group_locks;
 mod locks;
 mod plain;
 mod replicated;

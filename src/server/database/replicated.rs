@@ -3,6 +3,7 @@
 //! If the node is alone in its cluster, its store has the only copy. Then commands use the store directly, and read-modify-writes
 //! are atomic. Otherwise requests go to the node, which coordinates them.
 
+use super::group_locks::GroupLocks;
 use super::value::{StoredValue, now_ms};
 use crate::node::NodeHandle;
 use esker::{Commit, Durability, Slice};
@@ -24,7 +25,8 @@ pub(crate) struct ReplicatedKeyspace {
     pub(crate) node: NodeHandle,
     name: String,
     pub(super) durability: Durability,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) group_locks: GroupLocks,
 }
 
 impl ReplicatedKeyspace {
@@ -34,7 +36,13 @@ impl ReplicatedKeyspace {
         durability: Durability,
         timeout: Duration,
     ) -> ReplicatedKeyspace {
-        ReplicatedKeyspace { node, name: name.to_owned(), durability, timeout }
+        ReplicatedKeyspace {
+            node,
+            name: name.to_owned(),
+            durability,
+            timeout,
+            group_locks: GroupLocks::default(),
+        }
     }
 
     /// The same keyspace, with synced writes.
@@ -50,6 +58,11 @@ impl ReplicatedKeyspace {
     /// The id of the keyspace, if this node's store has the only copy.
     pub(crate) fn single_copy(&self) -> Option<KeyspaceId> {
         self.node.single_copy(&self.name)
+    }
+
+    /// The id of the keyspace, if it is linearizable and other nodes take part.
+    pub(crate) fn by_consensus(&self) -> Option<KeyspaceId> {
+        self.node.by_consensus(&self.name)
     }
 
     /// Whether this node's store has every key, apart from writes that have not arrived yet. That is so if each key has a replica

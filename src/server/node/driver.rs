@@ -25,7 +25,7 @@ use esker_cluster::causality::Sibling;
 use esker_cluster::formation;
 use esker_cluster::message::Message;
 use esker_cluster::request::{Rejection, Request, Response};
-use esker_cluster::store::{Change, StoreFailure, StoreOperation};
+use esker_cluster::store::{Change, StoreFailure, StoreOperation, Vote};
 use esker_cluster::{Effect, Event, Moment, Node, NodeConfig, NodeId, Notice, RequestId, Ticket};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt;
@@ -402,6 +402,9 @@ impl Driver {
         let bytes = match operation {
             StoreOperation::Mint { change: Change::Put { value, .. }, .. } => value.len(),
             StoreOperation::Mint { .. } => 0,
+            StoreOperation::Vote { vote: Vote::Accept { writes, .. }, .. } => {
+                writes.iter().map(|(_, change)| change.value_len()).sum()
+            }
             StoreOperation::Join { set, .. } => {
                 set.siblings().iter().filter_map(Sibling::bytes).map(|bytes| bytes.len()).sum()
             }

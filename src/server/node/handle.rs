@@ -11,7 +11,7 @@ use esker::Slice;
 use esker_cluster::ClusterState;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::message::encoding::{MalformedMessage, decode_shared};
-use esker_cluster::request::{Request, Response};
+use esker_cluster::request::{PendingToken, Request, Response, SessionToken};
 use esker_cluster::store::{KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
 use esker_cluster::{Event, NodeStatus};
 use std::fmt;
@@ -166,6 +166,26 @@ impl NodeHandle {
     pub fn single_copy(&self, name: &str) -> Option<KeyspaceId> {
         let view = self.view.borrow();
         view.keyspace(name).filter(|_| view.is_alone()).map(|keyspace| keyspace.id)
+    }
+
+    /// The id of the keyspace of this name, if it is linearizable and other nodes take part.
+    pub(crate) fn by_consensus(&self, name: &str) -> Option<KeyspaceId> {
+        let view = self.view.borrow();
+        let has_others = || view.state.as_ref().is_some_and(|state| state.members.len() > 1);
+        view.keyspace(name)
+            .filter(|keyspace| keyspace.mode == ConflictMode::Linearizable && has_others())
+            .map(|keyspace| keyspace.id)
+    }
+
+    /// Makes a request keep the guarantees of a session. Linearizable keyspaces keep them anyway.
+    pub(crate) fn in_session(&self, token: SessionToken, request: &mut Request) -> PendingToken {
+        let is_it = |keyspace: &KeyspaceDefinition| {
+            keyspace.id == request.keyspace && keyspace.mode == ConflictMode::Linearizable
+        };
+        match self.cluster_state().is_some_and(|state| state.keyspaces.iter().any(is_it)) {
+            true => token.unused(),
+            false => token.apply(request),
+        }
     }
 
     /// Receives messages from another node. Waits while too many earlier messages are not handled yet.

@@ -1,6 +1,6 @@
 //! Where the response to a request goes, and what it is if the node stops first.
 
-use esker_cluster::request::{Operation, Rejection, Request, Response};
+use esker_cluster::request::{Rejection, Request, Response};
 use std::sync::Arc;
 
 /// The reason that callers get from a stopped node.
@@ -16,7 +16,7 @@ pub(super) fn interrupted(is_write: bool) -> Response {
 }
 
 pub(super) fn is_write(request: &Request) -> bool {
-    matches!(request.operation, Operation::Write { .. })
+    request.operation.is_write()
 }
 
 /// Takes the response to a request. It runs in the driver's task and must not block.
@@ -83,6 +83,7 @@ mod tests {
     use super::*;
     use esker::{Durability, Slice};
     use esker_cluster::request::Level;
+    use esker_cluster::request::Operation;
     use esker_cluster::store::{Change, KeyspaceId};
     use std::sync::Mutex;
     use std::time::Duration;

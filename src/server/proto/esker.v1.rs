@@ -58,7 +58,7 @@ pub struct PutRequest {
     #[prost(bytes = "bytes", tag = "3")]
     pub value: ::prost::bytes::Bytes,
     /// If set: a context from an earlier answer for this key. The write replaces the values that it covers, and no others. Otherwise
-    /// it replaces the values that the first replica has.
+    /// it replaces the values that the first replica has. In a linearizable keyspace, a write with a context is a compare-and-set.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub context: ::core::option::Option<::prost::bytes::Bytes>,
     /// If set: the time to live in milliseconds. At least 1.
@@ -197,6 +197,8 @@ pub mod rejected {
         Invalid = 6,
         /// The node does not accept requests yet, or is stopping.
         NotReady = 7,
+        /// The keyspace is linearizable, and the key has changed since the answer that had this context.
+        Conflict = 8,
     }
     impl Reason {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -213,6 +215,7 @@ pub mod rejected {
                 Self::TooManySiblings => "REASON_TOO_MANY_SIBLINGS",
                 Self::Invalid => "REASON_INVALID",
                 Self::NotReady => "REASON_NOT_READY",
+                Self::Conflict => "REASON_CONFLICT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -226,6 +229,7 @@ pub mod rejected {
                 "REASON_TOO_MANY_SIBLINGS" => Some(Self::TooManySiblings),
                 "REASON_INVALID" => Some(Self::Invalid),
                 "REASON_NOT_READY" => Some(Self::NotReady),
+                "REASON_CONFLICT" => Some(Self::Conflict),
                 _ => None,
             }
         }
@@ -793,6 +797,9 @@ pub mod esker_client {
     use tonic::codegen::http::Uri;
     /// The service for clients. Any node accepts any request.
     ///
+    /// Get, Put and Delete take a session token in the header `esker-session`, and return the next one in the same header. Begin with
+    /// `0`. Reads then return at least what earlier calls of the session wrote or read, at any level.
+    ///
     /// The result of a request is in its answer, and never in the gRPC status. If a call ends with a status other than OK, it was either
     /// refused before anything was done, or interrupted. These mean that it was refused:
     /// - UNAUTHENTICATED: the node needs a user and a password, in the header `authorization: Basic ...`.
@@ -1017,6 +1024,9 @@ pub mod esker_server {
         ) -> std::result::Result<tonic::Response<super::StatusAnswer>, tonic::Status>;
     }
     /// The service for clients. Any node accepts any request.
+    ///
+    /// Get, Put and Delete take a session token in the header `esker-session`, and return the next one in the same header. Begin with
+    /// `0`. Reads then return at least what earlier calls of the session wrote or read, at any level.
     ///
     /// The result of a request is in its answer, and never in the gRPC status. If a call ends with a status other than OK, it was either
     /// refused before anything was done, or interrupted. These mean that it was refused:

@@ -219,7 +219,7 @@ impl Connection {
                         keys = read => keys,
                         () = wait_until_killed(&self.session.client) => Err(ErrorReply::STOPPING),
                     };
-                    pipeline.add_read_keys(keys, &mut self.session);
+                    pipeline.resume(keys, &self.server, &mut self.session);
                 }
                 Pause::InputEmpty => break,
                 Pause::Close => return Some(End::Closed),

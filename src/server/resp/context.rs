@@ -4,10 +4,12 @@
 //! There are three kinds of access: [`read`](CommandContext::read); the blind write [`put`](CommandContext::put); and
 //! read-modify-writes, such as [`modify`](CommandContext::modify) and [`delete`](CommandContext::delete). On a single copy nobody
 //! else writes the key between the read and the write. On several copies, commands that need this are refused. For the others, a
-//! concurrent write is kept as a sibling, unless the keyspace has the mode `last_write_wins`.
+//! concurrent write is kept as a sibling, unless the keyspace has the mode `last_write_wins`. On linearizable keyspaces, such
+//! commands run on a workspace; see [`super::linearizable`].
 
 use super::command::Command;
 use super::error_reply::ErrorReply;
+use super::linearizable::Attempt;
 use super::node_requests::NodeRequests;
 use super::parse::Args;
 use super::replicated::FetchedKeys;
@@ -26,7 +28,21 @@ use std::sync::Arc;
 pub(crate) type PendingReply = Pin<Box<dyn Future<Output = Result<Vec<u8>, ErrorReply>> + Send>>;
 
 /// The keys that a command must read before it can run.
-pub(crate) type PendingRead = Pin<Box<dyn Future<Output = Result<FetchedKeys, ErrorReply>> + Send>>;
+pub(crate) type PendingRead = Pin<Box<dyn Future<Output = Result<Resume, ErrorReply>> + Send>>;
+
+/// How a command continues after it has waited.
+#[derive(Debug, Default)]
+pub(crate) enum Resume {
+    /// It runs from its beginning.
+    #[default]
+    Again,
+    /// It runs with these keys.
+    WithKeys(FetchedKeys),
+    /// It runs with these keys of a linearizable keyspace.
+    WithAttempt(Box<Attempt>),
+    /// It is done, and this is its reply.
+    Reply(Vec<u8>),
+}
 
 /// How far a command got.
 pub(crate) enum Completion {

@@ -12,6 +12,7 @@ mod context;
 mod error_reply;
 mod fuzz;
 mod key_scan;
+mod linearizable;
 mod listener;
 mod multi_key;
 mod node_requests;

@@ -66,7 +66,9 @@ impl CommandContext<'_> {
             let keyspace = keyspace.clone();
             let follow_up: FollowUp = Box::new(move |response| match response {
                 Response::Found { versions, context, .. } if !versions.is_empty() => {
-                    let operation = Operation::Write { key, change: Change::Delete, context: Some(context) };
+                    // In a linearizable keyspace, a context would make the delete fail after a concurrent write.
+                    let context = Some(context).filter(|_| keyspace.by_consensus().is_none());
+                    let operation = Operation::Write { key, change: Change::Delete, context };
                     Ok(keyspace.request(id, operation, levels.write))
                 }
                 other => Err(other),

@@ -4,11 +4,10 @@
 //! of a request is left. So idle connections have no buffers.
 
 use super::command::{self, COMMANDS};
-use super::context::{CommandContext, Completion, PendingRead, PendingReply};
+use super::context::{CommandContext, Completion, PendingRead, PendingReply, Resume};
 use super::error_reply::ErrorReply;
 use super::node_requests::{NodeRequests, NodeResponses};
 use super::parse::{Parser, ProtocolError};
-use super::replicated::FetchedKeys;
 use super::reply::Reply;
 use super::session::{Replies, Session};
 use super::transaction::Transaction;
@@ -181,9 +180,12 @@ impl Pipeline {
             self.replace_with_error(before, session, &error);
             Completion::Done
         });
+        // What a command has waited for must not reach the next one.
+        session.resume = Resume::Again;
+        self.last_command = index.unwrap_or(COMMANDS.len());
         // A command that must run again is counted when it does.
         if !matches!(completion, Completion::ReadPending(_) | Completion::RunAgain) {
-            self.count(server, index.unwrap_or(COMMANDS.len()), failed);
+            self.count(server, self.last_command, failed);
             // A reply that comes later is counted when it exists.
             self.answered +=
                 u64::from(!matches!(completion, Completion::ReplyPending(_) | Completion::SentToNode));
@@ -217,19 +219,28 @@ impl Pipeline {
         self.writes.forget_replies(before);
     }
 
-    /// Takes the keys that the next command needs. If they could not be read, the error is the reply to that command.
-    pub(crate) fn add_read_keys(&mut self, fetched: Result<FetchedKeys, ErrorReply>, session: &mut Session) {
-        match fetched {
-            Ok(fetched) => session.fetched = Some(fetched),
-            Err(error) => {
-                // In a transaction only EXEC waits for keys, and any reply to EXEC ends the transaction.
-                if session.transaction.is_open() {
-                    session.transaction = Transaction::default();
-                }
-                self.start += self.rerun_len;
-                self.add_reply(Err(error), session);
+    /// Takes what the next command has waited for. An error is the reply to that command.
+    pub(crate) fn resume(
+        &mut self,
+        resume: Result<Resume, ErrorReply>,
+        server: &Server,
+        session: &mut Session,
+    ) {
+        let reply = match resume {
+            Ok(Resume::Reply(bytes)) => Ok(bytes),
+            Ok(resume) => {
+                session.resume = resume;
+                return;
             }
+            Err(error) => Err(error),
+        };
+        // In a transaction only EXEC waits, and any reply to EXEC ends the transaction.
+        if session.transaction.is_open() {
+            session.transaction = Transaction::default();
         }
+        self.start += self.rerun_len;
+        self.count(server, self.last_command, reply.is_err());
+        self.add_reply(reply, session);
     }
 
     /// Inserts the node's replies, up to the first that is missing.
@@ -261,7 +272,6 @@ impl Pipeline {
             self.record_command_run(server);
             self.command_run.command = command;
         }
-        self.last_command = command;
         self.command_run.calls += 1;
         self.command_run.errors += u64::from(failed);
     }

@@ -7,11 +7,12 @@
 //! | `OVERLOADED …` | the node has too many requests, or its store is too far behind; nothing was done |
 //! | `SIBLINGS n …` | the key has n values, and the command needs one |
 //! | `SIBLINGS the key …` | the key has as many values as it may have, and the write would add one |
+//! | `CONFLICT …` | the key of a linearizable keyspace has changed since the context; nothing was done |
 //! | `READONLY …` | this node has the only copy, and its store refuses writes |
 //! | `UNKNOWN …` | the write may have been done, or may still be done |
 //! | `ERR …` | the request is invalid, or the node failed |
 
-use super::context::{CommandContext, CommandResult, Completion};
+use super::context::{CommandContext, CommandResult, Completion, Resume};
 use super::error_reply::ErrorReply;
 use super::key_scan::KeyScan;
 use super::reply::Reply;
@@ -38,6 +39,7 @@ impl From<Rejection> for ErrorReply {
             Rejection::Unavailable { .. } | Rejection::NotReady(_) => "CLUSTERDOWN",
             Rejection::Timeout { .. } => "TIMEOUT",
             Rejection::Overloaded => "OVERLOADED",
+            Rejection::Conflict => "CONFLICT",
             Rejection::TooManySiblings { .. } => "SIBLINGS",
             _ => "ERR",
         };
@@ -103,7 +105,7 @@ pub(super) fn single_value(
 fn not_atomic(name: &str) -> ErrorReply {
     ErrorReply::new(format!(
         "ERR {} reads and writes atomically, which this replicated keyspace cannot do: read with EK.GET and write with EK.SET \
-         and its context, or use a plain keyspace",
+         and its context, or run `esker cluster keyspace NAME --conflicts linearizable`",
         name.to_uppercase()
     ))
 }
@@ -125,7 +127,7 @@ const ATOMIC_COMMANDS: [&str; 16] = [
     "setbit",
     "setnx",
     "setrange",
-    // This is `SET` with NX, XX or GET. Without these and KEEPTTL it is a blind write and does not get here.
+    // This is `SET` with a condition or GET. Without these and KEEPTTL it is a blind write and does not get here.
     "set",
 ];
 
@@ -135,7 +137,7 @@ pub(super) fn run_after_seal(keyspace: &ReplicatedKeyspace) -> Completion {
     let node = keyspace.node.clone();
     Completion::ReadPending(Box::pin(async move {
         node.seal().await.map_err(|why| ErrorReply::new(format!("CLUSTERDOWN {why}")))?;
-        Ok(FetchedKeys::default())
+        Ok(Resume::Again)
     }))
 }
 
@@ -239,7 +241,7 @@ impl CommandContext<'_> {
         &self,
         keyspace: &Arc<ReplicatedKeyspace>,
         keys: impl Iterator<Item = &'k [u8]>,
-    ) -> Result<impl Future<Output = Result<FetchedKeys, ErrorReply>> + Send + 'static, ErrorReply> {
+    ) -> Result<impl Future<Output = Result<Resume, ErrorReply>> + Send + 'static, ErrorReply> {
         let id = Self::replicated_id(keyspace)?;
         let level = self.session.levels.read;
         // For these commands it matters only whether the key exists, so any sibling will do.
@@ -260,7 +262,7 @@ impl CommandContext<'_> {
                 fetched.stored_values.push(single_value(versions, siblings)?);
                 fetched.contexts.push(context);
             }
-            Ok(fetched)
+            Ok(Resume::WithKeys(fetched))
         })
     }
 
@@ -329,15 +331,8 @@ impl CommandContext<'_> {
         if changes.len() == 1
             && let Some(KeyWrite { key, change, context }) = changes.pop()
         {
-            return self.send_write_to_node(
-                keyspace,
-                id,
-                Operation::Write { key, change, context },
-                level,
-                |_, reply| {
-                    reply.ok();
-                },
-            );
+            let request = keyspace.request(id, Operation::Write { key, change, context }, level);
+            return self.send_write_to_node(keyspace, request, |_, _, reply| reply.ok());
         }
         if self.has_node_requests() {
             return Ok(Completion::RunAgain);
@@ -356,18 +351,16 @@ impl CommandContext<'_> {
     pub(super) fn send_write_to_node(
         &mut self,
         keyspace: &ReplicatedKeyspace,
-        id: KeyspaceId,
-        operation: Operation,
-        level: Level,
-        answer: impl FnOnce(causality::Context, &mut Reply<'_>) + Send + 'static,
+        request: Request,
+        answer: impl FnOnce(&Response, &causality::Context, &mut Reply<'_>) + Send + 'static,
     ) -> CommandResult {
         let session_acks = self.session.acks.clone();
-        self.send_to_node(keyspace, keyspace.request(id, operation, level), move |response, reply| {
+        self.send_to_node(keyspace, request, move |response, reply| {
             // Even if this write fails, it is the session's last write, to which `acks` refers.
             session_acks.store(0, Ordering::Relaxed);
-            let (context, acks) = written(response)?;
-            session_acks.store(acks, Ordering::Relaxed);
-            answer(context, reply);
+            let Response::Written { context, acks, .. } = &response else { return Err(unexpected(response)) };
+            session_acks.store(*acks, Ordering::Relaxed);
+            answer(&response, context, reply);
             Ok(())
         })
     }
@@ -385,7 +378,10 @@ impl CommandContext<'_> {
         if self.has_node_requests() {
             return Ok(Completion::RunAgain);
         }
-        let fetched = self.session.fetched.take();
+        let fetched = match std::mem::take(&mut self.session.resume) {
+            Resume::WithKeys(fetched) => Some(fetched),
+            _ => None,
+        };
         if let Some(id) = keyspace.single_copy() {
             return self.modify_here(keyspace, id, keys, decide, answer);
         }
@@ -491,7 +487,7 @@ impl CommandContext<'_> {
 }
 
 /// Converts a change for a store that keeps each value together with its expiry.
-fn as_stored(change: Change<'_>, stored: Option<&StoredValue>) -> Option<store::Change> {
+pub(super) fn as_stored(change: Change<'_>, stored: Option<&StoredValue>) -> Option<store::Change> {
     let kept = |expiry: Expiry| match expiry {
         Expiry::Never => None,
         Expiry::At(at) => Some(at),

@@ -2,8 +2,8 @@
 
 use super::access::{Access, User};
 use super::clients::Client;
+use super::context::Resume;
 use super::parse::Limits;
-use super::replicated::FetchedKeys;
 use super::transaction::Transaction;
 use crate::database::Levels;
 use crate::server::Server;
@@ -40,7 +40,7 @@ pub(crate) struct Session {
     /// How many replicas acknowledged the last write.
     pub(crate) acks: Arc<AtomicU32>,
     /// What the keys of a command hold, if the command had to wait for that. The command takes this when it runs again.
-    pub(crate) fetched: Option<FetchedKeys>,
+    pub(crate) resume: Resume,
     pub(crate) transaction: Transaction,
 }
 
@@ -56,7 +56,7 @@ impl Session {
             replies: Replies::On,
             levels,
             acks: Arc::default(),
-            fetched: None,
+            resume: Resume::Again,
             transaction: Transaction::default(),
         };
         session.reset(server);

@@ -3,6 +3,7 @@
 use super::command::Command;
 use super::parse::{Args, KeptArgs};
 use crate::database::Watch;
+use esker_cluster::causality::Dot;
 use esker_cluster::store::{KeyVersion, KeyspaceId};
 use std::collections::BTreeMap;
 
@@ -37,6 +38,8 @@ pub(crate) enum Watched {
     Plain(Watch),
     /// In a replicated keyspace, where keys have versions. `keyspace` is `None` if nothing was ever written to it.
     Replicated { keyspace: Option<KeyspaceId>, version: KeyVersion, was_there: bool },
+    /// In a linearizable keyspace with several nodes: the write whose value the key held.
+    Linearizable(Option<Dot>),
 }
 
 /// The open transaction and the watched keys.

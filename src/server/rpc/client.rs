@@ -12,7 +12,7 @@ use crate::node::NodeHandle;
 use bytes::Bytes;
 use esker::Durability;
 use esker_cluster::causality::ContextKey;
-use esker_cluster::request::{Operation, Rejection, Request, Response};
+use esker_cluster::request::{Operation, Rejection, Request, Response, SessionToken};
 use esker_cluster::store::{Change, KeyspaceId};
 use std::fmt;
 use std::net::SocketAddr;
@@ -62,6 +62,9 @@ impl fmt::Debug for ClientDefaults {
     }
 }
 
+/// The header with the token of a session.
+const SESSION: &str = "esker-session";
+
 /// Keys in one page of a scan.
 const PIECE: usize = 500;
 
@@ -101,56 +104,69 @@ impl Clients {
         convert::request(keyspace, options.copied().unwrap_or_default(), operation(keyspace)?, &self.defaults)
     }
 
-    /// Sends a request to the node. Returns the response, and the [`ContextKey`] to encode causal contexts in it.
-    async fn respond(&self, request: Result<Request, Rejection>) -> (Response, ContextKey) {
-        match request {
-            Ok(request) => {
-                let key = request.context_key();
-                (self.node.request(request).await, key)
-            }
+    /// Sends a request to the node, in the session that the headers name, and converts the response.
+    async fn respond<T>(
+        &self,
+        request: Result<Request, Rejection>,
+        headers: &MetadataMap,
+        convert: fn(Response, ContextKey) -> T,
+    ) -> Answer<T> {
+        let (mut request, token) = match request.and_then(|request| Ok((request, session_of(headers)?))) {
+            Ok(valid) => valid,
             // A rejection has no causal context.
-            Err(rejection) => (Response::Rejected(rejection), ContextKey::new(0, &[])),
+            Err(rejection) => {
+                return Answer::new(convert(Response::Rejected(rejection), ContextKey::new(0, &[])));
+            }
+        };
+        let (pending, key) =
+            (token.map(|token| self.node.in_session(token, &mut request)), request.context_key());
+        let response = self.node.request(request).await;
+        let next = pending.and_then(|pending| pending.after(&response).to_string().parse().ok());
+        let mut answer = Answer::new(convert(response, key));
+        if let Some(next) = next {
+            answer.metadata_mut().insert(SESSION, next);
         }
+        answer
     }
+}
 
-    async fn write(&self, request: Result<Request, Rejection>) -> Answer<proto::WriteAnswer> {
-        let (response, key) = self.respond(request).await;
-        Answer::new(convert::write_answer(response, key))
-    }
+fn session_of(headers: &MetadataMap) -> Result<Option<SessionToken>, Rejection> {
+    let parsed = headers.get(SESSION).map(|text| String::from_utf8_lossy(text.as_bytes()).parse());
+    parsed.transpose().map_err(|why| Rejection::Invalid(format!("`{SESSION}`: {why}")))
 }
 
 #[tonic::async_trait]
 impl Esker for Clients {
     async fn get(&self, call: Call<proto::GetRequest>) -> Result<Answer<proto::GetAnswer>, Status> {
         self.check(&call)?;
-        let proto::GetRequest { keyspace, key, context, options } = call.into_inner();
+        let (headers, _, proto::GetRequest { keyspace, key, context, options }) = call.into_parts();
         let request = self.request(&keyspace, options.as_ref(), |id| {
             let context = convert::context(context, id.context_key(&key))?;
             Ok(Operation::Get { key: convert::slice(key), context })
         });
-        let (response, key) = self.respond(request).await;
-        Ok(Answer::new(convert::get_answer(response, key)))
+        Ok(self.respond(request, &headers, convert::get_answer).await)
     }
 
     async fn put(&self, call: Call<proto::PutRequest>) -> Result<Answer<proto::WriteAnswer>, Status> {
         self.check(&call)?;
-        let proto::PutRequest { keyspace, key, value, context, ttl_ms, options } = call.into_inner();
+        let (headers, _, proto::PutRequest { keyspace, key, value, context, ttl_ms, options }) =
+            call.into_parts();
         let request = self.request(&keyspace, options.as_ref(), |id| {
             let context = convert::context(context, id.context_key(&key))?;
             let change = Change::Put { value: convert::slice(value), expires_at: convert::expiry(ttl_ms)? };
             Ok(Operation::Write { key: convert::slice(key), change, context })
         });
-        Ok(self.write(request).await)
+        Ok(self.respond(request, &headers, convert::write_answer).await)
     }
 
     async fn delete(&self, call: Call<proto::DeleteRequest>) -> Result<Answer<proto::WriteAnswer>, Status> {
         self.check(&call)?;
-        let proto::DeleteRequest { keyspace, key, context, options } = call.into_inner();
+        let (headers, _, proto::DeleteRequest { keyspace, key, context, options }) = call.into_parts();
         let request = self.request(&keyspace, options.as_ref(), |id| {
             let context = convert::context(context, id.context_key(&key))?;
             Ok(Operation::Write { key: convert::slice(key), change: Change::Delete, context })
         });
-        Ok(self.write(request).await)
+        Ok(self.respond(request, &headers, convert::write_answer).await)
     }
 
     type ScanStream = Pieces;

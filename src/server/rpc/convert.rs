@@ -158,6 +158,7 @@ fn rejected(rejection: Rejection) -> proto::Rejected {
         Rejection::Overloaded => (Reason::Overloaded, 0, 0),
         Rejection::PairTooLarge { .. } => (Reason::PairTooLarge, 0, 0),
         Rejection::TooManySiblings { .. } => (Reason::TooManySiblings, 0, 0),
+        Rejection::Conflict => (Reason::Conflict, 0, 0),
         Rejection::Invalid(_) => (Reason::Invalid, 0, 0),
         Rejection::NotReady(_) => (Reason::NotReady, 0, 0),
         _ => (Reason::Unspecified, 0, 0),

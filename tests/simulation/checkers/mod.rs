@@ -14,12 +14,19 @@ mod rejected_writes;
 mod seen_contexts;
 mod siblings;
 
+use crate::atomic::{AtomicClients, LINEARIZABLE};
 use crate::history::{History, Violation};
 
 /// A checker with its name.
 pub(crate) type Checker = (&'static str, fn(&History) -> Vec<String>);
 
-/// All checkers.
+/// The checkers of a linearizable keyspace.
+const OF_LINEARIZABLE: &[Checker] = &[
+    (LINEARIZABLE, |history| history.atomic.iter().flat_map(AtomicClients::check).collect()),
+    ("hints drain", hints_drained::check),
+];
+
+/// The checkers of other keyspaces.
 pub(crate) const ALL: &[Checker] = &[
     ("no acknowledged write lost", lost_writes::check),
     ("what was deleted with everything stays deleted", cleared_writes::check),
@@ -37,7 +44,8 @@ pub(crate) const ALL: &[Checker] = &[
 
 /// The violations that all checkers find, and those that were found during the run.
 pub(crate) fn check(history: &History) -> Vec<Violation> {
-    let found = ALL
+    let checkers = if history.atomic.is_some() { OF_LINEARIZABLE } else { ALL };
+    let found = checkers
         .iter()
         .flat_map(|(checker, check)| check(history).into_iter().map(|what| Violation { checker, what }));
     history.seen.iter().cloned().chain(found).collect()

@@ -28,7 +28,9 @@ impl World {
         let floor = set.counter(actor).max(seen.counter(actor));
         let floor = match self.mode {
             ConflictMode::Causal => floor,
-            ConflictMode::LastWriteWins => floor.max(set.clock().max_counter()).max(seen.max_counter()),
+            ConflictMode::LastWriteWins | ConflictMode::Linearizable => {
+                floor.max(set.clock().max_counter()).max(seen.max_counter())
+            }
         };
         self.counter = self.counter.max(floor) + 1 + self.dice.below(3);
         let dot = Dot { actor, counter: self.counter };

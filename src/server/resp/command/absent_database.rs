@@ -2,10 +2,9 @@
 
 use super::KeyAccess;
 use crate::database::Workspace;
-use crate::resp::context::{CommandContext, CommandResult, Completion};
+use crate::resp::context::{CommandContext, CommandResult, Completion, Resume};
 use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;
-use crate::resp::replicated::FetchedKeys;
 
 /// Runs a command on an absent database. If the command writes, the keyspace is created first and the command runs again.
 pub(super) fn run_on_absent(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
@@ -77,7 +76,7 @@ pub(crate) fn create(context: &CommandContext<'_>) -> Completion {
         let mut views = server.node.views();
         let is_there = views.wait_for(|view| view.keyspace(&database.name).is_some());
         match tokio::time::timeout(server.config.request_timeout, is_there).await {
-            Ok(Ok(_)) => Ok(FetchedKeys::default()),
+            Ok(Ok(_)) => Ok(Resume::Again),
             _ => Err(failed("the cluster did not store its definition in time")),
         }
     }))

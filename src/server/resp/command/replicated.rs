@@ -9,7 +9,7 @@ use crate::resp::replicated::found;
 use crate::resp::reply::Reply;
 use esker::Slice;
 use esker_cluster::causality::{self, ContextKey};
-use esker_cluster::request::{Level, Operation, Version};
+use esker_cluster::request::{Level, Operation, SessionToken, Version};
 use esker_cluster::store::Change;
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ struct Options<'a> {
     level: Option<Level>,
     /// The context in hexadecimal digits.
     context: Option<&'a [u8]>,
+    /// With a token, the reply is a list that begins with the next token.
+    session: Option<SessionToken>,
 }
 
 impl Options<'_> {
@@ -47,6 +49,9 @@ fn options(args: Args<'_>) -> Result<Options<'_>, ErrorReply> {
             options.level = Some(level(value)?);
         } else if is(word, "CTX") {
             options.context = Some(value);
+        } else if is(word, "SESSION") {
+            options.session =
+                Some(text(value)?.parse().map_err(|why| ErrorReply::new(format!("ERR {why}")))?);
         } else {
             return Err(ErrorReply::SYNTAX);
         }
@@ -63,9 +68,16 @@ fn replicated(context: &CommandContext<'_>) -> Result<Arc<ReplicatedKeyspace>, E
     }
 }
 
-/// Replies with the context, followed by the values.
-fn show(versions: &[Version], context: &causality::Context, key: ContextKey, reply: &mut Reply<'_>) {
-    reply.array(1 + versions.len());
+/// Replies with the token if there is one, the context, and the values.
+fn show(
+    token: Option<SessionToken>,
+    versions: &[Version],
+    context: &causality::Context,
+    key: ContextKey,
+    reply: &mut Reply<'_>,
+) {
+    reply.array(usize::from(token.is_some()) + 1 + versions.len());
+    token.iter().for_each(|token| reply.bulk(token.to_string().as_bytes()));
     reply.bulk(context.to_text(key).as_bytes());
     versions.iter().for_each(|version| reply.bulk(&version.value));
 }
@@ -78,10 +90,12 @@ pub(super) fn get(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     let (key, level) = (Slice::copy_from(args.get(1)), options.level.unwrap_or(context.session.levels.read));
     let bound_to = id.context_key(&key);
     let seen = options.context_of(bound_to)?;
-    let request = keyspace.request(id, Operation::Get { key, context: seen }, level);
+    let mut request = keyspace.request(id, Operation::Get { key, context: seen }, level);
+    let pending = options.session.map(|token| keyspace.node.in_session(token, &mut request));
     context.send_to_node(&keyspace, request, move |response, reply| {
+        let token = pending.map(|pending| pending.after(&response));
         let (versions, context) = found(response)?;
-        show(&versions, &context, bound_to, reply);
+        show(token, &versions, &context, bound_to, reply);
         Ok(())
     })
 }
@@ -97,9 +111,11 @@ fn write(context: &mut CommandContext<'_>, key: &[u8], change: Change, options: 
     let (key, level) = (Slice::copy_from(key), options.level.unwrap_or(context.session.levels.write));
     let bound_to = id.context_key(&key);
     let seen = options.context_of(bound_to)?;
-    let operation = Operation::Write { key, change, context: seen };
-    context.send_write_to_node(&keyspace, id, operation, level, move |context, reply| {
-        reply.bulk(context.to_text(bound_to).as_bytes());
+    let mut request = keyspace.request(id, Operation::Write { key, change, context: seen }, level);
+    let pending = options.session.map(|token| keyspace.node.in_session(token, &mut request));
+    context.send_write_to_node(&keyspace, request, move |response, context, reply| match pending {
+        Some(pending) => show(Some(pending.after(response)), &[], context, bound_to, reply),
+        None => reply.bulk(context.to_text(bound_to).as_bytes()),
     })
 }
 

@@ -24,6 +24,8 @@ pub(super) fn get(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
 struct Options<'a> {
     /// `XX` is `true` and `NX` is `false`.
     only_if_there: Option<bool>,
+    /// The value of `IFEQ` or `IFNE`, and whether the key must have it.
+    compared: Option<(&'a [u8], bool)>,
     answer_old: bool,
     keep: bool,
     persist: bool,
@@ -43,6 +45,9 @@ impl<'a> Options<'a> {
                 w if is_set && is(w, "XX") && options.only_if_there != Some(false) => {
                     options.only_if_there = Some(true);
                 }
+                w if is_set && (is(w, "IFEQ") || is(w, "IFNE")) && options.compared.is_none() => {
+                    options.compared = Some((words.next().ok_or(ErrorReply::SYNTAX)?, is(w, "IFEQ")));
+                }
                 w if is_set && is(w, "GET") => options.answer_old = true,
                 w if is_set && is(w, "KEEPTTL") && options.expires.is_none() => options.keep = true,
                 w if !is_set && is(w, "PERSIST") && options.expires.is_none() => options.persist = true,
@@ -53,7 +58,21 @@ impl<'a> Options<'a> {
                 }
             }
         }
+        if options.compared.is_some() && options.only_if_there.is_some() {
+            return Err(ErrorReply::SYNTAX);
+        }
         Ok(options)
+    }
+
+    /// Whether the write or the reply depends on the stored value.
+    fn reads_value(&self) -> bool {
+        self.only_if_there.is_some() || self.compared.is_some() || self.answer_old
+    }
+
+    /// Whether the conditions hold.
+    fn allows(&self, stored: Option<&StoredValue>) -> bool {
+        self.only_if_there.is_none_or(|there| there == stored.is_some())
+            && self.compared.is_none_or(|(other, is_equal)| (value(stored) == Some(other)) == is_equal)
     }
 
     fn expiry(&self, command: &str) -> Result<Expiry, ErrorReply> {
@@ -65,19 +84,23 @@ impl<'a> Options<'a> {
     }
 }
 
+/// Whether `SET` with these arguments reads nothing.
+pub(super) fn is_blind_set(args: Args<'_>) -> bool {
+    !Options::of(args.from(3), true).is_ok_and(|options| options.reads_value() || options.keep)
+}
+
 pub(super) fn set(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (key, value) = (args.get(1), args.get(2));
     let options = Options::of(args.from(3), true)?;
     let expiry = options.expiry("set")?;
-    let blind = options.only_if_there.is_none() && !options.answer_old && expiry != Expiry::Keep;
-    if blind {
+    if !options.reads_value() && !options.keep {
         return context.put(std::iter::once((key, value)), expiry);
     }
-    context.keeps_ttl = options.only_if_there.is_none() && !options.answer_old;
+    context.keeps_ttl = !options.reads_value();
     context.modify(
         key,
         |stored| {
-            let wanted = options.only_if_there.is_none_or(|there| there == stored.is_some());
+            let wanted = options.allows(stored);
             let change = if wanted { Change::Put(Cow::Borrowed(value), expiry) } else { Change::None };
             Ok((change, (wanted, stored.cloned())))
         },

@@ -3,8 +3,8 @@
 //! After `MULTI`, commands are checked and queued. `EXEC` locks all their keys and reads them into a [`Workspace`]. It runs the
 //! commands on the workspace and writes the result in one batch, so that others see either all of it or nothing, also after a
 //! restart. This works only if no other node has copies of the keys: in a plain keyspace, or on the only node of a cluster.
-//! Otherwise `MULTI` is refused, and so is every command up to `EXEC` or `DISCARD`. So a client that checks only the reply to
-//! `EXEC` learns that nothing was done.
+//! A linearizable keyspace uses a compare-and-set instead. Elsewhere `MULTI` is refused, and so is every command up to `EXEC` or
+//! `DISCARD`. So a client that checks only the reply to `EXEC` learns that nothing was done.
 
 use super::arguments::{integer, is};
 use super::subcommands::check;
@@ -12,6 +12,7 @@ use super::{Command, KeyAccess, absent_database, client, introspection, object, 
 use crate::database::{PlainKeyspace, ReplicatedKeyspace, ServedKeyspace, StoredValue, Workspace, now_ms};
 use crate::resp::context::{CommandContext, CommandResult, Completion};
 use crate::resp::error_reply::ErrorReply;
+use crate::resp::linearizable::Linearizable;
 use crate::resp::node_requests::NodeRequests;
 use crate::resp::parse::Args;
 use crate::resp::replicated::{run_after_seal, update_of_outcome};
@@ -120,7 +121,7 @@ pub(crate) fn abort_on_error(
     }
 }
 
-/// Checks that the selected database supports transactions: it is a plain keyspace, or this is the only node of its cluster.
+/// Checks that the selected database supports transactions: it is plain or linearizable, or this is the only node of its cluster.
 /// `instead` is what the client may do otherwise.
 pub(crate) fn check_atomic(
     context: &CommandContext<'_>,
@@ -132,7 +133,9 @@ pub(crate) fn check_atomic(
         ServedKeyspace::Plain(_) => Ok(()),
         ServedKeyspace::Replicated(_) if database.is_absent() => Ok(()),
         ServedKeyspace::Replicated(keyspace)
-            if keyspace.single_copy().is_some() || keyspace.is_unsealed_alone() =>
+            if keyspace.single_copy().is_some()
+                || keyspace.is_unsealed_alone()
+                || keyspace.by_consensus().is_some() =>
         {
             Ok(())
         }
@@ -140,7 +143,7 @@ pub(crate) fn check_atomic(
             CommandContext::replicated_id(keyspace)?;
             Err(ErrorReply::new(format!(
                 "ERR {what} is not possible here: the keyspace has copies on several nodes, which cannot run several commands \
-                 atomically; {instead}"
+                 atomically; {instead}, or run `esker cluster keyspace NAME --conflicts linearizable`"
             )))
         }
     }
@@ -189,34 +192,52 @@ pub(super) fn watch(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
     }
     check_atomic(context, "WATCH", WITHOUT)?;
     context.flush_writes();
-    let database = context.session.database;
-    let limit = context.server.limits.request;
-    for key in args.from(1).iter() {
-        let watched_key = (database, key.to_vec());
-        if context.session.transaction.watched.contains_key(&watched_key) {
+    let keys = args.from(1);
+    if let Some(keyspace) = Linearizable::of(context) {
+        return keyspace.run(context, keys.iter(), false, |context, attempt| {
+            if attempt.is_confirmed() {
+                add_watches(context, keys, |key| Ok(Watched::Linearizable(attempt.dot_of(key))))?;
+            }
+            Ok((Workspace::default(), b"+OK\r\n".to_vec()))
+        });
+    }
+    let served = context.keyspace()?;
+    add_watches(context, keys, |key| match served {
+        ServedKeyspace::Plain(keyspace) => Ok(Watched::Plain(crate::database::Watch::new(keyspace, key)?)),
+        ServedKeyspace::Replicated(replicated) => {
+            let keyspace = replicated.id();
+            let seen = keyspace.map(|id| replicated.node.store().see(id, key, now_ms())).transpose()?;
+            let was_there = seen.as_ref().is_some_and(|seen| seen.value.is_some());
+            let version = seen.map(|seen| seen.version).unwrap_or_default();
+            Ok(Watched::Replicated { keyspace, version, was_there })
+        }
+    })?;
+    context.reply.ok();
+    Ok(Completion::Done)
+}
+
+/// Watches the keys that are not watched yet.
+fn add_watches(
+    context: &mut CommandContext<'_>,
+    keys: Args<'_>,
+    watch: impl Fn(&[u8]) -> Result<Watched, ErrorReply>,
+) -> Result<(), ErrorReply> {
+    let (limit, transaction) = (context.server.limits.request, &mut context.session.transaction);
+    for key in keys.iter() {
+        let watched_key = (context.session.database, key.to_vec());
+        if transaction.watched.contains_key(&watched_key) {
             continue;
         }
-        if context.session.transaction.bytes() + key.len() > limit {
+        if transaction.bytes() + key.len() > limit {
             return Err(ErrorReply::new(format!(
                 "ERR the keys that are watched take more than the {limit} bytes that max-request-bytes allows; UNWATCH some"
             )));
         }
-        let watched = match context.keyspace()? {
-            ServedKeyspace::Plain(keyspace) => Watched::Plain(crate::database::Watch::new(keyspace, key)?),
-            ServedKeyspace::Replicated(replicated) => {
-                let keyspace = replicated.id();
-                let seen = keyspace.map(|id| replicated.node.store().see(id, key, now_ms())).transpose()?;
-                let was_there = seen.as_ref().is_some_and(|seen| seen.value.is_some());
-                let version = seen.map(|seen| seen.version).unwrap_or_default();
-                Watched::Replicated { keyspace, version, was_there }
-            }
-        };
+        transaction.watched.insert(watched_key, watch(key)?);
         // 128 bytes are about what the map needs for an entry.
-        context.session.transaction.watched_bytes += key.len() + 128;
-        context.session.transaction.watched.insert(watched_key, watched);
+        transaction.watched_bytes += key.len() + 128;
     }
-    context.reply.ok();
-    Ok(Completion::Done)
+    Ok(())
 }
 
 /// Why `EXEC` did not run the commands.
@@ -250,6 +271,9 @@ pub(super) fn exec(context: &mut CommandContext<'_>, _args: Args<'_>) -> Command
         return Ok(Completion::RunAgain);
     }
     context.flush_writes();
+    if let Some(keyspace) = Linearizable::of(context) {
+        return exec_linearizable(context, keyspace);
+    }
     let target = context.keyspace()?;
     if let ServedKeyspace::Replicated(keyspace) = target
         && keyspace.single_copy().is_none()
@@ -303,12 +327,12 @@ fn exec_plain(
         let mut workspace = Workspace::of(keys.iter().copied().zip(stored_values.iter().cloned()));
         let is_broken = |(key, watched): &(Vec<u8>, Watched)| match watched {
             Watched::Plain(watch) => !watch.is_in(keyspace) || watch.is_broken(workspace.get(key).is_some()),
-            Watched::Replicated { .. } => true,
+            Watched::Replicated { .. } | Watched::Linearizable(_) => true,
         };
         if watched.iter().any(is_broken) {
             return Err(ExecError::WatchedKeyChanged);
         }
-        run(context, commands, &mut workspace, answers)?;
+        run(context, commands, &mut workspace, answers).map_err(ExecError::Rejected)?;
         Ok(keys.iter().map(|key| workspace.outcome(key)).collect())
     })
 }
@@ -332,15 +356,34 @@ fn exec_replicated(
                 keyspace.is_some_and(|keyspace| keyspace != id)
                     || now.is_none_or(|now| now.version != *version || *was_there && now.value.is_none())
             }
-            Watched::Plain(_) => true,
+            Watched::Plain(_) | Watched::Linearizable(_) => true,
         };
         if watched.iter().any(is_broken) {
             return Err(ExecError::WatchedKeyChanged);
         }
-        run(context, commands, &mut workspace, answers)?;
+        run(context, commands, &mut workspace, answers).map_err(ExecError::Rejected)?;
         Ok((keys.iter().map(|key| update_of_outcome(workspace.outcome(key))).collect(), ()))
     })?;
     Ok(commit)
+}
+
+fn exec_linearizable(context: &mut CommandContext<'_>, keyspace: Linearizable) -> CommandResult {
+    let transaction = std::mem::take(&mut context.session.transaction);
+    let commands = transaction.queue.as_ref().map_or(&[][..], |queue| &queue.commands);
+    let named = commands.iter().flat_map(|queued| queued.command.keys_of(queued.args.args()));
+    let keys = named.chain(transaction.watched.keys().map(|(_, key)| key.as_slice()));
+    let completion = keyspace.run(context, keys, true, |context, attempt| {
+let (mut workspace, mut answers) = (attempt.workspace(), Vec::new());
+let mut watches = transaction.watched.iter();
+match watches.all(|((_, key), watched)| matches!(watched, Watched::Linearizable(dot) if *dot == attempt.dot_of(key))) {
+true => run(context, commands, &mut workspace, &mut answers)?,
+false => Reply::new(&mut answers, context.session.resp3).null_array(), }
+Ok((workspace, answers)) })?;
+    if !matches!(completion, Completion::Done) {
+        // `EXEC` may run again.
+        context.session.transaction = transaction;
+    }
+    Ok(completion)
 }
 
 /// Refuses a transaction whose replies or writes are too large. Nothing has been written at this point.
@@ -362,7 +405,7 @@ fn run(
     commands: &[Queued],
     workspace: &mut Workspace,
     answers: &mut Vec<u8>,
-) -> Result<(), ExecError> {
+) -> Result<(), ErrorReply> {
     Reply::new(answers, context.session.resp3).array(commands.len());
     let (mut writes, mut node_requests) = (PipelineWrites::default(), NodeRequests::default());
     for Queued { command, args } in commands {
@@ -393,7 +436,7 @@ fn run(
             answers.truncate(before);
             Reply::new(answers, resp3).error(error.text());
         }
-        check_size(context.server, workspace, answers).map_err(ExecError::Rejected)?;
+        check_size(context.server, workspace, answers)?;
     }
     Ok(())
 }

@@ -135,7 +135,10 @@ fn why(context: &CommandContext<'_>, stopped: Stopped) -> ErrorReply {
     let config = &context.server.config;
     let why = match stopped {
         Stopped::Time if context.workspace.is_some() => {
-            format!("in a transaction all scripts together may take {} ms", IN_TRANSACTION.as_millis())
+            format!(
+                "in a transaction all scripts together may take {} ms, as may a script on several nodes",
+                IN_TRANSACTION.as_millis()
+            )
         }
         Stopped::Time => format!(
             "it took longer than the {} ms that script-time-limit allows",

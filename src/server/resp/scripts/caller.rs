@@ -41,8 +41,9 @@ const NOT_IN_SCRIPTS: [&str; 21] = [
 
 const NOT_ALLOWED: ErrorReply = ErrorReply::fixed("ERR This Redis command is not allowed from script");
 
-const UNDECLARED: ErrorReply =
-    ErrorReply::fixed("ERR a script in a transaction may use only the keys that are among its arguments");
+const UNDECLARED: ErrorReply = ErrorReply::fixed(
+    "ERR a script in a transaction may use only the keys that are among its arguments; the same holds on several nodes",
+);
 
 /// Runs commands on a workspace, and reads keys into it when a command first needs them.
 pub(super) struct Caller<'c, 'a> {

@@ -22,7 +22,7 @@ pub(super) enum Place<'a> {
 }
 
 /// What clients may do where there are no scripts.
-const WITHOUT: &str = "use a plain keyspace, or a single node";
+const WITHOUT: &str = "use a plain keyspace or a single node";
 
 /// Why nothing was written.
 pub(super) enum Unwritten {

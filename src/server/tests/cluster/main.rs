@@ -6,6 +6,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod adopting;
+mod atomic_commands;
 mod availability;
 mod cluster;
 mod connection;
@@ -17,6 +19,10 @@ mod faults;
 mod forming;
 mod growing;
 mod history;
+#[allow(unreachable_pub, reason = "the file is part of another package")]
+#[path = "../../../../tests/support/linearizability.rs"]
+mod linearizability;
+mod linearizable;
 mod load;
 mod lost;
 mod network;
@@ -28,6 +34,7 @@ mod replacing;
 mod reshaping;
 mod returning;
 mod secured;
+mod sessions;
 mod strangers;
 mod trouble;
 mod upgrade;

@@ -107,12 +107,12 @@ impl Drop for Network {
     }
 }
 
-fn cluster_on(network: &Network) -> Cluster {
+pub(super) fn cluster_on(network: &Network, flags: &[&str]) -> Cluster {
     Cluster::start_at(network.nodes, |scratch, number| Settings {
         data: scratch.join(format!("node{number}")),
         addresses: Addresses::at(network.ip(number)),
         join: Vec::new(),
-        flags: Vec::new(),
+        flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
         namespace: Some(network.space(number)),
         binary: None,
     })
@@ -124,7 +124,7 @@ fn cut_and_heal(name: &str, nodes: usize, cuts: &[&[(usize, usize)]]) {
         println!("  skipped: network namespaces need root, and the programs `ip` and `iptables`");
         return;
     };
-    let mut cluster = cluster_on(&network);
+    let mut cluster = cluster_on(&network, &[]);
     let history = Arc::new(History::begin(cluster.scratch.path(), name));
     let load = Load::start(&cluster, &history, 2 * nodes);
     std::thread::sleep(Duration::from_secs(1));

@@ -186,3 +186,30 @@ async fn clients_without_a_token_are_refused() {
         member.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_header_carries_the_session_to_another_node() {
+    fn in_session<T>(message: T, token: &str) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert("esker-session", token.parse().expect("it is ASCII"));
+        request
+    }
+    let scratch = TempDir::new().expect("a directory");
+    let members = three(&scratch).await;
+    let (mut one, mut two) = (connect(&members[0].address).await, connect(&members[1].address).await);
+    let options = options().map(|options| Options { level: Level::One.into(), ..options });
+    let put = PutRequest { key: "key".into(), value: "value".into(), options, ..PutRequest::default() };
+    let refused = one.put(in_session(put.clone(), "wrong")).await.expect("it is answered");
+    assert!(rejected(refused.into_inner()).why.contains("no session token"));
+    let written = one.put(in_session(put, "0")).await.expect("it is answered");
+    let token = written.metadata().get("esker-session").expect("a token").to_str().expect("it is ASCII");
+    assert_ne!(token, "0");
+    let get = GetRequest { key: "key".into(), options, ..GetRequest::default() };
+    match two.get(in_session(get, token)).await.expect("it is answered").into_inner().outcome {
+        Some(get_answer::Outcome::Found(found)) => assert_eq!(values(&found), ["value"]),
+        other => panic!("{other:?}"),
+    }
+    for member in members {
+        member.stop().await;
+    }
+}

@@ -1,0 +1,33 @@
+//! [`GroupLocks`]: lets the clients of one node take turns at the keys of a linearizable keyspace.
+//!
+//! The locks only save work. Without them, n clients that increment one key would need about n² attempts.
+
+use esker_cluster::consensus::Group;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use tokio::sync::Mutex as FairLock;
+
+/// A lock for each group that is in use.
+#[derive(Debug, Default)]
+pub(crate) struct GroupLocks(Mutex<Table>);
+
+#[derive(Debug, Default)]
+struct Table {
+    locks: BTreeMap<Group, Weak<FairLock<()>>>,
+    /// Unused locks are removed when there are this many locks.
+    sweep_at: usize,
+}
+
+impl GroupLocks {
+    pub(crate) fn of(&self, group: Group) -> Arc<FairLock<()>> {
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if table.locks.len() >= table.sweep_at {
+            table.locks.retain(|_, lock| lock.strong_count() > 0);
+            table.sweep_at = 2 * table.locks.len() + 16;
+        }
+        let entry = table.locks.entry(group).or_default();
+        let lock = entry.upgrade().unwrap_or_default();
+        *entry = Arc::downgrade(&lock);
+        lock
+    }
+}

@@ -1,0 +1,169 @@
+//! Commands, transactions and scripts on linearizable keyspaces with several nodes.
+//!
+//! A command runs here, on a [`Workspace`] with the values that its keys probably hold. Its changes go to the cluster as a
+//! compare-and-set. If a key holds something else, the cluster returns the current values, and the command runs again. A client
+//! gets only a reply that was computed from confirmed values.
+
+use super::context::{CommandContext, CommandResult, Completion, Resume};
+use super::error_reply::ErrorReply;
+use super::replicated::{as_stored, unexpected};
+use crate::database::{ReplicatedKeyspace, ServedKeyspace, StoredValue, Workspace, now_ms};
+use esker::Slice;
+use esker_cluster::causality::Dot;
+use esker_cluster::consensus::{Group, MAX_KEYS};
+use esker_cluster::request::{AtomicKey, Condition, Level, Operation, Response, Version};
+use esker_cluster::store::{KeyspaceId, StoreOperation, StoreOutcome};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, timeout_at};
+
+const CROSS_SLOT: ErrorReply = ErrorReply::fixed(
+    "CROSSSLOT Keys in request don't hash to the same slot: on several nodes, keys that change together need the same hash tag, as \
+     in {ada}.name and {ada}.mail",
+);
+
+const CONTENDED: ErrorReply =
+    ErrorReply::fixed("TRYAGAIN other clients kept using these keys, and nothing was done");
+
+/// The most bytes that are read from this node's store for a first attempt.
+const GUESSED_BYTES: usize = 8 << 20;
+
+/// A linearizable keyspace with several nodes.
+#[derive(Clone, Debug)]
+pub(super) struct Linearizable {
+    keyspace: Arc<ReplicatedKeyspace>,
+    id: KeyspaceId,
+}
+
+/// The values on which a command runs.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    values: BTreeMap<Slice, Option<Version>>,
+    /// How often the cluster has returned values. While this is 0, they are those of this node's store.
+    answers: u8,
+    deadline: Instant,
+    /// Held until the command ends.
+    _lock: Option<OwnedMutexGuard<()>>,
+}
+
+impl Attempt {
+    /// The write whose value a key holds.
+    pub(super) fn dot_of(&self, key: &[u8]) -> Option<Dot> {
+        Some(self.values.get(key)?.as_ref()?.dot)
+    }
+
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.answers > 0 || self.values.is_empty()
+    }
+
+    pub(super) fn workspace(&self) -> Workspace {
+        let stored =
+            |version: &Version| StoredValue { value: version.value.clone(), expires_at: version.expires_at };
+        Workspace::of(self.values.iter().map(|(key, version)| (&key[..], version.as_ref().map(stored))))
+    }
+}
+
+impl Linearizable {
+    /// The selected keyspace, if it is of this kind.
+    pub(super) fn of(context: &CommandContext<'_>) -> Option<Linearizable> {
+        let Ok(ServedKeyspace::Replicated(keyspace)) = context.keyspace() else { return None };
+        keyspace.by_consensus().map(|id| Linearizable { keyspace: keyspace.clone(), id })
+    }
+
+    /// Runs `work` atomically on these keys. It may run several times. It returns the changed workspace and the encoded reply.
+    pub(super) fn run<'k>(
+        self,
+        context: &mut CommandContext<'_>,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+        may_write: bool,
+        work: impl FnOnce(&mut CommandContext<'_>, &Attempt) -> Result<(Workspace, Vec<u8>), ErrorReply>,
+    ) -> CommandResult {
+        if context.has_node_requests() {
+            return Ok(Completion::RunAgain);
+        }
+        context.flush_writes();
+        let Resume::WithAttempt(attempt) = std::mem::take(&mut context.session.resume) else {
+            let keys = keys.into_iter().map(Slice::copy_from).collect();
+            return Ok(Completion::ReadPending(Box::pin(self.begin(keys, may_write))));
+        };
+        let (workspace, reply) = match work(context, &attempt) {
+            Ok((workspace, reply)) if workspace.is_changed() => (workspace, reply),
+            unchanged if attempt.is_confirmed() => {
+                context.reply.encoded(&unchanged?.1);
+                return Ok(Completion::Done);
+            }
+            _ => Default::default(),
+        };
+        let acks = context.session.acks.clone();
+        Ok(Completion::ReadPending(Box::pin(self.compare_and_set(attempt, workspace, reply, acks))))
+    }
+
+    /// Waits for the turn of this client, and guesses the values.
+    async fn begin(self, keys: BTreeSet<Slice>, may_write: bool) -> Result<Resume, ErrorReply> {
+        let (count, deadline) = (keys.len(), Instant::now() + self.keyspace.timeout);
+        let lock = match Group::of_all(keys.iter().map(|key| &key[..])) {
+            None if count > 0 => return Err(CROSS_SLOT),
+            _ if count > MAX_KEYS => {
+                return Err(ErrorReply::new(format!(
+                    "ERR {count} keys of one hash tag are more than the {MAX_KEYS} that can be used in one step"
+                )));
+            }
+            Some(group) if may_write => {
+                let lock = self.keyspace.group_locks.of(group).lock_owned();
+                Some(timeout_at(deadline, lock).await.map_err(|_| CONTENDED)?)
+            }
+            _ => None,
+        };
+        let (mut values, mut bytes) = (BTreeMap::new(), 0);
+        for key in keys {
+            let guess = if may_write && bytes < GUESSED_BYTES { self.guess(&key) } else { None };
+            bytes += guess.as_ref().map_or(0, |guess| guess.value.len());
+            values.insert(key, guess);
+        }
+        Ok(Resume::WithAttempt(Box::new(Attempt { values, answers: 0, deadline, _lock: lock })))
+    }
+
+    /// What a key holds in this node's store.
+    fn guess(&self, key: &Slice) -> Option<Version> {
+        let read = StoreOperation::Read { keyspace: self.id, key: key.clone(), bodies: true };
+        let (StoreOutcome::Set { set }, _) = self.keyspace.node.store().execute(read) else { return None };
+        let newest = set.newest().filter(|newest| newest.is_visible(now_ms()))?;
+        Some(Version { value: newest.bytes()?.clone(), dot: newest.dot, expires_at: newest.expires_at })
+    }
+
+    /// Writes the changes of a workspace if the keys hold the values of the attempt. Otherwise, or without changes, reads the keys.
+    async fn compare_and_set(
+        self,
+        mut attempt: Box<Attempt>,
+        workspace: Workspace,
+        reply: Vec<u8>,
+        session_acks: Arc<AtomicU32>,
+    ) -> Result<Resume, ErrorReply> {
+        if Instant::now() >= attempt.deadline {
+            return Err(CONTENDED);
+        }
+        let atomic_key = |key: &Slice| AtomicKey {
+            key: key.clone(),
+            condition: Condition::Holds(attempt.dot_of(key)),
+            change: as_stored(workspace.outcome(key), None),
+        };
+        let operation = Operation::Atomic {
+            keys: attempt.values.keys().map(atomic_key).collect(),
+            losses: attempt.answers,
+        };
+        match self.keyspace.node.request(self.keyspace.request(self.id, operation, Level::Quorum)).await {
+            Response::Written { acks, .. } => {
+                session_acks.store(acks, Ordering::Relaxed);
+                Ok(Resume::Reply(reply))
+            }
+            Response::Scanned { pairs, .. } => {
+                attempt.values = pairs.into_iter().map(|(key, mut versions)| (key, versions.pop())).collect();
+                attempt.answers = attempt.answers.saturating_add(1);
+                Ok(Resume::WithAttempt(attempt))
+            }
+            other => Err(unexpected(other)),
+        }
+    }
+}

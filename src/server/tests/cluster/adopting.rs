@@ -1,0 +1,32 @@
+//! A cluster in use adopts a plain keyspace.
+
+use super::cluster::{Cluster, esker, esker_cluster};
+use super::process::{Addresses, Settings};
+
+#[test]
+fn pairs_are_adopted_after_a_period_was_settled() {
+    let mut cluster = Cluster::start_at(2, |scratch, number| {
+        let data = scratch.join(format!("node{number}"));
+        if number == 0 {
+            let put = esker(&["put", "--db", data.to_str().unwrap(), "--keyspace", "old", "key", "value"]);
+            assert!(put.status.success(), "{put:?}");
+        }
+        let flags = vec!["--databases=default,old".to_owned()];
+        Settings {
+            data,
+            addresses: Addresses::free(),
+            join: Vec::new(),
+            flags,
+            namespace: None,
+            binary: None,
+        }
+    });
+    let empty_context = cluster.nodes[0].say("EK.GET absent").unwrap();
+    assert_eq!(cluster.nodes[0].say("SET first write").unwrap().text(), "OK");
+    cluster.nodes[0].until("have a watermark", |node| node.say("EK.GET absent").unwrap() != empty_context);
+    let adopted = esker_cluster(cluster.nodes[0].settings.addresses.http, &["adopt", "old"]);
+    assert!(adopted.status.success(), "{adopted:?}");
+    let mut connection = cluster.nodes[1].connect().unwrap();
+    connection.say("SELECT 1").unwrap();
+    assert_eq!(connection.say("GET key").unwrap().text(), "value");
+}

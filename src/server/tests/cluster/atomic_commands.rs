@@ -1,0 +1,124 @@
+//! Commands, transactions and scripts on a linearizable keyspace with three nodes.
+
+use super::cluster::{Cluster, esker_cluster, info};
+use super::connection::Connection;
+use super::is_full;
+use std::time::{Duration, Instant};
+
+fn connections(cluster: &Cluster) -> Vec<Connection> {
+    cluster.nodes.iter().map(|node| node.connect().unwrap()).collect()
+}
+
+/// Lines with the number of a node, a command, and its answer. An answer that ends with `...` is a prefix.
+const DIALOGUE: &str = "
+    1 INCR before -> 42
+    2 APPEND before 0 -> 3
+    0 SET lock ada NX PX 600000 -> OK
+    1 SET lock bob NX ->
+    2 SET lock bob IFEQ eve ->
+    2 SET lock bob IFEQ ada KEEPTTL GET -> ada
+    0 SET lock eve IFNE bob ->
+    0 SET lock eve IFEQ bob NX -> ERR syntax error
+    0 PERSIST lock -> 1
+    1 INCR lock -> ERR value is not an integer...
+    1 GETDEL lock -> bob
+    2 DEL lock -> 0
+    0 MSETNX {a}x 1 {a}y 2 -> 1
+    1 RENAME {a}y {a}z -> OK
+    2 MGET {a}x {a}y {a}z -> 1  2
+    2 RENAME {a}x other -> CROSSSLOT...
+    0 WATCH {a}x -> OK
+    1 INCR {a}x -> 2
+    0 MULTI -> OK
+    0 SET {a}z 9 -> QUEUED
+    0 EXEC ->
+    0 MULTI -> OK
+    0 DECR {a}x -> QUEUED
+    0 INCR {a}z -> QUEUED
+    0 EXEC -> 1 3
+    0 MULTI -> OK
+    0 MSET one 1 two 2 -> QUEUED
+    0 EXEC -> CROSSSLOT...
+    0 EXISTS one two -> 0
+    1 EVAL return(redis.call('incrby',KEYS[1],redis.call('get',KEYS[2]))) 2 {a}x {a}z -> 4
+    1 EVAL return(7) 0 -> 7
+    1 EVAL return(redis.call('get','one')) 0 -> ERR a script...
+    2 MSET one 1 two 2 -> OK
+    0 DEL one two {a}x before -> 4
+    1 KEYS * -> {a}z
+    2 FLUSHDB -> OK
+    0 GET {a}z ->";
+
+#[test]
+fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
+    let mut cluster = Cluster::start(3);
+    let mut clients = connections(&cluster);
+    assert_eq!(clients[0].say("SET before 41").unwrap().text(), "OK");
+    cluster.heal();
+    assert!(clients[0].say("INCR before").unwrap().text().contains("--conflicts linearizable"));
+    let http = cluster.nodes[1].settings.addresses.http;
+    let changed = esker_cluster(http, &["keyspace", "default", "--conflicts", "linearizable"]);
+    assert!(changed.status.success(), "{changed:?}");
+    for node in &mut cluster.nodes {
+        node.until("know the mode", |node| node.say("WATCH key").unwrap().text() == "OK");
+    }
+    for line in DIALOGUE.trim().lines().map(str::trim) {
+        let (command, wanted) = line[2..].split_once("->").unwrap();
+        let answer = clients[line[..1].parse::<usize>().unwrap()].say(command).unwrap().text();
+        let fits = wanted.trim().strip_suffix("...").is_some_and(|prefix| answer.starts_with(prefix));
+        assert!(fits || answer == wanted.trim(), "{line}: {answer}");
+    }
+
+    let context = clients[0].say("EK.GET key").unwrap();
+    clients[1].say(&format!("EK.SET key first CTX {context}")).unwrap();
+    assert!(
+        clients[2].say(&format!("EK.SET key second CTX {context}")).unwrap().text().starts_with("CONFLICT")
+    );
+
+    let count =
+        |mut client: Connection| (0..30).map(|_| client.say("INCR hits").unwrap().text()).collect::<Vec<_>>();
+    let counters: Vec<_> = (0..2)
+        .flat_map(|_| connections(&cluster))
+        .map(|client| std::thread::spawn(move || count(client)))
+        .collect();
+    let answers = counters.into_iter().flat_map(|counter| counter.join().unwrap());
+    let mut numbers: Vec<u32> = answers.map(|answer| answer.parse().expect(&answer)).collect();
+    numbers.sort_unstable();
+    assert!(numbers.into_iter().eq(1..=180));
+
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    cluster.nodes[0].until("be alone", |node| info(node, "cluster_nodes_down").as_deref() == Some("2"));
+    for command in ["INCR hits", "SET hits 0", "EK.GET hits LEVEL ONE"] {
+        let answer = clients[0].say(command).unwrap().text();
+        assert!(answer.starts_with("CLUSTERDOWN") && answer.contains("majority"), "{command}: {answer}");
+    }
+}
+
+/// Prints the latencies of one client that asks the nodes in turn. Only the full run measures them.
+#[test]
+fn compare_and_set_beside_a_quorum_put() {
+    let rounds = if is_full() { 6000 } else { return };
+    let clusters = [Cluster::start(3), Cluster::start_with(3, &["--conflicts=linearizable"])];
+    let mut clients = clusters.each_ref().map(connections);
+    let kinds =
+        [(0, "SET new-# v"), (1, "INCR used-%"), (1, "SET new-# v NX"), (0, "GET new-#"), (1, "GET new-#")];
+    let mut took = kinds.map(|_| Vec::<Duration>::new());
+    // The kinds take turns, in batches.
+    for first in (0..rounds).step_by(200) {
+        for ((cluster, command), took) in kinds.iter().zip(&mut took) {
+            for n in first..first + 200 {
+                let line = command.replace('#', &n.to_string()).replace('%', &(n % 20).to_string());
+                let began = Instant::now();
+                let answer = clients[*cluster][n % 3].say(&line).unwrap().text();
+                took.push(began.elapsed());
+                assert!(!answer.is_empty() && !answer.contains(' '), "{line}: {answer}");
+            }
+        }
+    }
+    for ((cluster, command), mut took) in kinds.into_iter().zip(took) {
+        took.sort_unstable();
+        let mode = ["causal", "linearizable"][cluster];
+        println!("  {mode:13} {command:15} p50 {:?}, p99 {:?}", took[rounds / 2], took[rounds * 99 / 100]);
+    }
+}

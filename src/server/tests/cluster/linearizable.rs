@@ -1,0 +1,155 @@
+//! Histories of a linearizable keyspace while nodes are killed, paused and cut off.
+//!
+//! Clients read and write pairs of keys with one hash tag. A line of the history has the command as its key, and the answer as its
+//! value.
+
+use super::cluster::Cluster;
+use super::connection::{Answer, Connection};
+use super::history::{History, Operation, Outcome};
+use super::is_full;
+use super::linearizability::{Call, Pairs, check};
+use super::network::{Network, cluster_on};
+use super::process::PATIENCE;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
+
+const FLAGS: [&str; 2] = ["--conflicts=linearizable", "--request-timeout=1s"];
+const TAGS: usize = 4;
+
+/// One client of one node.
+struct Client {
+    number: usize,
+    node: SocketAddr,
+    connection: Option<Connection>,
+    history: Arc<History>,
+    calls: [Vec<Call>; TAGS],
+}
+
+impl Client {
+    /// Sends a command, and records it. `effect` returns what it found and wrote, from its answer if that is known.
+    fn call(
+        &mut self,
+        tag: usize,
+        line: &str,
+        effect: impl FnOnce(Option<&Answer>) -> (Pairs, Pairs),
+    ) -> Option<Answer> {
+        let mut connection =
+            self.connection.take().or_else(|| Connection::open(self.node, Duration::from_secs(2)).ok())?;
+        let began = self.history.now();
+        let answer = connection.say(line).ok();
+        self.connection = answer.as_ref().map(|_| connection);
+        let outcome = match &answer {
+            Some(Answer::Error(error)) if !error.starts_with("UNKNOWN") => Outcome::Fail,
+            Some(Answer::Error(_)) | None => Outcome::Unknown,
+            Some(_) => Outcome::Ok,
+        };
+        let value = answer.as_ref().map(Answer::text).unwrap_or_default();
+        self.history.record(
+            &Operation { client: self.number, op: "atomic", key: line, value: &value },
+            outcome,
+            began,
+        );
+        let answer = answer.filter(|_| outcome == Outcome::Ok);
+        if outcome != Outcome::Fail {
+            let (found, wrote) = effect(answer.as_ref());
+            self.calls[tag].push(Call {
+                began,
+                ended: answer.as_ref().map(|_| self.history.now()),
+                found,
+                wrote,
+            });
+        }
+        answer
+    }
+
+    /// Reads both keys of a tag, and then writes both, or compares and sets the first one.
+    fn step(&mut self, step: usize) {
+        let (tag, new) = ((step + self.number) % TAGS, (step * 100 + self.number) as u64);
+        let number = |answer: &Answer| answer.text().parse::<u64>().ok();
+        let read = self.call(tag, &format!("MGET {{{tag}}}0 {{{tag}}}1"), |answer| match answer {
+            Some(Answer::List(values)) => (values.iter().map(number).enumerate().collect(), Vec::new()),
+            _ => Default::default(),
+        });
+        let Some(Answer::List(values)) = read else { return sleep(Duration::from_millis(20)) };
+        match number(&values[0]).filter(|_| !step.is_multiple_of(3)) {
+            Some(old) => self.call(tag, &format!("SET {{{tag}}}0 {new} IFEQ {old} GET"), |answer| {
+                let found = answer.map_or(Some(old), number);
+                (vec![(0, found)], Vec::from_iter((found == Some(old)).then_some((0, Some(new)))))
+            }),
+            None => self.call(tag, &format!("MSET {{{tag}}}0 {new} {{{tag}}}1 {new}"), |_| {
+                (Vec::new(), vec![(0, Some(new)), (1, Some(new))])
+            }),
+        };
+    }
+}
+
+/// Runs faults under load, and checks the history. `faults` gets a node, and a function that waits until clients made progress.
+fn check_under(mut cluster: Cluster, name: &str, faults: impl Fn(&mut Cluster, usize, &dyn Fn())) {
+    let (history, is_over) =
+        (Arc::new(History::begin(cluster.scratch.path(), name)), Arc::new(AtomicBool::new(false)));
+    let start = |number: usize| {
+        let (node, is_over) = (cluster.nodes[number % 3].settings.addresses.resp, is_over.clone());
+        let mut client =
+            Client { number, node, connection: None, history: history.clone(), calls: Default::default() };
+        spawn(move || {
+            (0..).take_while(|_| !is_over.load(Ordering::Relaxed)).for_each(|step| client.step(step));
+            client.calls
+        })
+    };
+    let clients: Vec<_> = (0..5).map(start).collect();
+    let progress = || {
+        let goal = history.count("atomic", Outcome::Ok) + if is_full() { 3000 } else { 100 };
+        let end = Instant::now() + PATIENCE;
+        while history.count("atomic", Outcome::Ok) < goal {
+            assert!(Instant::now() < end, "the majority makes no progress");
+            sleep(Duration::from_millis(10));
+        }
+    };
+    for round in 0..if is_full() { 6 } else { 1 } {
+        progress();
+        faults(&mut cluster, round % 3, &progress);
+    }
+    progress();
+    is_over.store(true, Ordering::Relaxed);
+    let calls: Vec<_> = clients.into_iter().map(|client| client.join().unwrap()).collect();
+    let counts =
+        [Outcome::Ok, Outcome::Fail, Outcome::Unknown].map(|outcome| history.count("atomic", outcome));
+    println!("  {name}: {counts:?} calls succeeded, were refused, have an unknown outcome");
+    for tag in 0..TAGS {
+        check(calls.iter().flat_map(|calls| calls[tag].clone()).collect()).unwrap();
+    }
+}
+
+#[test]
+fn histories_with_kills_and_pauses_are_linearizable() {
+    check_under(Cluster::start_with(3, &FLAGS), "linearizable-kills", |cluster, node, progress| {
+        cluster.nodes[node].kill();
+        progress();
+        cluster.restart(node);
+        cluster.heal();
+        cluster.nodes[(node + 1) % 3].signal("STOP");
+        progress();
+        cluster.nodes[(node + 1) % 3].signal("CONT");
+    });
+}
+
+#[test]
+fn histories_with_one_way_partitions_are_linearizable() {
+    let Some(network) = Network::make(3) else {
+        println!("  skipped: network namespaces need root, and the programs `ip` and `iptables`");
+        return;
+    };
+    check_under(cluster_on(&network, &FLAGS), "linearizable-cuts", |cluster, node, progress| {
+        network.cut((node + 1) % 3, node);
+        progress();
+        network.cut((node + 2) % 3, node);
+        progress();
+        let answer = cluster.nodes[node].say("GET key").unwrap();
+        assert!(matches!(answer, Answer::Error(_)), "the minority answered {answer:?}");
+        network.heal();
+        cluster.heal();
+    });
+}

@@ -1,0 +1,26 @@
+//! A session token keeps a client from reading old values at level ONE.
+
+use super::cluster::Cluster;
+
+#[test]
+fn a_replica_that_missed_a_write_does_not_answer_its_session() {
+    let mut cluster = Cluster::start_with(2, &["--level=ONE", "--request-timeout=1s"]);
+    cluster.nodes[0]
+        .until("take a write", |node| !node.say("EK.SET key old LEVEL ALL").unwrap().text().contains(' '));
+    cluster.nodes[1].kill();
+    let token_of =
+        |line: &str| cluster.nodes[0].say(line).unwrap().text().split(' ').next().unwrap().to_owned();
+    let tokens = [token_of("EK.SET key new SESSION 0"), token_of("EK.GET key SESSION 0")];
+    cluster.nodes[0].kill();
+    cluster.restart(1);
+    cluster.nodes[1].until("read alone", |node| node.say("GET key").unwrap().text() == "old");
+    for token in &tokens {
+        let answer = cluster.nodes[1].say(&format!("EK.GET key SESSION {token}")).unwrap().text();
+        assert!(answer.starts_with("TIMEOUT"), "{answer}");
+    }
+    cluster.restart(0);
+    cluster.nodes[1].until("read the write", |node| {
+        node.say(&format!("EK.GET key SESSION {}", tokens[0])).unwrap().text().ends_with(" new")
+    });
+    assert!(cluster.nodes[1].say("EK.GET key SESSION 12").unwrap().text().contains("no session token"));
+}
