@@ -10,6 +10,7 @@ use super::{failure, layout};
 use crate::causality::Sibling;
 use crate::ring::Token;
 use esker::{Slice, Snapshot};
+use std::cell::Cell;
 use std::slice;
 
 /// A page for another node ends once it reaches this size, in bytes. So it does not delay other messages for long.
@@ -23,7 +24,8 @@ impl Store {
     /// snapshot. Unreadable records are skipped, and the page reports them.
     ///
     /// # Errors
-    /// `NoSuchKeyspace`.
+    /// `NoSuchKeyspace`; `Engine` if a read failed without proof of damage. A rebuild gives damaged records up, but must ask
+    /// for these again.
     pub fn page(
         &self,
         keyspace: KeyspaceId,
@@ -40,7 +42,7 @@ impl Store {
     /// digest equals the given one are left out, unless that is 0.
     ///
     /// # Errors
-    /// `NoSuchKeyspace`.
+    /// Those of [`page`](Self::page).
     pub fn page_of(
         &self,
         keyspace: KeyspaceId,
@@ -57,10 +59,15 @@ impl Store {
                 && replicated.digests.are_complete()
         };
         let is_next = |next: &&CopiedLeaves| u32::from(leaf_of(from)) < next.leaves.end && !is_equal(next);
-        let (mut page, mut used) = (Page::default(), 0);
+        let (mut page, mut used, passing) = (Page::default(), 0, Cell::new(None));
+        let note = |failure: &StoreFailure| {
+            if !matches!(failure, StoreFailure::Unreadable(_)) {
+                passing.set(Some(failure.clone()));
+            }
+        };
         for CopiedLeaves { leaves, .. } in leaves.iter().filter(is_next) {
             let (from, mut is_behind) = (from.max(&first_key(leaves.start)[..]).to_vec(), false);
-            let next = each_record(&replicated, &snapshot, from, |storage_key, head| {
+            let next = each_record_noting(&replicated, &snapshot, from, note, |storage_key, head| {
                 let Some(storage_key) = storage_key else {
                     page.gap = true;
                     return true;
@@ -72,9 +79,10 @@ impl Store {
                 let unreadable = || StoreFailure::Unreadable("a table is damaged".to_owned());
                 let record = head.ok_or_else(unreadable);
                 let read = |head| record_of(&replicated, &snapshot, storage_key, head, bodies);
-                used += page.add(storage_key, record.and_then(read));
+                used += page.add(storage_key, record.and_then(read).inspect_err(note));
                 true
             });
+            passing.take().map_or(Ok(()), Err)?;
             if next.is_some() && !is_behind {
                 page.next = next;
                 return Ok(page);
@@ -184,13 +192,24 @@ const LOOKED_UP: usize = 256;
 pub(super) fn each_record(
     replicated: &ReplicatedKeyspace,
     snapshot: &Snapshot,
+    from: Vec<u8>,
+    visit: impl FnMut(Option<&Slice>, Option<&Slice>) -> bool,
+) -> Option<Vec<u8>> {
+    each_record_noting(replicated, snapshot, from, |_| {}, visit)
+}
+
+/// Like [`each_record`], and tells `note` why a scan failed.
+fn each_record_noting(
+    replicated: &ReplicatedKeyspace,
+    snapshot: &Snapshot,
     mut from: Vec<u8>,
+    note: impl Fn(&StoreFailure),
     mut visit: impl FnMut(Option<&Slice>, Option<&Slice>) -> bool,
 ) -> Option<Vec<u8>> {
     loop {
         let mut failed = false;
         for entry in snapshot.range_in(&replicated.heads, from.clone()..) {
-            let Ok((storage_key, head)) = entry else {
+            let Ok((storage_key, head)) = entry.map_err(failure::of_read).inspect_err(&note) else {
                 failed = true;
                 break;
             };
