@@ -28,6 +28,8 @@ pub(crate) struct AtomicClients {
     latest: BTreeMap<KeyIndex, Option<Dot>>,
     numbers: BTreeMap<(KeyIndex, Dot), u64>,
     calls: BTreeMap<OpId, (Vec<KeyIndex>, Call)>,
+    /// A value with a time to live may disappear at any time, but must not return.
+    expiries: Vec<(Vec<KeyIndex>, Call)>,
     pub(crate) rejected: u64,
 }
 
@@ -46,6 +48,7 @@ impl AtomicClients {
         op: OpId,
         first: KeyIndex,
         writes: bool,
+        wall_millis: u64,
         random: &mut Random,
     ) -> Operation {
         let (several, compares) = (random.chance(400), random.chance(600));
@@ -60,7 +63,10 @@ impl AtomicClients {
             value.resize(if random.chance(200) { 600 } else { 8 }, 0xa5);
             let change = match random.chance(120) {
                 true => Change::Delete,
-                false => Change::Put { value: Slice::from(value), expires_at: None },
+                false => Change::Put {
+                    value: Slice::from(value),
+                    expires_at: random.chance(100).then(|| wall_millis + random.below(300)),
+                },
             };
             let holds = Condition::Holds(self.latest.get(&key).copied().flatten());
             keys.push(AtomicKey {
@@ -86,6 +92,10 @@ impl AtomicClients {
             keys.push(key);
             if let Condition::Holds(dot) = condition {
                 call.found.push((key, dot.map(|dot| self.numbers[&(key, dot)])));
+            }
+            if let Some(Change::Put { value, expires_at: Some(_) }) = &change {
+                let (found, wrote) = (vec![(key, Some(number_of(value)))], vec![(key, None)]);
+                self.expiries.push((vec![key], Call { began: now, ended: None, found, wrote }));
             }
             call.wrote.extend(change.map(|change| match change {
                 Change::Put { value, .. } => (key, Some(number_of(&value))),
@@ -134,7 +144,7 @@ impl AtomicClients {
     /// Checks the history of each group.
     pub(crate) fn check(&self) -> Vec<String> {
         let mut groups: BTreeMap<Group, Vec<Call>> = BTreeMap::new();
-        for (keys, call) in self.calls.values() {
+        for (keys, call) in self.calls.values().chain(&self.expiries) {
             groups.entry(Group::of(&self.keys[keys[0]])).or_default().push(call.clone());
         }
         groups.into_values().filter_map(|calls| linearizability::check(calls).err()).collect()

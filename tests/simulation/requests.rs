@@ -66,7 +66,8 @@ impl World {
         let mut wanted = self.clients.next(client, wall_millis);
         if let Some(atomic) = &self.history.atomic {
             let writes = wanted.request.operation.is_write();
-            wanted.request.operation = atomic.operation(wanted.op, wanted.key, writes, &mut self.random);
+            wanted.request.operation =
+                atomic.operation(wanted.op, wanted.key, writes, wall_millis, &mut self.random);
         }
         self.ask(Some(client), wanted.op, wanted.key, machine, wanted.request);
     }

@@ -65,6 +65,11 @@ impl Sibling {
         }
     }
 
+    /// Whether it is a value that has expired at this time.
+    pub fn has_expired(&self, wall_millis: u64) -> bool {
+        self.expires_at.is_some_and(|end| end <= wall_millis)
+    }
+
     /// Whether a reader sees a value at this time: it is no tombstone and has not expired.
     pub fn is_visible(&self, wall_millis: u64) -> bool {
         !self.is_tombstone() && self.expires_at.is_none_or(|end| end > wall_millis)

@@ -15,6 +15,7 @@
 //! anti-entropy although it has promised a higher ballot. This is safe, because a [vote](has_voted) is never copied.
 //!
 //! **A read takes one round trip** if a majority has voted for the newest value. Otherwise the proposer writes that value again.
+//! An expired value is deleted before a client sees that it is gone, because the clocks of the nodes differ.
 //!
 //! **Promises need no sync**; see [`Promises`]. A store that lost its data asks the other replicas for theirs while it is rebuilt.
 //!

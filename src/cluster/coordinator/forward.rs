@@ -91,6 +91,12 @@ impl ForwardTask {
                 }
                 Response::Rejected(Rejection::NotReady(why))
             }
+            // The next proposer may reach a majority.
+            Reply::Forward(Response::Rejected(Rejection::Unavailable { .. }))
+                if env.view.is_linearizable(self.request.keyspace) && self.forward_next(env) =>
+            {
+                return Progress::Waiting;
+            }
             // A read can be repeated.
             Reply::Forward(Response::Unknown { .. }) | Reply::ConnectionLost
                 if !self.request.operation.is_write() =>

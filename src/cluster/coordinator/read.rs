@@ -13,6 +13,7 @@ use super::task::{Progress, ReplicaSet, Requester, TaskEnv};
 use crate::causality::ConflictMode;
 use crate::causality::{Body, Content, Context, SiblingSet, VectorClock};
 use crate::config::protected;
+use crate::consensus::without_vote;
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::message::Refusal;
@@ -136,7 +137,8 @@ impl ReadTask {
     pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         match reply {
             Reply::Read(Ok(set)) => {
-                self.merged.join(&set, self.mode);
+                // The keyspace may have been linearizable, and a repair cannot copy a vote.
+                self.merged.join(&without_vote(&set), self.mode);
                 self.fetching.retain(|asked| *asked != node);
                 match self.answers.iter_mut().find(|(id, _)| *id == node) {
                     Some((_, earlier)) => {

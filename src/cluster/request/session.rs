@@ -51,18 +51,24 @@ impl SessionToken {
             return self.unused();
         };
         let key = xxh3_64_with_seed(key, request.keyspace.0.into());
-        if !self.has_room_for(key) && request.level != Level::All {
-            request.level = Level::Quorum;
+        if !self.has_room_for(key) {
+            request.level = with_majority(request.level);
         }
         // Reads do not ask fallbacks, so a replica must have each write.
         request.sloppy = false;
         if request.level == Level::Any {
             request.level = Level::One;
         }
-        if let (Operation::Get { context, .. }, Some(seen)) = (&mut request.operation, self.seen.get(&key)) {
-            let mut least = seen.clone();
-            context.iter().for_each(|context| least.join(context.clock()));
-            *context = Some(Context::from(least));
+        match (&mut request.operation, self.seen.get(&key).cloned()) {
+            (Operation::Get { context, .. }, Some(mut least)) => {
+                context.iter().for_each(|context| least.join(context.clock()));
+                *context = Some(Context::from(least));
+            }
+            // The write must replace the earlier ones of the session, even at a replica that lacks them.
+            (Operation::Write { context: context @ None, .. }, Some(seen)) => {
+                *context = Some(Context::from(seen))
+            }
+            _ => {}
         }
         PendingToken { token: self, key: Some(key) }
     }
@@ -101,6 +107,15 @@ impl PendingToken {
             token.quorum_until = 0;
         }
         token
+    }
+}
+
+/// A level that needs a majority, and no fewer replicas than this one.
+fn with_majority(level: Level) -> Level {
+    match level {
+        Level::All | Level::Three | Level::Count(3..) => Level::All,
+        Level::LocalQuorum | Level::EachQuorum => Level::EachQuorum,
+        _ => Level::Quorum,
     }
 }
 

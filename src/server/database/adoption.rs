@@ -178,6 +178,12 @@ async fn is_empty(replicated: &ReplicatedKeyspace, id: KeyspaceId) -> Result<boo
     if !page.records.is_empty() || !page.is_whole() {
         return Ok(false);
     }
+    // After `FLUSHDB`, the context of every key names the deleted writes, and `copy_pair` would skip all pairs.
+    match replicated.get(id, Slice::default(), Level::Quorum).await {
+        Response::Found { context, .. } if context.names_a_write() => return Ok(false),
+        Response::Rejected(why) => return Err(why.to_string()),
+        _ => {}
+    }
     match replicated.scan(id, Vec::new(), 1, Level::Quorum).await {
         Response::Scanned { pairs, next } => Ok(pairs.is_empty() && next.is_none()),
         Response::Rejected(why) => Err(why.to_string()),

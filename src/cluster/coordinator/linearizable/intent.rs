@@ -67,39 +67,40 @@ impl Intent {
         self.keys.iter().map(|key| &key.key).chain(self.group.journal()).cloned().collect()
     }
 
-    /// The response if nothing is written. `held` has the chosen write of each key.
+    /// The response if nothing is written. `held` has the chosen write of each key. None of them has expired.
     pub(super) fn unchanged<'s>(
         &self,
-        held: impl Iterator<Item = Option<&'s Sibling>>,
+        mut held: impl Iterator<Item = Option<&'s Sibling>>,
         replied: u32,
-        wall_millis: u64,
     ) -> Response {
-        let mut versions = held.map(|held| {
-            let held = held.filter(|held| held.is_visible(wall_millis))?;
+        let version = |held: &Sibling| {
             Some(Version { value: held.bytes()?.clone(), dot: held.dot, expires_at: held.expires_at })
-        });
+        };
+        let versions = |held: Option<&Sibling>| Vec::from_iter(held.and_then(version));
         match self.request.operation {
             Operation::Get { .. } => {
-                let version = versions.next().flatten();
-                let context = context_of(version.as_ref().map(|version| version.dot));
-                Response::Found { versions: Vec::from_iter(version), context, replied }
+                let held = held.next().flatten();
+                Response::Found {
+                    versions: versions(held),
+                    context: context_of(held.map(|held| held.dot)),
+                    replied,
+                }
             }
             Operation::Write { .. } => Response::Rejected(Rejection::Conflict),
             _ => {
                 let keys = self.keys.iter().map(|key| key.key.clone());
-                Response::Scanned { pairs: keys.zip(versions.map(Vec::from_iter)).collect(), next: None }
+                Response::Scanned { pairs: keys.zip(held.map(versions)).collect(), next: None }
             }
         }
     }
 
     /// The response if the changes were chosen with this dot.
     pub(super) fn written(&self, dot: Dot, acks: u32) -> Response {
-        let is_put = matches!(self.keys[..], [AtomicKey { change: Some(Change::Put { .. }), .. }]);
-        Response::Written { context: context_of(is_put.then_some(dot)), acks, fallbacks: 0 }
+        Response::Written { context: context_of((self.keys.len() == 1).then_some(dot)), acks, fallbacks: 0 }
     }
 }
 
-/// The context of a key that holds this value. It is empty for a key without a value.
+/// The context of a key that holds this value or tombstone.
 fn context_of(dot: Option<Dot>) -> Context {
     Context::from(VectorClock::from_iter(dot))
 }

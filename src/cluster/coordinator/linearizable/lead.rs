@@ -57,7 +57,7 @@ impl Register {
 pub(super) enum NextRound {
     /// Read these keys under a new ballot.
     Prepare(Vec<Slice>),
-    /// Write again what earlier ballots wrote, so that it is chosen.
+    /// Write again what earlier ballots wrote, so that it is chosen. Expired values are deleted.
     Confirm(Writes),
     /// Write the changes of the journal, or delete the journal after that.
     Complete(Writes),
@@ -117,8 +117,12 @@ impl Lead {
             return Ok(round);
         }
         let holds = |AtomicKey { key, condition, .. }: &AtomicKey| {
-            let visible = self.held(key).filter(|held| held.is_visible(wall_millis));
-            [Condition::Any, Condition::Holds(visible.map(|held| held.dot))].contains(condition)
+            let held = self.held(key).filter(|held| !held.has_expired(wall_millis));
+            match condition {
+                Condition::Any => true,
+                Condition::Holds(None) => held.is_none_or(Sibling::is_tombstone),
+                Condition::Holds(dot) => held.map(|held| held.dot) == *dot,
+            }
         };
         let proposes = may_propose && intent.is_write() && intent.keys.iter().all(holds);
         let changes = intent.keys.iter().filter_map(|key| Some((key.key.clone(), key.change.clone()?)));
@@ -127,10 +131,13 @@ impl Lead {
         if proposes && intent.keys.len() == 1 {
             return Ok(NextRound::Propose(changes.chain(no_journal).collect()));
         }
-        let is_open = |key: &&Slice| !self.keys[*key].is_chosen;
+        let has_expired = |key: &Slice| self.held(key).is_some_and(|held| held.has_expired(wall_millis));
+        let is_open = |key: &&Slice| !self.keys[*key].is_chosen || has_expired(key);
         if wanted.iter().any(|key| is_open(&key)) {
             let open = intent.keys.iter().map(|key| &key.key).filter(is_open);
-            let again = open.map(|key| (key.clone(), self.keys[key].rewrite()));
+            let change =
+                |key: &Slice| if has_expired(key) { Change::Delete } else { self.keys[key].rewrite() };
+            let again = open.map(|key| (key.clone(), change(key)));
             return Ok(NextRound::Confirm(again.chain(no_journal).collect()));
         }
         if !proposes {

@@ -289,7 +289,7 @@ impl ProposalTask {
             Changes::Chosen(dot) => self.intent.written(dot, self.acks),
             _ => {
                 let held = self.intent.keys.iter().map(|key| lead.held(&key.key));
-                self.intent.unchanged(held, self.acks, env.out.now.wall_millis)
+                self.intent.unchanged(held, self.acks)
             }
         };
         env.proposer.keep_lead(&self.intent, lead);
@@ -309,10 +309,11 @@ impl ProposalTask {
     fn give_up(&mut self, rejection: Rejection, env: &mut TaskEnv<'_, '_>) -> Progress {
         let response = match self.changes {
             Changes::Unproposed => Response::Rejected(rejection),
-            Changes::Proposed(..) => {
+            // Scans and backups do not read journals. So changes that may be only there are not acknowledged.
+            Changes::Chosen(dot) if self.intent.keys.len() == 1 => self.intent.written(dot, self.acks),
+            Changes::Proposed(..) | Changes::Chosen(_) => {
                 Response::Unknown { acks: 1, why: "no majority voted for it in time".to_owned() }
             }
-            Changes::Chosen(dot) => self.intent.written(dot, self.acks),
         };
         self.answer(response, env)
     }

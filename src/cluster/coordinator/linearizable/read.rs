@@ -39,9 +39,12 @@ impl VoteReadTask {
         self.round.on_reply(node, reply, env);
         let (tally, keys) = (&self.round.tally, self.intent.keys.len());
         let journal = self.intent.group.journal().and_then(|_| tally.newest(keys));
-        if self.round.is_unanimous() && journal.is_none_or(Sibling::is_tombstone) {
+        let has_expired = (0..keys)
+            .filter_map(|key| tally.newest(key))
+            .any(|held| held.has_expired(env.out.now.wall_millis));
+        if self.round.is_unanimous() && journal.is_none_or(Sibling::is_tombstone) && !has_expired {
             let (held, replied) = ((0..keys).map(|key| tally.newest(key)), self.round.granted.len() as u32);
-            let response = self.intent.unchanged(held, replied, env.out.now.wall_millis);
+            let response = self.intent.unchanged(held, replied);
             env.respond(&self.intent.requester, response);
             self.round.close(env);
             return Progress::Done;

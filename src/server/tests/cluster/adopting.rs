@@ -1,11 +1,11 @@
 //! A cluster in use adopts a plain keyspace.
 
 use super::cluster::{Cluster, esker, esker_cluster};
-use super::process::{Addresses, Settings};
+use super::process::{Addresses, Process, Settings};
 
-#[test]
-fn pairs_are_adopted_after_a_period_was_settled() {
-    let mut cluster = Cluster::start_at(2, |scratch, number| {
+/// Two nodes. The first one has a pair in the plain keyspace `old`, which is database 1.
+fn with_plain_keyspace() -> Cluster {
+    Cluster::start_at(2, |scratch, number| {
         let data = scratch.join(format!("node{number}"));
         if number == 0 {
             let put = esker(&["put", "--db", data.to_str().unwrap(), "--keyspace", "old", "key", "value"]);
@@ -20,7 +20,28 @@ fn pairs_are_adopted_after_a_period_was_settled() {
             namespace: None,
             binary: None,
         }
-    });
+    })
+}
+
+#[test]
+fn a_keyspace_that_was_flushed_adopts_nothing() {
+    let mut cluster = with_plain_keyspace();
+    let in_old = |node: &Process, line: &str| {
+        let mut connection = node.connect().unwrap();
+        connection.say("SELECT 1").unwrap();
+        connection.say(line).unwrap().text()
+    };
+    cluster.nodes[1].until("take a write", |node| in_old(node, "SET other value") == "OK");
+    cluster.heal();
+    assert_eq!(in_old(&cluster.nodes[1], "FLUSHDB"), "OK");
+    let adopted = esker_cluster(cluster.nodes[0].settings.addresses.http, &["adopt", "old"]);
+    assert!(String::from_utf8_lossy(&adopted.stderr).contains("has or had pairs"), "{adopted:?}");
+    assert_eq!(in_old(&cluster.nodes[0], "GET key"), "value");
+}
+
+#[test]
+fn pairs_are_adopted_after_a_period_was_settled() {
+    let mut cluster = with_plain_keyspace();
     let empty_context = cluster.nodes[0].say("EK.GET absent").unwrap();
     assert_eq!(cluster.nodes[0].say("SET first write").unwrap().text(), "OK");
     cluster.nodes[0].until("have a watermark", |node| node.say("EK.GET absent").unwrap() != empty_context);
