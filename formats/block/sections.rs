@@ -13,5 +13,5 @@ pub(crate) const ROOT: u32 = 5;
 /// The block with the properties.
 pub(crate) const PROPERTIES: u32 = 6;
 
-/// A bit of the extra number of [`DATA`]: a data block is compressed.
+/// Set in the field `extra` of [`DATA`] if any data block is compressed.
 pub(crate) const SOME_COMPRESSED: u64 = 1 << 63;

@@ -24,7 +24,7 @@ impl Node {
         self.retires = self.draining && (is_moving || others_have_all());
     }
 
-    /// Handles a new state. This node continues to leave after a restart, and stays if the change was taken back.
+    /// Handles a new state. This node resumes leaving after a restart, but stays if its departure is cancelled.
     pub(super) fn on_leaver_changed(&mut self, before: Option<NodeId>) {
         let (me, is_member) = (Some(self.view.me), self.view.members.contains_key(&self.view.me));
         self.draining = match (before == me, self.view.leaving == me && is_member) {

@@ -11,7 +11,7 @@
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// There is one place for this many bytes of the cache. This makes about half as many places as cached blocks. With more places,
-/// more blocks that nobody reads a third time would get in.
+/// the cache would admit more blocks that never get a hit.
 const BYTES: u64 = 4096;
 
 /// The smallest and the largest number of places.

@@ -87,7 +87,7 @@ pub fn is_value_of(number: u64, value: &[u8]) -> bool {
 struct Words {
     state: u64,
     word: u64,
-    /// From this offset on the last word is repeated.
+    /// From this offset, the previous word repeats.
     repeat_from: usize,
 }
 

@@ -339,7 +339,7 @@ fn walk(
     };
     let found = if valid { records.entry(cursor.key(), cursor.value())? } else { None };
     let found = found.filter(|n| (bounds.0..bounds.1).contains(n));
-    // No record that must exist may lie between the last record and this one, or between the last record and the end of the scan.
+    // The gap from the previous record to this one, or to the end of the scan, must contain no required record.
     let gap = match (forwards, *last, found) {
         (true, last, found) => (last.map_or(bounds.0, |l| l + 1), found.unwrap_or(bounds.1)),
         (false, last, found) => (found.map_or(bounds.0, |f| f + 1), last.unwrap_or(bounds.1)),

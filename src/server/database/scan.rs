@@ -166,8 +166,7 @@ mod tests {
     use esker::{Db, Durability};
     use std::collections::BTreeMap;
 
-    /// Scans everything in pages of seven keys. `between` runs after each page, and returns the positions that the next page
-    /// knows.
+    /// Scans everything in pages of seven keys. `between` runs between pages, and returns the `ScanPositions` to use next.
     fn walk(
         keyspace: &PlainKeyspace,
         mut between: impl FnMut(usize, ScanPositions) -> ScanPositions,

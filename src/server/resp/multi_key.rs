@@ -1,4 +1,4 @@
-//! Commands that read, count or delete several keys of a replicated keyspace, unless this node has the only copy. The requests
+//! Reads, counts and deletes of several keys in a replicated keyspace. Not used if this node has the only copy. The requests
 //! for all keys are sent together, along with those of other commands in the same pipeline.
 
 use super::context::{CommandContext, CommandResult, Completion};

@@ -174,7 +174,7 @@ impl ProposalTask {
         self.wait_for_round(env)
     }
 
-    /// Continues with the lead that the round has won, or prepares again.
+    /// Continues if a majority granted the round. Otherwise prepares again, or gives up.
     fn end_round(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let (mut round, lead) = match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Preparing(round, ballot) => {

@@ -322,7 +322,7 @@ mod tests {
         ]);
         let lasting = hash_of(first).wrapping_sub(hash_of(third));
         // The tombstone was written in period 0, so it ends in period 1. The last value expires after 2^40 ms. Its end is
-        // rounded up to a multiple of an eighth of that, and is then 9 × 2^37 ms.
+        // the next multiple of 2^37 ms (lifetime / 8): 9 × 2^37 ms.
         let expected = [
             ((5, None), lasting),
             ((5, Some(Period(1))), hash_of(second)),

@@ -86,7 +86,7 @@ fn a_copied_directory_has_a_new_actor_and_is_not_ready() {
         assert!(!copy.ready && copy.actor != before.actor && copy.node == before.node);
     }
     assert_ne!(copies[0].actor, copies[1].actor, "both are started");
-    // A copy stays not ready until it gets another identity.
+    // Reopening does not make a copy ready; `Adopt` does.
     let copy = env.power_loss(CrashMode::KeepAll);
     let store = open_as(&copy, Continuity { fingerprint: 9, boot: 1 }, 9);
     store.close().unwrap();

@@ -136,7 +136,7 @@ impl OldLog {
         Ok(damage)
     }
 
-    /// The operations on a keyspace whose sequence numbers are in `seqnos` (first and last). Puts and deletes must also
+    /// A keyspace's operations with sequence numbers in the inclusive range `seqnos`. Puts and deletes must also
     /// have keys within `bounds`. Damaged tables may have lost these operations.
     pub(super) fn entries(
         &self,
