@@ -53,7 +53,11 @@ fn refuses_equal_names(subject: &Subject<'_>) {
     let writer = subject.writer(&Shared::default());
     let collected = vec![("digest".to_owned(), vec![1]), ("digest".to_owned(), vec![2])];
     let error = writer.finish(collected).expect_err("two collectors with one name were taken");
-    assert!(matches!(error, TableError::Invalid { .. }), "a broken rule was reported as `{error}`");
+    // A format need not store collected bytes at all.
+    assert!(
+        matches!(error, TableError::Invalid { .. } | TableError::Unsupported { .. }),
+        "a broken rule was reported as `{error}`"
+    );
 }
 
 fn refused(writer: &mut Box<dyn TableWriter>, key: &[u8], trailer: Trailer, value: &[u8]) {
