@@ -112,6 +112,12 @@ impl Context {
         self.clock.is_empty()
     }
 
+    /// Whether it names a write of its key. Once a period is settled, even the context of a key that was never written has a
+    /// watermark, and is not [empty](Context::is_empty).
+    pub fn names_a_write(&self) -> bool {
+        self.clock.len() > usize::from(self.clock.watermark() > 0)
+    }
+
     /// Whether the client has seen this write, or another write has replaced it.
     pub fn covers(&self, dot: Dot) -> bool {
         self.clock.covers(dot) && self.exceptions.binary_search(&dot).is_err()

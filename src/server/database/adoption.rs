@@ -247,7 +247,7 @@ async fn copy_pair(
     let mut why = String::new();
     for _ in 0..TRIES {
         match replicated.get(id, key.clone(), Level::Quorum).await {
-            Response::Found { context, .. } if context != Context::default() => return Ok(()),
+            Response::Found { context, .. } if context.names_a_write() => return Ok(()),
             Response::Found { .. } => {
                 let change = Change::Put { value: value.clone(), expires_at };
                 let seen = Some(Context::default());
