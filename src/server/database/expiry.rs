@@ -152,8 +152,13 @@ impl ExpiryLookup {
 
     /// Whether the value of this key has expired.
     pub(crate) fn is_expired(&self, key: &[u8], now: u64) -> esker::Result<bool> {
-        let Some(expiry_keyspace) = &self.0 else { return Ok(false) };
-        Ok(expiry_keyspace.get(key)?.and_then(|bytes| decode(&bytes)).is_some_and(|at| at <= now))
+        Ok(self.expires_at(key)?.is_some_and(|at| at <= now))
+    }
+
+    /// When the value of this key expires, in milliseconds since 1970.
+    pub(crate) fn expires_at(&self, key: &[u8]) -> esker::Result<Option<u64>> {
+        let Some(expiry_keyspace) = &self.0 else { return Ok(None) };
+        Ok(expiry_keyspace.get(key)?.and_then(|bytes| decode(&bytes)))
     }
 
     /// Whether a keyspace of this name belongs to another one. `exists` tells which keyspaces there are.

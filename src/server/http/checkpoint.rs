@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The directory for checkpoints, in the data directory.
-const DIRECTORY: &str = "checkpoints";
+pub(super) const DIRECTORY: &str = "checkpoints";
 
 pub(super) async fn checkpoint(State(server): State<Arc<Server>>, uri: Uri, caller: Caller) -> Response {
     respond(create(&server, uri.query().unwrap_or_default(), &caller).await)
@@ -45,7 +45,7 @@ fn write_checkpoint(
 }
 
 /// Whether a name stays within the directory on every system.
-fn is_plain_name(name: &str) -> bool {
+pub(crate) fn is_plain_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     (1..=100).contains(&name.len()) && name.chars().all(is_plain) && !name.starts_with('.')
 }

@@ -12,16 +12,19 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long the response to a command may take. The node may wait for a majority of the members twice, four seconds each time.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(12);
 
+/// How long a transfer may pause. The node reads or writes megabytes for it, and closes connections that are idle for this long.
+const TRANSFER_PATIENCE: Duration = Duration::from_secs(30);
+
 /// The longest response of a node.
 const MAX_ANSWER: u64 = 16 << 20;
 
 /// The response of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HttpResponse {
+pub(crate) struct HttpResponse<Body = String> {
     /// The HTTP status.
     pub(crate) status: u16,
     /// The body.
-    pub(crate) body: String,
+    pub(crate) body: Body,
 }
 
 impl HttpResponse {
@@ -73,19 +76,54 @@ pub(crate) fn request(
     let stream = connect(at)?;
     stream.set_read_timeout(Some(if method == "GET" { PATIENCE } else { COMMAND_PATIENCE }))?;
     stream.set_write_timeout(Some(PATIENCE))?;
+    let HttpResponse { status, body } =
+        send(stream, at, authority, head(at, method, path, authorization, 0).as_bytes())?;
+    Ok(HttpResponse { status, body: String::from_utf8(body).map_err(|_| HttpError::Foreign)? })
+}
+
+/// Like [`request`], with any bytes in the bodies of the request and the response.
+pub(crate) fn transfer(
+    at: &str,
+    authority: Option<&TrustedAuthority>,
+    method: &str,
+    path: &str,
+    authorization: Option<&str>,
+    body: &[u8],
+) -> Result<HttpResponse<Vec<u8>>, HttpError> {
+    let stream = connect(at)?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(TRANSFER_PATIENCE))?;
+    stream.set_write_timeout(Some(TRANSFER_PATIENCE))?;
+    send(
+        stream,
+        at,
+        authority,
+        &[head(at, method, path, authorization, body.len()).as_bytes(), body].concat(),
+    )
+}
+
+fn head(at: &str, method: &str, path: &str, authorization: Option<&str>, length: usize) -> String {
     let secret = authorization.map(|value| format!("Authorization: {value}\r\n")).unwrap_or_default();
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {at}\r\n{secret}Content-Length: 0\r\nConnection: close\r\n\r\n"
-    );
+    format!(
+        "{method} {path} HTTP/1.1\r\nHost: {at}\r\n{secret}Content-Length: {length}\r\nConnection: close\r\n\r\n"
+    )
+}
+
+fn send(
+    stream: TcpStream,
+    at: &str,
+    authority: Option<&TrustedAuthority>,
+    request: &[u8],
+) -> Result<HttpResponse<Vec<u8>>, HttpError> {
     let answer = match authority {
-        Some(authority) => exchange(authority.secure(at, stream)?, &request)?,
-        None => exchange(stream, &request)?,
+        Some(authority) => exchange(authority.secure(at, stream)?, request)?,
+        None => exchange(stream, request)?,
     };
     parse(&answer).ok_or(HttpError::Foreign)
 }
 
-fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<Vec<u8>> {
-    stream.write_all(request.as_bytes())?;
+fn exchange(mut stream: impl Read + Write, request: &[u8]) -> io::Result<Vec<u8>> {
+    stream.write_all(request)?;
     let mut answer = Vec::new();
     stream.take(MAX_ANSWER).read_to_end(&mut answer)?;
     Ok(answer)
@@ -104,7 +142,7 @@ fn connect(at: &str) -> io::Result<TcpStream> {
 }
 
 /// Parses a response. `None` if it is incomplete or invalid.
-fn parse(answer: &[u8]) -> Option<HttpResponse> {
+fn parse(answer: &[u8]) -> Option<HttpResponse<Vec<u8>>> {
     let end = memchr::memmem::find(answer, b"\r\n\r\n")?;
     let head = std::str::from_utf8(answer.get(..end)?).ok()?;
     let body = answer.get(end + 4..)?;
@@ -116,7 +154,7 @@ fn parse(answer: &[u8]) -> Option<HttpResponse> {
             return None;
         }
     }
-    Some(HttpResponse { status, body: String::from_utf8(body.to_vec()).ok()? })
+    Some(HttpResponse { status, body: body.to_vec() })
 }
 
 #[cfg(test)]
@@ -126,7 +164,7 @@ mod tests {
     #[test]
     fn incomplete_responses_are_refused() {
         let whole = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 5\r\n\r\nnot y";
-        assert_eq!(parse(whole), Some(HttpResponse { status: 503, body: "not y".to_owned() }));
+        assert_eq!(parse(whole), Some(HttpResponse { status: 503, body: b"not y".to_vec() }));
         for cut in 0..whole.len() {
             assert_eq!(parse(&whole[..cut]), None, "{cut}");
         }

@@ -1,6 +1,7 @@
 //! The HTTP routes: health, readiness, metrics and status, and the commands of an operator.
 
 mod adopt;
+mod backup;
 mod checkpoint;
 mod client;
 mod command;
@@ -9,10 +10,13 @@ mod keyspace;
 mod operator;
 mod plan;
 mod repair;
+mod restore;
 mod status;
 
-pub(crate) use client::{HttpResponse, request};
+pub(crate) use checkpoint::is_plain_name;
+pub(crate) use client::{HttpResponse, request, transfer};
 
+use crate::backup::Checkpoints;
 use crate::limited_listener::{IdleTimeout, LimitedListener};
 use crate::metrics;
 use crate::server::Server;
@@ -41,7 +45,10 @@ const SILENCE: Duration = Duration::from_secs(30);
 pub(crate) async fn serve(server: Arc<Server>, listener: TcpListener) {
     let tls = server.node.tls().cloned();
     let listener = LimitedListener::new(listener, CONNECTIONS, IdleTimeout::Any(SILENCE), Port::Http, tls);
-    let service = router(server).into_make_service_with_connect_info::<ClientAddress>();
+    let checkpoints = Arc::new(Checkpoints::new(server.config.data.join(checkpoint::DIRECTORY)));
+    tokio::spawn(checkpoints.clone().keep_sweeping());
+    let backups = backup::routes(server.clone(), checkpoints).merge(restore::routes(server.clone()));
+    let service = router(server).merge(backups).into_make_service_with_connect_info::<ClientAddress>();
     if let Err(error) = axum::serve(listener, service).await {
         tracing::error!("the HTTP listener ended: {error}");
     }

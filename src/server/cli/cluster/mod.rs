@@ -1,12 +1,15 @@
 //! `esker cluster`: shows a cluster and changes it, through one of its nodes.
 
 mod adopt;
+mod backup;
 mod drain;
 mod join;
 mod keyspace;
 mod operator;
 mod plan;
+mod remote;
 mod repair;
+mod restore;
 mod status;
 mod table;
 
@@ -22,7 +25,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Show a cluster, compare its replicas, add, remove and replace nodes, back them up, change or convert a keyspace, or decide about lost members.
+/// Show a cluster, compare its replicas, add, remove and replace nodes, back it up and restore it, change or convert a keyspace, or decide about lost members.
 #[derive(Args, Debug)]
 pub(crate) struct Cluster {
     #[command(subcommand)]
@@ -42,6 +45,8 @@ enum Command {
     AcceptLoss(operator::AcceptLoss),
     Repair(repair::Repair),
     Checkpoint(operator::Checkpoint),
+    Backup(backup::Backup),
+    Restore(restore::Restore),
 }
 
 impl Cluster {
@@ -58,6 +63,8 @@ impl Cluster {
             Command::AcceptLoss(c) => c.run(),
             Command::Repair(c) => c.run(),
             Command::Checkpoint(c) => c.run(),
+            Command::Backup(c) => c.run(),
+            Command::Restore(c) => c.run(),
         }
     }
 }

@@ -68,8 +68,8 @@ pub(crate) struct AcceptLoss {
 
 /// Copy the store of a running node into `checkpoints/NAME` in its data directory.
 ///
-/// The node goes on serving. Tables are hard links, so this takes little time and space. For a real backup, copy the checkpoint to
-/// another device, and delete it then.
+/// The node goes on serving. Tables are hard links, so this takes little time and space. Delete the checkpoint when you do not
+/// need it any more. For a backup of all nodes on another device, use `esker cluster backup`.
 #[derive(Args, Debug)]
 pub(crate) struct Checkpoint {
     #[command(flatten)]

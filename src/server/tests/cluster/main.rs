@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod availability;
+mod backup;
 mod cluster;
 mod connection;
 mod copies;

@@ -1,0 +1,74 @@
+//! The bodies of the HTTP requests and responses of backups and restores. Pairs are sent as protocol buffers, the rest as JSON.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use esker_cluster::ClusterState;
+use esker_cluster::message::encoding::{decode_state, encode_state};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The most bytes of a file that one request reads.
+pub(crate) const PIECE_BYTES: u64 = 4 << 20;
+
+/// A [`Batch`] takes no further key once it has this many bytes.
+pub(crate) const BATCH_BYTES: usize = 1 << 20;
+
+/// A checkpoint that a node keeps for a backup.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Listing {
+    /// Names the checkpoint in further requests.
+    pub(crate) id: String,
+    pub(crate) node: String,
+    /// The cluster state at the time of the checkpoint, from [`state_to_text`].
+    pub(crate) state: String,
+    /// The length of each file, by name.
+    pub(crate) files: BTreeMap<String, u64>,
+}
+
+/// The beginning of a restore.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Announcement {
+    /// Differs for each backup.
+    pub(crate) backup: String,
+    pub(crate) keyspaces: Vec<String>,
+}
+
+/// Keys to restore.
+#[derive(prost::Message)]
+pub(crate) struct Batch {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) pairs: Vec<Pair>,
+}
+
+/// A key and its values, the newest last. Several values are siblings.
+#[derive(prost::Message)]
+pub(crate) struct Pair {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) key: Vec<u8>,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) values: Vec<Value>,
+}
+
+/// A value, and when it expires, in milliseconds since 1970.
+#[derive(PartialEq, prost::Message)]
+pub(crate) struct Value {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) bytes: Vec<u8>,
+    #[prost(uint64, optional, tag = "2")]
+    pub(crate) expires_at: Option<u64>,
+}
+
+/// The XXH3 hash of 128 bits, as hexadecimal digits.
+pub(crate) fn checksum(bytes: &[u8]) -> String {
+    format!("{:032x}", xxhash_rust::xxh3::xxh3_128(bytes))
+}
+
+pub(crate) fn state_to_text(state: &ClusterState) -> String {
+    let mut bytes = Vec::new();
+    encode_state(state, &mut bytes);
+    STANDARD.encode(bytes)
+}
+
+pub(crate) fn state_from_text(text: &str) -> Option<ClusterState> {
+    decode_state(&STANDARD.decode(text).ok()?).ok()
+}

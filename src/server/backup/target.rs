@@ -1,0 +1,129 @@
+//! Prepares a cluster for a restore: checks that it is empty, and creates its keyspaces.
+//!
+//! Until the restore is complete, the file `RESTORING` in the node's data directory names the backup. Only that backup may be
+//! restored although the cluster has keys.
+
+use super::protocol::Announcement;
+use super::replace_file;
+use crate::database::{ReplicatedKeyspace, ServedKeyspace};
+use crate::server::Server;
+use esker::Durability;
+use esker_cluster::Event;
+use esker_cluster::causality::ConflictMode;
+use esker_cluster::membership::Liveness;
+use esker_cluster::request::{Level, Response};
+use esker_cluster::store::{KeyspaceDefinition, is_internal};
+use std::time::Duration;
+
+const MARKER: &str = "RESTORING";
+
+/// How often the cluster is asked for a keyspace, and how long it may take each time.
+const TRIES: u32 = 20;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// How many records one step of the search for a key reads.
+const SCANNED: usize = 1000;
+
+/// The longest name: the engine allows 255 bytes, and the store adds `.bodies`.
+const NAME_BYTES: usize = 248;
+
+const NO_CLUSTER: &str = "the node is of no cluster yet; try again when it has joined";
+
+/// The keyspace of this name, with synced writes. The node need not serve it.
+pub(super) fn keyspace(server: &Server, name: &str) -> ReplicatedKeyspace {
+    ReplicatedKeyspace::new(server.node.clone(), name, Durability::Synced, server.config.request_timeout)
+}
+
+/// Begins a restore. Returns whether it continues one that was interrupted.
+pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<bool, String> {
+    let status = server.node.status().await.filter(|status| !status.members.is_empty()).ok_or(NO_CLUSTER)?;
+    let (data, marker) =
+        (&server.config.data, format!("{} into {:032x}\n", announced.backup, status.cluster));
+    if std::fs::read_to_string(data.join(MARKER)).is_ok_and(|found| found == marker) {
+        return Ok(true);
+    }
+    // The first write would leave such a node out of the ring.
+    if let Some(absent) = status.members.iter().find(|member| member.liveness != Liveness::Alive) {
+        return Err(format!(
+            "all nodes must be up, and {} at {} is not: start it",
+            absent.id, absent.peer_address
+        ));
+    }
+    for name in &announced.keyspaces {
+        if has_keys(server, name).await? {
+            return Err(format!(
+                "the cluster is not empty: `{name}` has keys. Restore into a new cluster, or delete them with FLUSHALL. To continue \
+                 an interrupted restore, give the same backup and --at as before"
+            ));
+        }
+    }
+    tokio::task::block_in_place(|| replace_file(data, MARKER, marker.as_bytes()))
+        .map_err(|error| format!("the node cannot write {}: {error}", data.join(MARKER).display()))?;
+    Ok(false)
+}
+
+/// Records that the restore is complete.
+pub(crate) fn end(server: &Server) -> Result<(), String> {
+    let path = server.config.data.join(MARKER);
+    match std::fs::remove_file(&path) {
+        Err(error) if path.exists() => Err(format!("the node cannot remove {}: {error}", path.display())),
+        _ => Ok(()),
+    }
+}
+
+async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {
+    let served = server.databases.iter().find(|database| database.name == name);
+    if served.is_some_and(|database| matches!(database.keyspace(), ServedKeyspace::Plain(_))) {
+        return Err(format!(
+            "the node has a plain keyspace `{name}`, which would hide the restored one; start it with an empty directory"
+        ));
+    }
+    let keyspace = keyspace(server, name);
+    let Some(id) = keyspace.id() else { return Ok(false) };
+    let mut position = Some(Vec::new());
+    while let Some(from) = position {
+        match keyspace.scan(id, from, SCANNED, Level::Quorum).await {
+            Response::Scanned { pairs, next } if pairs.is_empty() => position = next,
+            Response::Rejected(why) => return Err(format!("cannot tell whether `{name}` is empty: {why}")),
+            _ => return Ok(true),
+        }
+    }
+    Ok(false)
+}
+
+/// Creates a keyspace if it is missing, and gives it this mode.
+pub(crate) async fn define(
+    server: &Server,
+    name: &str,
+    mode: Option<ConflictMode>,
+) -> Result<KeyspaceDefinition, String> {
+    if !is_valid_name(name) {
+        return Err(format!("`{name}` cannot be the name of a replicated keyspace"));
+    }
+    let is_right = |keyspace: &KeyspaceDefinition| mode.is_none_or(|mode| mode == keyspace.mode);
+    let mut views = server.node.views();
+    for _ in 0..TRIES {
+        match server.node.keyspace(name) {
+            Some(keyspace) if is_right(&keyspace) => return Ok(keyspace),
+            Some(_) => {
+                server.node.tell(Event::ChangeKeyspace { name: name.to_owned(), mode, replicas: None })
+            }
+            None => {
+                let replicas =
+                    server.copies_of_new_keyspaces(server.node.cluster_state().ok_or(NO_CLUSTER)?.replicas);
+                server.node.define_keyspace(name, mode.unwrap_or(server.config.conflicts), replicas).await?;
+            }
+        }
+        let _ = tokio::time::timeout(PAUSE, views.wait_for(|view| view.keyspace(name).is_some_and(is_right)))
+            .await;
+    }
+    Err(format!(
+        "the cluster does not set up the keyspace `{name}`: all nodes must be up, and none may be joining or leaving; see `esker \
+         cluster status`"
+    ))
+}
+
+/// Whether every node can create a keyspace with this name.
+fn is_valid_name(name: &str) -> bool {
+    !is_internal(name) && (1..=NAME_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
+}

@@ -1,0 +1,96 @@
+//! [`Contents`]: the open stores of a backup, and the keyspaces that a restore makes of them.
+
+use super::{pairs, unreadable};
+use crate::cli::cluster::backup::catalog::Catalog;
+use crate::cli::cluster::backup::directory::{Directory, open_store};
+use crate::cli::failure::Failure;
+use crate::config::show_conflicts;
+use crate::database::ExpiryLookup;
+use esker::Db;
+use esker_cluster::store::{KeyspaceDefinition, Offline, is_internal};
+use esker_cluster::{ClusterState, NodeId};
+use std::collections::BTreeMap;
+
+/// An open backup.
+pub(super) struct Contents {
+    pub(super) state: ClusterState,
+    pub(super) replicas: BTreeMap<NodeId, Offline>,
+    /// The stores that have pairs in a plain keyspace, by its name.
+    plain: BTreeMap<String, Vec<(NodeId, Db)>>,
+}
+
+/// A keyspace of the restored cluster.
+pub(super) struct Part {
+    pub(super) name: String,
+    /// The replicated keyspace of this name in the backup.
+    pub(super) definition: Option<KeyspaceDefinition>,
+    /// If set, the pairs come from here instead.
+    pub(super) plain: Option<Plain>,
+}
+
+/// A plain keyspace in the backup.
+pub(super) struct Plain {
+    node: NodeId,
+    pub(super) db: Db,
+    pub(super) name: String,
+}
+
+impl Contents {
+    pub(super) fn open(directory: &Directory, catalog: &Catalog) -> Result<Contents, Failure> {
+        let mut contents =
+            Contents { state: catalog.cluster_state()?, replicas: BTreeMap::new(), plain: BTreeMap::new() };
+        for node in catalog.nodes.keys() {
+            let db = open_store(&directory.store(catalog.generation, node))?;
+            let (node, names) = (node.parse().map_err(unreadable)?, db.keyspaces());
+            contents.replicas.insert(node, Offline::of(&db).map_err(unreadable)?);
+            for name in names.iter().filter(|name| !is_internal(name)) {
+                let belongs_to_another =
+                    ExpiryLookup::is_name(name, |base| names.iter().any(|other| other == base));
+                if !belongs_to_another && db.keyspace(name)?.first()?.is_some() {
+                    contents.plain.entry(name.clone()).or_default().push((node, db.clone()));
+                }
+            }
+        }
+        Ok(contents)
+    }
+
+    /// The keyspaces to restore. Those that only share a name are never mixed: the plain ones among them become `NAME-NODE`.
+    pub(super) fn parts(&self) -> Result<Vec<Part>, Failure> {
+        let replicated = |keyspace: &KeyspaceDefinition| Part {
+            name: keyspace.name.clone(),
+            definition: Some(keyspace.clone()),
+            plain: None,
+        };
+        let mut parts: Vec<Part> = self.state.keyspaces.iter().map(replicated).collect();
+        for (name, stores) in &self.plain {
+            let namesake = self.state.keyspaces.iter().find(|keyspace| keyspace.name == *name);
+            // Expired values count, so that the names are the same if the restore is repeated later.
+            let first =
+                namesake.and_then(|keyspace| pairs::of_replicated(self, keyspace, 0).next()).transpose()?;
+            for (node, db) in stores {
+                let plain = Some(Plain { node: *node, db: db.clone(), name: name.clone() });
+                if stores.len() == 1 && first.is_none() {
+                    parts.retain(|part| part.name != *name);
+                    parts.push(Part { name: name.clone(), definition: namesake.cloned(), plain });
+                } else {
+                    parts.push(Part { name: format!("{name}-{node}"), definition: None, plain });
+                }
+            }
+        }
+        Ok(parts)
+    }
+}
+
+impl Part {
+    /// A line for the operator.
+    pub(super) fn summary(&self, keys: u64) -> String {
+        let mut line = format!("{}: {keys} {}", self.name, if keys == 1 { "key" } else { "keys" });
+        if let Some(definition) = &self.definition {
+            line += &format!("; conflicts {}", show_conflicts(definition.mode));
+        }
+        if let Some(Plain { node, name, .. }) = &self.plain {
+            line += &format!("; replicated, from the plain keyspace `{name}` of the node {node}");
+        }
+        line
+    }
+}

@@ -1,0 +1,150 @@
+//! [`Joined`]: the records of a keyspace, as a read of all replicas in the backup would find them.
+//!
+//! Two rules keep deleted keys deleted:
+//! - Only the replicas of a key count. Another node may still have an old record of a key that it gave away.
+//! - A replica without a record counts too. Its clears and its watermark may show that the records of the others are obsolete.
+
+use esker::Slice;
+use esker_cluster::NodeId;
+use esker_cluster::causality::SiblingSet;
+use esker_cluster::ring::{Ring, Token};
+use esker_cluster::store::{KeyspaceDefinition, Offline, Record, StoreFailure};
+use std::collections::BTreeMap;
+
+/// The records of one node.
+struct Cursor<'a> {
+    node: NodeId,
+    store: &'a Offline,
+    current: Option<(Token, Record)>,
+    rest: Box<dyn Iterator<Item = Result<Record, StoreFailure>> + 'a>,
+}
+
+/// Iterates in the order of tokens, with one record of each node in memory.
+pub(super) struct Joined<'a> {
+    keyspace: &'a KeyspaceDefinition,
+    ring: Option<&'a Ring>,
+    cursors: Vec<Cursor<'a>>,
+}
+
+impl<'a> Joined<'a> {
+    pub(super) fn new(
+        stores: &'a BTreeMap<NodeId, Offline>,
+        ring: Option<&'a Ring>,
+        keyspace: &'a KeyspaceDefinition,
+    ) -> Joined<'a> {
+        let cursor = |(&node, store): (&NodeId, &'a Offline)| Cursor {
+            node,
+            store,
+            current: None,
+            rest: Box::new(store.records(&keyspace.name).fuse()),
+        };
+        Joined { keyspace, ring, cursors: stores.iter().map(cursor).collect() }
+    }
+
+    fn next_key(&mut self) -> Result<Option<(Token, Slice)>, StoreFailure> {
+        for cursor in self.cursors.iter_mut().filter(|cursor| cursor.current.is_none()) {
+            cursor.current =
+                cursor.rest.next().transpose()?.map(|record| (Token::of_key(&record.key), record));
+        }
+        let current = self.cursors.iter().filter_map(|cursor| cursor.current.as_ref());
+        Ok(current
+            .map(|(token, record)| (*token, &record.key))
+            .min()
+            .map(|(token, key)| (token, key.clone())))
+    }
+
+    fn next_record(&mut self) -> Result<Option<Record>, StoreFailure> {
+        let Some((token, key)) = self.next_key()? else { return Ok(None) };
+        let (mut set, replicas) = (SiblingSet::new(), usize::from(self.keyspace.replicas));
+        for cursor in &mut self.cursors {
+            let found = cursor.current.take_if(|(_, record)| record.key == key);
+            let is_replica = |ring: &Ring| {
+                ring.preference_list(ring.partition_of(token)).take(replicas).any(|node| node == cursor.node)
+            };
+            if self.ring.is_none_or(is_replica) {
+                let known = match found {
+                    Some((_, record)) => record.set,
+                    None => cursor.store.get(&self.keyspace.name, &key)?,
+                };
+                set.join(&known, self.keyspace.mode);
+            }
+        }
+        Ok(Some(Record { key, set }))
+    }
+}
+
+impl Iterator for Joined<'_> {
+    type Item = Result<Record, StoreFailure>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_record().transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use esker_cluster::causality::{Actor, ConflictMode, Dot, Sibling, VectorClock};
+    use esker_cluster::ring::RingMember;
+    use esker_cluster::store::{
+        Continuity, Copy, KeyspaceId, Store, StoreConfig, StoreOperation, StoreOutcome,
+    };
+
+    const KEYSPACE: KeyspaceId = KeyspaceId(1);
+    const NOW: u64 = 1_704_067_200_000;
+
+    fn dot(actor: u64, counter: u64) -> Dot {
+        Dot { actor: Actor(actor), counter }
+    }
+
+    fn has(sibling: Sibling) -> Option<StoreOperation> {
+        let (key, set) = (Slice::from("k"), SiblingSet::from_parts(VectorClock::new(), vec![sibling]));
+        let durability = esker::Durability::Buffered;
+        Some(StoreOperation::Join {
+            keyspace: KEYSPACE,
+            key,
+            set,
+            copy: Copy::Own,
+            durability,
+            wall_millis: NOW,
+        })
+    }
+
+    /// The number of restored values of a key, after an operation at each of its two replicas and at a third node.
+    fn values(operations: [Option<StoreOperation>; 3]) -> usize {
+        let scratch = tempfile::tempdir().unwrap();
+        let member = |id| RingMember { id: NodeId(id), weight: 1, zone: "z".into(), dc: "d".into() };
+        let ring = Ring::place(16, 3, &[1, 2, 3].map(member), None).unwrap();
+        let keyspace =
+            KeyspaceDefinition { id: KEYSPACE, name: "a".into(), mode: ConflictMode::Causal, replicas: 2 };
+        let (mut open, mut stores) = (Vec::new(), BTreeMap::new());
+        for (node, operation) in ring.preference_list(ring.partition_of(Token::of_key(b"k"))).zip(operations)
+        {
+            let (path, here) =
+                (scratch.path().join(node.to_string()), Continuity { fingerprint: 1, boot: 1 });
+            let store = Store::open(path, StoreConfig::default(), here, node.0, NOW).unwrap();
+            let keyspaces = vec![keyspace.clone()];
+            let define = StoreOperation::KeepClusterState { bytes: Vec::new(), keyspaces, gained: None };
+            for operation in [define].into_iter().chain(operation) {
+                assert!(!matches!(store.execute(operation).0, StoreOutcome::Failed(_)));
+            }
+            stores.insert(node, Offline::of(store.db()).unwrap());
+            open.push(store);
+        }
+        Joined::new(&stores, Some(&ring), &keyspace)
+            .map(|record| record.unwrap().set.visible(NOW).count())
+            .sum()
+    }
+
+    #[test]
+    fn replicas_that_differ_lose_no_value_and_bring_none_back() {
+        let value = |actor| has(Sibling::value(dot(actor, 1), Slice::from("v"), None));
+        let clock = [dot(1, 1)].into_iter().collect();
+        let cleared = Some(StoreOperation::Clear { keyspace: KEYSPACE, clock, wall_millis: NOW });
+        assert_eq!(values([None, value(1), None]), 1, "a missed write");
+        assert_eq!(values([value(1), value(2), None]), 2, "concurrent writes");
+        assert_eq!(values([value(1), has(Sibling::tombstone(dot(1, 2))), None]), 0, "a missed delete");
+        assert_eq!(values([value(1), cleared, None]), 0, "a missed clear");
+        assert_eq!(values([None, None, value(1)]), 0, "a key that was given away");
+    }
+}

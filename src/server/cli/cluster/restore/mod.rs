@@ -1,0 +1,109 @@
+//! `esker cluster restore`: writes the keys of a backup into a running cluster.
+//!
+//! The [contents] of the backup are read on this machine. The replicas of each key are [joined], turned into [pairs], and
+//! [uploaded](upload) to one node. They are new writes there, so the cluster may have any number of nodes.
+
+mod contents;
+mod joined;
+mod pairs;
+mod upload;
+
+use super::backup::directory::Directory;
+use super::remote::{Remote, reworded};
+use super::{At, User};
+use crate::backup::protocol::Announcement;
+use crate::cli::failure::{Failure, Outcome, RunResult};
+use crate::cli::output::{print_line, say};
+use clap::{Args, ValueHint};
+use contents::{Contents, Part};
+use std::path::PathBuf;
+use upload::Upload;
+
+/// Write a backup into a running, empty cluster of any size.
+///
+/// Keyspaces keep their conflict modes, and keys their siblings and expiry times. Plain keyspaces become replicated. Let no clients in
+/// until it is done. After an interruption, run the same command again. Exit status 1 if the backup is damaged, or if values had to
+/// be left out.
+#[derive(Args, Debug)]
+pub(crate) struct Restore {
+    #[command(flatten)]
+    at: At,
+    #[command(flatten)]
+    user: User,
+    /// Only verify the backup, and count the keys that would be restored. Needs no cluster.
+    #[arg(long)]
+    dry_run: bool,
+    /// The directory that `esker cluster backup` wrote.
+    #[arg(value_name = "SRC", value_hint = ValueHint::DirPath)]
+    source: PathBuf,
+}
+
+impl Restore {
+    pub(crate) fn run(&self) -> RunResult {
+        let (directory, catalog) = Directory::for_reading(&self.source)?;
+        if !self.dry_run {
+            // Finds a wrong address before the backup is read, which may take long.
+            self.at.document(&self.at.ask("GET", "/status", None)?)?;
+        }
+        let damages = directory.damages(&catalog);
+        if !damages.is_empty() {
+            damages.iter().for_each(|damage| say(format_args!("esker: {damage}")));
+            say(format_args!(
+                "esker: the backup is damaged, and nothing was restored; take these files from another copy of it, or make the \
+                 backup again"
+            ));
+            return Ok(Outcome::Negative);
+        }
+        let contents = Contents::open(&directory, &catalog)?;
+        for node in catalog.missing(&contents.state) {
+            say(format_args!(
+                "esker: note: the backup was made without the node {node}, and lacks what only it had"
+            ));
+        }
+        let parts = contents.parts()?;
+        if self.dry_run {
+            return count(&contents, &parts);
+        }
+        let announcement = Announcement {
+            backup: format!("{:032x} at {}", contents.state.cluster, catalog.began_millis),
+            keyspaces: parts.iter().map(|part| part.name.clone()).collect(),
+        };
+        let upload = Upload::begin(Remote::new(&self.at, &self.user, None)?, &announcement)?;
+        restore(upload, &contents, &parts).map_err(|failure| {
+            reworded(failure, |why| {
+                format!("{why}. The restore is not complete: run the same command again to continue")
+            })
+        })
+    }
+}
+
+fn count(contents: &Contents, parts: &[Part]) -> RunResult {
+    for part in parts {
+        let keys = pairs::of(contents, part)?.try_fold(0u64, |keys, pair| pair.map(|_| keys + 1))?;
+        print_line(part.summary(keys))?;
+    }
+    print_line("the backup is intact")?;
+    Ok(Outcome::Done)
+}
+
+fn restore(mut upload: Upload, contents: &Contents, parts: &[Part]) -> RunResult {
+    parts.iter().try_for_each(|part| upload.set_up(part))?;
+    for part in parts {
+        let keys = upload.write(&part.name, pairs::of(contents, part)?)?;
+        // A closed output must not end the restore.
+        let _ = print_line(part.summary(keys));
+    }
+    match upload.end()? {
+        0 => print_line("the restore is complete").map(|()| Outcome::Done),
+        left_out => {
+            say(format_args!(
+                "esker: the restore is complete, except for {left_out} values; `esker get` reads them in the backup"
+            ));
+            Ok(Outcome::Negative)
+        }
+    }
+}
+
+fn unreadable(why: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("cannot read the backup: {why}"))
+}

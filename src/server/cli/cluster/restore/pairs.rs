@@ -1,0 +1,55 @@
+//! Turns what a backup has stored into the pairs that a restore writes. Deleted and expired values are left out.
+
+use super::contents::{Contents, Part, Plain};
+use super::joined::Joined;
+use super::unreadable;
+use crate::backup::protocol::{Pair, Value};
+use crate::cli::failure::Failure;
+use crate::database::{ExpiryLookup, now_ms};
+use esker::Slice;
+use esker_cluster::causality::Sibling;
+use esker_cluster::store::{KeyspaceDefinition, Record};
+
+pub(super) type Pairs<'a> = Box<dyn Iterator<Item = Result<Pair, Failure>> + 'a>;
+
+/// The pairs of a keyspace to restore.
+pub(super) fn of<'a>(contents: &'a Contents, part: &'a Part) -> Result<Pairs<'a>, Failure> {
+    match (&part.plain, &part.definition) {
+        (Some(plain), _) => of_plain(plain, now_ms()),
+        (None, Some(keyspace)) => Ok(of_replicated(contents, keyspace, now_ms())),
+        (None, None) => Ok(Box::new(std::iter::empty())),
+    }
+}
+
+/// The pairs of a replicated keyspace at the time `now`. Only here do joined records become pairs.
+pub(super) fn of_replicated<'a>(
+    contents: &'a Contents,
+    keyspace: &'a KeyspaceDefinition,
+    now: u64,
+) -> Pairs<'a> {
+    let records = Joined::new(&contents.replicas, contents.state.ring.as_ref(), keyspace)
+        .map(|record| record.map_err(unreadable));
+    Box::new(records.filter_map(move |record| record.and_then(|record| of_record(&record, now)).transpose()))
+}
+
+fn of_record(Record { key, set }: &Record, now: u64) -> Result<Option<Pair>, Failure> {
+    let mut visible: Vec<&Sibling> = set.visible(now).collect();
+    visible.sort_by_key(|sibling| sibling.dot.age());
+    let value =
+        |sibling: &Sibling| Some(Value { bytes: sibling.bytes()?.to_vec(), expires_at: sibling.expires_at });
+    let values: Option<Vec<Value>> = visible.into_iter().map(value).collect();
+    let values =
+        values.ok_or_else(|| unreadable(format!("a value of `{}` is missing", key.escape_ascii())))?;
+    Ok((!values.is_empty()).then(|| Pair { key: key.to_vec(), values }))
+}
+
+fn of_plain(Plain { db, name, .. }: &Plain, now: u64) -> Result<Pairs<'_>, Failure> {
+    let expiries = ExpiryLookup::of(db, name)?;
+    let pair = move |stored: esker::Result<(Slice, Slice)>| {
+        let (key, value) = stored?;
+        let expires_at = expiries.expires_at(&key)?;
+        let pair = || Pair { key: key.to_vec(), values: vec![Value { bytes: value.to_vec(), expires_at }] };
+        Ok(expires_at.is_none_or(|end| end > now).then(pair))
+    };
+    Ok(Box::new(db.keyspace(name)?.range(..).map(pair).filter_map(Result::transpose)))
+}

@@ -1,0 +1,122 @@
+//! [`Upload`]: sends the keyspaces and the pairs of a restore to a node, one batch at a time.
+
+use super::contents::Part;
+use super::pairs::Pairs;
+use crate::backup::protocol::{Announcement, BATCH_BYTES, Batch, Pair};
+use crate::cli::cluster::encoded;
+use crate::cli::cluster::remote::{Refusal, Remote};
+use crate::cli::failure::Failure;
+use crate::cli::output::say;
+use crate::cli::progress;
+use crate::config::show_conflicts;
+use esker_cluster::store::{MAX_USER_KEY_LEN, StoreConfig};
+use prost::Message as _;
+use std::time::{Duration, Instant};
+
+/// The most keys in a batch.
+const BATCH_KEYS: usize = 2048;
+
+/// For how long a batch is repeated if the cluster cannot take it, and the pause after each failure.
+const PATIENCE: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// A restore that a node has accepted.
+pub(super) struct Upload {
+    remote: Remote,
+    /// Whether an interrupted restore may have written some of the pairs.
+    continues: bool,
+    max_siblings: usize,
+    /// The number of values that no cluster takes.
+    left_out: usize,
+}
+
+impl Upload {
+    pub(super) fn begin(remote: Remote, announcement: &Announcement) -> Result<Upload, Failure> {
+        let body = serde_json::to_vec(announcement).map_err(|error| Failure::new(error.to_string()))?;
+        let continues = remote.post("/restore", &body)?;
+        if continues {
+            say(format_args!("esker: note: this continues an interrupted restore"));
+        }
+        Ok(Upload { remote, continues, max_siblings: StoreConfig::default().max_siblings, left_out: 0 })
+    }
+
+    /// Creates a keyspace with its mode, and says what the operator may want to change.
+    pub(super) fn set_up(&self, Part { name, definition, .. }: &Part) -> Result<(), Failure> {
+        let mode = definition.as_ref().map(|keyspace| show_conflicts(keyspace.mode)).unwrap_or_default();
+        let path = format!("/restore/keyspace?name={}&conflicts={mode}", encoded(name));
+        let now: serde_json::Value = self.remote.post(&path, &[])?;
+        if now["served"] != true {
+            say(format_args!(
+                "esker: note: to serve `{name}` to Redis clients, add it to `databases` on every node"
+            ));
+        }
+        if let Some(before) = definition.as_ref().filter(|before| now["replicas"] != before.replicas) {
+            say(format_args!(
+                "esker: note: `replicas` of `{name}` was {} and is {} here; `esker cluster keyspace` changes that",
+                before.replicas, now["replicas"]
+            ));
+        }
+        Ok(())
+    }
+
+    /// Writes the pairs of a keyspace. Returns the number of keys.
+    pub(super) fn write(&mut self, keyspace: &str, mut pairs: Pairs<'_>) -> Result<u64, Failure> {
+        let (spinner, mut keys) = (progress::spinner(keyspace), 0);
+        loop {
+            let (mut batch, mut bytes) = (Batch::default(), 0);
+            while batch.pairs.len() < BATCH_KEYS
+                && bytes < BATCH_BYTES
+                && let Some(pair) = pairs.next()
+            {
+                if let Some(pair) = self.within_limits(keyspace, pair?) {
+                    bytes += pair.encoded_len();
+                    batch.pairs.push(pair);
+                }
+            }
+            if batch.pairs.is_empty() {
+                return Ok(keys);
+            }
+            self.send(keyspace, &batch.encode_to_vec())?;
+            keys += batch.pairs.len() as u64;
+            spinner.set_message(format!("{keyspace}: {keys} keys"));
+        }
+    }
+
+    /// Reports and removes what exceeds a limit that no option raises. It must not keep all other keys from being restored.
+    fn within_limits(&mut self, keyspace: &str, mut pair: Pair) -> Option<Pair> {
+        let (excess, what) = match pair.values.len() {
+            all if pair.key.len() > MAX_USER_KEY_LEN => {
+                (all, "is too long for a replicated keyspace, and is left out")
+            }
+            all if all > self.max_siblings => {
+                (all - self.max_siblings, "has too many siblings: the oldest are left out")
+            }
+            _ => return Some(pair),
+        };
+        let shown = pair.key.get(..100).unwrap_or(&pair.key).escape_ascii();
+        say(format_args!("esker: the key `{shown}` of `{keyspace}` {what}"));
+        self.left_out += excess;
+        pair.values.drain(..excess);
+        Some(pair).filter(|pair| !pair.values.is_empty())
+    }
+
+    fn send(&self, keyspace: &str, batch: &[u8]) -> Result<(), Refusal> {
+        let (began, mut repeated) = (Instant::now(), self.continues);
+        loop {
+            let path = format!("/restore/pairs?keyspace={}&repeated={repeated}", encoded(keyspace));
+            match self.remote.bytes("POST", &path, batch) {
+                Err(Refusal { status: None | Some(503), .. }) if began.elapsed() < PATIENCE => {
+                    repeated = true
+                }
+                answer => return answer.map(drop),
+            }
+            std::thread::sleep(PAUSE);
+        }
+    }
+
+    /// Completes the restore. Returns how many values were left out.
+    pub(super) fn end(self) -> Result<usize, Failure> {
+        self.remote.bytes("DELETE", "/restore", &[])?;
+        Ok(self.left_out)
+    }
+}

@@ -1,0 +1,243 @@
+//! Backups of running clusters, and restores into others.
+
+use super::cluster::{Cluster, esker, esker_cluster, http};
+use super::connection::{Answer, request};
+use super::process::{Addresses, Process, Settings};
+use super::secured::{certify, flags, printed};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+const KEYS: usize = 1000;
+const FAR: &str = "4102444800123";
+
+fn run(node: &Process, arguments: &[&str]) -> Output {
+    esker_cluster(node.settings.addresses.http, arguments)
+}
+
+#[track_caller]
+fn expect(output: Output, status: i32, words: &str) {
+    assert!(output.status.code() == Some(status) && printed(&output).contains(words), "{output:?}");
+}
+
+/// A kilobyte that compresses badly.
+fn value(seed: usize) -> String {
+    (0..64)
+        .map(|part| format!("{:016x}", xxhash_rust::xxh3::xxh3_64(format!("{seed} {part}").as_bytes())))
+        .collect()
+}
+
+/// Sends commands in pipelines. None may fail.
+fn all(node: &Process, commands: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
+    let encode = |line: &str| request(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    let requests: Vec<_> = commands.into_iter().map(|line| encode(line.as_ref())).collect();
+    let (mut connection, mut answers) = (node.connect().unwrap(), Vec::new());
+    for pipeline in requests.chunks(50) {
+        connection.send(&pipeline.concat()).unwrap();
+        for _ in pipeline {
+            let answer = connection.answer().unwrap();
+            assert!(!matches!(answer, Answer::Error(_)), "{answer}");
+            answers.push(answer.text());
+        }
+    }
+    answers
+}
+
+fn write_siblings(node: &Process) {
+    let context = all(node, ["EK.GET twins"]).remove(0);
+    for value in ["older", "newer"] {
+        all(node, [format!("EK.SET twins {value} CTX {context}")]);
+    }
+}
+
+#[track_caller]
+fn has_siblings(node: &Process) {
+    let found = all(node, ["EK.GET twins", "GET twins"]);
+    assert!(
+        found[0].split(' ').count() == 3 && found[0].contains("older") && found[1] == "newer",
+        "{found:?}"
+    );
+}
+
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect()
+}
+
+/// Makes a backup, and returns how many bytes it copied.
+fn back_up(node: &Process, to: &str) -> u64 {
+    let output = run(node, &["backup", to, "--json"]);
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()["copied_bytes"].as_u64().unwrap()
+}
+
+/// Makes a backup while a client writes. Returns how many writes were acknowledged before it began.
+fn back_up_under_load(cluster: &Cluster, to: &str) -> usize {
+    let acknowledged = AtomicUsize::new(0);
+    let write = || {
+        let n = acknowledged.load(Ordering::SeqCst);
+        all(&cluster.nodes[n % 3], (n..n + 10).map(|n| format!("SET load{n} {n}")));
+        acknowledged.store(n + 10, Ordering::SeqCst);
+    };
+    (0..10).for_each(|_| write());
+    std::thread::scope(|scope| {
+        let backup = scope.spawn(|| {
+            let before = acknowledged.load(Ordering::SeqCst);
+            back_up(&cluster.nodes[1], to);
+            before
+        });
+        while !backup.is_finished() {
+            write();
+        }
+        backup.join().unwrap()
+    })
+}
+
+fn start(nodes: usize) -> Cluster {
+    let mut cluster =
+        Cluster::start_with(nodes, &["--databases", "default,other", "--request-timeout", "9s"]);
+    for node in &mut cluster.nodes {
+        node.until("have the keyspaces", |node| run(node, &["keyspace", "other"]).status.success());
+    }
+    cluster
+}
+
+#[test]
+fn three_nodes_under_load_are_restored_into_five() {
+    let scratch = tempfile::tempdir().unwrap();
+    let to = scratch.path().to_str().unwrap();
+    let mut three = start(3);
+    let node = &three.nodes[0];
+    expect(run(node, &["keyspace", "other", "--conflicts", "last_write_wins"]), 0, "last_write_wins");
+    all(node, ["SELECT 1", "SET flushed x", "FLUSHDB", "SET kept y"]);
+    all(node, ["SET deleted x", &format!("SET expires x PXAT {FAR}")]);
+    write_siblings(node);
+    all(node, (0..KEYS).map(|n| format!("EK.SET key{n} {} LEVEL ALL", value(n))));
+    let first = back_up(node, to);
+    let latest = |n: usize| value(if n < KEYS / 100 { n + KEYS } else { n });
+    all(node, (0..KEYS / 100).map(|n| format!("EK.SET key{n} {} LEVEL ALL", latest(n))));
+    let second = back_up(node, to);
+    println!("the first backup copied {first} bytes, the second {second}");
+    assert!((first / 200..first / 50).contains(&second));
+
+    all(node, ["DEL deleted"]);
+    let acknowledged = back_up_under_load(&three, to);
+    three.nodes[2].kill();
+    expect(run(&three.nodes[0], &["backup", to]), 2, "--allow-missing");
+    let partial = three.scratch.path().join("partial").display().to_string();
+    expect(run(&three.nodes[0], &["backup", &partial, "--allow-missing"]), 0, "2 of 3 nodes");
+    three.nodes[1].kill();
+    expect(run(&three.nodes[0], &["backup", to, "--allow-missing"]), 2, "may lack acknowledged writes");
+    assert!(three.nodes.iter().all(|node| entries(&node.data().join("checkpoints")).is_empty()));
+    drop(three);
+
+    let five = start(5);
+    expect(run(&five.nodes[3], &["restore", to]), 0, "is complete");
+    let node = &five.nodes[4];
+    assert!(all(node, (0..KEYS).map(|n| format!("GET key{n}"))).into_iter().eq((0..KEYS).map(latest)));
+    let loaded = all(node, (0..acknowledged).map(|n| format!("GET load{n}")));
+    assert!(loaded.into_iter().eq((0..acknowledged).map(|n| n.to_string())));
+    assert_eq!(all(node, ["EXISTS deleted", "PEXPIRETIME expires"]), ["0", FAR]);
+    assert_eq!(all(node, ["SELECT 1", "EXISTS flushed", "GET kept"]), ["OK", "0", "y"]);
+    has_siblings(node);
+    expect(run(node, &["keyspace", "other"]), 0, "last_write_wins");
+    expect(run(&five.nodes[3], &["restore", to]), 2, "is not empty");
+    expect(run(node, &["backup", to]), 2, "another cluster");
+}
+
+fn alone(data: PathBuf, flags: &[&str]) -> Process {
+    let flags = flags.iter().map(|&flag| flag.to_owned()).collect();
+    let settings = Settings {
+        data,
+        addresses: Addresses::free(),
+        join: Vec::new(),
+        flags,
+        namespace: None,
+        binary: None,
+    };
+    let mut node = Process::start(settings);
+    node.until("be ready", |node| node.log().contains("/status"));
+    node
+}
+
+/// A node with a table in the plain keyspace `plain`, which is database 1.
+fn with_plain_table(data: PathBuf) -> Process {
+    let db = esker::Db::open(&data).unwrap();
+    db.create_keyspace("plain", esker::KeyspaceOptions::new())
+        .unwrap()
+        .put("large", value(0).repeat(8))
+        .unwrap();
+    db.flush().unwrap();
+    db.close().unwrap();
+    alone(data, &["--databases", "default,plain"])
+}
+
+fn damage_table(store: &Path) {
+    let is_table = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "sst");
+    let table = entries(store).into_iter().filter(is_table).min().unwrap();
+    let file = fs::OpenOptions::new().write(true).open(table).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, b"damage", 100).unwrap();
+}
+
+#[test]
+fn damage_is_found_and_a_failed_backup_keeps_the_last_one() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (node, backup) = (with_plain_table(scratch.path().join("node")), scratch.path().join("backup"));
+    let to = backup.to_str().unwrap();
+    let check = || esker(&["cluster", "restore", to, "--dry-run"]);
+    expect(check(), 2, "does not exist");
+    expect(run(&node, &["backup", node.data().to_str().unwrap()]), 2, "other files");
+    back_up(&node, to);
+    damage_table(&entries(&backup.join("generation-1"))[0]);
+    expect(check(), 1, ".sst has changed");
+    back_up(&node, to);
+    expect(check(), 0, "intact");
+
+    damage_table(node.data());
+    for _ in 0..4 {
+        expect(run(&node, &["backup", to]), 2, "is damaged");
+    }
+    expect(check(), 0, "plain: 1 key");
+    assert_eq!(entries(&backup).iter().filter(|path| path.is_dir()).count(), 3, "failures do not add up");
+}
+
+#[test]
+fn a_restore_with_a_plain_keyspace_continues_after_a_failure() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (old, backup) = (with_plain_table(scratch.path().join("old")), scratch.path().join("backup"));
+    let to = backup.to_str().unwrap();
+    write_siblings(&old);
+    all(&old, ["SELECT 1", &format!("SET expires x PXAT {FAR}")]);
+    back_up(&old, to);
+
+    let new = alone(scratch.path().join("new"), &["--max-pair-bytes", "4KiB"]);
+    expect(run(&new, &["restore", to]), 2, "raise `max-pair-bytes`");
+    drop(new);
+    let new = alone(scratch.path().join("new"), &["--databases", "default,plain"]);
+    expect(run(&new, &["restore", to]), 0, "continues an interrupted restore");
+    has_siblings(&new);
+    assert_eq!(all(&new, ["SELECT 1", "STRLEN large", "PEXPIRETIME expires"]), ["OK", "8192", FAR]);
+}
+
+#[test]
+fn only_unrestricted_users_back_up_and_restore() {
+    let scratch = tempfile::tempdir().unwrap();
+    let path = |name: &str| scratch.path().join(name).display().to_string();
+    let users = "password = 'secret'\n[[users]]\nname = 'reader'\npassword = 'x'\nread-only = true\n";
+    fs::write(path("esker.toml"), users).unwrap();
+    certify(&scratch.path().join("tls"));
+    let mut flags = flags(&scratch.path().join("tls"));
+    flags.extend(["--config", &path("esker.toml"), "--tls-optional", "http"].map(str::to_owned));
+    let node = alone(path("node").into(), &flags.iter().map(String::as_str).collect::<Vec<_>>());
+    all(&node, ["AUTH secret", "SET k v"]);
+    for command in ["backup", "restore"] {
+        let by = |user| run(&node, &[command, &path("backup"), "--ca", &path("tls/ca.pem"), "--user", user]);
+        expect(by("wrong"), 2, "--user");
+        expect(by("reader:x"), 2, "is restricted");
+        expect(by("secret"), 0, "");
+        assert_eq!(all(&node, ["AUTH secret", "DEL k"]), ["OK", "1"]);
+    }
+    for route in ["bytes", "checksum"] {
+        assert_eq!(http(&node, &format!("/backup/{route}?id=x&file=CURRENT&offset=0&length=1")).0, 401);
+    }
+}
