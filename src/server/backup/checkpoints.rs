@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 const LEASE: Duration = Duration::from_secs(120);
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
+/// Larger memtables are flushed before a checkpoint.
+const UNFLUSHED_BYTES: u64 = 16 << 20;
+
 /// How the names of these checkpoints begin. Those of an operator cannot begin with a dot.
 const PREFIX: &str = ".backup-";
 
@@ -57,6 +60,7 @@ impl Checkpoints {
         let path = self.directory.join(&id);
         let failed = |error| format!("cannot make a checkpoint in {}: {error}", self.directory.display());
         ensure_directory(&self.directory).map_err(failed)?;
+        shorten_log(db);
         db.checkpoint(&path).map_err(|error| error.to_string())?;
         let files = files_in(&path).map_err(failed)?;
         locked(&self.leases)
@@ -98,6 +102,17 @@ impl Checkpoints {
                 tracing::warn!("cannot remove {}, which no backup needs: {error}", entry.path().display());
             }
         }
+    }
+}
+
+/// Flushes a store with a long log: a checkpoint copies the log, and a restore keeps its unflushed writes in memory. A short log stays.
+/// Otherwise frequent backups would cause compactions, and then have to copy their tables.
+fn shorten_log(db: &Db) {
+    let stats = db.stats();
+    if (stats.memtable_bytes > UNFLUSHED_BYTES || stats.wal_segments > 2)
+        && let Err(error) = db.flush()
+    {
+        tracing::warn!("cannot flush before a backup, which copies the log instead: {error}");
     }
 }
 

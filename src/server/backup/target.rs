@@ -52,7 +52,7 @@ pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<b
     for name in &announced.keyspaces {
         if has_keys(server, name).await? {
             return Err(format!(
-                "the cluster is not empty: `{name}` has keys. Restore into a new cluster, or delete them with FLUSHALL. To continue \
+                "the cluster is not empty: `{name}` has keys. Give a node of a new or emptied cluster with --at. To continue \
                  an interrupted restore, give the same backup and --at as before"
             ));
         }

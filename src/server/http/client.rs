@@ -41,6 +41,8 @@ pub(crate) enum HttpError {
     Io(io::Error),
     /// The response is not that of a node.
     Foreign,
+    /// The connection ended before the response did.
+    Incomplete,
 }
 
 impl fmt::Display for HttpError {
@@ -53,6 +55,7 @@ impl fmt::Display for HttpError {
                 }
                 _ => source.fmt(f),
             },
+            HttpError::Incomplete => f.write_str("the connection ended without a complete response"),
             HttpError::Foreign => f.write_str("the response is not that of a node"),
         }
     }
@@ -119,7 +122,10 @@ fn send(
         Some(authority) => exchange(authority.secure(at, stream)?, request)?,
         None => exchange(stream, request)?,
     };
-    parse(&answer).ok_or(HttpError::Foreign)
+    parse(&answer).ok_or_else(|| match answer.is_empty() || answer.starts_with(b"HTTP/1.1 ") {
+        true => HttpError::Incomplete,
+        false => HttpError::Foreign,
+    })
 }
 
 fn exchange(mut stream: impl Read + Write, request: &[u8]) -> io::Result<Vec<u8>> {

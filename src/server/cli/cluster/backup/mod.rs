@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 
 /// Copy all data of a running cluster into a directory of this machine, and verify it.
 ///
-/// The backup has every write that was acknowledged before it began. If the directory has an earlier backup of the cluster, only what
+/// The backup has every write that replicas acknowledged before it began. If the directory has an earlier backup of the cluster, only what
 /// is new is copied. The earlier backup is replaced when the new one is complete.
 #[derive(Args, Debug)]
 pub(crate) struct Backup {
