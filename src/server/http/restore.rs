@@ -5,7 +5,7 @@
 //! - `DELETE /restore` records that the restore is complete.
 
 use super::command::{Caller, Refused, check_operator};
-use super::operator::parameter;
+use super::operator::{parameter, until};
 use crate::backup::protocol::{Announcement, BATCH_BYTES, Batch};
 use crate::backup::{target, writing};
 use crate::config::parse_conflicts;
@@ -15,6 +15,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::routing::post;
+use esker_cluster::membership::Liveness;
 use esker_cluster::store::StoreConfig;
 use prost::Message as _;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ async fn begin(State(server): Node, caller: Caller, body: Body) -> Result<String
     check_operator(&server.access, &caller)?;
     let body = to_bytes(body, BATCH_BYTES).await.map_err(malformed)?;
     let announced: Announcement = serde_json::from_slice(&body).map_err(malformed)?;
+    // In a cluster that has just started, this node may not have heard from all others yet.
+    until(&server, |status| status.members.iter().all(|member| member.liveness == Liveness::Alive)).await;
     Ok(target::begin(&server, &announced).await.map_err(conflict)?.to_string())
 }
 

@@ -98,6 +98,7 @@ fn start(nodes: usize) -> Cluster {
         Cluster::start_with(nodes, &["--databases", "default,other", "--request-timeout", "9s"]);
     for node in &mut cluster.nodes {
         node.until("have the keyspaces", |node| run(node, &["keyspace", "other"]).status.success());
+        node.until("see all alive", |node| http(node, "/status").1.matches("\"alive\"").count() == nodes);
     }
     cluster
 }
