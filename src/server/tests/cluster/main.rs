@@ -9,6 +9,7 @@
 mod adopting;
 mod atomic_commands;
 mod availability;
+mod backup;
 mod cluster;
 mod connection;
 mod copies;
