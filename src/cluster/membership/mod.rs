@@ -13,7 +13,7 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `info`, `note` | a node's description of itself |
+//! | `info`, `note`, `progress` | a node's description of itself |
 //! | `member` | what this node knows of a member, and how it merges news |
 //! | `gossip`, [`encoding`] | the message, and its encoding |
 //! | `detector` | the failure detector |
@@ -38,6 +38,7 @@ mod gossip;
 mod info;
 mod member;
 mod note;
+mod progress;
 mod receive;
 mod round;
 mod skew;
@@ -53,4 +54,5 @@ pub use gossip::{Entry, Gossip, GossipError, OBSERVERS_MAX, Suspicion, Target};
 pub use info::{MemberInfo, Status};
 pub use member::{Liveness, Member};
 pub use note::{Note, Vote};
+pub use progress::CopyProgress;
 pub use state::{Change, Membership};

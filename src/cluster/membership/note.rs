@@ -3,6 +3,7 @@
 //! Nodes of the first release reject gossip with unknown fields, but ignore a mark whose id is no member's. So a note is
 //! encoded as marks of pseudo ids, which are hashes of the sender's id. Each node sends only its own note.
 
+use super::CopyProgress;
 use crate::NodeId;
 use crate::causality::{Period, PeriodReport};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -43,6 +44,8 @@ pub struct Note {
     pub compared: u64,
     /// How far the node takes part in decisions about the cluster state.
     pub vote: Vote,
+    /// Set while the node copies data from others.
+    pub copying: Option<CopyProgress>,
 }
 
 /// Set in every note, so that the number of its first mark is never 0.
@@ -60,8 +63,8 @@ const VOTE_SHIFT: u32 = 10;
 impl Note {
     /// The marks that encode the note of a node. The first one has the flags in its lower half, and the prepared period in
     /// its upper half. The second one has the settled period in its lower half, and the verified period in its upper half.
-    /// The third one is `compared`.
-    pub(super) fn to_marks(self, node: NodeId) -> [(NodeId, u64); 3] {
+    /// The third one is `compared`. A fourth one is `copying`, if that is set.
+    pub(super) fn to_marks(self, node: NodeId) -> impl Iterator<Item = (NodeId, u64)> {
         let flag = |set: bool, flag| if set { flag } else { 0 };
         let (empty, compares) = (flag(self.empty, EMPTY), flag(self.periods.is_some(), COMPARES));
         let vote = (self.vote as u64) << VOTE_SHIFT;
@@ -70,14 +73,15 @@ impl Note {
         let flags = flags | flag(self.resizes, RESIZES);
         let PeriodReport { prepared, verified, settled } = self.periods.unwrap_or_default();
         let both = |low: u64, high: Period| low | u64::from(high.0) << 32;
-        let [first, second, third] = pseudo_ids(node);
+        let [first, second, third, fourth] = pseudo_ids(node);
         let settled = both(u64::from(settled.0), verified);
-        [(first, both(flags, prepared)), (second, settled), (third, self.compared)]
+        let always = [(first, both(flags, prepared)), (second, settled), (third, self.compared)];
+        always.into_iter().chain(self.copying.map(|progress| (fourth, progress.to_number())))
     }
 
     /// The note of a node among the marks that it sent. Unknown flags, which a later release may add, are ignored.
     pub(super) fn among(marks: &[(NodeId, u64)], node: NodeId) -> Option<Note> {
-        let [first, second, third] = pseudo_ids(node);
+        let [first, second, third, fourth] = pseudo_ids(node);
         let number = |id| marks.iter().find(|(mark, _)| *mark == id).map(|(_, number)| *number);
         let (flags, periods) = (number(first)?, number(second).unwrap_or_default());
         let (low, high) = (|number: u64| Period(number as u32), |number: u64| Period((number >> 32) as u32));
@@ -91,6 +95,7 @@ impl Note {
             resizes: flags & RESIZES != 0,
             drained: flags & DRAINED != 0,
             compared: number(third).unwrap_or_default(),
+            copying: number(fourth).map(CopyProgress::of_number),
             vote: match flags >> VOTE_SHIFT & 3 {
                 0 => Vote::None,
                 1 => Vote::Lost,
@@ -102,7 +107,7 @@ impl Note {
 }
 
 /// The pseudo ids under which a node sends its note.
-fn pseudo_ids(node: NodeId) -> [NodeId; 3] {
-    [0x006e_6f74_6531, 0x006e_6f74_6532, 0x006e_6f74_6533]
+fn pseudo_ids(node: NodeId) -> [NodeId; 4] {
+    [0x006e_6f74_6531, 0x006e_6f74_6532, 0x006e_6f74_6533, 0x006e_6f74_6534]
         .map(|seed| NodeId(xxh3_64_with_seed(&node.0.to_le_bytes(), seed)))
 }

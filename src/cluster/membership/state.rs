@@ -232,7 +232,7 @@ impl Membership {
     /// The marks of a gossip message: this node's note, and all known marks. If there are too many, the encoder leaves out the
     /// last ones.
     pub(super) fn marks_to_send(&self) -> Vec<(NodeId, u64)> {
-        self.my_note.to_marks(self.me.info.id).into_iter().chain(self.all_marks()).collect()
+        self.my_note.to_marks(self.me.info.id).chain(self.all_marks()).collect()
     }
 
     /// The conflicts that were found and not cleared, by id.

@@ -134,6 +134,7 @@ mod tests {
             hints_for_it: 0,
             hints_kept: 0,
             skew_millis: None,
+            copying: None,
         }
     }
 

@@ -49,6 +49,7 @@ impl Node {
             drained: is_drained,
             compared: if has_done_its_part { epoch } else { 0 },
             vote,
+            copying: self.meter.progress,
         });
         let mut out = Vec::new();
         let changes = membership.tick(now.monotonic, now.wall_millis, &mut out);

@@ -11,6 +11,7 @@ mod leaders;
 mod leaving;
 mod membership;
 mod messages;
+mod progress;
 mod requests;
 mod status;
 mod store_outcomes;
@@ -80,6 +81,7 @@ pub struct Node {
     anti_entropy: AntiEntropy,
     settling: Settling,
     rebuild: Option<Rebuild>,
+    meter: progress::Meter,
     queued: VecDeque<QueuedRequest>,
     /// Members that know no sealed ring, by their answers to the last probe. If they and this node are a majority, queued reads
     /// are answered: nothing was written yet.
@@ -203,6 +205,7 @@ impl Node {
             anti_entropy: AntiEntropy::default(),
             settling: Settling::default(),
             rebuild: None,
+            meter: progress::Meter::default(),
             queued: VecDeque::new(),
             unsealed: BTreeSet::new(),
             probe_at: Duration::ZERO,
@@ -449,6 +452,7 @@ impl Node {
         }
         self.tick_rebuild(now, effects);
         self.tick_gained(now, effects);
+        self.tick_progress(now.monotonic);
         self.tick_queued(now, effects);
         let is_old = |at: Duration| at + FORWARDED_FOR <= now.monotonic;
         while self.forwarded_at.len() > FORWARDED_MAX

@@ -6,7 +6,7 @@ use crate::anti_entropy::{AntiEntropyCounters, RepairStatus};
 use crate::causality::ConflictMode;
 use crate::coordinator::Counters;
 use crate::id::NodeId;
-use crate::membership::Liveness;
+use crate::membership::{CopyProgress, Liveness};
 use crate::message::{Message, WantedChange};
 use crate::rebuild::{Obstacle, Rebuild};
 use crate::replica::CopiedCounters;
@@ -47,6 +47,8 @@ pub struct MemberStatus {
     pub hints_kept: u64,
     /// Its wall clock minus that of the reporting node, in milliseconds. `None` if unknown.
     pub skew_millis: Option<i64>,
+    /// How far it is, if it copies data from others.
+    pub copying: Option<CopyProgress>,
 }
 
 /// How long after a change of membership new hints may still appear.
@@ -280,6 +282,7 @@ impl Node {
                 hints_for_it: hints.get(&member.id).copied().unwrap_or(0),
                 hints_kept: info.map_or(0, |info| info.status.hints_waiting),
                 skew_millis: membership.and_then(|membership| membership.skew_ms(member.id)),
+                copying: self.progress_of(member.id),
             }
         };
         state.members.iter().map(status).collect()

@@ -23,6 +23,10 @@
 //! A store in use that gains partitions copies only those. It copies each of them from one member that has it.
 
 mod known;
+mod pace;
+mod share;
+
+pub(crate) use pace::Pace;
 
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -102,6 +106,8 @@ pub(crate) struct Rebuild {
     /// The leaves to read from each member once all sources were read. The questions then have digests of what this store has, so
     /// that members send only the leaves that differ.
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
+    /// Whether all data was copied once, and the sources are those of `rest` now.
+    reads_rest: bool,
     known: Known,
     tickets: BTreeMap<Ticket, NodeId>,
     records: u64,
@@ -120,6 +126,7 @@ impl Rebuild {
             is_of_gained: false,
             sources: others.map(|node| (*node, SourceProgress::default())).collect(),
             rest: BTreeMap::new(),
+            reads_rest: false,
             known: Known::default(),
             tickets: BTreeMap::new(),
             records: 0,
@@ -137,6 +144,7 @@ impl Rebuild {
             is_of_gained: true,
             sources: sources_of(gained),
             rest: BTreeMap::new(),
+            reads_rest: false,
             known: Known::default(),
             tickets: BTreeMap::new(),
             records: 0,
@@ -204,6 +212,7 @@ impl Rebuild {
         if !self.rest.is_empty() && self.sources.values().all(|source| source.done) {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.known = Known::default();
+            self.reads_rest = true;
         }
         for (&node, source) in &mut self.sources {
             if source.asked.is_some() && now >= source.next_try {

@@ -32,7 +32,7 @@ async fn answer(server: &Server, begins: bool, caller: &Caller) -> Result<Value,
         server.node.tell(Event::Drain);
     }
     let state = if begins || is_leaving { "running" } else { "none" };
-    Ok(json!({ "state": state, "progress": status.ring_change }))
+    Ok(json!({ "state": state, "progress": status.progress() }))
 }
 
 /// A plain keyspace with pairs. No other node has them.

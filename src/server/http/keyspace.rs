@@ -106,7 +106,7 @@ async fn answer(server: &Server, begins: bool, query: &str, caller: &Caller) -> 
     let keyspace = wanted.definition(&state);
     Ok(json!({
         "state": progress,
-        "progress": status(server).await?.ring_change,
+        "progress": status(server).await?.progress(),
         "replicas": keyspace.map(|keyspace| keyspace.replicas),
         "conflicts": keyspace.map(|keyspace| show_conflicts(keyspace.mode)),
         "nodes": state.members.len(),

@@ -118,6 +118,9 @@ fn of_member(member: &MemberStatus) -> Value {
         "hints_for_it": member.hints_for_it,
         "hints_kept": member.hints_kept,
         "skew_millis": member.skew_millis,
+        "copying": member.copying.map(|progress| {
+            json!({ "per_mille": progress.per_mille, "seconds_left": progress.seconds_left })
+        }),
     })
 }
 

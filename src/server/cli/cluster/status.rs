@@ -5,6 +5,7 @@ use super::table::Table;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::{Output, print_line};
 use clap::Args;
+use esker_cluster::membership::CopyProgress;
 use serde_json::Value;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -88,8 +89,9 @@ fn lines(node: &Value) -> Vec<String> {
     let mut lines = vec![ring(node, members.len())];
     lines.extend(table.lines());
     lines.extend(node.get("ring_change").and_then(Value::as_str).map(str::to_owned));
+    lines.extend(members.iter().filter_map(progress));
     if let Some(records) = node.get("rebuilding").and_then(Value::as_u64) {
-        lines.push(format!("node {me} pulls the data that it lost: {records} records so far"));
+        lines.push(format!("node {me} copies its data from the others: {records} records so far"));
     }
     let troubles = node.get("troubles").and_then(Value::as_array).into_iter().flatten();
     lines.extend(troubles.filter_map(Value::as_str).map(|trouble| format!("node {me}: {trouble}")));
@@ -107,6 +109,14 @@ fn lines(node: &Value) -> Vec<String> {
         lines.push(format!("node {me} takes no writes: {reason}"));
     }
     lines
+}
+
+/// How far a member is, if it copies data.
+fn progress(member: &Value) -> Option<String> {
+    let field = |name| member.get("copying")?.get(name)?.as_u64();
+    let seconds_left = field("seconds_left").map(|seconds| seconds as u32);
+    let progress = CopyProgress { per_mille: field("per_mille")? as u16, seconds_left };
+    Some(format!("node {} has copied {progress}", text(member, "id")))
 }
 
 fn ring(node: &Value, members: usize) -> String {
@@ -175,6 +185,8 @@ mod tests {
         assert_eq!(said[2], "01 *  a:1   -     z1/dc1   alive  ready  33.3 %  0             -4 ms");
         assert_eq!(said[3], "02    a:1   -     z1/dc1   down   ready  33.3 %  17            -4 ms");
         assert!(said[4].ends_with(" minutes is kept until node 02 has compared its data"), "{}", said[4]);
+        let copies = json!({ "id": "02", "copying": { "per_mille": 425, "seconds_left": 12 } });
+        assert_eq!(lines(&json!({ "members": [copies] }))[3], "node 02 has copied 42 %, about 12 s left");
         let joining = lines(&json!({ "id": "01", "members": [] }));
         assert_eq!(joining, ["node 01: this node asks to join and is of no cluster yet"]);
     }

@@ -1,0 +1,62 @@
+//! [`CopyProgress`]: how far a member is with the data that it copies from others.
+
+use std::fmt;
+
+/// How far a member is with the data that it copies from others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopyProgress {
+    /// The share that it has copied, in thousandths.
+    pub per_mille: u16,
+    /// How long the rest takes at the recent speed. `None` if the copy has just begun, or stands still.
+    pub seconds_left: Option<u32>,
+}
+
+/// Set in every number, so that none is 0.
+const COPIES: u64 = 1 << 16;
+const HAS_TIME: u64 = 1 << 17;
+
+impl CopyProgress {
+    /// The number of its mark in a [`Note`](super::Note).
+    pub(super) fn to_number(self) -> u64 {
+        let time = self.seconds_left.map_or(0, |seconds| HAS_TIME | u64::from(seconds) << 32);
+        COPIES | u64::from(self.per_mille) | time
+    }
+
+    pub(super) fn of_number(number: u64) -> CopyProgress {
+        let seconds_left = (number & HAS_TIME != 0).then_some((number >> 32) as u32);
+        CopyProgress { per_mille: (number as u16).min(1000), seconds_left }
+    }
+}
+
+impl fmt::Display for CopyProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} %, ", self.per_mille / 10)?;
+        match self.seconds_left {
+            None if self.per_mille == 1000 => f.write_str("and checks it"),
+            None => f.write_str("time left unknown"),
+            Some(seconds @ 0..100) => write!(f, "about {seconds} s left"),
+            Some(seconds @ 100..6000) => write!(f, "about {} min left", seconds.div_ceil(60)),
+            Some(seconds) => write!(f, "about {} h left", seconds.div_ceil(3600)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_sent_and_shown() {
+        for (per_mille, seconds_left, text) in [
+            (0, None, "0 %, time left unknown"),
+            (425, Some(12), "42 %, about 12 s left"),
+            (999, Some(150), "99 %, about 3 min left"),
+            (10, Some(7200), "1 %, about 2 h left"),
+            (1000, None, "100 %, and checks it"),
+        ] {
+            let progress = CopyProgress { per_mille, seconds_left };
+            assert_eq!(CopyProgress::of_number(progress.to_number()), progress);
+            assert_eq!(progress.to_string(), text);
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The progress of the members that copy data. Each measures its own, and gossip tells the others.
+
+use super::{Node, NodeStatus};
+use crate::id::NodeId;
+use crate::membership::CopyProgress;
+use crate::rebuild::Pace;
+use std::time::Duration;
+
+/// The time between two measurements. A node that copies checks its timers after each record, which would be too often.
+const MEASURE_EVERY: Duration = Duration::from_millis(100);
+
+/// The progress of this node.
+#[derive(Debug, Default)]
+pub(super) struct Meter {
+    pace: Pace,
+    next_at: Duration,
+    /// The last measurement. `None` if the node copies nothing.
+    pub(super) progress: Option<CopyProgress>,
+}
+
+impl Node {
+    pub(super) fn tick_progress(&mut self, now: Duration) {
+        let Some(rebuild) = &self.rebuild else {
+            self.meter = Meter::default();
+            return;
+        };
+        if now >= self.meter.next_at {
+            let share = rebuild.share_done(&self.view);
+            let seconds_left = self.meter.pace.seconds_left(share, now);
+            self.meter.progress = Some(CopyProgress { per_mille: (share * 1000.0) as u16, seconds_left });
+            self.meter.next_at = now + MEASURE_EVERY;
+        }
+    }
+
+    /// How far a member is, if it is up and copies data.
+    pub(super) fn progress_of(&self, node: NodeId) -> Option<CopyProgress> {
+        if node == self.identity.node {
+            return self.meter.progress;
+        }
+        self.membership.as_ref()?.note(node)?.copying.filter(|_| self.view.is_reachable(node))
+    }
+}
+
+impl NodeStatus {
+    /// The change of the ring that is under way, with the progress of the member that needs longest.
+    pub fn progress(&self) -> Option<String> {
+        let change = self.ring_change.as_ref()?;
+        let copying = self.members.iter().filter_map(|member| member.copying);
+        let slowest = copying.max_by_key(|progress| progress.seconds_left.unwrap_or(u32::MAX));
+        Some(slowest.map_or_else(|| change.clone(), |progress| format!("{change}: {progress}")))
+    }
+}
