@@ -73,7 +73,7 @@ impl Membership {
                 if restarted {
                     // These statements were about the earlier process.
                     if let Some(note) = self.notes.get_mut(&id) {
-                        (note.drained, note.compared) = (false, 0);
+                        (note.drained, note.compared, note.copying) = (false, 0, None);
                         if note.vote != Vote::None {
                             note.vote = Vote::Lost;
                         }

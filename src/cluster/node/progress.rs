@@ -25,7 +25,7 @@ impl Node {
             return;
         };
         if now >= self.meter.next_at {
-            let share = rebuild.share_done(&self.view);
+            let share = rebuild.share_done();
             let seconds_left = self.meter.pace.seconds_left(share, now);
             self.meter.progress = Some(CopyProgress { per_mille: (share * 1000.0) as u16, seconds_left });
             self.meter.next_at = now + MEASURE_EVERY;

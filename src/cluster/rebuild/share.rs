@@ -3,23 +3,16 @@
 //! Keys are hashed, so the leaves of a keyspace are about equally large. The sizes of keyspaces are not known here: all count alike.
 
 use super::{Rebuild, SourceProgress};
-use crate::cluster_view::ClusterView;
 use crate::store::{KeyspaceId, LEAVES};
 
 impl Rebuild {
     /// The share of the leaves that were read, from 0 to 1.
-    pub(crate) fn share_done(&self, view: &ClusterView) -> f64 {
+    pub(crate) fn share_done(&self) -> f64 {
         if self.reads_rest {
             return 1.0;
         }
-        let (mut read, mut all) = (0, 0);
-        for (node, source) in &self.sources {
-            // The rebuild of a whole store may end without a member that is down.
-            if source.gained.is_some() || source.done || view.is_reachable(*node) {
-                let leaves = source.leaves(&self.keyspaces);
-                (read, all) = (read + leaves.0, all + leaves.1);
-            }
-        }
+        let leaves = self.sources.values().map(|source| source.leaves(&self.keyspaces));
+        let (read, all) = leaves.fold((0, 0), |sum, (read, all)| (sum.0 + read, sum.1 + all));
         read as f64 / all.max(1) as f64
     }
 }

@@ -65,3 +65,19 @@ fn the_first_node_leaves_while_the_cluster_is_written_to() {
     cluster.nodes[2].until("forget it", |node| info(node, "cluster_known_nodes").as_deref() == Some("2"));
     assert_eq!(own_keys(&cluster.nodes[2], written), written);
 }
+
+#[test]
+fn another_node_shows_how_far_an_emptied_one_is() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[0].say("SET key value").unwrap().text(), "OK");
+    cluster.heal();
+    // One of its two sources is down, so the node stops half way.
+    let half = format!("node {} has copied 50 %", own_id(&cluster.nodes[2]));
+    cluster.nodes[1..].iter_mut().for_each(Process::kill);
+    std::fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
+    cluster.restart(2);
+    let status = |node: &Process| text(&esker_cluster(node.settings.addresses.http, &["status"]).stdout);
+    cluster.nodes[0].until("show the progress", |node| status(node).contains(&half));
+    cluster.restart(1);
+    cluster.nodes[0].until("show none", |node| !status(node).contains("has copied"));
+}
