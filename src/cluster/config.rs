@@ -95,6 +95,8 @@ pub enum Protection {
     GainedLeaves,
     /// While keys move, reads and writes need enough of their previous and of their next replicas.
     BothRings,
+    /// Replicas refuse a node that was removed or replaced, and does not know that yet.
+    Fencing,
 }
 
 impl NodeConfig {

@@ -4,7 +4,7 @@
 use super::{Node, outbox};
 use crate::config::protected;
 use crate::event::{Effect, Moment, Notice};
-use crate::id::Address;
+use crate::id::{Address, NodeId};
 use crate::membership::{Liveness, MemberInfo};
 use crate::message::Message;
 use crate::outbox::Outbox;
@@ -42,6 +42,16 @@ impl Node {
                 state.cluster
             )
         })
+    }
+
+    /// Whether this node refuses the questions of the node at this address. A node that was removed or replaced, and does not know
+    /// that yet, counts its own store toward quorums. Such a quorum may share no replica with those of the members.
+    pub(super) fn is_fenced(&self, from: NodeId, at: &Address) -> bool {
+        // A node that knows this epoch also knows that it runs at another address, and does not count itself.
+        let knows = |info: &MemberInfo| *info.peer == **at && info.status.ring_epoch == self.view.epoch;
+        let knows_epoch = || self.membership.as_ref().and_then(|m| m.info(from)).is_some_and(knows);
+        let is_member = self.view.address(from).is_some_and(|recorded| recorded == at || knows_epoch());
+        !is_member && protected!(self.config, Fencing)
     }
 
     /// Handles a join request of a member from another address than the recorded one. Returns false for all other join

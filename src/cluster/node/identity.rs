@@ -44,6 +44,8 @@ pub(super) struct IdentityCheck {
     /// A mark that is being made durable.
     pending_mark: Option<(Ticket, u64)>,
     mark_at: Duration,
+    /// A conflict with a node that knows a later state. Only that state tells which of the two is the member.
+    pub(super) open_conflict: Option<Conflict>,
 }
 
 impl Node {
@@ -67,6 +69,11 @@ impl Node {
             let why = conflict.to_string();
             effects.push(Effect::Notice(Notice::Fatal(why.clone())));
             self.stopped = Some(why);
+            return;
+        }
+        if !is_my_past && conflict.other.status.ring_epoch > self.view.epoch {
+            // The other node may have replaced this one. A higher generation would then hide it from all members.
+            self.identity_check.open_conflict = Some(conflict.clone());
             return;
         }
         let mut identity = self.next_identity().clone();

@@ -206,6 +206,9 @@ impl Node {
             let what = format!("the cluster knows this node at {} now", self.config.peer_address);
             effects.push(Effect::Notice(Notice::Info(what)));
         }
+        if let Some(conflict) = self.identity_check.open_conflict.take().filter(|_| self.stopped.is_none()) {
+            self.on_conflict(now, &conflict, effects);
+        }
     }
 
     /// The time of the slowest wall clock of all members, in milliseconds since 1970. 0 if a member has not been heard from.

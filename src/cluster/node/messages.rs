@@ -129,9 +129,17 @@ impl Node {
             | Message::CopyLeaves { .. }
             | Message::Known { .. }
             | Message::Clear { .. }) => {
-                let limit = self.config.max_questions;
+                let (limit, is_fenced) = (self.config.max_questions, self.is_fenced(from, &reply_to));
                 let mut out = outbox!(self, now, effects);
-                answer_question(question, from, &reply_to, limit, &self.view, &mut self.replica, &mut out);
+                answer_question(
+                    question,
+                    is_fenced,
+                    &reply_to,
+                    limit,
+                    &self.view,
+                    &mut self.replica,
+                    &mut out,
+                );
             }
             question @ (Message::Compare { .. } | Message::ListKeys { .. }) => {
                 if let Message::ListKeys { keyspace, leaves, .. } = &question {
@@ -331,7 +339,7 @@ impl Node {
 /// Answers a question of another node about keys, or refuses it.
 fn answer_question(
     question: Message,
-    from: NodeId,
+    is_fenced: bool,
     reply_to: &Address,
     limit: usize,
     view: &ClusterView,
@@ -340,8 +348,7 @@ fn answer_question(
 ) {
     let is_mine = |keyspace, key: &[u8]| view.answers_for(keyspace, key);
     let busy = replica.len() >= limit;
-    // A sender that is no member here may have joined in a later state, or may have left the cluster and not know that yet.
-    let unknown = view.ring.is_none() || view.address_mismatch || !view.members.contains_key(&from);
+    let unknown = view.ring.is_none() || view.address_mismatch || is_fenced;
     match question {
         Message::Read { question, keyspace, key, bodies } => {
             let refusal = if unknown {

@@ -291,6 +291,8 @@ impl Node {
                 let response = Response::Rejected(Rejection::NotReady(why.clone()));
                 effects.push(Effect::Respond { id, response });
             }
+            // The process of a node that has left runs on. Its open requests end at their deadlines.
+            self.coordinator.tick(&mut node_env!(self), &mut outbox!(self, now, effects));
             return;
         }
         let concerns_only_requests = self.concerns_only_requests(&event);
@@ -374,7 +376,7 @@ impl Node {
         let at = now.monotonic;
         let mut wake = at + Duration::from_millis(500);
         if self.stopped.is_some() {
-            return wake;
+            return self.coordinator.next_timer().map_or(wake, |timer| timer.clamp(at + TICK_PAUSE, wake));
         }
         let timers = [
             self.coordinator.next_timer(),
@@ -514,7 +516,7 @@ fn other_states(
         has_later: members().any(|id| told(id).max(since(id)).is_some_and(|epoch| epoch > state.epoch)),
         // A copy of the leader's directory at another address must not create epochs.
         address_mismatch: view.address_mismatch,
-        down: members().filter(is_down).collect(),
+        down: members().chain(state.joining()).filter(is_down).collect(),
         only_absent,
         may_grow: may_grow_all,
         has_moved: members().all(has_done_its_part),

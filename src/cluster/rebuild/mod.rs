@@ -209,6 +209,7 @@ impl Rebuild {
             self.keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
             self.sources.values_mut().for_each(|source| source.done = false);
         }
+        self.add_new_members(view);
         if !self.rest.is_empty() && self.sources.values().all(|source| source.done) {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.known = Known::default();
@@ -252,6 +253,15 @@ impl Rebuild {
                     }
                 },
             );
+        }
+    }
+
+    /// The rebuild of a whole store also reads members that joined after it began. They may be replicas of its keys by now.
+    fn add_new_members(&mut self, view: &ClusterView) {
+        if self.sources.values().any(|source| source.gained.is_none()) {
+            for node in view.members.keys().filter(|node| **node != view.me && view.joining != Some(**node)) {
+                self.sources.entry(*node).or_default();
+            }
         }
     }
 
