@@ -31,6 +31,6 @@ impl World {
 
     /// Whether each key has the planned number of copies. Always true if the schedule does not change the number.
     pub(crate) fn has_planned_copies(&self) -> bool {
-        self.plan.focus != Focus::Copies || self.has_copies(self.plan.replicas)
+        !matches!(self.plan.focus, Focus::Copies | Focus::Operators) || self.has_copies(self.plan.replicas)
     }
 }

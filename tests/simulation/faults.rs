@@ -1,5 +1,6 @@
 //! The faults, and how each of them ends.
 
+use crate::checkers::endings::phase;
 use crate::history::{Loss, Lost, MachineId};
 use crate::machine::Machine;
 use crate::plan::{FaultKind, Focus};
@@ -57,6 +58,7 @@ impl World {
         let target = self.random.index(self.plan.machines.len());
         self.watch_budget();
         self.faults += 1;
+        self.history.disturbed.extend(self.state.as_ref().and_then(phase));
         self.trace.note(self.now, || format!("FAULT {kind:?} at machine {target}"));
         if !self.may_coincide(kind) {
             return;
@@ -281,12 +283,16 @@ impl World {
             return;
         }
         self.trace.note(self.now, || format!("machine {id} ends itself: {why}"));
-        let was_released = why.contains("goes on without it") && self.left.remove(&id).is_some();
+        let may_be_removed = self.plan.focus == Focus::Operators && !self.machines[id].is_copy;
+        let was_released =
+            why.contains("goes on without it") && (self.left.remove(&id).is_some() || may_be_removed);
         if self.machines[id].astray || was_released {
             // The operator reads the reason, empties the directory again, and sets the addresses to join.
             self.machines[id].wipe(&mut self.random);
             self.forget_synced(id);
-            self.move_back(id);
+            if !was_released {
+                self.move_back(id);
+            }
             self.gone(id);
             self.start_later(id);
             return;
@@ -497,7 +503,7 @@ impl World {
     pub(crate) fn define(&mut self) {
         let (now, mode) = (self.now, self.plan.mode);
         // A machine that is gone for good must not have had the only copy of a keyspace.
-        let fewest = if self.plan.focus == Focus::GoneForGood { 2 } else { 1 };
+        let fewest = if matches!(self.plan.focus, Focus::GoneForGood | Focus::Operators) { 2 } else { 1 };
         let replicas = (1 + self.random.below(3) as u8).max(fewest);
         let first = self.random.index(self.machines.len());
         let is_member =

@@ -1,6 +1,7 @@
 //! [`History`]: the requests of clients with their answers, the versions that stores created, and the final data.
 //! Checkers use only this, so tests can build histories that violate a promise.
 
+use esker_cluster::ClusterState;
 use esker_cluster::causality::{ConflictMode, Context, Dot, SiblingSet, VectorClock};
 use esker_cluster::request::Level;
 use std::collections::BTreeMap;
@@ -233,6 +234,10 @@ pub(crate) struct History {
     pub(crate) leaves: u64,
     /// How often a change of the number of copies ended.
     pub(crate) resizes: u64,
+    /// The states with a ring that a majority has stored, by epoch. Empty unless the cluster is to change its shape.
+    pub(crate) decided: BTreeMap<u64, ClusterState>,
+    /// For each fault during a change of the shape: the change and its phase.
+    pub(crate) disturbed: Vec<String>,
     pub(crate) created_versions: Vec<CreatedVersion>,
     pub(crate) durable: Vec<Durable>,
     pub(crate) lost: Vec<Lost>,

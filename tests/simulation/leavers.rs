@@ -83,7 +83,7 @@ impl World {
 
     /// Whether a machine stores a key, or copies it. If not, the machine may remove what it has of the key.
     pub(crate) fn holds(&self, machine: MachineId, key: KeyIndex) -> bool {
-        let may_give_up = matches!(self.plan.focus, Focus::Leavers | Focus::Copies | Focus::GoneForGood);
+        let may_give_up = self.plan.focus.gives_keys_up();
         let Some(state) = self.state.as_ref().filter(|_| may_give_up) else {
             return true;
         };

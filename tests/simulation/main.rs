@@ -18,6 +18,8 @@ mod history;
 mod leavers;
 mod machine;
 mod network;
+mod operators;
+mod outage;
 mod plan;
 mod random;
 mod requests;
@@ -55,8 +57,9 @@ fn print(report: &Report) {
     println!("the number of copies changed {} times", event_counts.resizes);
     println!("machines left the cluster {} times", event_counts.leaves);
     println!("nothing was left of a deleted key in {} replicas", event_counts.removed);
+    event_counts.changes.iter().for_each(|(what, count)| println!("{what}: {count}"));
     for (seed, violations) in failing {
-        println!("seed {seed} ({:?}), again with ESKER_SIM_SEED={seed}:", Plan::of(*seed).focus);
+        println!("seed {seed}, again with ESKER_SIM_SEED={seed}:");
         for violation in violations.iter().take(5) {
             println!("    {}: {}", violation.checker, violation.what);
         }
@@ -121,6 +124,11 @@ fn the_number_of_copies_changes() {
 #[test]
 fn a_cluster_goes_on_without_machines_that_are_gone_for_good() {
     changes_lose_nothing(Focus::GoneForGood, PLAIN / 16);
+}
+
+#[test]
+fn two_operators_change_the_cluster_at_once() {
+    changes_lose_nothing(Focus::Operators, PLAIN / 16);
 }
 
 #[test]
@@ -275,6 +283,11 @@ fn without_care_for_gained_partitions_a_checker_fails() {
 #[test]
 fn without_quorums_of_both_rings_a_checker_fails() {
     is_noticed(Protection::BothRings, Focus::Copies, LOSS);
+}
+
+#[test]
+fn without_fencing_a_checker_fails() {
+    is_noticed(Protection::Fencing, Focus::Operators, LOSS);
 }
 
 #[test]

@@ -49,9 +49,11 @@ pub(crate) enum Focus {
     Copies,
     /// A cluster with more machines than replicas, some of which are gone for good. The others go on without them.
     GoneForGood,
+    /// Two operators at once let machines join and leave, replace them, change the number of copies, and abort changes.
+    Operators,
 }
 
-/// All except the last five, in the order in which seeds use them. Clusters that grow, shrink or get other numbers of copies have
+/// All except the last six, in the order in which seeds use them. Clusters that grow, shrink or get other numbers of copies have
 /// tests of their own.
 pub(crate) const FOCUSES: &[Focus] = &[
     Focus::Everything,
@@ -164,6 +166,11 @@ const HARMLESS: &[FaultKind] = &[
 ];
 
 impl Focus {
+    /// Whether machines give keys up, and may get them again.
+    pub(crate) fn gives_keys_up(self) -> bool {
+        matches!(self, Focus::Leavers | Focus::Copies | Focus::GoneForGood | Focus::Operators)
+    }
+
     /// The kinds that are more frequent, and what is added to their weights.
     fn weights(self) -> &'static [(FaultKind, u32)] {
         use FaultKind as K;
@@ -193,7 +200,7 @@ impl Focus {
                 &[(K::Stop, 60), (K::Isolate, 60), (K::CutOneWay, 40), (K::Pause, 30), (K::Wipe, 15)]
             }
             Focus::Growth => &[(K::Kill, 20), (K::PowerLoss, 20), (K::Isolate, 10)],
-            Focus::Moves | Focus::Leavers | Focus::Copies | Focus::GoneForGood => {
+            Focus::Moves | Focus::Leavers | Focus::Copies | Focus::GoneForGood | Focus::Operators => {
                 &[(K::CutOneWay, 20), (K::Isolate, 20), (K::Kill, 20), (K::PowerLoss, 20)]
             }
         }
@@ -271,7 +278,7 @@ impl Plan {
     /// The plan for a seed with this kind of trouble, and with a safety mechanism switched off.
     pub(crate) fn with(seed: u64, focus: Focus, unprotected: Option<Protection>) -> Plan {
         let mut random = Random::new(seed);
-        let only_quorums = matches!(focus, Focus::Copies | Focus::GoneForGood);
+        let only_quorums = matches!(focus, Focus::Copies | Focus::GoneForGood | Focus::Operators);
         let has_further = only_quorums || matches!(focus, Focus::Moves | Focus::Leavers);
         let grows = has_further || focus == Focus::Growth;
         let count = if random.chance(600) && !has_further { 3 } else { 5 };
@@ -299,11 +306,13 @@ impl Plan {
             _ => 3,
         };
         let slowest = if random.chance(200) { 60 } else { 6 };
+        // If many messages are lost, most changes are aborted before they can end.
+        let is_calm = matches!(focus, Focus::Copies | Focus::Operators) && seed % 4 >= 2;
         let network = NetworkPlan {
             fastest: Duration::from_micros(100 + random.below(400)),
             slowest: Duration::from_millis(1 + random.below(slowest)),
             late: random.below(40) as u32,
-            lost: if has_further || matches!(focus, Focus::PartialWrites | Focus::Repairs) {
+            lost: if has_further && !is_calm || matches!(focus, Focus::PartialWrites | Focus::Repairs) {
                 20 + random.below(120) as u32
             } else {
                 random.below(20) as u32
@@ -332,7 +341,7 @@ impl Plan {
             late: match focus {
                 Focus::Growth => 1 + seed as usize % (count - 1),
                 Focus::Moves => 1 + seed as usize % 2,
-                Focus::Leavers | Focus::Copies => seed as usize % 2,
+                Focus::Leavers | Focus::Copies | Focus::Operators => seed as usize % 2,
                 _ => 0,
             },
             replicas,
@@ -359,6 +368,7 @@ impl Plan {
             deletes: if focus == Focus::Deletes { 600 } else { 150 },
             run_for: Duration::from_secs(match focus {
                 Focus::Deletes | Focus::Leavers | Focus::Copies | Focus::GoneForGood => 20 + random.below(10),
+                Focus::Operators => 20 + random.below(10),
                 _ => 8 + random.below(10),
             }),
             // The number of copies changes, and lost machines are removed, only while the others are up. So faults are rarer.

@@ -97,7 +97,7 @@ impl World {
             let delay = self.random.time(Duration::from_millis(200), self.plan.run_for / 2);
             self.after(delay, ScheduledEvent::Start(machine));
         }
-        if self.plan.late > 0 && self.random.chance(500) {
+        if self.plan.late > 0 && self.plan.focus != Focus::Operators && self.random.chance(500) {
             let machine = self.random.index(count);
             let delay = self.random.time(self.plan.run_for / 4, self.plan.run_for);
             self.after(delay, ScheduledEvent::Drain(machine));
@@ -111,6 +111,9 @@ impl World {
         match self.plan.focus {
             Focus::Copies => self.after(Duration::from_secs(1), ScheduledEvent::Resize),
             Focus::GoneForGood => self.after(Duration::from_secs(1), ScheduledEvent::Lose),
+            Focus::Operators => {
+                (0..2).for_each(|_| self.after(Duration::from_secs(1), ScheduledEvent::Operate))
+            }
             _ => {}
         }
         self.after(Duration::from_millis(500), ScheduledEvent::Fault);
@@ -191,11 +194,11 @@ impl World {
         }
         let end = self.now + PATIENCE;
         let ready = self.run_until(end, |world| {
-            let must_change = world.plan.late > 0
-                || matches!(world.plan.focus, Focus::Leavers | Focus::Copies | Focus::GoneForGood);
+            let must_change = world.plan.late > 0 || world.plan.focus.gives_keys_up();
             (!must_change || world.has_all_members())
                 && world.has_planned_copies()
                 && world.machines[..count].iter().all(|machine| machine.is_ready())
+                && (world.plan.focus != Focus::Operators || world.outage.is_none() && world.departures() == 0)
         });
         if !ready {
             let not: Vec<usize> = (0..count).filter(|id| !self.machines[*id].is_ready()).collect();
@@ -295,7 +298,7 @@ impl World {
 
     /// Waits until no machine has records of partitions that moved to others.
     fn end_moves(&mut self) {
-        if !matches!(self.plan.focus, Focus::Moves | Focus::Leavers | Focus::Copies | Focus::GoneForGood) {
+        if self.plan.focus != Focus::Moves && !self.plan.focus.gives_keys_up() {
             return;
         }
         let has_too_much = |world: &World| {

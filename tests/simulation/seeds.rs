@@ -1,5 +1,6 @@
 //! Runs many seeds on all processors. Each schedule runs on one thread.
 
+use crate::checkers::endings::endings;
 use crate::history::{Acknowledged, History, Outcome, Violation};
 use crate::plan::Plan;
 use crate::schedule::{ScheduleResult, run};
@@ -20,7 +21,7 @@ pub(crate) struct Report {
 }
 
 /// Counts events, which reveals a run in which little happened.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct EventCounts {
     pub(crate) events: u64,
     pub(crate) faults: u64,
@@ -38,6 +39,8 @@ pub(crate) struct EventCounts {
     pub(crate) leaves: u64,
     /// How often a change of the number of copies ended.
     pub(crate) resizes: u64,
+    /// How often changes of the shape ended in each way, and how many faults there were in each phase.
+    pub(crate) changes: BTreeMap<String, u64>,
 }
 
 impl EventCounts {
@@ -47,6 +50,11 @@ impl EventCounts {
             writes.values().filter(|write| is_it(&write.outcome)).count() as u64
         };
         let found = reads.iter().filter(|read| read.found().is_some()).count() as u64;
+        let mut changes = BTreeMap::new();
+        let faults = ended.history.disturbed.iter().map(|phase| format!("faults in {phase}"));
+        for what in endings(&ended.history).into_iter().flatten().chain(faults) {
+            *changes.entry(what).or_default() += 1;
+        }
         EventCounts {
             events: ended.events,
             faults: ended.faults,
@@ -59,6 +67,7 @@ impl EventCounts {
             removed: ended.history.removed,
             leaves: ended.history.leaves,
             resizes: ended.history.resizes,
+            changes,
         }
     }
 
@@ -74,6 +83,9 @@ impl EventCounts {
         self.removed += other.removed;
         self.leaves += other.leaves;
         self.resizes += other.resizes;
+        for (what, count) in other.changes {
+            *self.changes.entry(what).or_default() += count;
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use crate::faults::FaultEnd;
 use crate::history::{History, KeyFacts, KeyIndex, MachineId, OpId, Violation};
 use crate::machine::Machine;
 use crate::network::Network;
+use crate::outage::Outage;
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::requests::Requests;
@@ -61,6 +62,8 @@ pub(crate) enum ScheduledEvent {
     Resize,
     /// A machine is gone for good, and an operator removes it from the cluster.
     Lose,
+    /// One of two operators does something.
+    Operate,
 }
 
 impl ScheduledEvent {
@@ -112,6 +115,7 @@ pub(crate) struct World {
     pub(crate) left: BTreeMap<MachineId, u64>,
     /// The machine that is gone for good, and its node.
     pub(crate) gone_for_good: Option<(MachineId, NodeId)>,
+    pub(crate) outage: Option<Outage>,
     /// Whether clients and faults continue.
     pub(crate) busy: bool,
     /// Whether all faults have ended.
@@ -151,6 +155,7 @@ impl World {
             replaces_disks: false,
             left: BTreeMap::new(),
             gone_for_good: None,
+            outage: None,
             busy: false,
             healed: false,
             events: 0,
@@ -230,6 +235,7 @@ impl World {
             ScheduledEvent::Drain(machine) => self.drain(machine),
             ScheduledEvent::Resize => self.resize(),
             ScheduledEvent::Lose => self.lose_for_good(),
+            ScheduledEvent::Operate => self.operate(),
         }
     }
 
@@ -255,7 +261,8 @@ impl World {
     /// The machine with this recorded address. It may have moved since.
     pub(crate) fn machine_known_at(&self, at: &str) -> Option<MachineId> {
         let was_there = |machine: &Machine| machine.former.iter().any(|address| &**address == at);
-        self.machine_at(at).or_else(|| self.machines.iter().position(was_there))
+        // A process that was replaced may still run at a former address.
+        self.machines.iter().position(was_there).or_else(|| self.machine_at(at))
     }
 
     /// Records that a majority of the voters has stored a state. Later states that a majority stores must have its keyspaces.
@@ -267,6 +274,9 @@ impl World {
             (state.voters().count(), state.voters().filter(|node| holders.contains(node)).count());
         if state.ring.is_none() || has <= voters / 2 {
             return;
+        }
+        if self.plan.late > 0 || self.plan.focus.gives_keys_up() {
+            self.history.decided.insert(state.epoch, state.clone());
         }
         let names: BTreeSet<&str> = state.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         let earlier = self.confirmed.range(..(state.cluster, state.epoch));

@@ -4,6 +4,7 @@
 
 mod cleared_writes;
 mod covered_siblings;
+pub(crate) mod endings;
 pub(crate) mod equal_copies;
 mod fresh_reads;
 mod hints_drained;
@@ -32,6 +33,7 @@ pub(crate) const ALL: &[Checker] = &[
     ("replicas equal after healing and reading", |history| {
         equal_copies::check(&history.keys, &history.copies)
     }),
+    ("each change ends in one way", endings::check),
     ("hints drain", hints_drained::check),
 ];
 
