@@ -1,6 +1,7 @@
 //! A cluster in two data centres, whose connection is cut. Each data centre has all keys, and continues at `LOCAL_QUORUM`.
 
 use super::cluster::{Cluster, http, info};
+use super::connection::Answer;
 use super::is_full;
 use super::network::Network;
 use super::process::{Addresses, Process, Settings};
@@ -55,6 +56,11 @@ fn sent(cluster: &Cluster) -> u64 {
     cluster.nodes.iter().map(of).sum()
 }
 
+/// Whether a write that needs a quorum in each data centre is acknowledged.
+fn writes_to_each(node: &Process) -> bool {
+    !matches!(node.say("EK.SET first value LEVEL EACH_QUORUM").unwrap(), Answer::Error(_))
+}
+
 #[test]
 fn each_data_centre_continues_while_their_connection_is_cut() {
     let (local, seconds) = if is_full() { (3, 60) } else { (2, 3) };
@@ -82,6 +88,7 @@ fn each_data_centre_continues_while_their_connection_is_cut() {
         network.cut(other, one);
     }
     let cut = write_meanwhile(&writers, "cut", || thread::sleep(Duration::from_secs(seconds)));
+    assert!(!writes_to_each(&cluster.nodes[0]));
     let before = sent(&cluster);
     network.heal();
     let count = |took: &[Vec<Duration>]| took.iter().map(Vec::len).sum::<usize>();
@@ -93,6 +100,7 @@ fn each_data_centre_continues_while_their_connection_is_cut() {
         node.until("see all others", |node| info(node, "cluster_nodes_down").as_deref() == Some("0"));
     }
     let (moved, least) = (sent(&cluster) - before, (missed * VALUE * local) as u64);
+    cluster.nodes[0].until("write at EACH_QUORUM", writes_to_each);
     println!("  p99 of writes: {:?}, and {:?} while the connection was cut", p99(&quiet), p99(&cut));
     println!("  {missed} writes were missed, {least} bytes; afterwards the nodes sent {moved}");
     assert!(moved <= 2 * least, "{moved} bytes were sent for {least}");

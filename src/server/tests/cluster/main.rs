@@ -6,6 +6,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+#[path = "../command_line/archive.rs"]
+mod archive;
 mod availability;
 mod cluster;
 mod connection;
@@ -15,14 +17,17 @@ mod directories;
 mod disk;
 mod faults;
 mod forming;
+mod golden;
 mod growing;
 mod history;
 mod load;
 mod lost;
+mod names;
 mod network;
 mod pipelines;
 mod places;
 mod process;
+mod refusals;
 mod repair;
 mod replacing;
 mod reshaping;
