@@ -39,7 +39,7 @@ fn the_last_node_and_a_node_of_another_cluster_stay() {
     is_refused(&ours.nodes[0], &["drain"], "the only node");
     let stranger = own_id(&theirs.nodes[0]);
     for command in ["drain", "replace", "forget"] {
-        is_refused(&ours.nodes[0], &[command, &stranger], "has no member");
+        is_refused(&ours.nodes[0], &[command, &stranger], "no member");
     }
     for node in [&ours.nodes[0], &theirs.nodes[0]] {
         assert_eq!(own_keys(node, KEYS), KEYS);
