@@ -72,6 +72,7 @@ impl World {
                 None => Event::Replace { member, address },
             };
             let asked = self.random.index(self.plan.machines.len());
+            self.accept_forgotten(asked);
             return self.command(asked, event);
         }
         let is_over = self.machines[machine].is_ready();
@@ -79,6 +80,14 @@ impl World {
             self.thaw();
         }
         self.outage.take_if(|outage| is_over && outage.frozen.is_none());
+    }
+
+    /// The node of an earlier replacement may wait to learn its promises from the lost member. Operators do what its status says.
+    fn accept_forgotten(&mut self, machine: MachineId) {
+        let status = self.machines[machine].process.as_ref().map(|process| process.node.status());
+        if self.healed && status.is_some_and(|status| status.ready && status.forgotten.is_some()) {
+            self.command(machine, Event::AcceptLoss);
+        }
     }
 
     fn thaw(&mut self) {
