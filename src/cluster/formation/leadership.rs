@@ -353,7 +353,8 @@ impl Formation {
                 let newest = claim.newest.clone();
                 self.leadership.claim = None;
                 self.on_state(newest);
-            } else if claim.is_won(known, now) {
+            } else if claim.is_won(known, now) && claim.epoch >= self.leadership.promise.epoch {
+                // If this node has promised a later claim meanwhile, its own cannot lead, and is given up below.
                 let state = ClusterState { founder: me, epoch: claim.epoch, ..claim.newest.clone() };
                 if !self.is_pending(|change| matches!(change, StateChange::Lead(_))) {
                     self.queue.push_front(StateChange::Lead(Box::new(state)));
