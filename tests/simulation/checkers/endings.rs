@@ -135,8 +135,10 @@ mod tests {
     fn a_change_without_an_end_or_with_two_is_noticed() {
         let mut history = crate::schedule::run(Plan::with(2, Focus::Moves, None), TraceMode::Nothing).history;
         assert!(endings(&history).unwrap().contains(&"join done".to_owned()));
-        let mut states = history.decided.values().cloned();
-        let (before, during) = (states.next().unwrap(), states.find(ClusterState::is_changing).unwrap());
+        let all: Vec<ClusterState> = history.decided.values().cloned().collect();
+        let joins = all.iter().position(|state| state.joining().is_some()).unwrap();
+        let mut states = all.into_iter().skip(joins - 1);
+        let (before, during) = (states.next().unwrap(), states.next().unwrap());
         let done = states.find(|state| !state.is_changing()).unwrap();
         let half = ClusterState { members: before.members.clone(), ..done.clone() };
         let mut ends = |states: &[&ClusterState]| {
