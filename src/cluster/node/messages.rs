@@ -42,6 +42,10 @@ impl Node {
             return;
         }
         if matches!(message, Message::Join(_)) && cluster != 0 && cluster != mine {
+            if mine == 0 {
+                // A member took this empty node for the leader, and passed a request on. A refusal would stop the node that asks.
+                return;
+            }
             let why = format!("the node belongs to cluster {cluster:032x}, and this one is {mine:032x}");
             let mut out = outbox!(self, now, effects);
             out.send(&reply_to, Message::Joined(Err(why)));
