@@ -287,7 +287,7 @@ fn without_quorums_of_both_rings_a_checker_fails() {
 
 #[test]
 fn without_fencing_a_checker_fails() {
-    is_noticed(Protection::Fencing, Focus::Operators, LOSS);
+    is_noticed_from(48, Protection::Fencing, Focus::Operators, LOSS);
 }
 
 #[test]
