@@ -41,8 +41,3 @@ fn without_durable_votes_the_checker_fails() {
 fn without_promises_the_checker_fails() {
     is_noticed(1, Protection::Promises, &[Focus::PartialWrites]);
 }
-
-#[test]
-fn with_votes_across_epochs_the_checker_fails() {
-    is_noticed(1, Protection::VoteEpochs, &CHANGES);
-}

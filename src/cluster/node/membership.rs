@@ -49,6 +49,7 @@ impl Node {
             drained: is_drained,
             compared: if has_done_its_part { epoch } else { 0 },
             vote,
+            copying: self.meter.progress,
         });
         let mut out = Vec::new();
         let changes = membership.tick(now.monotonic, now.wall_millis, &mut out);
@@ -204,6 +205,9 @@ impl Node {
         } else if was_away && !self.view.address_mismatch {
             let what = format!("the cluster knows this node at {} now", self.config.peer_address);
             effects.push(Effect::Notice(Notice::Info(what)));
+        }
+        if let Some(conflict) = self.identity_check.open_conflict.take().filter(|_| self.stopped.is_none()) {
+            self.on_conflict(now, &conflict, effects);
         }
     }
 

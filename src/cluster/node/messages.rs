@@ -43,6 +43,10 @@ impl Node {
             return;
         }
         if matches!(message, Message::Join(_)) && cluster != 0 && cluster != mine {
+            if mine == 0 {
+                // A member took this empty node for the leader, and passed a request on. A refusal would stop the node that asks.
+                return;
+            }
             let why = format!("the node belongs to cluster {cluster:032x}, and this one is {mine:032x}");
             let mut out = outbox!(self, now, effects);
             out.send(&reply_to, Message::Joined(Err(why)));
@@ -130,12 +134,20 @@ impl Node {
             | Message::CopyLeaves { .. }
             | Message::Known { .. }
             | Message::Clear { .. }) => {
-                let limit = self.config.max_questions;
+                let (limit, is_fenced) = (self.config.max_questions, self.is_fenced(from, &reply_to));
                 let mut out = outbox!(self, now, effects);
-                answer_question(question, from, &reply_to, limit, &self.view, &mut self.replica, &mut out);
+                answer_question(
+                    question,
+                    is_fenced,
+                    &reply_to,
+                    limit,
+                    &self.view,
+                    &mut self.replica,
+                    &mut out,
+                );
             }
             Message::Vote { question, keyspace, epoch, vote } => {
-                let refusal = self.vote_refusal(from, keyspace, epoch, &vote);
+                let refusal = self.vote_refusal(self.is_fenced(from, &reply_to), keyspace, epoch, &vote);
                 let mut out = outbox!(self, now, effects);
                 self.replica.vote(&reply_to, question, keyspace, vote, refusal, &mut out);
             }
@@ -159,10 +171,16 @@ impl Node {
     }
 
     /// Why this node takes no part in a vote, if it does not.
-    fn vote_refusal(&self, from: NodeId, keyspace: KeyspaceId, epoch: u64, vote: &Vote) -> Option<Refusal> {
+    fn vote_refusal(
+        &self,
+        is_fenced: bool,
+        keyspace: KeyspaceId,
+        epoch: u64,
+        vote: &Vote,
+    ) -> Option<Refusal> {
         let view = &self.view;
         let is_replica = || vote.group().is_some_and(|group| view.answers_for(keyspace, group.key()));
-        let shares_ring = || epoch == view.epoch && view.members.contains_key(&from) && is_replica();
+        let shares_ring = || epoch == view.epoch && !is_fenced && is_replica();
         if view.address_mismatch {
             Some(Refusal::NotReady)
         } else if protected!(self.config, VoteEpochs) && !shares_ring() {
@@ -359,7 +377,7 @@ impl Node {
 /// Answers a question of another node about keys, or refuses it.
 fn answer_question(
     question: Message,
-    from: NodeId,
+    is_fenced: bool,
     reply_to: &Address,
     limit: usize,
     view: &ClusterView,
@@ -368,8 +386,7 @@ fn answer_question(
 ) {
     let is_mine = |keyspace, key: &[u8]| view.answers_for(keyspace, key);
     let busy = replica.len() >= limit;
-    // A sender that is no member here may have joined in a later state, or may have left the cluster and not know that yet.
-    let unknown = view.ring.is_none() || view.address_mismatch || !view.members.contains_key(&from);
+    let unknown = view.ring.is_none() || view.address_mismatch || is_fenced;
     match question {
         Message::Read { question, keyspace, key, bodies } => {
             let refusal = if unknown {

@@ -23,7 +23,11 @@
 //! A store in use that gains partitions copies only those. It copies each of them from one member that has it.
 
 mod known;
+mod pace;
 mod promises;
+mod share;
+
+pub(crate) use pace::Pace;
 
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -107,6 +111,8 @@ pub(crate) struct Rebuild {
     /// The leaves to read from each member once all sources were read. The questions then have digests of what this store has, so
     /// that members send only the leaves that differ.
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
+    /// Whether all data was copied once, and the sources are those of `rest` now.
+    reads_rest: bool,
     known: Known,
     tickets: BTreeMap<Ticket, NodeId>,
     records: u64,
@@ -125,6 +131,7 @@ impl Rebuild {
             is_of_gained: false,
             sources: others.map(|node| (*node, SourceProgress::default())).collect(),
             rest: BTreeMap::new(),
+            reads_rest: false,
             known: Known::default(),
             tickets: BTreeMap::new(),
             records: 0,
@@ -142,6 +149,7 @@ impl Rebuild {
             is_of_gained: true,
             sources: sources_of(gained),
             rest: BTreeMap::new(),
+            reads_rest: false,
             known: Known::default(),
             tickets: BTreeMap::new(),
             records: 0,
@@ -206,9 +214,11 @@ impl Rebuild {
             self.keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
             self.sources.values_mut().for_each(|source| source.done = false);
         }
+        self.add_new_members(view);
         if !self.rest.is_empty() && self.sources.values().all(|source| source.done) {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.known = Known::default();
+            self.reads_rest = true;
         }
         for (&node, source) in &mut self.sources {
             if source.asked.is_some() && now >= source.next_try {
@@ -251,6 +261,15 @@ impl Rebuild {
                     }
                 },
             );
+        }
+    }
+
+    /// The rebuild of a whole store also reads members that joined after it began. They may be replicas of its keys by now.
+    fn add_new_members(&mut self, view: &ClusterView) {
+        if self.sources.values().any(|source| source.gained.is_none()) {
+            for node in view.members.keys().filter(|node| **node != view.me && view.joining != Some(**node)) {
+                self.sources.entry(*node).or_default();
+            }
         }
     }
 

@@ -7,6 +7,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod adopting;
+#[path = "../command_line/archive.rs"]
+mod archive;
 mod atomic_commands;
 mod availability;
 mod backup;
@@ -18,6 +20,7 @@ mod directories;
 mod disk;
 mod faults;
 mod forming;
+mod golden;
 mod growing;
 mod history;
 #[allow(unreachable_pub, reason = "the file is part of another package")]
@@ -26,10 +29,12 @@ mod linearizability;
 mod linearizable;
 mod load;
 mod lost;
+mod names;
 mod network;
 mod pipelines;
 mod places;
 mod process;
+mod refusals;
 mod repair;
 mod replacing;
 mod reshaping;

@@ -8,6 +8,7 @@ use crate::cli::failure::Failure;
 use crate::database::{ExpiryLookup, now_ms};
 use esker::Slice;
 use esker_cluster::causality::Sibling;
+use esker_cluster::consensus::is_journal;
 use esker_cluster::store::{KeyspaceDefinition, Record};
 
 pub(super) type Pairs<'a> = Box<dyn Iterator<Item = Result<Pair, Failure>> + 'a>;
@@ -40,7 +41,8 @@ fn of_record(Record { key, set }: &Record, now: u64) -> Result<Option<Pair>, Fai
     let values: Option<Vec<Value>> = visible.into_iter().map(value).collect();
     let values =
         values.ok_or_else(|| unreadable(format!("a value of `{}` is missing", key.escape_ascii())))?;
-    Ok((!values.is_empty()).then(|| Pair { key: key.to_vec(), values }))
+    // A journal has only changes that were not acknowledged yet.
+    Ok((!values.is_empty() && !is_journal(key)).then(|| Pair { key: key.to_vec(), values }))
 }
 
 fn of_plain(Plain { db, name, .. }: &Plain, now: u64) -> Result<Pairs<'_>, Failure> {
