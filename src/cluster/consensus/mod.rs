@@ -12,12 +12,12 @@
 //!
 //! **Accepted values are ordinary records**, with the ballot as the counter of their dot. The highest one wins a join. So
 //! scans, expiry, anti-entropy, rebuilds and moves of partitions need no rules of their own. A replica may get a value from
-//! anti-entropy although it has promised a higher ballot. This is safe, because a [vote](has_voted) is never copied.
+//! anti-entropy although it has promised a higher ballot. This is safe, because a vote is never copied.
 //!
 //! **A read takes one round trip** if a majority has voted for the newest value. Otherwise the proposer writes that value again.
 //! An expired value is deleted before a client sees that it is gone, because the clocks of the nodes differ.
 //!
-//! **Promises need no sync**; see [`Promises`]. A store that lost its data asks the other replicas for theirs while it is rebuilt.
+//! **Promises need no sync**; see `promises.rs`. A store that lost its data asks the other replicas for theirs while it is rebuilt.
 //!
 //! **The proposer is a replica, and stores each write first.** So the comparisons that end a change of the ring, or settle a
 //! period, find every value that was proposed. Replicas vote only for proposers that have the same epoch.
