@@ -32,7 +32,7 @@ impl SourceProgress {
 }
 
 impl Rebuild {
-    /// Stores the promise of a source. If that fails, the question times out and is repeated.
+    /// Stores a source's highest promised ballot. If the store fails, the rebuild asks again after a timeout.
     pub(crate) fn on_promised(&mut self, question: QuestionId, ballot: Ballot, out: &mut Outbox<'_>) {
         if let Some(source) = self.sources.values_mut().find(|source| source.asked == Some(question)) {
             source.promising = Some(out.store(Component::Rebuild, StoreOperation::PromiseAll(ballot)));

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// A token with this many writes takes no further keys. Its text then has 3 KiB.
 const FULL: usize = 64;
 
-/// The longest text that is parsed. Keys that a full token has may still get further writers.
+/// The size limit of a token. It is generous, because the clocks in a full token can still grow.
 const MAX_TEXT: usize = 256 << 10;
 
 /// The hexadecimal digits of a number in the text.

@@ -24,8 +24,8 @@ impl Store {
     /// snapshot. Unreadable records are skipped, and the page reports them.
     ///
     /// # Errors
-    /// `NoSuchKeyspace`; `Engine` if a read failed without proof of damage. A rebuild gives damaged records up, but must ask
-    /// for these again.
+    /// `NoSuchKeyspace`; `Engine` if a read failed without proof of damage. A rebuild skips damaged records, but retries
+    /// after this error.
     pub fn page(
         &self,
         keyspace: KeyspaceId,

@@ -105,7 +105,7 @@ impl Store {
         }
     }
 
-    /// Reads keys with their values. Keys that cannot be read are listed, so that the proposer can have them healed.
+    /// Reads keys with their values. The page lists unreadable keys, and the proposer starts to heal them.
     fn records_of(&self, id: KeyspaceId, keys: Vec<Slice>) -> Result<Page, StoreFailure> {
         let (mut page, mut bytes) = (Page::default(), 0);
         for (index, key) in keys.into_iter().enumerate() {

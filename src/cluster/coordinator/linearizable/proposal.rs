@@ -66,7 +66,7 @@ struct Acceptance {
     writes: Writes,
     /// Whether the first write has the changes of the request.
     has_changes: bool,
-    /// Whether this node's store has the writes. Only then are the others asked.
+    /// Whether this node's store has the writes. The other replicas get them only after that.
     is_stored: bool,
 }
 
