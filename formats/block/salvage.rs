@@ -107,7 +107,7 @@ fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool 
             _ => return true,
         }
     }
-    let is_entry = |trailer: Trailer| matches!(trailer.kind(), Some(Kind::Put | Kind::Delete));
+    let is_entry = |trailer: Trailer| trailer.kind().is_some_and(Kind::is_in_tables);
     if !is_index(&found, file) && found.iter().all(|(_, trailer, _)| is_entry(*trailer)) {
         found.iter().for_each(|(key, trailer, value)| each(key, *trailer, value));
     }

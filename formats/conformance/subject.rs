@@ -119,6 +119,7 @@ impl Subject<'_> {
             named("one entry", vec![put(b"key", 5, b"value")]),
             named("one empty key and value", vec![put(b"", 5, b"")]),
             named("short keys that differ in trailing zeros", zeros()),
+            named("all kinds", all_kinds()),
             named("runs of 0xff", (0..300).map(|n| put(&vec![0xff; n], 9, &[n as u8; 3])).collect()),
             named("keys of 64 KiB", long_keys()),
             named("values of 1 MiB", large_values()),
@@ -170,6 +171,9 @@ impl Subject<'_> {
 
     /// Removes what the format cannot hold.
     fn admit(&self, content: &mut Content) {
+        if !self.capabilities().all_kinds {
+            content.entries.retain(|entry| matches!(entry.trailer.kind(), Some(Kind::Put | Kind::Delete)));
+        }
         if !self.capabilities().deletes {
             content.entries.retain(|entry| entry.trailer.kind() == Some(Kind::Put));
         }
@@ -191,6 +195,16 @@ fn put(key: &[u8], seqno: u64, value: &[u8]) -> Entry {
 
 fn delete(key: &[u8], seqno: u64) -> Entry {
     Entry { key: key.to_vec(), trailer: Trailer::new(seqno, Kind::Delete), value: Vec::new() }
+}
+
+/// Keys that have entries of every kind with a value.
+fn all_kinds() -> Vec<Entry> {
+    let kinds = [Kind::Put, Kind::Merge, Kind::Combined, Kind::PutExpiry, Kind::Merge];
+    let entry = |i: u64| {
+        let trailer = Trailer::new(i + 1, kinds[i as usize % kinds.len()]);
+        Entry { key: format!("key{:03}", i / 3).into_bytes(), trailer, value: i.to_le_bytes().repeat(2) }
+    };
+    (0..300).map(entry).collect()
 }
 
 fn zeros() -> Vec<Entry> {

@@ -50,6 +50,9 @@ pub struct Capabilities {
     pub properties: bool,
     /// [`TableWriter::add_raw_block`] and [`TableReader::raw_block_at`] work.
     pub block_copy: bool,
+    /// A table can hold entries of the kinds `Merge`, `Combined` and `PutExpiry`. It stores them like puts. If not, the
+    /// keyspace takes no merge operator and no entries that expire.
+    pub all_kinds: bool,
 }
 
 impl Capabilities {
@@ -61,6 +64,7 @@ impl Capabilities {
         range_tombstones: true,
         properties: true,
         block_copy: true,
+        all_kinds: true,
     };
     /// A format that can only read tables, which have one put for each user key and nothing else. Start from
     /// this value and add capabilities, so that your code compiles when later versions add more.
@@ -71,6 +75,7 @@ impl Capabilities {
         range_tombstones: false,
         properties: false,
         block_copy: false,
+        all_kinds: false,
     };
 
     /// Sets whether the format can write tables.
@@ -112,6 +117,13 @@ impl Capabilities {
     #[must_use]
     pub const fn with_block_copy(mut self, yes: bool) -> Self {
         self.block_copy = yes;
+        self
+    }
+
+    /// Sets whether tables can hold operands and entries that expire.
+    #[must_use]
+    pub const fn with_all_kinds(mut self, yes: bool) -> Self {
+        self.all_kinds = yes;
         self
     }
 }

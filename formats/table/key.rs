@@ -31,12 +31,15 @@ pub enum Kind {
     Delete = 0,
     /// The key has this value.
     Put = 1,
-    /// Reserved: an operand to be merged into an older value.
+    /// An operand, which the engine applies to the older value of the key.
     Merge = 2,
-    /// Reserved: a value followed by the time at which it expires.
+    /// A value, followed by the time at which it expires: a little-endian `u64` in milliseconds since 1970.
     PutExpiry = 3,
     /// Reserved: a pointer to a value that is kept elsewhere.
     ValuePointer = 4,
+    /// An operand in place of several, followed by the sequence number of the oldest of them as a little-endian `u64`. Only
+    /// tables have such entries.
+    Combined = 5,
     /// Every key from the entry's key (inclusive) to its value (exclusive) is deleted. Only logs and
     /// memtables have such entries. In tables a range delete is a [`crate::RangeTombstone`].
     RangeDelete = 15,
@@ -52,9 +55,15 @@ impl Kind {
             2 => Kind::Merge,
             3 => Kind::PutExpiry,
             4 => Kind::ValuePointer,
+            5 => Kind::Combined,
             15 => Kind::RangeDelete,
             _ => return None,
         })
+    }
+
+    /// Whether the engine writes entries of this kind to tables.
+    pub fn is_in_tables(self) -> bool {
+        !matches!(self, Kind::ValuePointer | Kind::RangeDelete)
     }
 }
 

@@ -123,6 +123,32 @@ pub enum Error {
         /// The name.
         name: String,
     },
+    /// A key has operands that cannot be applied: the program lacks the keyspace's
+    /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. Other keys are not affected.
+    Unmergeable {
+        /// The key.
+        key: Vec<u8>,
+        /// What is wrong, and what to do.
+        what: String,
+    },
+    /// Another write changed what a transaction had read. The transaction wrote nothing. Run it again.
+    Conflict {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// A key that was written, or the start of a range that was deleted.
+        key: Vec<u8>,
+    },
+    /// A transaction asked for a lock whose holder waits for this transaction, directly or through others. Drop the transaction,
+    /// so that the others can go on, and run it again.
+    Deadlock {
+        /// The key that was not locked.
+        key: Vec<u8>,
+    },
+    /// A transaction did not get a lock within its [time limit](crate::TransactionOptions::timeout).
+    LockTimeout {
+        /// The key that was not locked.
+        key: Vec<u8>,
+    },
     /// An option, argument or batch is not valid.
     Invalid {
         /// Which option or argument.
@@ -231,9 +257,33 @@ impl fmt::Display for Error {
                 write!(f, "there is no keyspace `{name}`; create it, or give the name of one that is there")
             }
             Error::KeyspaceExists { name } => write!(f, "there already is a keyspace `{name}`"),
+            Error::Unmergeable { key, what } => {
+                write!(f, "the operands of the key `{}` cannot be applied: {what}", shown(key))
+            }
+            Error::Conflict { keyspace, key } => write!(
+                f,
+                "another write changed `{}` in keyspace `{keyspace}` after the transaction read it; run the transaction again",
+                shown(key)
+            ),
+            Error::Deadlock { key } => write!(
+                f,
+                "waiting for the lock on `{}` would be a deadlock; drop the transaction and run it again",
+                shown(key)
+            ),
+            Error::LockTimeout { key } => write!(
+                f,
+                "another transaction held the lock on `{}` for too long; try again, or raise the timeout",
+                shown(key)
+            ),
             Error::Invalid { option, what } => write!(f, "{option}: {what}"),
         }
     }
+}
+
+/// A key for a message: escaped, and cut after 100 bytes.
+fn shown(key: &[u8]) -> String {
+    let (start, rest) = key.split_at(key.len().min(100));
+    format!("{}{}", start.escape_ascii(), if rest.is_empty() { "" } else { "..." })
 }
 
 impl std::error::Error for Error {

@@ -88,7 +88,7 @@ pub enum Folded {
 /// **Reads do not fold.** A read returns the newest value as it was written, or as the last flush or compaction
 /// left it. It is not defined which versions have met by then. So a fold suits data that is stored with a value and that
 /// readers may miss for a while, such as the value's origin. It also suits totals over all versions, such as digests,
-/// that [collectors](Collector) keep. It does not suit counters; see below.
+/// that [collectors](Collector) keep. For counters, use a [merge operator](crate::operator).
 ///
 /// Versions are folded in pairs from the newest to the oldest. A fold must be deterministic and associative,
 /// because the time of a compaction decides which versions meet in it.
@@ -123,30 +123,6 @@ pub enum Folded {
 /// assert_eq!(pages.get("home")?.unwrap(), "2024 Hello"); // not folded yet
 /// pages.compact(..)?;
 /// assert_eq!(pages.get("home")?.unwrap(), "1996 Hello");
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-///
-/// # Counting
-///
-/// A counter must be read, changed and written without another change in between. Only the process that has the
-/// store open can write, so a lock in this process is enough:
-///
-/// ```
-/// # let dir = tempfile::tempdir()?;
-/// # let db = esker::Db::open(dir.path())?;
-/// use std::sync::Mutex;
-///
-/// let counting = Mutex::new(());
-/// let add = |key: &str, n: u64| -> esker::Result<u64> {
-///     let _one = counting.lock().unwrap();
-///     let before = db.get(key)?.map_or(0, |value| u64::from_be_bytes(value[..].try_into().unwrap()));
-///     db.put(key, (before + n).to_be_bytes())?;
-///     Ok(before + n)
-/// };
-/// for _ in 0..3 {
-///     add("visits", 1)?;
-/// }
-/// assert_eq!(add("visits", 0)?, 3);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Fold: Send + Sync {
@@ -256,7 +232,7 @@ pub trait CollectorFactory: Send + Sync {
     /// [`Event::BackgroundError`](crate::Event). If it returns an error for the repetition too (`is_repeated`), the store
     /// becomes read-only and keeps the old tables.
     ///
-    /// Not called if range deletes, a filter or a time to live may have removed entries, or if a table has no collected bytes.
+    /// Not called if range deletes, a filter, a time to live or an expiry may have removed entries, or if a table has no collected bytes.
     fn check(&self, read: &[&[u8]], written: &[&[u8]], is_repeated: bool) -> Result<(), String> {
         let _ = (read, written, is_repeated);
         Ok(())

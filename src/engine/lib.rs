@@ -22,11 +22,13 @@ mod compaction;
 mod db;
 mod error;
 mod event;
+mod expiry;
 mod fs;
 mod hooks;
 mod manifest;
 mod memtable;
 mod metrics;
+pub mod operator;
 mod options;
 mod pin;
 mod read;
@@ -50,13 +52,14 @@ pub mod testing;
 pub use db::{
     Builder, DEFAULT_KEYSPACE_NAME, DamagedLog, DamagedTable, Db, IngestWriter, InspectOptions, Inspected,
     Keyspace, KeyspaceStats, LevelStats, MIN_MEMORY_BUDGET, RecoveryReport, RepairOptions, RepairReport,
-    Snapshot, Stats, TableInfo, TornLog, Unflushed, UnflushedEntry, UnreadableTable, VerifyReport, View,
-    inspect, repair,
+    Snapshot, Stats, TableInfo, TornLog, Transaction, TransactionOptions, TransactionRange, Unflushed,
+    UnflushedEntry, UnreadableTable, VerifyReport, View, inspect, repair,
 };
 pub use event::{Event, EventListener};
+pub use expiry::Expiry;
 pub use options::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, Recovery, TableIo};
 pub use read::{Cursor, KeyRange, Range, ReadOptions};
-pub use write::{Commit, WriteBatch, WriteOptions};
+pub use write::{Commit, CommitFuture, WriteBatch, WriteOptions};
 
 /// Makes the example in the repository's README a test.
 #[cfg(doctest)]

@@ -8,6 +8,7 @@ pub(crate) use live::Live;
 
 use crate::error::{Error, Result};
 use crate::hooks::{CollectorFactory, CompactionFilter, Fold};
+use crate::operator::MergeOperator;
 use chosen::SetOptions;
 use esker_table::codec::Compression;
 use std::fmt;
@@ -179,8 +180,8 @@ impl<T> ByLevel<T> {
 /// default counts as giving it.
 ///
 /// Hooks ([`filter`](KeyspaceOptions::filter), [`fold`](KeyspaceOptions::fold),
-/// [`collector`](KeyspaceOptions::collector)) are code. The store records only their names, and the program
-/// provides them at each opening.
+/// [`collector`](KeyspaceOptions::collector), [`merge_operator`](KeyspaceOptions::merge_operator)) are code. The store records
+/// only their names, and the program provides them at each opening.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -213,7 +214,8 @@ pub struct KeyspaceOptions {
     pub compaction: CompactionStrategy,
     /// The age at which entries expire. `None`, the default, means never. Use
     /// [`no_ttl`](KeyspaceOptions::no_ttl) to end a time to live. Cannot be combined with a [`Fold`], which
-    /// would not see expired entries.
+    /// would not see expired entries. For entries that must vanish on time, see
+    /// [`Keyspace::put_expiring`](crate::Keyspace::put_expiring).
     ///
     /// Younger entries never expire. An older entry may vanish at any time and for every reader, including
     /// existing snapshots, and no older version reappears. It is gone after about twice the time to live at the
@@ -235,6 +237,10 @@ pub struct KeyspaceOptions {
     pub fold: Option<Arc<dyn Fold>>,
     /// See [`CollectorFactory`]. Recorded by name.
     pub collector: Option<Arc<dyn CollectorFactory>>,
+    /// Applies the operands of [`Keyspace::merge`](crate::Keyspace::merge). Recorded by name, and fixed afterwards. The store finds
+    /// built-in operators by itself. If a program lacks the operator, it cannot merge, and cannot read keys that still have
+    /// operands. Everything else works. Cannot be combined with a fold or a collector.
+    pub merge_operator: Option<Arc<dyn MergeOperator>>,
     /// A label by which a program recognizes its own keyspaces, of up to 255 bytes. Empty by default. The
     /// engine does not use it. Recorded when the keyspace is created, and fixed afterwards; see
     /// [`Keyspace::kind`](crate::Keyspace::kind).
@@ -262,6 +268,7 @@ impl Default for KeyspaceOptions {
             filter: None,
             fold: None,
             collector: None,
+            merge_operator: None,
             kind: String::new(),
             keep_unreadable: false,
             given: SetOptions::default(),
@@ -350,6 +357,13 @@ impl KeyspaceOptions {
         self
     }
 
+    /// Sets the merge operator.
+    #[must_use]
+    pub fn merge_operator(mut self, operator: Arc<dyn MergeOperator>) -> Self {
+        self.merge_operator = Some(operator);
+        self
+    }
+
     /// Sets whether the store stays writable if a compaction meets a damaged table of the keyspace.
     #[must_use]
     pub fn keep_unreadable(mut self, keep: bool) -> Self {
@@ -391,6 +405,12 @@ impl KeyspaceOptions {
         }
         if self.ttl.is_some() && self.fold.is_some() {
             return Err(Error::invalid("ttl", "a time to live would pass the fold by"));
+        }
+        if self.merge_operator.is_some() && (self.fold.is_some() || self.collector.is_some()) {
+            return Err(Error::invalid(
+                "merge_operator",
+                "folds and collectors do not take operands; use another keyspace",
+            ));
         }
         if self.kind.len() > 255 {
             return Err(Error::invalid("kind", "give 255 bytes at most"));
@@ -442,6 +462,7 @@ impl fmt::Debug for KeyspaceOptions {
             .field("filter", &self.filter)
             .field("fold", &self.fold)
             .field("collector", &self.collector)
+            .field("merge_operator", &self.merge_operator)
             .field("kind", &self.kind)
             .field("keep_unreadable", &self.keep_unreadable)
             .finish()

@@ -1,18 +1,24 @@
 //! The scripted workload: what it does, and what it has been promised so far.
 
 use esker::Compression;
+use esker::operator::Append;
 use esker::testing::SimEnv;
 use esker::{
-    ByLevel, CompactionStrategy, Db, Durability, Error, KeyspaceOptions, TableIo, WriteBatch, WriteOptions,
+    ByLevel, CompactionStrategy, Db, Durability, Error, KeyspaceOptions, TableIo, TransactionOptions,
+    WriteBatch, WriteOptions,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Where the store lies.
 pub(crate) const STORE: &str = "disk/store";
 
 /// The keyspace without a log: what was not flushed is lost with the process.
 pub(crate) const UNLOGGED: &str = "unlogged";
+
+/// The keyspace with a merge operator. An operand that is lost or applied twice shows in its value.
+const MERGED: &str = "a";
 
 /// The number of a keyspace from its creation to its drop. A name can be used again, but this number cannot.
 pub(crate) type Life = u32;
@@ -22,6 +28,10 @@ pub(crate) type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
     Put(Vec<u8>, Vec<u8>),
+    /// Appends to the value. Only in the keyspace [`MERGED`].
+    Merge(Vec<u8>, Vec<u8>),
+    /// A put that expires much later, or has expired already. Not in [`MERGED`].
+    PutExpiring(Vec<u8>, Vec<u8>, Duration),
     Delete(Vec<u8>),
     DeleteRange(Vec<u8>, Vec<u8>),
 }
@@ -29,12 +39,13 @@ pub(crate) enum Op {
 impl Op {
     fn apply(&self, content: &mut Content) {
         match self {
-            Op::Put(key, value) => {
-                content.insert(key.clone(), value.clone());
-            }
-            Op::Delete(key) => {
+            Op::Delete(key) | Op::PutExpiring(key, _, Duration::ZERO) => {
                 content.remove(key);
             }
+            Op::Put(key, value) | Op::PutExpiring(key, value, _) => {
+                content.insert(key.clone(), value.clone());
+            }
+            Op::Merge(key, operand) => content.entry(key.clone()).or_default().extend(operand),
             Op::DeleteRange(start, end) => content.retain(|key, _| key < start || key >= end),
         }
     }
@@ -113,7 +124,14 @@ pub(crate) fn script(seed: u64) -> Vec<Step> {
         (0..count)
             .map(|_| {
                 stamp += 1;
-                (names[dice.below(names.len() as u64) as usize], op(dice, stamp))
+                let name = names[dice.below(names.len() as u64) as usize];
+                let op = match (op(dice, stamp), stamp % 6) {
+                    (Op::Put(key, value), 1..) if name == MERGED => Op::Merge(key[..4].to_vec(), value),
+                    (Op::Put(key, value), 1) => Op::PutExpiring(key, value, Duration::ZERO),
+                    (Op::Put(key, value), 2) => Op::PutExpiring(key, value, Duration::from_secs(1 << 30)),
+                    (op, _) => op,
+                };
+                (name, op)
             })
             .collect()
     };
@@ -235,7 +253,7 @@ fn keyspace_options(name: &str) -> KeyspaceOptions {
     let leveled = CompactionStrategy::Leveled { l0_trigger: 2, ratio: 2, table_bytes: 4096 };
     let tiered = CompactionStrategy::Tiered { runs: 2, max_space_amp_percent: 100 };
     match name {
-        "a" => options.compaction(tiered),
+        MERGED => options.compaction(tiered).merge_operator(Arc::new(Append)),
         "b" => options.compaction(leveled).compression(ByLevel::all(Compression::Lz4)),
         UNLOGGED => options.compaction(leveled).log(false),
         _ => options.compaction(leveled),
@@ -261,6 +279,8 @@ fn batch(db: &Db, ops: &[(&'static str, Op)]) -> Result<WriteBatch, Error> {
         let keyspace = db.keyspace(name)?;
         match op {
             Op::Put(key, value) => keyspace.put_to(&mut batch, key, value),
+            Op::Merge(key, operand) => keyspace.merge_to(&mut batch, key, operand),
+            Op::PutExpiring(key, value, ttl) => keyspace.put_expiring_to(&mut batch, key, value, *ttl),
             Op::Delete(key) => keyspace.delete_to(&mut batch, key),
             Op::DeleteRange(start, end) => {
                 keyspace.delete_range_to(&mut batch, start.as_slice()..end.as_slice())
@@ -268,6 +288,23 @@ fn batch(db: &Db, ops: &[(&'static str, Op)]) -> Result<WriteBatch, Error> {
         };
     }
     Ok(batch)
+}
+
+/// Writes the operations in a transaction that has read from another keyspace.
+fn transact(db: &Db, ops: &[(&'static str, Op)], durability: Durability) -> Result<(), Error> {
+    db.transaction_with(TransactionOptions::new().durability(durability), |tx| {
+        tx.get_in(&db.keyspace(UNLOGGED)?, "key00")?;
+        ops.iter().try_for_each(|(name, op)| {
+            let keyspace = &db.keyspace(name)?;
+            match op {
+                Op::Put(key, value) => tx.put_in(keyspace, key, value),
+                Op::Merge(key, operand) => tx.merge_in(keyspace, key, operand),
+                Op::PutExpiring(key, value, ttl) => tx.put_expiring_in(keyspace, key, value, *ttl),
+                Op::Delete(key) => tx.delete_in(keyspace, key),
+                Op::DeleteRange(start, end) => tx.delete_range_in(keyspace, start..end),
+            }
+        })
+    })
 }
 
 /// A store on which the script runs.
@@ -297,7 +334,11 @@ impl<'a> Session<'a> {
             Step::Write { ops, synced } => {
                 let batch = batch(&db, ops)?;
                 progress.begin(ops);
-                db.write(batch, if *synced { Durability::Synced } else { Durability::Buffered })?;
+                let durability = if *synced { Durability::Synced } else { Durability::Buffered };
+                match progress.commits.len() % 2 {
+                    0 => db.write(batch, durability)?,
+                    _ => transact(&db, ops, durability)?,
+                }
                 if *synced { progress.all_durable() } else { progress.all_acked() }
             }
             Step::Submit { ops } => {

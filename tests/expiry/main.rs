@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+mod single;
+
 use esker::testing::{CrashMode, SimEnv};
 use esker::{
     Builder, CompactionStrategy, Db, Durability, Error, Fold, Folded, KeyspaceOptions, Shadow, WriteBatch,

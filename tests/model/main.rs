@@ -4,7 +4,11 @@
 //! `ESKER_MODEL_FIRST` on if it is set. `ESKER_SEED=n` runs one seed and prints its operations. A finding is printed
 //! with its seed and the fewest operations that were found to show it.
 
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+
+mod serializable;
 mod threads;
+mod transactions;
 
 use esker_tests::op::Case;
 use esker_tests::run::Tally;

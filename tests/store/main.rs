@@ -9,10 +9,12 @@ mod features;
 mod keyspaces;
 mod kinds;
 mod old_tables;
+mod operators;
 mod panics;
 mod queue;
 mod room;
 mod space;
+mod transactions;
 
 use esker::{
     ByLevel, Commit, CompactionStrategy, Compression, Cursor, Db, Durability, Error, Event, Keyspace,
@@ -39,6 +41,8 @@ fn everything_goes_from_thread_to_thread() {
     fn moves<T: Send + 'static>() {}
     moves::<Cursor>();
     moves::<Range>();
+    moves::<esker::Transaction>();
+    moves::<esker::CommitFuture>();
 }
 
 #[test]

@@ -15,7 +15,7 @@
 //! - A compaction filter and a fold's `drop_at_bottom` change the newest state, but never the view of a snapshot that
 //!   existed when the job was planned.
 //! - A fold may change the value of a surviving entry for every reader.
-//! - A time to live removes expired entries for every reader.
+//! - A time to live, and the expiry of a single entry, remove entries for every reader.
 //!
 //! The rules:
 //! - An entry is dropped if a range tombstone of its own stripe deletes it.
@@ -23,15 +23,22 @@
 //!   with a fold, the fold may keep such a delete.
 //! - A range tombstone is dropped if a newer one of its stripe covers the same keys. It is also dropped if it is
 //!   in the oldest stripe and the older tables have no keys in its range.
-//! - An expired entry and all older versions of its key are gone for every reader, including snapshots. A delete
-//!   replaces them if older versions may exist below.
+//! - An entry that has outlived the time to live, and all older versions of its key, are gone for every reader, including
+//!   snapshots. A delete replaces them if older versions may exist below.
+//! - An entry whose own expiry has passed becomes a delete.
+//! - The operands of a stripe are applied to the value below them in the same stripe, or to none if the key has no older
+//!   version. The result is a put with the sequence number of the newest operand. If the value is elsewhere or will expire, the
+//!   operands are combined. If the operator cannot do either, they stay, and so does the value.
 //! - An entry of an unknown kind is passed on unchanged, and so are all older versions of its key.
 //!
 //! Surviving entries keep their sequence numbers, because a repair without a MANIFEST orders the tables by them.
 
 use crate::Result;
+use crate::expiry;
 use crate::hooks::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use crate::manifest::FileMeta;
+use crate::operator::{MergeOperator, Operands, is_operand};
+use esker_table::key::MAX_VALUE_LEN;
 use esker_table::{Fragments, Kind, SeqNo, Trailer};
 use std::sync::Arc;
 
@@ -153,10 +160,19 @@ pub(crate) struct Fate {
 #[derive(Debug)]
 struct PendingEntry {
     trailer: Trailer,
-    /// The value of a put, only kept if there is a fold. Empty for a delete.
+    /// The value of a put, only kept if there is a fold or if it was made from operands. Empty for a delete.
     value: Vec<u8>,
     /// Whether this is the newest surviving version of its key.
     newest: bool,
+}
+
+/// What lies below the operands of a stripe.
+#[derive(Clone, Copy, Debug)]
+enum Base<'a> {
+    /// This value, or none.
+    Known(Option<&'a [u8]>),
+    /// Something that the operands must stay apart from.
+    Apart,
 }
 
 /// See the head of this file. Call [`push`](Collapse::push) for each entry in internal key order, and then
@@ -167,8 +183,11 @@ pub(crate) struct Collapse<'a> {
     below: OlderTables,
     filter: Option<&'a dyn CompactionFilter>,
     fold: Option<&'a dyn Fold>,
+    operator: Option<&'a dyn MergeOperator>,
     /// Entries up to this sequence number have expired. 0 if none have.
     horizon: SeqNo,
+    /// The wall clock, in milliseconds since 1970.
+    now_millis: u64,
     key: Vec<u8>,
     /// Whether there is a current key.
     begun: bool,
@@ -177,6 +196,10 @@ pub(crate) struct Collapse<'a> {
     /// Whether the current key has an entry of an unknown kind.
     opaque: bool,
     pending: Option<PendingEntry>,
+    /// The operands of the current stripe. While there are any, no entry is pending.
+    operands: Operands,
+    /// Whether these operands are the newest surviving versions of their key.
+    operands_are_newest: bool,
     fate: Fate,
 }
 
@@ -189,12 +212,16 @@ impl<'a> Collapse<'a> {
             below,
             filter: None,
             fold: None,
+            operator: None,
             horizon: 0,
+            now_millis: 0,
             key: Vec::new(),
             begun: false,
             stripe: None,
             opaque: false,
             pending: None,
+            operands: Operands::default(),
+            operands_are_newest: false,
             fate: Fate::default(),
         }
     }
@@ -212,6 +239,18 @@ impl<'a> Collapse<'a> {
     /// Treats entries up to `horizon` as expired. Cannot be combined with a fold.
     pub(crate) fn with_horizon(mut self, horizon: SeqNo) -> Collapse<'a> {
         self.horizon = horizon;
+        self
+    }
+
+    /// Adds the keyspace's merge operator. Cannot be combined with a fold.
+    pub(crate) fn with_operator(mut self, operator: Option<&'a dyn MergeOperator>) -> Collapse<'a> {
+        self.operator = operator;
+        self
+    }
+
+    /// Removes the entries whose own expiry is not after `now_millis`.
+    pub(crate) fn with_clock(mut self, now_millis: u64) -> Collapse<'a> {
+        self.now_millis = now_millis;
         self
     }
 
@@ -233,50 +272,116 @@ impl<'a> Collapse<'a> {
             self.finish_key(sink)?;
             self.begin_key(user_key);
         }
-        let kind = match trailer.kind() {
-            Some(kind @ (Kind::Put | Kind::Delete)) if !self.opaque => kind,
-            _ => {
-                self.release(sink, true)?;
-                self.opaque = true;
-                return sink.entry(user_key, trailer, value);
-            }
-        };
-        let seqno = trailer.seqno();
-        let stripe = self.stripes.of(seqno);
+        if self.opaque || !trailer.kind().is_some_and(Kind::is_in_tables) {
+            self.end_operands(Base::Apart, sink)?;
+            self.release(sink, true)?;
+            self.opaque = true;
+            return sink.entry(user_key, trailer, value);
+        }
+        let stripe = self.stripes.of(trailer.seqno());
         let covering = self.tombstones.covering(user_key, self.stripes.end(stripe));
-        if covering.is_some_and(|t| t > seqno) {
+        if covering.is_some_and(|t| t > trailer.seqno()) {
             self.fate.covered += 1;
+            return self.end_operands(Base::Known(None), sink).map(drop);
+        }
+        let is_same_stripe = self.stripe == Some(stripe);
+        if !self.operands.is_empty() {
+            if self.add_below_operands(trailer, value, is_same_stripe, sink)? {
+                self.fate.shadowed += 1;
+                return Ok(());
+            }
+        } else if is_same_stripe {
+            self.shadow(trailer, value);
             return Ok(());
         }
-        if self.stripe == Some(stripe) {
-            self.shadow(kind, value);
-            return Ok(());
-        }
-        let expired = seqno <= self.horizon && kind == Kind::Put;
-        if expired && self.hides_expired() {
+        self.keep(trailer, value, stripe, sink)
+    }
+
+    /// Handles an entry that some reader sees.
+    #[inline]
+    fn keep(&mut self, trailer: Trailer, stored: &[u8], stripe: u64, sink: &mut impl Sink) -> Result<()> {
+        let (seqno, kind) = (trailer.seqno(), trailer.kind());
+        let has_outlived = seqno <= self.horizon && kind != Some(Kind::Delete);
+        if has_outlived && self.hides_expired() {
             self.fate.removed += 1;
             return Ok(());
         }
         self.release(sink, true)?;
         let newest = self.stripe.is_none();
         self.stripe = Some(stripe);
-        if expired {
+        let (value, expires_at) = expiry::split(trailer, stored);
+        if has_outlived || expires_at.is_some_and(|millis| millis <= self.now_millis) {
             self.pending = Some(self.removed(seqno, newest));
-            return Ok(());
-        }
-        if self.fold.is_some() || kind == Kind::Delete {
-            let value = if kind == Kind::Put { value.to_vec() } else { Vec::new() };
-            self.pending = Some(PendingEntry { trailer, value, newest });
-            return Ok(());
-        }
-        match self.decide(trailer, value, newest) {
-            FilterDecision::Keep => sink.entry(user_key, trailer, value),
-            FilterDecision::Replace(value) => sink.entry(user_key, trailer, &value),
-            FilterDecision::Remove => {
-                self.pending = Some(self.removed(seqno, newest));
-                Ok(())
+        } else if kind == Some(Kind::Delete) || (self.fold.is_some() && kind == Some(Kind::Put)) {
+            self.pending = Some(PendingEntry { trailer, value: value.to_vec(), newest });
+        } else if is_operand(trailer) {
+            self.operands.push(trailer, stored);
+            self.operands_are_newest = newest;
+        } else {
+            match (self.decide(trailer, value, newest), expires_at) {
+                (FilterDecision::Keep, _) => sink.entry(&self.key, trailer, stored)?,
+                (FilterDecision::Replace(value), None) => sink.entry(&self.key, trailer, &value)?,
+                (FilterDecision::Replace(value), Some(millis)) => {
+                    sink.entry(&self.key, trailer, &expiry::join(&value, millis))?;
+                }
+                (FilterDecision::Remove, _) => self.pending = Some(self.removed(seqno, newest)),
             }
         }
+        Ok(())
+    }
+
+    /// Handles the entry after some operands. Returns whether it became a part of them, or of their result.
+    fn add_below_operands(
+        &mut self,
+        trailer: Trailer,
+        stored: &[u8],
+        is_same_stripe: bool,
+        sink: &mut impl Sink,
+    ) -> Result<bool> {
+        let is_contained = self.operands.oldest().is_some_and(|oldest| oldest <= trailer.seqno());
+        if !is_same_stripe && !is_contained {
+            return self.end_operands(Base::Apart, sink);
+        }
+        let (value, expires_at) = expiry::split(trailer, stored);
+        let base = match expires_at {
+            _ if trailer.seqno() <= self.horizon => Base::Known(None),
+            _ if is_operand(trailer) => {
+                self.operands.push(trailer, stored);
+                return Ok(true);
+            }
+            Some(millis) if millis > self.now_millis => Base::Apart,
+            _ => Base::Known((trailer.kind() == Some(Kind::Put)).then_some(value)),
+        };
+        self.operands.keep_after(trailer.seqno());
+        self.end_operands(base, sink)
+    }
+
+    /// Turns the operands into a pending put if possible, and returns `true`. Otherwise writes them.
+    fn end_operands(&mut self, base: Base<'_>, sink: &mut impl Sink) -> Result<bool> {
+        if self.operands.is_empty() {
+            return Ok(false);
+        }
+        let merged = match (self.operator, base) {
+            (Some(operator), Base::Known(value)) => self.operands.apply(operator, &self.key, value).ok(),
+            _ => None,
+        };
+        let merged = merged.filter(|value| value.len() <= MAX_VALUE_LEN);
+        let is_merged = merged.is_some();
+        let combine = |operator| self.operands.combine(operator, &self.key);
+        if let Some(value) = merged {
+            let trailer = Trailer::new(self.operands.newest(), Kind::Put);
+            self.pending = Some(PendingEntry { trailer, value, newest: self.operands_are_newest });
+        } else if let Some((trailer, stored)) = self.operator.and_then(combine)
+            && stored.len() <= MAX_VALUE_LEN
+        {
+            sink.entry(&self.key, trailer, &stored)?;
+        } else {
+            self.operands
+                .entries()
+                .try_for_each(|(trailer, stored)| sink.entry(&self.key, trailer, stored))?;
+        }
+        self.operands.clear();
+        Ok(is_merged)
     }
 
     /// Ends the stream.
@@ -331,6 +436,10 @@ impl<'a> Collapse<'a> {
 
     /// Ends the current key.
     pub(crate) fn finish_key(&mut self, sink: &mut impl Sink) -> Result<()> {
+        if !self.operands.is_empty() {
+            let base = if self.below.may_hold(&self.key) { Base::Apart } else { Base::Known(None) };
+            self.end_operands(base, sink)?;
+        }
         if self.pending.is_some() { self.release(sink, false) } else { Ok(()) }
     }
 
@@ -342,11 +451,11 @@ impl<'a> Collapse<'a> {
     }
 
     /// Handles an entry that the surviving entry of the current stripe hides.
-    fn shadow(&mut self, kind: Kind, value: &[u8]) {
+    fn shadow(&mut self, trailer: Trailer, stored: &[u8]) {
         self.fate.shadowed += 1;
         let (Some(fold), Some(pending)) = (self.fold, &mut self.pending) else { return };
         let newer = (pending.trailer.kind() == Some(Kind::Put)).then_some(pending.value.as_slice());
-        let older = (kind == Kind::Put).then_some(value);
+        let older = (trailer.kind() != Some(Kind::Delete)).then(|| expiry::split(trailer, stored).0);
         if let Folded::Value(folded) = fold.fold(&Shadow { user_key: &self.key, newer, older }) {
             pending.trailer = Trailer::new(pending.trailer.seqno(), Kind::Put);
             pending.value = folded;

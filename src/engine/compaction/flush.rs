@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// may come in any order. The caller syncs the tables that are returned as unsynced, and the directory, before the
 /// MANIFEST names the tables.
 ///
-/// The fold combines versions of a key that no snapshot keeps apart. The compaction filter is not applied. Deletes
+/// The fold and the merge operator combine versions of a key that no snapshot keeps apart. The compaction filter is not applied. Deletes
 /// are kept, because older tables may hold their keys.
 ///
 /// # Errors
@@ -30,7 +30,9 @@ pub(crate) fn flush(
     let ranges = memtables.iter().flat_map(|memtable| memtable.range_deletes());
     let tombstones = Arc::new(Fragments::seen_by(ranges, stripes.readers()));
     let mut collapse = Collapse::new(stripes, tombstones, OlderTables::Unknown)
-        .with_hooks(None, context.options.fold.as_deref());
+        .with_hooks(None, context.options.fold.as_deref())
+        .with_operator(context.options.merge_operator.as_deref())
+        .with_clock(context.now_millis);
     let kept = collapse.surviving_tombstones();
     let mut outputs = Outputs::new(context, 0, None, Splitter::never(), kept)?.without_syncs();
     let cursors = memtables

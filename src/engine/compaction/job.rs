@@ -58,14 +58,19 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let options = context.options;
     let mut collapse = Collapse::new(stripes, tombstones, OlderTables::tables(&merge.below))
         .with_hooks(options.filter.as_deref(), options.fold.as_deref())
-        .with_horizon(context.horizon);
+        .with_operator(options.merge_operator.as_deref())
+        .with_horizon(context.horizon)
+        .with_clock(context.now_millis);
     let splitter = Splitter::new(merge.grandparents.clone(), merge.table_bytes, merge.max_overlap_bytes);
     let kept = collapse.surviving_tombstones();
     let to = merge.output_level;
     let mut outputs = Outputs::new(context, to, Some(merge.output_run), splitter, kept)?;
     // The first attempt relied on blocks that were verified earlier. Their memory may have changed since.
     let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
-    let unhooked = options.filter.is_none() && options.fold.is_none() && options.collector.is_none();
+    let unhooked = options.filter.is_none()
+        && options.fold.is_none()
+        && options.collector.is_none()
+        && context.record.merge_operator.is_none();
     let sources = merge
         .inputs
         .iter()
@@ -74,7 +79,8 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
                 && options.compression.at(input.level) == options.compression.at(to);
             // Blocks do not record how old their entries are. So a run that may hold expired entries is merged entry by
             // entry.
-            let lives = input.tables.iter().all(|t| t.min_seqno > context.horizon);
+            let lives =
+                input.tables.iter().all(|t| t.min_seqno > context.horizon && t.half_expired_at.is_none());
             RunReader::new(context.tables, &input.tables, unhooked && same_bytes && lives, verify)
         })
         .collect::<Result<Vec<_>>>()?;
@@ -108,7 +114,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
 }
 
 /// Lets the collector's factory compare the collected bytes of the input and output tables. Skipped if an input table
-/// has none, or if a filter, a time to live, range tombstones or the bounds of clipped tables may have removed entries.
+/// has none, or if a filter, a time to live, expiries, range tombstones or the bounds of clipped tables may have removed entries.
 ///
 /// # Errors
 /// `Corruption` with the path of the store's directory, if the factory rejects the output.
@@ -120,7 +126,7 @@ fn check_collected(
 ) -> Result<()> {
     let Some(factory) = &context.options.collector else { return Ok(()) };
     let removes = context.options.filter.is_some() || context.horizon > 0;
-    if removes || merge.tables().any(|table| table.range_tombstones > 0 || table.clipped) {
+    if removes || merge.tables().any(|t| t.range_tombstones > 0 || t.clipped || t.half_expired_at.is_some()) {
         return Ok(());
     }
     let tables = merge.tables().map(|meta| context.tables.slot(meta).table().cloned());

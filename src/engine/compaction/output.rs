@@ -18,6 +18,7 @@ use super::JobContext;
 use super::collapse::Sink;
 use super::split::Splitter;
 use crate::error::{Error, Result};
+use crate::expiry::{self, ExpiryTally};
 use crate::fs::WritableFile;
 use crate::fs::filename::FileName;
 use crate::hooks::Collector;
@@ -94,6 +95,7 @@ struct TableInProgress<'a> {
     file: Arc<BufferedFile>,
     writer: Box<dyn TableWriter + 'a>,
     collector: Option<Box<dyn Collector>>,
+    expiring: ExpiryTally,
 }
 
 impl<'a> Outputs<'a> {
@@ -159,6 +161,7 @@ impl<'a> Outputs<'a> {
         let open = self.open()?;
         let taken = open.writer.add_raw_block(block).map_err(|e| Error::table(&open.path, e))?;
         if taken {
+            open.expiring.add_lasting(block.stored.len());
             self.last_key.clone_from(&block.last_key);
             self.unsized_bytes += block.stored.len();
         }
@@ -267,6 +270,7 @@ impl<'a> Outputs<'a> {
         }
         let mut collected = vec![Stamp::encode(self.context.keyspace, self.context.record)];
         collected.extend(self.ingested_after.map(Stamp::encode_ingested));
+        collected.extend(open.expiring.collected());
         if let (Some(collector), Some(factory)) = (open.collector.take(), &self.context.options.collector) {
             collected.push((factory.name().to_owned(), collector.finish()));
         }
@@ -293,7 +297,12 @@ impl<'a> Outputs<'a> {
         kept_tombstones.iter().for_each(|t| bounds.count_range_tombstone(t));
         let (format, guard) = (self.format.id(), self.context.set.guard(open.number));
         let meta = FileMeta::written(open.number, format, written, bounds, self.context.now_millis, guard);
-        let meta = FileMeta { kept_tombstones, kept_collected, ..meta };
+        let meta = FileMeta {
+            kept_tombstones,
+            kept_collected,
+            half_expired_at: open.expiring.half_expired_at(),
+            ..meta
+        };
         self.bytes += written;
         let run = *self.run.get_or_insert(open.number);
         self.done.push(AddedFile { level: self.level, run, meta: Arc::new(meta) });
@@ -315,7 +324,8 @@ impl<'a> Outputs<'a> {
             self.options.fit_pages = context.tables.read_mode().is_pread();
             let writer = self.format.writer(out, &self.options).map_err(|e| Error::table(&path, e))?;
             let collector = context.options.collector.as_ref().map(|factory| factory.collector());
-            self.current = Some(TableInProgress { number, path, file, writer, collector });
+            let expiring = ExpiryTally::new(context.now_millis);
+            self.current = Some(TableInProgress { number, path, file, writer, collector, expiring });
         }
         self.current.as_mut().ok_or(Error::Closed)
     }
@@ -331,8 +341,9 @@ impl Sink for Outputs<'_> {
         self.unsized_bytes += user_key.len() + value.len();
         let open = self.open()?;
         open.writer.add(user_key, trailer, value).map_err(|e| Error::table(&open.path, e))?;
+        open.expiring.add(user_key, trailer, value);
         if let Some(collector) = &mut open.collector {
-            let value = (trailer.kind() != Some(Kind::Delete)).then_some(value);
+            let value = (trailer.kind() != Some(Kind::Delete)).then(|| expiry::split(trailer, value).0);
             collector.add(user_key, trailer.seqno(), value);
         }
         Ok(())

@@ -120,6 +120,7 @@ impl Core {
             is_filling: keyspace.is_filling(self.store.env.monotonic()),
             is_quiet: self.is_quiet(keyspace),
             horizon: self.horizon(keyspace),
+            now_millis: self.store.env.now_millis(),
             snapshots: &snapshots,
             tombstones: &tombstones,
             shadowed: &|meta| keyspace.droppable.shadowed(meta),
@@ -284,7 +285,8 @@ impl Core {
         // One sync for each new table, one for their directory and one for the MANIFEST.
         let written = if matches!(pick.choice, Choice::Merge(_)) { tables as u64 } else { 0 };
         metrics.fsyncs.add(written + u64::from(written > 0) + 1);
-        if report.bytes_read > 0 && !matches!(pick.reason, Reason::Manual | Reason::Outdated) {
+        if report.bytes_read > 0 && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::Lapsed)
+        {
             keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took);
         }
         self.remove_obsolete();

@@ -1,5 +1,6 @@
 //! [`inspect`]: shows the contents of a store's file as text. It only reads, and the store need not be open.
 
+use crate::expiry;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{self, StoreState, VersionEdit};
@@ -74,11 +75,11 @@ pub enum Inspected<'a> {
         keyspace: Option<u32>,
         /// The sequence number.
         seqno: u64,
-        /// `put`, `delete`, `delete-range`, or `unknown` if this version does not know the kind.
+        /// `put`, `put-expiring`, `delete`, `delete-range`, `merge`, `merge-combined`, or `unknown` if this version does not know the kind.
         kind: &'static str,
         /// The user key. For a range delete, the start of the range.
         key: &'a [u8],
-        /// The value. For a range delete, the end of the range. Empty for a delete.
+        /// The value as it is stored. For a range delete, the end of the range. Empty for a delete.
         value: &'a [u8],
     },
 }
@@ -89,6 +90,9 @@ impl Inspected<'_> {
             Some(Kind::Put) => "put",
             Some(Kind::Delete) => "delete",
             Some(Kind::RangeDelete) => "delete-range",
+            Some(Kind::Merge) => "merge",
+            Some(Kind::Combined) => "merge-combined",
+            Some(Kind::PutExpiry) => "put-expiring",
             _ => "unknown",
         };
         Inspected::Entry { keyspace, seqno: trailer.seqno(), kind, key, value }
@@ -97,12 +101,13 @@ impl Inspected<'_> {
 
 impl fmt::Display for Inspected<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (keyspace, seqno, kind, key, value) = match self {
+        let (keyspace, seqno, kind, key, stored) = match self {
             Inspected::Line(line) => return f.write_str(line),
             Inspected::Entry { keyspace, seqno, kind, key, value } => {
-                (keyspace, seqno, *kind, key.escape_ascii(), value.escape_ascii())
+                (keyspace, seqno, *kind, key.escape_ascii(), *value)
             }
         };
+        let value = stored.escape_ascii();
         write!(f, "{seqno} ")?;
         if let Some(keyspace) = keyspace {
             write!(f, "keyspace {keyspace}: ")?;
@@ -110,6 +115,10 @@ impl fmt::Display for Inspected<'_> {
         match kind {
             "delete" => write!(f, "delete \"{key}\""),
             "delete-range" => write!(f, "delete \"{key}\"..\"{value}\""),
+            "put-expiring" => {
+                let (value, millis) = expiry::split(Trailer::new(0, Kind::PutExpiry), stored);
+                write!(f, "put \"{key}\" = \"{}\" until {}", value.escape_ascii(), millis.unwrap_or(0))
+            }
             _ => write!(f, "{kind} \"{key}\" = \"{value}\""),
         }
     }

@@ -4,7 +4,7 @@ use super::core::Core;
 use super::{Handle, IngestWriter, View};
 use crate::error::Result;
 use crate::options::Durability;
-use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions};
+use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions, Value};
 use crate::write::batch::{Op, Ops};
 use crate::write::committer::{Committed, Until};
 use crate::write::keyspace_state::KeyspaceState;
@@ -85,7 +85,7 @@ impl Keyspace {
     ///
     /// # Errors
     /// `Corruption`, `MissingFile` or `Io` if a table cannot be read. `Unsupported` if a table needs a newer version.
-    /// `NoSuchKeyspace` if the keyspace was dropped. `Closed`. The same holds for all other reads.
+    /// `Unmergeable`. `NoSuchKeyspace` if the keyspace was dropped. `Closed`. The same holds for all other reads.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -121,6 +121,12 @@ impl Keyspace {
         let state = self.state.read_state();
         let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
         state.get(&LookupKey::new(key.as_ref(), seqno), &options.tables)
+    }
+
+    /// Like [`get_with`](Keyspace::get_with), with the expiry.
+    pub(super) fn get_value(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Value>> {
+        let (state, seqno) = self.cursor_parts(options)?;
+        state.get_value(&LookupKey::new(key, seqno), &options.tables)
     }
 
     /// The values of several keys, in the order of the keys, all from the same moment. Cheaper than single lookups.
@@ -232,7 +238,7 @@ impl Keyspace {
         self.range_within(range.bounds(), options)
     }
 
-    fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
+    pub(super) fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
         match self.cursor_parts(options) {
             Ok((state, seqno)) => Range::new(state, seqno, bounds, options, options.snapshot.clone()),
             Err(error) => Range::new(self.state.read_state(), 0, bounds, options, None).failing(error),
@@ -396,10 +402,7 @@ impl Keyspace {
     /// # Errors
     /// Those of [`delete_range`](Keyspace::delete_range) and of [`put_with`](Keyspace::put_with).
     pub fn delete_range_with(&self, range: impl KeyRange, options: WriteOptions) -> Result<()> {
-        if self.state.options.fold.is_some() {
-            let what = format!("keyspace `{}` has a fold, which a range delete would pass by", self.name());
-            return Err(Error::invalid("delete_range", what));
-        }
+        self.check_range_deletes()?;
         let mut batch = WriteBatch::new();
         self.delete_range_to(&mut batch, range);
         self.check_open()?;
@@ -408,6 +411,14 @@ impl Keyspace {
         }
         let ops = batch.checked(self.core().id)?;
         self.run_write(Some(&self.state), &ops, options, Until::Durable).map(|_| ())
+    }
+
+    pub(super) fn check_range_deletes(&self) -> Result<()> {
+        if self.state.options.fold.is_some() {
+            let what = format!("keyspace `{}` has a fold, which a range delete would pass by", self.name());
+            return Err(Error::invalid("delete_range", what));
+        }
+        Ok(())
     }
 
     /// Adds a put to a batch.
@@ -499,16 +510,22 @@ impl Keyspace {
         batch
     }
 
-    fn op<'a>(&self, kind: Kind, key: &'a [u8], value: &'a [u8]) -> Op<'a> {
+    pub(super) fn op<'a>(&self, kind: Kind, key: &'a [u8], value: &'a [u8]) -> Op<'a> {
         Op { kind, keyspace: self.state.id, key, value }
     }
 
-    fn default_write(&self) -> WriteOptions {
+    pub(super) fn default_write(&self) -> WriteOptions {
         let durability = if self.state.options.log { self.core().durability } else { Durability::Buffered };
         WriteOptions::new(durability)
     }
 
-    fn write_one(&self, kind: Kind, key: &[u8], value: &[u8], options: WriteOptions) -> Result<()> {
+    pub(super) fn write_one(
+        &self,
+        kind: Kind,
+        key: &[u8],
+        value: &[u8],
+        options: WriteOptions,
+    ) -> Result<()> {
         let op = self.op(kind, key, value);
         op.check()?;
         if self.state.is_dropped() {
@@ -527,7 +544,7 @@ impl Keyspace {
         until: Until,
     ) -> Result<Committed> {
         let core = self.core();
-        core.committer.write(keyspace, ops, options, until, &|| core.step())
+        core.committer.write(keyspace, ops, None, options, until, &|| core.step())
     }
 
     /// Flushes the memtables of this keyspace to tables.

@@ -205,7 +205,7 @@ impl Keyspace {
     /// uses them. Existing tables are rewritten only when a compaction merges them.
     ///
     /// The log option and the kind cannot change after creation. The fold and the collector cannot change while the store
-    /// is open. [`keep_unreadable`](KeyspaceOptions::keep_unreadable) is ignored here.
+    /// is open. A merge operator can be added, but not replaced. [`keep_unreadable`](KeyspaceOptions::keep_unreadable) is ignored here.
     ///
     /// # Errors
     /// `Invalid` if an option is not valid or cannot change. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`. After an error
@@ -234,7 +234,9 @@ impl Keyspace {
             let edit =
                 KeyspaceEdit { id: self.state.id, record: Some(record.clone()), ..KeyspaceEdit::default() };
             core.log_and_apply(VersionEdit { keyspaces: vec![edit], ..VersionEdit::default() }, |_| ())?;
-        } else if options.filter.is_none() {
+        } else if options.filter.is_none()
+            && (options.merge_operator.is_none() || self.state.options.merge_operator.is_some())
+        {
             return Ok(());
         }
         let had_ttl = self.state.options.ttl.is_some();

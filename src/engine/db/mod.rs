@@ -5,12 +5,14 @@ mod builder;
 mod checkpoint;
 mod core;
 mod directory;
+mod expiring;
 mod expiry;
 mod flush;
 mod ingest;
 mod inspect;
 mod keyspace;
 mod keyspaces;
+mod merge;
 mod open;
 mod outdated;
 mod recorded;
@@ -18,6 +20,7 @@ mod repair;
 mod snapshot;
 mod space;
 mod stats;
+mod transaction;
 mod unreadable;
 mod verify;
 mod view;
@@ -30,6 +33,7 @@ pub use open::{RecoveryReport, TornLog};
 pub use repair::{DamagedLog, DamagedTable, RepairOptions, RepairReport, repair};
 pub use snapshot::Snapshot;
 pub use stats::{KeyspaceStats, LevelStats, Stats};
+pub use transaction::{Transaction, TransactionOptions, TransactionRange};
 pub use unreadable::UnreadableTable;
 pub use verify::VerifyReport;
 pub use view::{TableInfo, Unflushed, UnflushedEntry, View};
@@ -250,26 +254,11 @@ impl Db {
     pub fn submit(&self, batch: &WriteBatch, options: WriteOptions) -> Result<Commit> {
         let core = self.core();
         let ops = batch.checked(core.id)?;
-        if batch.is_empty() {
-            core.store.health.check_writable()?;
-            return Ok(Commit::new(
-                core.committer.clone(),
-                0,
-                Durability::Buffered,
-                core.committer.visible(),
-            ));
-        }
-        let committed = self.run_write(None, &ops, options, Until::Visible)?;
-        let (lsn, durability) = (committed.lsn, options.durability);
-        let commit = Commit::new(core.committer.clone(), lsn, durability, committed.last_seqno);
-        if durability == Durability::Synced || options.deferred {
-            // If the log cannot be written, the handle reports it.
-            drop(core.committer.write_large_buffer(lsn));
-        }
-        if !options.deferred {
-            commit.begin();
-        }
-        Ok(commit)
+        let committed = match batch.is_empty() {
+            true => core.store.health.check_writable().map(|()| None)?,
+            false => Some(self.run_write(None, &ops, options, Until::Visible)?),
+        };
+        Ok(Commit::submitted(&core.committer, committed, options))
     }
 
     /// Whether a write would have to wait or be slowed because flushes or compactions are behind. A thread that must not

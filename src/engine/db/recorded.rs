@@ -13,6 +13,7 @@
 use super::builder::Builder;
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceRecord;
+use crate::operator;
 use crate::options::{Chosen, KeyspaceOptions};
 use crate::tables::FormatRegistry;
 
@@ -23,6 +24,22 @@ pub(super) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions
         if !(capabilities.write && capabilities.deletes && capabilities.versions) {
             let what = format!(
                 "the table format `{name}` cannot hold everything that a store writes; choose another"
+            );
+            return Err(Error::invalid("format", what));
+        }
+    }
+    if options.merge_operator.is_some() {
+        check_all_kinds(registry, options)?;
+    }
+    Ok(())
+}
+
+/// Refuses formats that cannot hold operands and entries that expire.
+pub(super) fn check_all_kinds(registry: &FormatRegistry, options: &KeyspaceOptions) -> Result<()> {
+    for name in options.format.iter() {
+        if !registry.by_name(name)?.capabilities().all_kinds {
+            let what = format!(
+                "the table format `{name}` holds no operands and no entries that expire; choose another"
             );
             return Err(Error::invalid("format", what));
         }
@@ -38,6 +55,7 @@ pub(super) fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord
         filter: options.filter.as_ref().map(|h| h.name().to_owned()),
         fold: options.fold.as_ref().map(|h| h.name().to_owned()),
         collector: options.collector.as_ref().map(|h| h.name().to_owned()),
+        merge_operator: options.merge_operator.as_ref().map(|h| h.name().to_owned()),
         kind: options.kind.clone(),
         own: Chosen::of(options),
         inherited: Chosen::default(),
@@ -108,6 +126,7 @@ pub(super) fn reopen(
             given
         }
     };
+    check_operator(recorded, &given)?;
     name_hooks(&mut record, &given);
     let options = in_force(&record, &given);
     if !builder.read_only {
@@ -148,13 +167,16 @@ pub(super) fn change(
             return Err(Error::invalid(hook, what));
         }
     }
+    check_operator(recorded, given)?;
     let mut record = recorded.clone();
+    record.merge_operator = hooks.merge_operator.or(record.merge_operator);
     record.own = hooks.own.over(&recorded.own);
     record.filter = hooks.filter.or(record.filter);
     let mut together = current.clone();
     if given.filter.is_some() {
         together.filter.clone_from(&given.filter);
     }
+    together.merge_operator = together.merge_operator.or_else(|| given.merge_operator.clone());
     let options = in_force(&record, &together);
     check_writable(registry, &record.name, &options)?;
     Ok((record, options))
@@ -166,6 +188,7 @@ fn name_hooks(record: &mut KeyspaceRecord, given: &KeyspaceOptions) {
     record.filter = names.filter.or(record.filter.take());
     record.fold = record.fold.take().or(names.fold);
     record.collector = record.collector.take().or(names.collector);
+    record.merge_operator = record.merge_operator.take().or(names.merge_operator);
 }
 
 /// The recorded options, with the hooks of `given`.
@@ -176,9 +199,26 @@ fn in_force(record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions
     options.filter.clone_from(&given.filter);
     options.fold.clone_from(&given.fold);
     options.collector.clone_from(&given.collector);
+    let built_in = || operator::by_name(record.merge_operator.as_deref()?);
+    options.merge_operator = given.merge_operator.clone().or_else(built_in);
     options.keep_unreadable = given.keep_unreadable;
     record.own.clone().over(&record.inherited).put_into(&mut options);
     options
+}
+
+/// Refuses another merge operator than the recorded one, which would misread the stored operands.
+fn check_operator(record: &KeyspaceRecord, given: &KeyspaceOptions) -> Result<()> {
+    let Some(recorded) = &record.merge_operator else { return Ok(()) };
+    let other = match &given.merge_operator {
+        Some(given) if given.name() != recorded => format!("the operator `{}`", given.name()),
+        _ if given.fold.is_some() || given.collector.is_some() => "a fold or a collector".to_owned(),
+        _ => return Ok(()),
+    };
+    let name = &record.name;
+    let what = format!(
+        "keyspace `{name}` has the operator `{recorded}`, and cannot take {other}; use another keyspace"
+    );
+    Err(Error::invalid("merge_operator", what))
 }
 
 /// Refuses to write a keyspace without the fold and the collector that it was written with.

@@ -2,7 +2,9 @@
 
 use crate::Slice;
 use crate::error::Result;
+use crate::expiry;
 use crate::memtable::MemtableCursor;
+use crate::operator::is_operand;
 use crate::read::ReadState;
 use esker_table::{Kind, SeqNo};
 use std::fmt;
@@ -103,8 +105,10 @@ pub struct UnflushedEntry {
     pub key: Slice,
     /// Its sequence number.
     pub seqno: u64,
-    /// The value; `None` for a delete.
+    /// The value, even if it has expired; `None` for a delete.
     pub value: Option<Slice>,
+    /// Whether the value is an operand of [`Keyspace::merge`](crate::Keyspace::merge).
+    pub is_operand: bool,
 }
 
 /// The entries of a [`View`] that are in no table yet.
@@ -129,8 +133,11 @@ impl Iterator for Unflushed {
             }
             let trailer = cursor.trailer();
             if trailer.seqno() <= self.seqno {
-                let value = (trailer.kind() != Some(Kind::Delete)).then(|| cursor.value_slice());
-                return Some(UnflushedEntry { key: cursor.key_slice(), seqno: trailer.seqno(), value });
+                let len = expiry::split(trailer, cursor.value()).0.len();
+                let value =
+                    (trailer.kind() != Some(Kind::Delete)).then(|| cursor.value_slice().into_part(0..len));
+                let (key, is_operand) = (cursor.key_slice(), is_operand(trailer));
+                return Some(UnflushedEntry { key, seqno: trailer.seqno(), value, is_operand });
             }
         }
     }

@@ -23,6 +23,8 @@ pub(crate) struct KeyspaceRecord {
     pub(crate) filter: Option<String>,
     pub(crate) fold: Option<String>,
     pub(crate) collector: Option<String>,
+    /// The name of the merge operator, if the keyspace has one.
+    pub(crate) merge_operator: Option<String>,
     /// The label of the keyspace; see [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if it has
     /// none.
     pub(crate) kind: String,
@@ -130,8 +132,12 @@ impl KeyspaceEdit {
             if !record.log {
                 text.push_str(", no log");
             }
-            let hooks =
-                [("filter", &record.filter), ("fold", &record.fold), ("collector", &record.collector)];
+            let hooks = [
+                ("filter", &record.filter),
+                ("fold", &record.fold),
+                ("collector", &record.collector),
+                ("merge operator", &record.merge_operator),
+            ];
             for (what, name) in hooks {
                 if let Some(name) = name {
                     // Writing to a string cannot fail.
@@ -190,6 +196,9 @@ impl std::fmt::Display for AddedFile {
             if n > 0 {
                 write!(f, ", {n} {what}")?;
             }
+        }
+        if let Some(millis) = m.half_expired_at.filter(|&millis| millis < u64::MAX) {
+            write!(f, ", half expired at {millis}")?;
         }
         if let Some(seqno) = m.seqno_override {
             write!(f, ", every entry counts as {seqno}")?;

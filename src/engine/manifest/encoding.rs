@@ -44,6 +44,7 @@ mod record_tag {
     pub(super) const FOLD: u64 = 4;
     pub(super) const COLLECTOR: u64 = 5;
     pub(super) const KIND: u64 = 6;
+    pub(super) const MERGE_OPERATOR: u64 = 9;
     pub(super) const OPTIONS: u64 = super::IGNORABLE | 7;
     pub(super) const INHERITED: u64 = super::IGNORABLE | 8;
 }
@@ -66,6 +67,7 @@ mod file_tag {
     pub(super) const FOREIGN: u64 = 15;
     pub(super) const KEPT_TOMBSTONE: u64 = 16;
     pub(super) const KEPT_COLLECTED: u64 = 17;
+    pub(super) const HALF_EXPIRED: u64 = 18;
 }
 
 /// Why bytes are not a valid edit.
@@ -267,6 +269,7 @@ pub(super) fn encode_record(record: &KeyspaceRecord, out: &mut Vec<u8>) {
         (record_tag::FILTER, &record.filter),
         (record_tag::FOLD, &record.fold),
         (record_tag::COLLECTOR, &record.collector),
+        (record_tag::MERGE_OPERATOR, &record.merge_operator),
     ];
     for (tag, name) in hooks {
         if let Some(name) = name {
@@ -295,6 +298,7 @@ pub(super) fn decode_record(bytes: &[u8]) -> Result<KeyspaceRecord, DecodeError>
             record_tag::FILTER => fields.once(&mut record.filter, text(value)?)?,
             record_tag::FOLD => fields.once(&mut record.fold, text(value)?)?,
             record_tag::COLLECTOR => fields.once(&mut record.collector, text(value)?)?,
+            record_tag::MERGE_OPERATOR => fields.once(&mut record.merge_operator, text(value)?)?,
             record_tag::KIND => fields.once(&mut kind, text(value)?)?,
             record_tag::OPTIONS => fields.once(&mut own, options::decode(value)?)?,
             record_tag::INHERITED => fields.once(&mut inherited, options::decode(value)?)?,
@@ -331,6 +335,9 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
         }
     }
     put_number(out, file_tag::CREATED, meta.created_millis);
+    if let Some(millis) = meta.half_expired_at {
+        put_number(out, file_tag::HALF_EXPIRED, millis);
+    }
     put_flag(out, file_tag::FOREIGN, !meta.own);
     let mut value = Vec::new();
     for tombstone in &meta.kept_tombstones {
@@ -365,6 +372,7 @@ struct FileFields {
     deletes: Option<u64>,
     range_tombstones: Option<u64>,
     created: Option<u64>,
+    half_expired_at: Option<u64>,
     foreign: bool,
     kept_tombstones: Vec<RangeTombstone>,
     kept_collected: Vec<(String, Vec<u8>)>,
@@ -389,6 +397,7 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
             file_tag::DELETES => fields.once(&mut f.deletes, number(value)?)?,
             file_tag::RANGE_TOMBSTONES => fields.once(&mut f.range_tombstones, number(value)?)?,
             file_tag::CREATED => fields.once(&mut f.created, number(value)?)?,
+            file_tag::HALF_EXPIRED => fields.once(&mut f.half_expired_at, number(value)?)?,
             file_tag::FOREIGN => fields.flag(&mut f.foreign, value)?,
             file_tag::KEPT_TOMBSTONE => {
                 f.kept_tombstones.push(tombstone(value).ok_or_else(|| fields.cut_off())?);
@@ -417,6 +426,7 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
         deletes: f.deletes.unwrap_or(0),
         range_tombstones: f.range_tombstones.unwrap_or(0),
         created_millis: fields.required(f.created, "created")?,
+        half_expired_at: f.half_expired_at,
         own: !f.foreign,
         kept_tombstones: f.kept_tombstones,
         kept_collected: f.kept_collected,

@@ -1,6 +1,7 @@
 //! [`FileMeta`]: the MANIFEST's record of a table. [`Reclaim`]: collects the numbers of tables that nobody
 //! needs any more.
 
+use crate::expiry::ExpiryTally;
 use esker_table::{FormatId, Properties, RangeTombstone, SeqNo};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -36,6 +37,8 @@ pub(crate) struct FileMeta {
     pub(crate) range_tombstones: u64,
     /// When the table was written, in milliseconds since 1970. Moving the table does not change it.
     pub(crate) created_millis: u64,
+    /// When half of the table's bytes will have expired; see [`ExpiryTally`]. `None` if no entry has an expiry.
+    pub(crate) half_expired_at: Option<u64>,
     /// Whether the engine itself wrote the file. Only such files are mapped.
     pub(crate) own: bool,
     /// Range tombstones that the table format could not store.
@@ -61,6 +64,7 @@ impl FileMeta {
             number,
             format,
             size,
+            half_expired_at: ExpiryTally::stored_in(&properties),
             smallest: properties.smallest,
             largest: properties.largest,
             largest_exclusive: properties.largest_exclusive,
@@ -175,6 +179,7 @@ pub(super) mod tests {
             deletes: 0,
             range_tombstones: 0,
             created_millis: 1_700_000_000_000,
+            half_expired_at: None,
             own: true,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),

@@ -50,6 +50,17 @@ impl Bounds {
         Bounds::new(Bound::Included(prefix), end.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
     }
 
+    /// The keys of these bounds that come after `key`.
+    pub(crate) fn after(self, key: &[u8]) -> Bounds {
+        let lower = Bounds::new(Bound::Excluded(key), Bound::Unbounded).lower;
+        Bounds { lower: lower.max(self.lower), ..self }
+    }
+
+    /// The keys of these bounds that come before `key`.
+    pub(crate) fn before(self, key: &[u8]) -> Bounds {
+        if self.is_above(key) { self } else { Bounds { upper: Some(Slice::copy_from(key)), ..self } }
+    }
+
     /// The lower bound, inclusive.
     pub(crate) fn lower(&self) -> Option<&[u8]> {
         self.lower.as_deref()
@@ -72,6 +83,12 @@ impl Bounds {
     #[cfg(test)]
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         !self.is_below(key) && !self.is_above(key)
+    }
+
+    /// Whether any key from `start` to `end` (exclusive) lies within the bounds.
+    pub(crate) fn meets(&self, start: &[u8], end: &[u8]) -> bool {
+        let first = self.lower().map_or(start, |lower| lower.max(start));
+        first < end && !self.is_above(first)
     }
 
     /// Whether `key` lies before the lower bound.

@@ -141,6 +141,11 @@ impl Cursor {
     pub fn value_slice(&self) -> Slice {
         self.visible.value_slice()
     }
+
+    /// When the current entry [expires](crate::Keyspace::put_expiring). `None` if it does not, or if the cursor stands on no entry.
+    pub fn expires_at(&self) -> Option<std::time::SystemTime> {
+        self.visible.expires_at().map(crate::expiry::system_time)
+    }
 }
 
 impl std::fmt::Debug for Cursor {

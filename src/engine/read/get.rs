@@ -1,14 +1,16 @@
 //! Point lookups: search the memtables and then the runs, from newest to oldest, until the answer is known.
 //!
 //! Each step down leads to older data. So the first entry found is the answer. A range tombstone that covers
-//! the key is an answer too, once its own memtable or table has shown no newer entry.
+//! the key is an answer too, once its own memtable or table has shown no newer entry. If the entry is an operand, the lookup
+//! begins again in [`super::merged`].
 
 use super::state::ReadState;
 use super::visible::unknown_kind;
 use crate::error::Result;
+use crate::expiry;
 use crate::memtable::Memtable;
 use crate::tables::{LevelView, TableSlot};
-use esker_table::{Found, Kind, LookupKey, ReadOptions, SeqNo, Slice};
+use esker_table::{Found, Kind, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,6 +19,30 @@ enum Answer {
     Nothing,
     Deleted,
     Value(Slice),
+    /// An operand, or a value with an expiry.
+    Unresolved(Found),
+}
+
+/// A value and its expiry.
+#[derive(Clone, Debug)]
+pub(crate) struct Value {
+    pub(crate) bytes: Slice,
+    /// In milliseconds since 1970.
+    pub(crate) expires_at: Option<u64>,
+}
+
+impl Value {
+    /// A value that never expires.
+    pub(crate) fn lasting(bytes: Slice) -> Value {
+        Value { bytes, expires_at: None }
+    }
+
+    /// The value of a put. `None` if it has expired at `now_millis`.
+    pub(crate) fn unless_expired(trailer: Trailer, stored: Slice, now_millis: u64) -> Option<Value> {
+        let (value, expires_at) = expiry::split(trailer, &stored);
+        let (len, is_live) = (value.len(), expires_at.is_none_or(|millis| now_millis < millis));
+        is_live.then(|| Value { bytes: stored.into_part(0..len), expires_at })
+    }
 }
 
 /// Counters on the stack, added to the shared counters once.
@@ -32,10 +58,26 @@ impl ReadState {
     ///
     /// # Errors
     /// Those of [`TableSlot::table`]. `Corruption`, `Io` or `Unsupported` if a table cannot be read. `Unsupported` if the
-    /// entry is of an unknown kind.
+    /// entry is of an unknown kind. `Unmergeable`.
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Slice>> {
+        self.get_noting_expiry(key, options, &mut None)
+    }
+
+    /// Like [`get`](ReadState::get), with the expiry.
+    pub(crate) fn get_value(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Value>> {
+        let mut expires_at = None;
+        let bytes = self.get_noting_expiry(key, options, &mut expires_at)?;
+        Ok(bytes.map(|bytes| Value { bytes, expires_at }))
+    }
+
+    fn get_noting_expiry(
+        &self,
+        key: &LookupKey<'_>,
+        options: &ReadOptions,
+        expires_at: &mut Option<u64>,
+    ) -> Result<Option<Slice>> {
         let mut counts = ProbeCounts::default();
-        let found = self.find(key, options, &mut counts);
+        let found = self.find(key, options, &mut counts, expires_at);
         let read = &self.metrics().read;
         read.gets.add(1);
         read.hits.add(u64::from(matches!(found, Ok(Some(_)))));
@@ -67,12 +109,14 @@ impl ReadState {
         key: &LookupKey<'_>,
         options: &ReadOptions,
         counts: &mut ProbeCounts,
+        expires_at: &mut Option<u64>,
     ) -> Result<Option<Slice>> {
         for memtable in self.memtables() {
             match search_memtable(memtable, key)? {
                 Answer::Nothing => {}
                 Answer::Deleted => return Ok(None),
                 Answer::Value(value) => return Ok(Some(value)),
+                Answer::Unresolved(found) => return self.resolve(key, found, options, expires_at),
             }
         }
         for view in self.runs() {
@@ -81,14 +125,34 @@ impl ReadState {
                 Answer::Nothing => {}
                 Answer::Deleted => return Ok(None),
                 Answer::Value(value) => return Ok(Some(value)),
+                Answer::Unresolved(found) => return self.resolve(key, found, options, expires_at),
             }
         }
         Ok(None)
     }
+
+    /// The value of a key whose newest entry is an operand or has an expiry.
+    #[inline(never)]
+    fn resolve(
+        &self,
+        key: &LookupKey<'_>,
+        found: Found,
+        options: &ReadOptions,
+        expires_at: &mut Option<u64>,
+    ) -> Result<Option<Slice>> {
+        if found.trailer.kind() != Some(Kind::PutExpiry) {
+            return self.merged(key, options);
+        }
+        let Some(value) = Value::unless_expired(found.trailer, found.value, self.now_millis()) else {
+            return Ok(None);
+        };
+        *expires_at = value.expires_at;
+        Ok(Some(value.bytes))
+    }
 }
 
 #[inline]
-fn table_for<'a>(view: &'a LevelView, key: &LookupKey<'_>) -> Option<&'a TableSlot> {
+pub(super) fn table_for<'a>(view: &'a LevelView, key: &LookupKey<'_>) -> Option<&'a TableSlot> {
     let slot = view.find(key.user_key)?;
     (slot.meta().min_seqno <= key.snapshot).then_some(slot)
 }
@@ -139,6 +203,7 @@ fn newer_of_some(found: Option<Found>, cover: Option<SeqNo>, path: Option<&Path>
     match found.trailer.kind() {
         Some(Kind::Put) => Ok(Answer::Value(found.value)),
         Some(Kind::Delete) => Ok(Answer::Deleted),
+        Some(Kind::PutExpiry | Kind::Merge | Kind::Combined) => Ok(Answer::Unresolved(found)),
         _ => Err(unknown_kind(path, found.trailer)),
     }
 }

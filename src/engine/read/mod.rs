@@ -5,14 +5,16 @@
 //!   VisibleCursor            the newest version that a snapshot sees, without deletes  visible.rs, tombstones.rs
 //!   MergeCursor              all versions from all sources, in internal key order    merging.rs
 //!   Source                   a memtable, or the tables of a sorted run               source.rs, level_cursor.rs
-//!   ReadState                the memtables and tables that one read uses             state.rs, get.rs
+//!   ReadState                the memtables and tables that one read uses             state.rs, get.rs, merged.rs
 //! ```
 
 mod bounds;
+mod changed;
 mod cursor;
 mod get;
 mod key_range;
 mod level_cursor;
+mod merged;
 mod merging;
 mod options;
 mod range;
@@ -29,6 +31,8 @@ pub use options::ReadOptions;
 pub use range::Range;
 
 pub(crate) use bounds::Bounds;
+pub(crate) use get::Value;
+pub(crate) use merged::apply;
 #[cfg(test)]
 pub(crate) use merging::MergeCursor;
 pub(crate) use snapshot::{SnapshotGuard, SnapshotList};

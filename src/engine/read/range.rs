@@ -124,6 +124,45 @@ impl Range {
         }
     }
 
+    /// Leaves out `key` and all keys before it. With the last key of a page, this gives the next page. The range seeks, so the
+    /// time does not depend on the number of the page.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// for key in ["user/ada", "user/alan", "user/grace", "venue/1"] {
+    ///     db.put(key, "")?;
+    /// }
+    /// let page = db.prefix("user/").take(2).collect::<Result<Vec<_>, _>>()?;
+    /// let next = db.prefix("user/").after(&page[1].0).take(2).collect::<Result<Vec<_>, _>>()?;
+    /// assert!(next.len() == 1 && next[0].0 == "user/grace");
+    /// let previous = db.prefix("user/").before("user/grace").rev().take(2);
+    /// assert_eq!(previous.count(), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn after(self, key: impl AsRef<[u8]>) -> Range {
+        self.narrowed(|bounds| bounds.after(key.as_ref()))
+    }
+
+    /// Leaves out `key` and all keys after it. For paging backwards; see [`after`](Range::after).
+    #[must_use]
+    pub fn before(self, key: impl AsRef<[u8]>) -> Range {
+        self.narrowed(|bounds| bounds.before(key.as_ref()))
+    }
+
+    /// The keys that were not returned yet, within narrower bounds.
+    fn narrowed(mut self, narrow: impl FnOnce(Bounds) -> Bounds) -> Range {
+        self.bounds = narrow(self.bounds);
+        if let Some(given) = std::mem::take(&mut self.front).given {
+            self.bounds = self.bounds.after(&given);
+        }
+        if let Some(given) = std::mem::take(&mut self.back).given {
+            self.bounds = self.bounds.before(&given);
+        }
+        self
+    }
+
     /// A range that returns only this error.
     pub(crate) fn failing(mut self, error: Error) -> Range {
         self.failed = Some(error);

@@ -1,6 +1,7 @@
 //! [`ReadState`]: the memtables and tables that one read of a keyspace uses, from newest to oldest.
 
 use super::bounds::Bounds;
+use super::merged::MergedValues;
 use super::merging::MergeCursor;
 use super::skipped_deletes::SkippedDeletes;
 use super::snapshot::SnapshotGuard;
@@ -11,6 +12,7 @@ use crate::error::Result;
 use crate::manifest::Version;
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
+use crate::operator::MergeOperator;
 use crate::tables::{LevelView, TableCache, TableSlot};
 use esker_table::{ReadOptions, SeqNo};
 use std::sync::Arc;
@@ -30,6 +32,8 @@ pub(crate) struct ReadState {
     cache: TableCache,
     /// The sequence number of the tables that were ingested last. 0 if none were since the store was opened.
     ingested: SeqNo,
+    operator: Option<Arc<dyn MergeOperator>>,
+    merged: MergedValues,
 }
 
 impl ReadState {
@@ -42,12 +46,26 @@ impl ReadState {
     ) -> ReadState {
         let runs = version.levels.iter().flat_map(|level| &level.runs);
         let runs = runs.map(|run| Arc::new(LevelView::new(run, cache))).collect();
-        ReadState { mem, sealed, version, runs, cache: cache.clone(), ingested: 0 }
+        ReadState {
+            mem,
+            sealed,
+            version,
+            runs,
+            cache: cache.clone(),
+            ingested: 0,
+            operator: None,
+            merged: MergedValues::default(),
+        }
     }
 
     /// Sets the sequence number of the newest ingested tables.
     pub(crate) fn with_ingested(self, seqno: SeqNo) -> ReadState {
         ReadState { ingested: seqno, ..self }
+    }
+
+    /// Sets the merge operator.
+    pub(crate) fn with_operator(self, operator: Option<Arc<dyn MergeOperator>>) -> ReadState {
+        ReadState { operator, ..self }
     }
 
     /// The same version with other memtables.
@@ -59,6 +77,8 @@ impl ReadState {
             runs: self.runs.clone(),
             cache: self.cache.clone(),
             ingested: self.ingested,
+            operator: self.operator.clone(),
+            merged: MergedValues::default(),
         }
     }
 
@@ -70,6 +90,19 @@ impl ReadState {
     /// The sequence number of the newest ingested tables.
     pub(crate) fn ingested(&self) -> SeqNo {
         self.ingested
+    }
+
+    pub(super) fn operator(&self) -> Option<&Arc<dyn MergeOperator>> {
+        self.operator.as_ref()
+    }
+
+    pub(super) fn merged_values(&self) -> &MergedValues {
+        &self.merged
+    }
+
+    /// The wall clock, in milliseconds since 1970.
+    pub(super) fn now_millis(&self) -> u64 {
+        self.cache.env().now_millis()
     }
 
     /// The version's sorted runs, newest first.
@@ -130,7 +163,7 @@ impl ReadState {
             sources.push(Source::level(view.clone(), bounds.clone(), options, largest));
         }
         let skipped = SkippedDeletes::new(self, held, snapshot);
-        VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, snapshot, bounds)
+        VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, snapshot, bounds, *options)
     }
 
     /// Estimates how many bytes the entries within `bounds` take in tables. For the whole keyspace, it adds the

@@ -16,6 +16,9 @@
 //! A scan of a single sorted run without range tombstones has a fast path: it steps inside the entries that the
 //! run has in memory, as long as each one is a visible value of another key.
 //!
+//! An entry with an expiry counts as a delete once that time has passed; the clock is read at the first such entry. The value
+//! of a key with operands comes from a lookup.
+//!
 //! Other threads insert into the active memtable during a scan. After a change of direction the merge can
 //! therefore meet entries out of order. All of them are newer than the snapshot. They are skipped before
 //! anything else is decided, so that they cannot split the versions of a key into two groups.
@@ -27,7 +30,9 @@ use super::skipped_deletes::SkippedDeletes;
 use super::state::ReadState;
 use super::tombstones::ScanTombstones;
 use crate::error::{Error, Result};
-use esker_table::{Kind, SeqNo, Slice, Trailer};
+use crate::expiry;
+use crate::operator::is_operand;
+use esker_table::{Kind, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,6 +50,8 @@ enum Position {
     Unplaced,
     /// On the merge's current entry. The merge goes forwards.
     Forward,
+    /// Like `Forward`, but the value is not the stored one, and is saved.
+    Resolved,
     /// On the merge's current entry. The merge goes backwards, and its next entry has another key.
     Backward,
     /// On the saved key and value. The merge goes backwards and has moved on to the key before.
@@ -69,11 +76,27 @@ pub(crate) struct VisibleCursor {
     shared_value: Option<Slice>,
     longest_copy: Option<usize>,
     scratch: Vec<u8>,
+    /// What the saved value still needs, or its expiry.
+    saved: Saved,
+    now_millis: Option<u64>,
+    options: ReadOptions,
+}
+
+/// What kind of entry the saved value comes from.
+#[derive(Clone, Copy, Debug)]
+enum Saved {
+    Put,
+    /// It expires at this time.
+    Expiring(u64),
+    /// The value must be looked up.
+    Operand,
 }
 
 /// What the merge's current entry means for the snapshot.
 enum EntryStatus {
     Value,
+    /// The key has a value, but not the stored one.
+    Unresolved,
     Deleted,
     /// Covered by a range tombstone. The merge has already moved on.
     Covered,
@@ -87,6 +110,7 @@ impl VisibleCursor {
         skipped: SkippedDeletes,
         snapshot: SeqNo,
         bounds: Bounds,
+        options: ReadOptions,
     ) -> VisibleCursor {
         // Inverted bounds contain no key. They become an empty range that ends at the first key.
         let bounds = if bounds.is_empty() {
@@ -106,6 +130,9 @@ impl VisibleCursor {
             shared_value: None,
             longest_copy: Some(COPIED_VALUE),
             scratch: Vec::new(),
+            saved: Saved::Put,
+            now_millis: None,
+            options,
         }
     }
 
@@ -121,14 +148,17 @@ impl VisibleCursor {
 
     #[inline]
     pub(crate) fn valid(&self) -> bool {
-        matches!(self.position, Position::Forward | Position::Backward | Position::Copied)
+        matches!(
+            self.position,
+            Position::Forward | Position::Resolved | Position::Backward | Position::Copied
+        )
     }
 
     /// The current key, empty if there is none.
     #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         match self.position {
-            Position::Forward | Position::Backward => self.merge.key(),
+            Position::Forward | Position::Resolved | Position::Backward => self.merge.key(),
             Position::Copied => &self.key,
             _ => &[],
         }
@@ -139,7 +169,7 @@ impl VisibleCursor {
     pub(crate) fn value(&self) -> &[u8] {
         match self.position {
             Position::Forward | Position::Backward => self.merge.value(),
-            Position::Copied => self.shared_value.as_deref().unwrap_or(&self.value),
+            Position::Copied | Position::Resolved => self.shared_value.as_deref().unwrap_or(&self.value),
             _ => &[],
         }
     }
@@ -148,8 +178,18 @@ impl VisibleCursor {
     pub(crate) fn value_slice(&self) -> Slice {
         match self.position {
             Position::Forward | Position::Backward => self.merge.value_slice(),
-            Position::Copied => self.shared_value.clone().unwrap_or_else(|| Slice::copy_from(&self.value)),
+            Position::Copied | Position::Resolved => {
+                self.shared_value.clone().unwrap_or_else(|| Slice::copy_from(&self.value))
+            }
             _ => Slice::new(),
+        }
+    }
+
+    /// When the current value expires, in milliseconds since 1970.
+    pub(crate) fn expires_at(&self) -> Option<u64> {
+        match (&self.position, self.saved) {
+            (Position::Copied | Position::Resolved, Saved::Expiring(millis)) => Some(millis),
+            _ => None,
         }
     }
 
@@ -214,7 +254,7 @@ impl VisibleCursor {
 
     fn next_in_merge(&mut self) -> Result<bool> {
         match &self.position {
-            Position::Forward => return self.next_forward(),
+            Position::Forward | Position::Resolved => return self.next_forward(),
             Position::Backward => put(&mut self.key, self.merge.key()),
             Position::Copied => {}
             Position::Unplaced | Position::BeforeFirst => return self.seek_first(),
@@ -259,7 +299,7 @@ impl VisibleCursor {
 
     fn prev_in_merge(&mut self) -> Result<bool> {
         match &self.position {
-            Position::Forward => {
+            Position::Forward | Position::Resolved => {
                 put(&mut self.key, self.merge.key());
                 self.turn(false)?;
             }
@@ -369,6 +409,7 @@ impl VisibleCursor {
                     self.position = Position::Forward;
                     return Ok(true);
                 }
+                EntryStatus::Unresolved => return self.stop_unresolved(),
                 EntryStatus::Deleted => {
                     put(&mut self.key, self.merge.key());
                     (skip, older) = (true, 0);
@@ -378,6 +419,27 @@ impl VisibleCursor {
             }
         }
         self.end(Position::AfterLast)
+    }
+
+    /// Going forwards, stays on an operand or on an entry with an expiry.
+    #[inline(never)]
+    fn stop_unresolved(&mut self) -> Result<bool> {
+        if self.skipped.has_begun() {
+            self.skipped.end(Some(self.merge.key()), true);
+        }
+        put(&mut self.key, self.merge.key());
+        self.put_value_aside();
+        self.position = Position::Resolved;
+        self.apply_operands()
+    }
+
+    /// Looks up the value of `self.key` if the saved entry is an operand.
+    fn apply_operands(&mut self) -> Result<bool> {
+        if matches!(self.saved, Saved::Operand) {
+            let merged = self.state().merged(&LookupKey::new(&self.key, self.snapshot), &self.options);
+            self.shared_value = Some(merged.map_err(|e| self.fail(e))?.unwrap_or_default());
+        }
+        Ok(true)
     }
 
     /// Moves backwards from the merge's entry to the first key that the snapshot sees. Saves the key and value
@@ -431,7 +493,7 @@ impl VisibleCursor {
                 live = self.newest_of_key()?;
                 continue;
             }
-            live = matches!(seen, EntryStatus::Value);
+            live = matches!(seen, EntryStatus::Value | EntryStatus::Unresolved);
             if live {
                 self.put_value_aside();
                 self.step(false)?;
@@ -446,7 +508,7 @@ impl VisibleCursor {
             self.skipped.end(Some(&self.key), false);
         }
         self.position = Position::Copied;
-        Ok(true)
+        self.apply_operands()
     }
 
     /// For a key with many versions: seeks its newest visible version, saves its value if it has one, and moves
@@ -460,7 +522,7 @@ impl VisibleCursor {
         let mut live = false;
         if self.merge.valid()
             && self.merge.key() == self.key
-            && matches!(self.look(true, false)?, EntryStatus::Value)
+            && matches!(self.look(true, false)?, EntryStatus::Value | EntryStatus::Unresolved)
         {
             self.put_value_aside();
             live = true;
@@ -471,12 +533,18 @@ impl VisibleCursor {
     }
 
     fn put_value_aside(&mut self) {
-        let value = self.merge.value();
+        let trailer = self.merge.trailer();
+        let (value, expires_at) = expiry::split(trailer, self.merge.value());
+        self.saved = match expires_at {
+            Some(millis) => Saved::Expiring(millis),
+            None if is_operand(trailer) => Saved::Operand,
+            None => Saved::Put,
+        };
         if self.longest_copy.is_some_and(|longest| value.len() <= longest) {
             put(&mut self.value, value);
             self.shared_value = None;
         } else {
-            self.shared_value = Some(self.merge.value_slice());
+            self.shared_value = Some(self.merge.value_slice().into_part(0..value.len()));
         }
     }
 
@@ -522,11 +590,22 @@ impl VisibleCursor {
         match trailer.kind() {
             Some(Kind::Put) => Ok(EntryStatus::Value),
             Some(Kind::Delete) => Ok(EntryStatus::Deleted),
-            _ => {
-                let error = unknown_kind(self.merge.path(), trailer);
-                Err(self.fail(error))
-            }
+            _ => self.look_closer(trailer),
         }
+    }
+
+    /// Classifies an entry that is neither a put nor a delete.
+    #[inline(never)]
+    fn look_closer(&mut self, trailer: Trailer) -> Result<EntryStatus> {
+        if is_operand(trailer) {
+            return Ok(EntryStatus::Unresolved);
+        }
+        let (_, Some(millis)) = expiry::split(trailer, self.merge.value()) else {
+            let error = unknown_kind(self.merge.path(), trailer);
+            return Err(self.fail(error));
+        };
+        let now = *self.now_millis.get_or_insert_with(|| self.skipped.state().now_millis());
+        Ok(if now < millis { EntryStatus::Unresolved } else { EntryStatus::Deleted })
     }
 
     /// Going forwards, moves the current entry's source to the first version of its key at or after `to`. If there is

@@ -107,6 +107,11 @@ impl TableCache {
         self.shared.format(&path, meta).map(drop)
     }
 
+    /// The environment of the store.
+    pub(crate) fn env(&self) -> &dyn Env {
+        &*self.shared.env
+    }
+
     /// The registered formats.
     #[cfg(test)]
     pub(crate) fn formats(&self) -> &Arc<FormatRegistry> {

@@ -79,6 +79,7 @@ pub(crate) fn build_table(
         deletes: p.deletes,
         range_tombstones: p.range_tombstones,
         created_millis: 0,
+        half_expired_at: None,
         own: true,
         kept_tombstones: Vec::new(),
         kept_collected: Vec::new(),

@@ -13,9 +13,10 @@
 //!   └─────────┴─────────────────┴────────────────┴─────┴──────────────────┴───────┘   the value of a range delete is its end
 //! ```
 //!
-//! The n-th op, counted from 0, has the sequence number `first seqno + n`.
+//! The kinds are those of [`Kind`]: put, delete, range delete, merge, and put with expiry. The n-th op, counted from 0, has the sequence number `first seqno + n`.
 
 use crate::error::{Error, Result};
+use crate::expiry::TIME_LEN;
 use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::{MAX_KEY_LEN, MAX_VALUE_LEN};
@@ -122,6 +123,36 @@ impl WriteBatch {
         self.add(op)
     }
 
+    /// Makes the write of the batch fail with this error, unless it already fails with another.
+    pub(crate) fn refuse(&mut self, error: Error) -> &mut WriteBatch {
+        self.refused.get_or_insert(error);
+        self
+    }
+
+    /// The end of the operations so far.
+    pub(crate) fn end(&self) -> BatchPosition {
+        BatchPosition { count: self.count, offset: self.ops.len() }
+    }
+
+    /// Removes the operations from `end` on. Also returns and forgets the error of an operation that was refused.
+    pub(crate) fn truncate(&mut self, end: BatchPosition) -> Option<Error> {
+        self.ops.truncate(end.offset);
+        self.count = end.count;
+        self.refused.take()
+    }
+
+    /// Whether an operation was refused.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.refused.is_some()
+    }
+
+    /// The operation at a position, and the next position. `None` at the end.
+    pub(crate) fn op_at(&self, position: BatchPosition) -> Option<(Op<'_>, BatchPosition)> {
+        let mut reader = Reader::new(self.ops.get(position.offset..)?);
+        let op = Op::decode(&mut reader)?;
+        Some((op, BatchPosition { count: position.count + 1, offset: self.ops.len() - reader.rest().len() }))
+    }
+
     fn add(&mut self, op: Op<'_>) -> &mut WriteBatch {
         if let Err(error) = op.check() {
             self.refused.get_or_insert(error);
@@ -150,6 +181,14 @@ impl WriteBatch {
             _ => Ok(ops),
         }
     }
+}
+
+/// A position between two operations of a batch. The default is the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BatchPosition {
+    /// The number of operations before it.
+    pub(crate) count: u32,
+    offset: usize,
 }
 
 /// What a write waits for.
@@ -208,7 +247,7 @@ pub(crate) struct Op<'a> {
     pub(crate) kind: Kind,
     pub(crate) keyspace: KeyspaceId,
     pub(crate) key: &'a [u8],
-    /// Empty for a delete. For a range delete, the end of the range.
+    /// The value as it is stored. Empty for a delete. For a range delete, the end of the range.
     pub(crate) value: &'a [u8],
 }
 
@@ -237,7 +276,8 @@ impl<'a> Op<'a> {
         let keyspace = KeyspaceId::try_from(reader.varint()?).ok()?;
         let key = reader.bytes()?;
         let value = match kind {
-            Kind::Put | Kind::RangeDelete => reader.bytes()?,
+            Kind::Put | Kind::RangeDelete | Kind::Merge => reader.bytes()?,
+            Kind::PutExpiry => reader.bytes().filter(|stored| stored.len() >= TIME_LEN)?,
             Kind::Delete => &[],
             _ => return None,
         };

@@ -1,7 +1,8 @@
 //! [`Commit`]: the handle of a visible write, which tells when the write is durable. [`SyncRequests`] and the sync thread
 //! make submitted writes durable in the background.
 
-use super::committer::Committer;
+use super::batch::WriteOptions;
+use super::committer::{Committed, Committer};
 use super::log::Lsn;
 use crate::error::{Error, Result};
 use crate::fs::Background;
@@ -19,7 +20,8 @@ type Callback = Box<dyn FnOnce(Result<()>) + Send>;
 
 /// A submitted write. Readers see it already. [`wait`](Commit::wait), [`poll`](Commit::poll) and
 /// [`on_done`](Commit::on_done) tell when it is as durable as requested, or that it failed. If the handle is dropped,
-/// the write still becomes durable, unless it was [`deferred`](crate::WriteOptions::deferred) and nobody asks for it.
+/// the write still becomes durable, unless it was [`deferred`](crate::WriteOptions::deferred) and nobody asks for it. Async code
+/// can [await](crate::CommitFuture) the handle.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -48,8 +50,26 @@ struct Awaited {
 }
 
 impl Commit {
-    pub(crate) fn new(committer: Arc<Committer>, lsn: Lsn, durability: Durability, seqno: u64) -> Commit {
-        Commit { committer, awaited: Awaited { lsn, durability }, seqno }
+    /// The handle of a visible write. Begins to make the write durable unless it is deferred. `None` stands for an empty batch.
+    pub(crate) fn submitted(
+        committer: &Arc<Committer>,
+        committed: Option<Committed>,
+        options: WriteOptions,
+    ) -> Commit {
+        let Some(Committed { lsn, last_seqno: seqno }) = committed else {
+            let awaited = Awaited { lsn: 0, durability: Durability::Buffered };
+            return Commit { committer: committer.clone(), awaited, seqno: committer.visible() };
+        };
+        let awaited = Awaited { lsn, durability: options.durability };
+        let commit = Commit { committer: committer.clone(), awaited, seqno };
+        if options.durability == Durability::Synced || options.deferred {
+            // If the log cannot be written, the handle reports it.
+            drop(committer.write_large_buffer(lsn));
+        }
+        if !options.deferred {
+            commit.begin();
+        }
+        commit
     }
 
     /// A handle for everything written so far. Requests this durability for all of it.

@@ -1,8 +1,8 @@
 //! [`Committer`]: the write path. [`Committer::write`] runs every put, delete and batch from start to end.
 //!
 //! 1. *Wait* while flushes or compactions are behind: see [`Backpressure`].
-//! 2. *Append* under the commit lock, which is held only briefly: reserve memory in the memtables, assign sequence
-//!    numbers, and encode the record into the log's buffer.
+//! 2. *Append* under the commit lock, which is held only briefly: check the reads of a [transaction](super::conflicts),
+//!    reserve memory in the memtables, assign sequence numbers, and encode the record into the log's buffer.
 //! 3. *Insert* into the memtables, in parallel with other writers and without a lock.
 //! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a batch, or a
 //!    write without the writes before it.
@@ -14,16 +14,19 @@
 use super::backpressure::{Backpressure, Step};
 use super::batch::{Op, Ops, WriteOptions};
 use super::commit::SyncRequests;
+use super::conflicts::ReadSet;
 use super::context::StoreContext;
 use super::keyspace_state::{KeyspaceState, Keyspaces};
+use super::locks::KeyLocks;
 use super::log::{Log, LogBuffer, Lsn};
 use super::publish_queue::{PublishQueue, Ticket};
+use super::recent::RecentWrites;
 use super::workers::Workers;
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::memtable::{Memtable, entry_bound};
 use crate::options::Durability;
-use crate::sync::{Condvar, Mutex, Ordering, lock, wait, yield_now};
+use crate::sync::{Condvar, Mutex, MutexGuard, Ordering, lock, wait, yield_now};
 use esker_table::{Kind, SeqNo, Trailer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,6 +68,7 @@ pub(crate) struct Committer {
     pub(crate) publish: PublishQueue,
     pub(crate) log: Log,
     pub(crate) requests: SyncRequests,
+    pub(crate) locks: KeyLocks,
 }
 
 /// The state under the commit lock.
@@ -73,6 +77,7 @@ pub(super) struct CommitState {
     pub(super) log: LogBuffer,
     pub(super) active: BTreeMap<KeyspaceId, ActiveMemtable>,
     pub(super) active_bytes: usize,
+    pub(super) recent: Option<Box<RecentWrites>>,
     /// Writers wait while this is not zero.
     pauses: u32,
 }
@@ -126,6 +131,7 @@ impl Committer {
             log: LogBuffer::new(log.written_end().map_or(0, |(segment, _)| segment)),
             active: BTreeMap::new(),
             active_bytes: 0,
+            recent: None,
             pauses: 0,
         };
         Committer {
@@ -138,22 +144,24 @@ impl Committer {
             publish: PublishQueue::new(last_seqno),
             log,
             requests: SyncRequests::default(),
+            locks: KeyLocks::default(),
         }
     }
 
     /// Writes all operations or none. The caller passes `keyspace` if it knows that all operations are in that keyspace.
-    /// `step` does background work if there are no background threads.
+    /// If there are `reads`, writes only if they are unchanged. `step` does background work if there are no background threads.
     pub(crate) fn write(
         &self,
         keyspace: Option<&KeyspaceState>,
         ops: &Ops<'_>,
+        reads: Option<&mut ReadSet>,
         options: WriteOptions,
         until: Until,
         step: Step<'_>,
     ) -> Result<Committed> {
         self.store.health.check_writable()?;
         self.backpressure.wait(keyspace, ops, options.no_stall, step)?;
-        let Appended { reserved, first_seqno, ticket, lsn } = self.append(ops, options)?;
+        let Appended { reserved, first_seqno, ticket, lsn } = self.append(ops, reads, options)?;
         reserved.insert(ops, first_seqno);
         self.publish.publish(ticket);
         self.store.metrics.write.writes.add(u64::from(ops.count()));
@@ -166,22 +174,26 @@ impl Committer {
 
     /// Reserves memory in the memtables, assigns sequence numbers, and appends the record to the log's buffer.
     #[inline]
-    fn append(&self, ops: &Ops<'_>, options: WriteOptions) -> Result<Appended> {
+    fn append(
+        &self,
+        ops: &Ops<'_>,
+        mut reads: Option<&mut ReadSet>,
+        options: WriteOptions,
+    ) -> Result<Appended> {
         let byte_len = ops.byte_len();
         if byte_len > self.limits.batch_bytes && ops.count() > 1 {
             return Err(Error::BatchTooLarge { len: byte_len, max: self.limits.batch_bytes });
         }
         let mut state = lock(&self.state);
         let (reserved, logged) = loop {
-            while state.pauses > 0 {
-                if options.no_stall {
-                    return Err(Error::Busy {
-                        what: "an ingest, a checkpoint or a similar operation holds up writes",
-                    });
-                }
-                state = wait(&self.resumed, state);
+            if state.pauses > 0 {
+                state = self.wait_unpaused(state, options.no_stall)?;
             }
             self.store.health.check_writable()?;
+            if let Some(reads) = reads.as_deref_mut().filter(|reads| reads.since + 1 < state.next_seqno) {
+                state = self.check_reads(state, reads)?;
+                continue;
+            }
             match state.reserve(ops, options.durability) {
                 Ok(ready) => break ready,
                 Err(NotReady::Refused(error)) => return Err(error),
@@ -191,6 +203,7 @@ impl Committer {
         let first_seqno = state.next_seqno;
         let last_seqno = first_seqno + u64::from(ops.count()).saturating_sub(1);
         state.next_seqno = last_seqno + 1;
+        state.recent.take_if(|recent| !recent.add(ops));
         let (lsn, is_nearly_full) = if logged {
             if state.log.is_full(byte_len, self.limits.segment_bytes) {
                 state.log.rotate(|| self.store.versions.new_file_number());
@@ -212,6 +225,27 @@ impl Committer {
             self.workers.wake();
         }
         Ok(Appended { reserved, first_seqno, ticket, lsn })
+    }
+
+    /// Waits until no [`pause`](Committer::pause) holds up writers.
+    ///
+    /// # Errors
+    /// `Busy` instead of waiting, if `no_stall` is set.
+    #[cold]
+    pub(super) fn wait_unpaused<'a>(
+        &self,
+        mut state: MutexGuard<'a, CommitState>,
+        no_stall: bool,
+    ) -> Result<MutexGuard<'a, CommitState>> {
+        while state.pauses > 0 {
+            if no_stall {
+                return Err(Error::Busy {
+                    what: "an ingest, a checkpoint or a similar operation holds up writes",
+                });
+            }
+            state = wait(&self.resumed, state);
+        }
+        Ok(state)
     }
 
     /// The newest sequence number that readers may see.
@@ -268,6 +302,8 @@ impl Committer {
         let mut state = lock(&self.state);
         let seqno = state.next_seqno;
         state.next_seqno += 1;
+        // The keys of the tables are not listed, so transactions must look for them in the tables.
+        state.recent = None;
         (seqno, self.publish.ticket(seqno))
     }
 }

@@ -8,6 +8,7 @@ use super::old_tables::OldTables;
 use super::unreadable::UnreadableTables;
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Version};
 use crate::memtable::{Gaps, Memtable, entry_bound};
+use crate::operator::MergeOperator;
 use crate::options::{KeyspaceOptions, Live};
 use crate::pin::Pinned;
 use crate::read::ReadState;
@@ -42,6 +43,7 @@ struct Layers {
     version: Arc<Version>,
     /// The sequence number of the tables that were ingested last. 0 if none were ingested since the store was opened.
     ingested: SeqNo,
+    operator: Option<Arc<dyn MergeOperator>>,
 }
 
 /// A keyspace of an open store.
@@ -104,7 +106,9 @@ impl KeyspaceState {
         // their own.
         let gaps = (options.fold.is_none() && cfg!(not(loom))).then(|| Arc::new(Gaps::new()));
         gaps.iter().for_each(|gaps| mem.join(gaps));
-        let read = Arc::new(ReadState::new(mem.clone(), Vec::new(), version.clone(), &cache));
+        let operator = options.merge_operator.clone();
+        let read = ReadState::new(mem.clone(), Vec::new(), version.clone(), &cache);
+        let read = Arc::new(read.with_operator(operator.clone()));
         KeyspaceState {
             backlog: Backlog::new(&version, &options.compaction),
             old_tables: OldTables::new(&version),
@@ -112,7 +116,7 @@ impl KeyspaceState {
             record: record.into(),
             options: options.into(),
             cache,
-            layers: Mutex::new(Layers { mem, sealed: VecDeque::new(), version, ingested: 0 }),
+            layers: Mutex::new(Layers { mem, sealed: VecDeque::new(), version, ingested: 0, operator }),
             read: Pinned::new(read),
             gaps,
             flushing: std::sync::Mutex::new(()),
@@ -128,6 +132,12 @@ impl KeyspaceState {
 
     /// Changes the options. Work that has already begun keeps the old ones.
     pub(crate) fn change_options(&self, record: KeyspaceRecord, options: KeyspaceOptions) {
+        if self.options.merge_operator.is_none() && options.merge_operator.is_some() {
+            // Readers get the operator before writers do.
+            let mut layers = lock(&self.layers);
+            layers.operator.clone_from(&options.merge_operator);
+            self.show(&layers);
+        }
         self.backlog.change_strategy(&options.compaction);
         self.record.set(record);
         self.options.set(options);
@@ -240,9 +250,15 @@ impl KeyspaceState {
         layers.sealed.drain(..flushed);
         layers.version = version.clone();
         self.backlog.note_version(&version, &self.options.compaction);
+        self.show(&layers);
+    }
+
+    /// Publishes the read state of these layers.
+    fn show(&self, layers: &Layers) {
         let sealed = layers.sealed.iter().rev().map(|s| s.mem.clone()).collect();
-        let state = ReadState::new(layers.mem.clone(), sealed, version, &self.cache);
-        self.read.store(Arc::new(state.with_ingested(layers.ingested)));
+        let state = ReadState::new(layers.mem.clone(), sealed, layers.version.clone(), &self.cache);
+        self.read
+            .store(Arc::new(state.with_ingested(layers.ingested).with_operator(layers.operator.clone())));
     }
 }
 

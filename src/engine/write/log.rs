@@ -259,7 +259,7 @@ impl LogWriter {
 impl Committer {
     /// Waits until everything up to `lsn` has the requested durability. The caller must hold no lock.
     #[inline]
-    pub(super) fn persist(&self, lsn: Lsn, durability: Durability) -> Result<()> {
+    pub(crate) fn persist(&self, lsn: Lsn, durability: Durability) -> Result<()> {
         match durability {
             Durability::Buffered => self.write_to_os(lsn),
             Durability::Synced => self.sync_to_device(lsn),

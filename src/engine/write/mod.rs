@@ -1,16 +1,20 @@
 //! The write path: how writes become visible and durable. Start with [`committer`].
 
+mod awaiting;
 pub(crate) mod backpressure;
 pub(crate) mod batch;
 pub(crate) mod commit;
 pub(crate) mod committer;
+pub(crate) mod conflicts;
 pub(crate) mod context;
 pub(crate) mod droppable;
 pub(crate) mod health;
 pub(crate) mod keyspace_state;
+pub(crate) mod locks;
 pub(crate) mod log;
 mod old_tables;
 mod publish_queue;
+mod recent;
 mod seal;
 mod segments;
 mod unreadable;
@@ -19,5 +23,6 @@ pub(crate) mod workers;
 #[cfg(all(test, loom))]
 mod loom_tests;
 
+pub use awaiting::CommitFuture;
 pub use batch::{WriteBatch, WriteOptions};
 pub use commit::Commit;

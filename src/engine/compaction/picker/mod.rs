@@ -17,6 +17,7 @@
 mod expired;
 mod fifo;
 mod l0;
+mod lapsed;
 mod leveled;
 mod manual;
 mod obsolete;
@@ -42,6 +43,8 @@ pub(crate) struct PickContext<'a> {
     pub(crate) is_quiet: bool,
     /// Entries up to this sequence number have expired. 0 if none have.
     pub(crate) horizon: SeqNo,
+    /// The wall clock, in milliseconds since 1970.
+    pub(crate) now_millis: u64,
     /// The sequence numbers of live snapshots, ascending.
     pub(crate) snapshots: &'a [SeqNo],
     /// The range tombstones of a table that has some. `None` if the table cannot be read.
@@ -99,6 +102,8 @@ pub(crate) enum Reason {
     Covered,
     /// All entries have expired.
     Expired,
+    /// Half of a table consists of entries whose expiry has passed.
+    Lapsed,
     /// A level has several runs where the strategy wants one.
     Reshape,
     /// Deleted and obsolete entries in a keyspace without writes.
@@ -119,6 +124,7 @@ impl Reason {
             Reason::Tombstones => "many deletes for few entries",
             Reason::Covered => "tables deleted as a whole",
             Reason::Expired => "older than the time to live",
+            Reason::Lapsed => "many expired entries",
             Reason::Reshape => "another strategy than before",
             Reason::Quiet => "space to give back while nobody writes",
             Reason::Outdated => "a table without current collected data",
@@ -260,7 +266,8 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         CompactionStrategy::Fifo { .. } => return fifo::pick(version, context),
     };
     let can_run = |pick: &Pick| context.can_run(&pick.choice);
-    pick.filter(can_run).or_else(|| quiet::pick(version, context).filter(can_run))
+    let urgent = pick.filter(can_run).or_else(|| lapsed::pick(version, context));
+    urgent.or_else(|| quiet::pick(version, context).filter(can_run))
 }
 
 /// The bytes that must be rewritten until the levels have the shape that the strategy wants. Writers are slowed

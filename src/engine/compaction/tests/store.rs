@@ -246,6 +246,7 @@ impl Store {
             self.tables.slot(meta).table().ok()?.fragments().ok()?.cloned()
         };
         let context = PickContext {
+            now_millis: 0,
             options: &self.options,
             is_filling: self.is_filling,
             is_quiet: false,

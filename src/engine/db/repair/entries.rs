@@ -1,5 +1,6 @@
 //! Streams of entries: reads tables past their damaged blocks, and merges several streams.
 
+use crate::operator::{is_operand, oldest_seqno};
 use esker_table::key::compare;
 use esker_table::{
     Kind, ReadOptions, Run, SeqNo, Slice, TableCursor, TableError, TableReader, Trailer, Verify,
@@ -150,7 +151,7 @@ impl TableEntries {
                 if before.is_some_and(|(key, t)| compare(key, t, &entry.key, entry.trailer).is_ge()) {
                     return Err(TableError::corruption(0, "its entries are out of order"));
                 }
-                if !matches!(entry.trailer.kind(), Some(Kind::Put | Kind::Delete)) {
+                if !entry.trailer.kind().is_some_and(Kind::is_in_tables) {
                     return Err(TableError::corruption(0, format!("an entry of kind {:?}", entry.trailer)));
                 }
                 found.push(entry);
@@ -212,7 +213,8 @@ impl Stream {
     }
 }
 
-/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind.
+/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind. An
+/// operand gives way to an entry with the same key and sequence number that contains more writes.
 pub(super) struct Merge {
     pub(super) streams: Vec<Stream>,
     heads: BinaryHeap<Head>,
@@ -227,7 +229,13 @@ struct Head {
 impl Ord for Head {
     fn cmp(&self, other: &Head) -> Ordering {
         // The heap returns its greatest element first, so the order is reversed.
-        other.entry.order(&self.entry).then(other.stream.cmp(&self.stream))
+        let (a, b) = (&other.entry, &self.entry);
+        let oldest = |entry: &Entry| oldest_seqno(entry.trailer, &entry.value);
+        let by_age = a.key.cmp(&b.key).then(b.trailer.seqno().cmp(&a.trailer.seqno()));
+        by_age
+            .then_with(|| oldest(a).cmp(&oldest(b)))
+            .then(b.trailer.cmp(&a.trailer))
+            .then(other.stream.cmp(&self.stream))
     }
 }
 
@@ -262,7 +270,10 @@ impl Merge {
             if let Some(entry) = self.streams[stream].next() {
                 self.heads.push(Head { entry, stream });
             }
-            let again = self.last.as_ref().is_some_and(|(key, t)| *key == entry.key && *t == entry.trailer);
+            let again = self.last.as_ref().is_some_and(|(key, last)| {
+                let is_contained = is_operand(entry.trailer) && last.seqno() == entry.trailer.seqno();
+                *key == entry.key && (*last == entry.trailer || is_contained)
+            });
             if !again {
                 self.last = Some((entry.key.clone(), entry.trailer));
                 return Some(entry);

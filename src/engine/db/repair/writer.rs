@@ -1,6 +1,7 @@
 //! [`Output`]: writes the tables of a repaired store, under temporary names.
 
 use super::entries::Entry;
+use crate::expiry::ExpiryTally;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, KeyspaceRecord, Stamp};
@@ -57,12 +58,14 @@ impl Output<'_> {
                 .writer(Box::new(Appender(Arc::clone(&file))), &WriteOptions::default())
                 .map_err(failed)?;
             let mut last: Option<Vec<u8>> = None;
+            let mut expiring = ExpiryTally::new(self.env.now_millis());
             while let Some(e) = &entry {
                 let new_key = last.as_ref() != Some(&e.key);
                 if new_key && writer.estimated_size() >= table_bytes {
                     break;
                 }
                 writer.add(&e.key, e.trailer, &e.value).map_err(failed)?;
+                expiring.add(&e.key, e.trailer, &e.value);
                 last = Some(std::mem::take(&mut entry).map(|e| e.key).unwrap_or_default());
                 entry = next();
             }
@@ -70,7 +73,9 @@ impl Output<'_> {
             for tombstone in tombstones.clip(lower.as_deref(), upper.as_deref()).iter() {
                 writer.add_range_tombstone(&tombstone).map_err(failed)?;
             }
-            let summary = writer.finish(vec![Stamp::encode(keyspace.0, keyspace.1)]).map_err(failed)?;
+            let mut collected = vec![Stamp::encode(keyspace.0, keyspace.1)];
+            collected.extend(expiring.collected());
+            let summary = writer.finish(collected).map_err(failed)?;
             if summary.properties.is_empty() {
                 drop(file);
                 self.env.remove_file(&path).map_err(io("remove"))?;

@@ -28,6 +28,7 @@ fn everything() -> VersionEdit {
             seqno_override: Some(77),
             deletes: 3,
             range_tombstones: 2,
+            half_expired_at: Some(u64::MAX),
             own: false,
             kept_tombstones: vec![
                 RangeTombstone { start: b"".to_vec(), end: b"x".to_vec(), seqno: 4 },
@@ -43,6 +44,7 @@ fn everything() -> VersionEdit {
         filter: Some("expiry".into()),
         fold: Some("sum".into()),
         collector: Some("".into()),
+        merge_operator: Some("esker.set".into()),
         kind: "replicated".into(),
         own: Chosen::of(
             &KeyspaceOptions::new()

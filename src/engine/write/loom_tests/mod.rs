@@ -1,5 +1,6 @@
 //! Model checker tests of the commit pipeline: real commits, memtables and log, on a simulated device that checks each step.
 
+mod conflicts;
 mod store;
 
 use crate::manifest::{SortedRun, Version};

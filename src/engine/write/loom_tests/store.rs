@@ -144,7 +144,8 @@ impl Store {
         let key = if durability == Durability::Synced { b"s" } else { b"b" };
         let ops = Ops::Single(Op { kind: Kind::Put, keyspace: DEFAULT_KEYSPACE, key, value: b"" });
         let options = WriteOptions::new(durability);
-        let committed = self.committer.write(Some(&self.keyspace), &ops, options, until, &|| Ok(false))?;
+        let committed =
+            self.committer.write(Some(&self.keyspace), &ops, None, options, until, &|| Ok(false))?;
         assert!(self.committer.visible() >= committed.last_seqno);
         Ok(committed)
     }
@@ -207,6 +208,7 @@ impl Store {
             deletes: 0,
             range_tombstones: 0,
             created_millis: 0,
+            half_expired_at: None,
             own: true,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),

@@ -1,0 +1,72 @@
+//! [`Keyspace::merge`]: writes an operand for the keyspace's merge operator.
+
+use super::Keyspace;
+use crate::error::{Error, Result};
+use crate::write::{WriteBatch, WriteOptions};
+use esker_table::Kind;
+
+impl Keyspace {
+    /// Changes the value of a key without reading it, with the store's default durability. This costs as much as a put, and no
+    /// change is lost if threads merge at the same time. The keyspace's [operator](crate::operator) applies the operand later,
+    /// but every read shows the result.
+    ///
+    /// Each operand is an entry. So with a [time to live](crate::KeyspaceOptions::ttl) or
+    /// [`Fifo`](crate::CompactionStrategy::Fifo), old operands may vanish while newer ones stay.
+    ///
+    /// # Errors
+    /// Those of [`put`](Keyspace::put). `Invalid` if the keyspace has no operator, or if the operator refuses the operand.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{KeyspaceOptions, operator::Counter};
+    /// use std::sync::Arc;
+    /// let visits = db.keyspace_or_create("visits", KeyspaceOptions::new().merge_operator(Arc::new(Counter)))?;
+    /// visits.merge("/home", Counter::encode(1))?;
+    /// visits.merge("/home", Counter::encode(1))?;
+    /// assert_eq!(visits.get("/home")?.and_then(Counter::decode), Some(2));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn merge(&self, key: impl AsRef<[u8]>, operand: impl AsRef<[u8]>) -> Result<()> {
+        self.merge_with(key, operand, self.default_write())
+    }
+
+    /// Like [`merge`](Keyspace::merge), with options.
+    ///
+    /// # Errors
+    /// Those of [`merge`](Keyspace::merge) and of [`put_with`](Keyspace::put_with).
+    pub fn merge_with(
+        &self,
+        key: impl AsRef<[u8]>,
+        operand: impl AsRef<[u8]>,
+        options: WriteOptions,
+    ) -> Result<()> {
+        self.check_operand(operand.as_ref())?;
+        self.write_one(Kind::Merge, key.as_ref(), operand.as_ref(), options)
+    }
+
+    /// Adds a [`merge`](Keyspace::merge) to a batch. If the operand is refused, the write of the batch fails.
+    pub fn merge_to<'b>(
+        &self,
+        batch: &'b mut WriteBatch,
+        key: impl AsRef<[u8]>,
+        operand: impl AsRef<[u8]>,
+    ) -> &'b mut WriteBatch {
+        match self.check_operand(operand.as_ref()) {
+            Ok(()) => batch.add_in(self.core().id, self.op(Kind::Merge, key.as_ref(), operand.as_ref())),
+            Err(error) => batch.refuse(error),
+        }
+    }
+
+    fn check_operand(&self, operand: &[u8]) -> Result<()> {
+        if let Some(operator) = &self.state.options.merge_operator {
+            return operator.check(operand).map_err(|what| Error::invalid("operand", what));
+        }
+        let lacks = match &self.state.record.merge_operator {
+            Some(recorded) => format!("needs the merge operator `{recorded}`; give it"),
+            None => "has no merge operator; give one".to_owned(),
+        };
+        let what = format!("keyspace `{}` {lacks} to `KeyspaceOptions::merge_operator`", self.name());
+        Err(Error::invalid("merge", what))
+    }
+}

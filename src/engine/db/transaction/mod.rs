@@ -1,0 +1,294 @@
+//! [`Transaction`]: serializable reads and writes over any keyspaces.
+//!
+//! | part | what it is |
+//! |---|---|
+//! | this file | the handle: its snapshot, locks and savepoints, and the commit |
+//! | [`reads`], [`range`], [`writes`] | its methods for keys |
+//! | [`own_writes`] | its batch, and an index by which it reads that batch |
+//! | [`retry`] | the form that takes a closure and runs it again after a conflict |
+//! | [`single_key`] | `compare_and_swap`, `update` and `insert_if_absent` |
+//!
+//! [`crate::write::conflicts`] checks the reads, and [`crate::write::locks`] has the locks.
+
+mod own_writes;
+mod range;
+mod reads;
+mod retry;
+mod single_key;
+mod writes;
+
+pub use range::TransactionRange;
+
+use super::{Db, Keyspace};
+use crate::error::{Error, Result};
+use crate::options::Durability;
+use crate::read::ReadOptions;
+use crate::write::batch::BatchPosition;
+use crate::write::committer::{Committed, Until};
+use crate::write::conflicts::ReadSet;
+use crate::write::locks::LockOwner;
+use crate::write::{Commit, WriteOptions};
+use own_writes::OwnWrites;
+use std::cell::RefCell;
+use std::fmt;
+use std::time::Duration;
+
+/// The options of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionOptions {
+    /// The durability of the commit. `None`, the default, means that of the store.
+    pub durability: Option<Durability>,
+    /// How long the transaction waits for one lock, and how long [`Db::transaction`] runs its closure again after the first
+    /// conflict. Default 10 seconds.
+    pub timeout: Duration,
+}
+
+impl Default for TransactionOptions {
+    fn default() -> TransactionOptions {
+        TransactionOptions { durability: None, timeout: Duration::from_secs(10) }
+    }
+}
+
+impl TransactionOptions {
+    /// The defaults.
+    pub fn new() -> TransactionOptions {
+        TransactionOptions::default()
+    }
+
+    /// Sets the durability of the commit.
+    #[must_use]
+    pub fn durability(mut self, durability: Durability) -> Self {
+        self.durability = Some(durability);
+        self
+    }
+
+    /// Sets the time limit.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+}
+
+/// Reads and writes that take effect together, as if no other thread used the store meanwhile. Get one from [`Db::transaction`],
+/// which runs a closure until it commits, or from [`Db::begin`].
+///
+/// - Reads see the store as it was at the first read, and the transaction's own writes.
+/// - Writes stay in memory until the commit, which writes them as one batch. Dropping the transaction discards them.
+/// - The commit fails with [`Error::Conflict`] if anybody has written a key that the transaction read, or a key in a range that it
+///   read. Writes outside of transactions count too. A transaction without writes, or without reads, never conflicts.
+/// - Entries that expire, or that a compaction filter changes, cause no conflict. They may vanish between two reads.
+///
+/// Methods that end in `_in` take a keyspace, and the others use the default one. A transaction holds a
+/// [snapshot](crate::Snapshot) and remembers every key that it read, so keep it short. Its writes may have
+/// [`Db::max_batch_bytes`] together.
+///
+/// ```
+/// # let dir = tempfile::tempdir()?;
+/// # let db = esker::Db::open(dir.path())?;
+/// use esker::Error;
+/// let tx = db.begin();
+/// if tx.get("seat/12")?.is_none() {
+///     tx.put("seat/12", "ada")?;
+/// }
+/// db.put("seat/12", "alan")?; // somebody else is faster
+/// assert!(matches!(tx.commit(), Err(Error::Conflict { .. })));
+/// assert_eq!(db.get("seat/12")?.unwrap(), "alan");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[must_use = "a transaction that is dropped writes nothing"]
+pub struct Transaction {
+    /// The keyspace of the methods that take none.
+    default: Keyspace,
+    options: TransactionOptions,
+    /// In a cell, so that a program can write while it iterates over a range.
+    state: RefCell<TransactionState>,
+}
+
+#[derive(Default)]
+struct TransactionState {
+    /// The options of all reads. They have a snapshot from the first read on.
+    view: ReadOptions,
+    reads: ReadSet,
+    writes: OwnWrites,
+    /// Where the first write to a keyspace with a log begins.
+    first_logged: Option<BatchPosition>,
+    savepoints: Vec<BatchPosition>,
+    locks: LockOwner,
+    /// Whether a call failed with a conflict or a deadlock.
+    has_collided: bool,
+}
+
+impl Db {
+    /// Begins a [`Transaction`] that the caller commits, and runs again after a conflict. [`transaction`](Db::transaction) does
+    /// both.
+    pub fn begin(&self) -> Transaction {
+        self.begin_with(TransactionOptions::new())
+    }
+
+    /// Like [`begin`](Db::begin), with options.
+    pub fn begin_with(&self, options: TransactionOptions) -> Transaction {
+        Transaction::new(self, options)
+    }
+}
+
+impl Transaction {
+    fn new(default: &Keyspace, options: TransactionOptions) -> Transaction {
+        Transaction { default: default.clone(), options, state: RefCell::default() }
+    }
+
+    /// Refuses a keyspace of another store.
+    fn check(&self, keyspace: &Keyspace) -> Result<()> {
+        if keyspace.core().id != self.default.core().id {
+            return Err(Error::invalid("keyspace", "it belongs to another store than the transaction"));
+        }
+        keyspace.check_open()
+    }
+
+    /// Takes the snapshot if this is the first read.
+    fn begin_reading(&self, state: &mut TransactionState) {
+        if state.view.snapshot.is_none() {
+            let core = self.default.core();
+            let snapshot = core.snapshots.acquire(|| core.committer.visible());
+            state.reads.since = snapshot.seqno();
+            state.view.snapshot = Some(snapshot);
+        }
+    }
+
+    /// Locks a key of the default keyspace until the transaction ends. See [`lock_in`](Transaction::lock_in).
+    ///
+    /// # Errors
+    /// Those of [`lock_in`](Transaction::lock_in).
+    pub fn lock(&self, key: impl AsRef<[u8]>) -> Result<()> {
+        self.lock_in(&self.default, key)
+    }
+
+    /// Locks a key, which need not exist, until the transaction ends. Waits while another transaction holds the lock. Later reads
+    /// see all that was committed before the lock was granted.
+    ///
+    /// Transactions that lock each key before they read it take turns instead of conflicting. Locks hold up only other calls for
+    /// locks. A write without the lock goes ahead, and makes the holder conflict if that has read the key.
+    ///
+    /// # Errors
+    /// `Deadlock`. `LockTimeout`. `Conflict` if something that the transaction read earlier has changed. `Invalid` if the keyspace
+    /// belongs to another store. Those of [`Keyspace::get`].
+    pub fn lock_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<()> {
+        self.check(keyspace)?;
+        let (core, key, state) = (self.default.core(), key.as_ref(), &mut *self.state.borrow_mut());
+        let locked =
+            core.committer.locks.acquire(&mut state.locks, keyspace.state.id, key, self.options.timeout);
+        let renewed = locked.and_then(|()| {
+            // The snapshot moves forwards only if all earlier reads hold there too. So all reads still fit together.
+            let snapshot = core.snapshots.acquire(|| core.committer.visible());
+            core.committer.advance_reads(&mut state.reads, snapshot.seqno())?;
+            state.view.snapshot = Some(snapshot);
+            Ok(())
+        });
+        state.has_collided |= matches!(renewed, Err(Error::Conflict { .. } | Error::Deadlock { .. }));
+        renewed
+    }
+
+    /// Marks the writes so far. Savepoints nest.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// let mut tx = db.begin();
+    /// tx.put("order/1", "placed")?;
+    /// tx.set_savepoint();
+    /// tx.put("gift/1", "wrapped")?;
+    /// tx.rollback_to_savepoint()?;
+    /// tx.commit()?;
+    /// assert!(db.contains_key("order/1")? && !db.contains_key("gift/1")?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn set_savepoint(&mut self) {
+        let state = self.state.get_mut();
+        state.savepoints.push(state.writes.batch.end());
+    }
+
+    /// Undoes the writes since the newest savepoint, and removes it. Locks stay. Reads since then still count for conflicts,
+    /// because the program may have acted on them.
+    ///
+    /// # Errors
+    /// `Invalid` if there is no savepoint.
+    pub fn rollback_to_savepoint(&mut self) -> Result<()> {
+        let end = self.pop_savepoint()?;
+        let state = self.state.get_mut();
+        state.writes.truncate(end);
+        state.first_logged = state.first_logged.filter(|&first| first < end);
+        Ok(())
+    }
+
+    /// Removes the newest savepoint, and keeps the writes.
+    ///
+    /// # Errors
+    /// `Invalid` if there is no savepoint.
+    pub fn release_savepoint(&mut self) -> Result<()> {
+        self.pop_savepoint().map(drop)
+    }
+
+    fn pop_savepoint(&mut self) -> Result<BatchPosition> {
+        let newest = self.state.get_mut().savepoints.pop();
+        newest.ok_or_else(|| Error::invalid("savepoint", "there is none; call `set_savepoint` first"))
+    }
+
+    /// Writes everything atomically, with the durability in the transaction's options.
+    ///
+    /// # Errors
+    /// `Conflict`: nothing was written. Those of [`Db::write`]. Those of [`Keyspace::get`], if tables had to be searched for
+    /// conflicts; nothing was written then.
+    pub fn commit(mut self) -> Result<()> {
+        let is_logged = self.state.get_mut().first_logged.is_some();
+        let default = if is_logged { self.default.core().durability } else { Durability::Buffered };
+        let durability = self.options.durability.unwrap_or(default);
+        self.commit_with(WriteOptions::new(durability))
+    }
+
+    /// Like [`commit`](Transaction::commit), with these options.
+    ///
+    /// # Errors
+    /// Those of [`commit`](Transaction::commit) and of [`Db::write_with`].
+    pub fn commit_with(mut self, options: WriteOptions) -> Result<()> {
+        let Some(committed) = self.make_visible(options)? else { return Ok(()) };
+        self.default.core().committer.persist(committed.lsn, options.durability)
+    }
+
+    /// Commits without waiting for the durability, like [`Db::submit`]. The handle can be awaited.
+    ///
+    /// # Errors
+    /// Those of [`commit_with`](Transaction::commit_with), except for errors of making the writes durable.
+    pub fn submit(mut self, options: WriteOptions) -> Result<Commit> {
+        let committed = self.make_visible(options)?;
+        Ok(Commit::submitted(&self.default.core().committer, committed, options))
+    }
+
+    /// Writes the batch if there is one, and releases the locks. The next holder need not wait for the device: its own writes
+    /// follow these in the log.
+    fn make_visible(&mut self, options: WriteOptions) -> Result<Option<Committed>> {
+        let (core, state) = (self.default.core(), self.state.get_mut());
+        if state.writes.batch.is_empty() {
+            return Ok(None);
+        }
+        let ops = state.writes.batch.checked(core.id)?;
+        let reads = Some(&mut state.reads).filter(|reads| !reads.is_empty());
+        let committed = core.committer.write(None, &ops, reads, options, Until::Visible, &|| core.step());
+        core.committer.locks.release(&mut state.locks);
+        state.view.snapshot = None;
+        committed.map(Some)
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        self.default.core().committer.locks.release(&mut self.state.get_mut().locks);
+    }
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let writes = self.state.try_borrow().map(|state| state.writes.batch.len()).ok();
+        f.debug_struct("Transaction").field("writes", &writes.unwrap_or(0)).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,118 @@
+//! [`OwnWrites`]: the batch of a transaction, and an index by which the transaction reads it.
+//!
+//! Operations are indexed only when a read follows them. So a transaction that reads first and then writes costs no more than
+//! its batch.
+
+use crate::db::Keyspace;
+use crate::error::Result;
+use crate::manifest::KeyspaceId;
+use crate::operator::Operands;
+use crate::read::{self, Value};
+use crate::write::WriteBatch;
+use crate::write::batch::{BatchPosition, Op};
+use crate::write::conflicts::ReadRange;
+use esker_table::{Kind, Slice, Trailer};
+use std::collections::BTreeMap;
+use std::ops::Bound::Unbounded;
+
+/// See the head of this file.
+#[derive(Debug, Default)]
+pub(super) struct OwnWrites {
+    pub(super) batch: WriteBatch,
+    /// The operations before this position are indexed.
+    indexed: BatchPosition,
+    /// The positions of the operations on each key, ascending.
+    by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
+    range_deletes: Vec<BatchPosition>,
+}
+
+impl OwnWrites {
+    /// Indexes all operations. Returns the end of the batch.
+    pub(super) fn index(&mut self) -> BatchPosition {
+        while let Some((op, next)) = self.batch.op_at(self.indexed) {
+            let positions = match op.kind {
+                Kind::RangeDelete => &mut self.range_deletes,
+                _ => self.by_key.entry(op.keyspace).or_default().entry(op.key.into()).or_default(),
+            };
+            positions.push(std::mem::replace(&mut self.indexed, next));
+        }
+        self.indexed
+    }
+
+    /// Removes the operations from `end` on.
+    pub(super) fn truncate(&mut self, end: BatchPosition) {
+        let mut at = end;
+        while let Some((op, next)) = self.batch.op_at(at).filter(|_| at < self.indexed) {
+            if op.kind == Kind::RangeDelete {
+                self.range_deletes.pop();
+            } else if let Some(keys) = self.by_key.get_mut(&op.keyspace)
+                && let Some(positions) = keys.get_mut(op.key)
+            {
+                positions.pop();
+                if positions.is_empty() {
+                    keys.remove(op.key);
+                }
+            }
+            at = next;
+        }
+        self.indexed = self.indexed.min(end);
+        self.batch.truncate(end);
+    }
+
+    /// The first or the last key within `range` that an indexed operation names.
+    pub(super) fn next_key(&self, keyspace: KeyspaceId, range: &ReadRange, forward: bool) -> Option<Slice> {
+        let (keys, (lower, upper)) = (self.by_key.get(&keyspace)?, range.as_bytes());
+        // One bound at a time, because a map panics at an inverted range.
+        let next = match forward {
+            true => keys.range::<[u8], _>((lower, Unbounded)).next(),
+            false => keys.range::<[u8], _>((Unbounded, upper)).next_back(),
+        };
+        next.map(|(key, _)| key).filter(|key| range.contains(key)).cloned()
+    }
+
+    /// The operations at `positions` that come before `end`, newest first.
+    fn before<'a>(
+        &'a self,
+        positions: &'a [BatchPosition],
+        end: BatchPosition,
+    ) -> impl Iterator<Item = (BatchPosition, Op<'a>)> {
+        let earlier = &positions[..positions.partition_point(|&at| at < end)];
+        earlier.iter().rev().filter_map(|&at| Some((at, self.batch.op_at(at)?.0)))
+    }
+
+    /// The value of a key after the operations before `end`, which must be indexed. Calls `stored` only if the result depends
+    /// on the value in the store.
+    pub(super) fn value(
+        &self,
+        keyspace: &Keyspace,
+        key: &[u8],
+        end: BatchPosition,
+        stored: impl FnOnce() -> Result<Option<Value>>,
+    ) -> Result<Option<Value>> {
+        let id = keyspace.state.id;
+        let covers = |op: &Op<'_>| op.keyspace == id && op.key <= key && key < op.value;
+        let cover = self.before(&self.range_deletes, end).find(|(_, op)| covers(op)).map(|(at, _)| at);
+        let positions = self.by_key.get(&id).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
+        let mut operands = Operands::default();
+        let base = self.before(positions, end).take_while(|(at, _)| cover < Some(*at)).find(|(at, op)| {
+            if op.kind == Kind::Merge {
+                operands.push(Trailer::new(u64::from(at.count), op.kind), op.value);
+            }
+            op.kind != Kind::Merge
+        });
+        let value = match base {
+            Some((_, op)) if op.kind != Kind::Delete => {
+                let now = keyspace.core().store.env.now_millis();
+                Value::unless_expired(Trailer::new(0, op.kind), op.value.into(), now)
+            }
+            None if cover.is_none() => stored()?,
+            _ => None,
+        };
+        if operands.is_empty() {
+            return Ok(value);
+        }
+        let (operator, value) =
+            (keyspace.options().merge_operator.as_deref(), value.map(|value| value.bytes));
+        read::apply(operator, key, value.as_deref(), &operands).map(|merged| Some(Value::lasting(merged)))
+    }
+}

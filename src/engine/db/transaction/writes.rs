@@ -1,0 +1,97 @@
+//! The writes of a [`Transaction`].
+
+use super::Transaction;
+use crate::db::Keyspace;
+use crate::error::{Error, Result};
+use crate::expiry::Expiry;
+use crate::read::KeyRange;
+use crate::write::WriteBatch;
+
+/// Each write is like the method of [`Keyspace`] with the same name, but takes effect at the commit.
+///
+/// # Errors
+/// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Closed`. `Invalid` if the keyspace belongs to another store or
+/// refuses this kind of write. The transaction then goes on without the write.
+impl Transaction {
+    /// Sets a key of the default keyspace to a value.
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        self.put_in(&self.default, key, value)
+    }
+
+    /// Sets a key to a value.
+    pub fn put_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        self.add(keyspace, |batch| keyspace.put_to(batch, key, value))
+    }
+
+    /// Sets a key of the default keyspace to a value that expires.
+    pub fn put_expiring(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        expiry: impl Into<Expiry>,
+    ) -> Result<()> {
+        self.put_expiring_in(&self.default, key, value, expiry)
+    }
+
+    /// Sets a key to a value that expires. A duration counts from now, not from the commit.
+    pub fn put_expiring_in(
+        &self,
+        keyspace: &Keyspace,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        expiry: impl Into<Expiry>,
+    ) -> Result<()> {
+        self.add(keyspace, |batch| keyspace.put_expiring_to(batch, key, value, expiry))
+    }
+
+    /// Merges an operand into a key of the default keyspace.
+    pub fn merge(&self, key: impl AsRef<[u8]>, operand: impl AsRef<[u8]>) -> Result<()> {
+        self.merge_in(&self.default, key, operand)
+    }
+
+    /// Merges an operand into a key. This is no read, so transactions that only merge into the same key do not conflict.
+    pub fn merge_in(
+        &self,
+        keyspace: &Keyspace,
+        key: impl AsRef<[u8]>,
+        operand: impl AsRef<[u8]>,
+    ) -> Result<()> {
+        self.add(keyspace, |batch| keyspace.merge_to(batch, key, operand))
+    }
+
+    /// Deletes a key of the default keyspace.
+    pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
+        self.delete_in(&self.default, key)
+    }
+
+    /// Deletes a key.
+    pub fn delete_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<()> {
+        self.add(keyspace, |batch| keyspace.delete_to(batch, key))
+    }
+
+    /// Deletes a range of the default keyspace.
+    pub fn delete_range(&self, range: impl KeyRange) -> Result<()> {
+        self.delete_range_in(&self.default, range)
+    }
+
+    /// Deletes every key that is in a range at the commit. Later reads of the transaction look at each of its range deletes.
+    pub fn delete_range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Result<()> {
+        keyspace.check_range_deletes()?;
+        self.add(keyspace, |batch| keyspace.delete_range_to(batch, range))
+    }
+
+    fn add(&self, keyspace: &Keyspace, add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch) -> Result<()> {
+        self.check(keyspace)?;
+        let state = &mut *self.state.borrow_mut();
+        let before = state.writes.batch.end();
+        let batch = add(&mut state.writes.batch);
+        let (len, max) = (batch.byte_len(), keyspace.core().committer.limits.batch_bytes);
+        if batch.is_refused() || (len > max && batch.len() > 1) {
+            return Err(batch.truncate(before).unwrap_or(Error::BatchTooLarge { len, max }));
+        }
+        if keyspace.options().log && batch.end() > before {
+            state.first_logged.get_or_insert(before);
+        }
+        Ok(())
+    }
+}

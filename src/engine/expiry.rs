@@ -1,0 +1,163 @@
+//! [`Expiry`]: when a single entry expires, and how that time is stored.
+//!
+//! An entry of the kind `PutExpiry` stores its value, and then the time as a little-endian `u64` in milliseconds since 1970. From
+//! that millisecond on, the entry counts as a delete.
+
+use esker_table::{Kind, Properties, Trailer};
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+/// When an entry expires. A [`Duration`] and a [`SystemTime`] convert into it. Both are rounded up to milliseconds.
+///
+/// See [`Keyspace::put_expiring`](crate::Keyspace::put_expiring).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Expiry {
+    /// This long after the call that takes it.
+    After(Duration),
+    /// At this time of the system clock.
+    At(SystemTime),
+}
+
+impl From<Duration> for Expiry {
+    fn from(ttl: Duration) -> Expiry {
+        Expiry::After(ttl)
+    }
+}
+
+impl From<SystemTime> for Expiry {
+    fn from(time: SystemTime) -> Expiry {
+        Expiry::At(time)
+    }
+}
+
+/// The latest time that is stored: the end of the year 9999. Every system can represent it.
+const LATEST: u64 = 253_402_300_799_999;
+
+impl Expiry {
+    /// The time in milliseconds since 1970. `now` reads the clock.
+    pub(crate) fn millis(self, now: impl FnOnce() -> u64) -> u64 {
+        let (start, span) = match self {
+            Expiry::After(ttl) => (now(), ttl),
+            Expiry::At(time) => (0, time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()),
+        };
+        let span = u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+        start.saturating_add(span).min(LATEST)
+    }
+}
+
+/// A stored time as a time of the system.
+pub(crate) fn system_time(millis: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(millis.min(LATEST))
+}
+
+/// The bytes that the time adds to a value.
+pub(crate) const TIME_LEN: usize = 8;
+
+/// The stored value of an entry that expires at `millis`.
+pub(crate) fn join(value: &[u8], millis: u64) -> Vec<u8> {
+    [value, &millis.to_le_bytes()].concat()
+}
+
+/// The value in an entry's stored value, and its time if it expires.
+#[inline]
+pub(crate) fn split(trailer: Trailer, stored: &[u8]) -> (&[u8], Option<u64>) {
+    if trailer.kind_number() == Kind::PutExpiry as u8
+        && let Some((value, millis)) = stored.split_last_chunk()
+    {
+        return (value, Some(u64::from_le_bytes(*millis)));
+    }
+    (stored, None)
+}
+
+/// The name of the collected bytes that hold a table's [`ExpiryTally::half_expired_at`], as a little-endian `u64`.
+const COLLECTED: &str = "esker.expiry";
+
+/// Finds out when half of the bytes of a table will have expired.
+#[derive(Debug)]
+pub(crate) struct ExpiryTally {
+    now: u64,
+    bytes: u64,
+    /// The bytes that expire, by their remaining life in milliseconds. Lives are rounded up to four significant bits, so the map
+    /// has at most about 400 entries.
+    expiring: BTreeMap<u64, u64>,
+}
+
+impl ExpiryTally {
+    /// For a table that is written at `now`.
+    pub(crate) fn new(now: u64) -> ExpiryTally {
+        ExpiryTally { now, bytes: 0, expiring: BTreeMap::new() }
+    }
+
+    /// Counts bytes that never expire.
+    #[inline]
+    pub(crate) fn add_lasting(&mut self, bytes: usize) {
+        self.bytes += bytes as u64;
+    }
+
+    /// Counts an entry.
+    #[inline]
+    pub(crate) fn add(&mut self, key: &[u8], trailer: Trailer, stored: &[u8]) {
+        self.add_lasting(key.len() + stored.len());
+        if let (_, Some(millis)) = split(trailer, stored) {
+            let life = millis.min(LATEST).saturating_sub(self.now).max(1);
+            let step = 1 << life.ilog2().saturating_sub(3);
+            *self.expiring.entry(life.next_multiple_of(step)).or_default() +=
+                (key.len() + stored.len()) as u64;
+        }
+    }
+
+    /// When half of the bytes have expired, at most an eighth of their life late. `u64::MAX` if most of them never expire, and
+    /// `None` if no entry does.
+    pub(crate) fn half_expired_at(&self) -> Option<u64> {
+        let mut expired = 0;
+        let half = self.expiring.iter().find(|(_, bytes)| {
+            expired += **bytes;
+            expired * 2 >= self.bytes
+        });
+        (!self.expiring.is_empty()).then(|| half.map_or(u64::MAX, |(life, _)| self.now.saturating_add(*life)))
+    }
+
+    /// The result as collected bytes for the table's writer, so that a repair finds it without the MANIFEST.
+    pub(crate) fn collected(&self) -> Option<(String, Vec<u8>)> {
+        self.half_expired_at().map(|millis| (COLLECTED.to_owned(), millis.to_le_bytes().to_vec()))
+    }
+
+    /// The result that is stored in a table.
+    pub(crate) fn stored_in(properties: &Properties) -> Option<u64> {
+        properties.collected(COLLECTED)?.try_into().ok().map(u64::from_le_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_rounded_up_and_limited() {
+        let millis = |expiry: Expiry| expiry.millis(|| 1000);
+        assert_eq!(millis(Duration::ZERO.into()), 1000);
+        assert_eq!(millis(Duration::from_nanos(1).into()), 1001);
+        assert_eq!(millis(Duration::MAX.into()), LATEST);
+        assert_eq!(millis((SystemTime::UNIX_EPOCH + Duration::from_micros(7001)).into()), 8);
+        assert_eq!(millis((SystemTime::UNIX_EPOCH - Duration::from_secs(1)).into()), 0);
+    }
+
+    #[test]
+    fn a_table_is_half_expired_by_bytes_and_never_early() {
+        let tally = |entries: &[(usize, Option<u64>)]| {
+            let mut tally = ExpiryTally::new(1000);
+            for &(len, millis) in entries {
+                match millis {
+                    Some(at) => tally.add(b"", Trailer::new(1, Kind::PutExpiry), &join(&vec![0; len], at)),
+                    None => tally.add(b"", Trailer::new(1, Kind::Put), &vec![0; len]),
+                }
+            }
+            tally.half_expired_at()
+        };
+        assert_eq!(tally(&[(10, None)]), None);
+        assert_eq!(tally(&[(100, None), (10, Some(1001))]), Some(u64::MAX));
+        assert_eq!(tally(&[(10, None), (10, Some(1001)), (100, Some(1007)), (10, Some(9000))]), Some(1007));
+        assert_eq!(tally(&[(10, Some(1000 + 1025))]), Some(1000 + 1152));
+    }
+}

@@ -1,0 +1,143 @@
+//! [`Operands`]: the operands of one key that a read or a compaction has collected.
+//!
+//! An operand must be applied exactly once. But after a repair, a store may hold it twice: as it was written, and inside of a
+//! combined operand or a value. So each entry says which writes it contains. It contains all writes of its key from its
+//! [oldest sequence number](oldest_seqno) up to its own:
+//!
+//! | kind | stored value | oldest sequence number |
+//! |---|---|---|
+//! | `Merge` | the operand | its own |
+//! | `Combined` | the operand, then that number as a little-endian `u64` | as stored |
+//! | all others | | 0 |
+
+use super::MergeOperator;
+use esker_table::{Kind, SeqNo, Trailer};
+use std::ops::Range;
+
+/// Whether the entry is an operand.
+#[inline]
+pub(crate) fn is_operand(trailer: Trailer) -> bool {
+    matches!(trailer.kind(), Some(Kind::Merge | Kind::Combined))
+}
+
+/// The sequence number of the oldest write that an entry contains. See the head of this file.
+pub(crate) fn oldest_seqno(trailer: Trailer, stored: &[u8]) -> SeqNo {
+    if is_operand(trailer) { split(trailer, stored).1 } else { 0 }
+}
+
+/// The operand in a stored value, and its oldest sequence number.
+fn split(trailer: Trailer, stored: &[u8]) -> (&[u8], SeqNo) {
+    match stored.split_last_chunk() {
+        Some((operand, oldest)) if trailer.kind() == Some(Kind::Combined) => {
+            (operand, u64::from_le_bytes(*oldest))
+        }
+        _ => (stored, trailer.seqno()),
+    }
+}
+
+/// Operands of one key, newest first.
+#[derive(Debug, Default)]
+pub(crate) struct Operands {
+    /// The trailer of each operand, and where its stored value is in `bytes`.
+    list: Vec<(Trailer, Range<usize>)>,
+    bytes: Vec<u8>,
+}
+
+impl Operands {
+    pub(crate) fn len(&self) -> usize {
+        self.list.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.list.clear();
+        self.bytes.clear();
+    }
+
+    /// The operands as they are stored, newest first.
+    pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = (Trailer, &[u8])> {
+        self.list.iter().map(|(trailer, range)| (*trailer, &self.bytes[range.clone()]))
+    }
+
+    /// The sequence number of the newest operand. 0 if there is none.
+    pub(crate) fn newest(&self) -> SeqNo {
+        self.list.first().map_or(0, |(trailer, _)| trailer.seqno())
+    }
+
+    /// The sequence number of the oldest write that the operands contain.
+    pub(crate) fn oldest(&self) -> Option<SeqNo> {
+        self.entries().next_back().map(|(trailer, stored)| oldest_seqno(trailer, stored))
+    }
+
+    /// Adds the next older operand, unless the others contain it.
+    pub(crate) fn push(&mut self, trailer: Trailer, stored: &[u8]) {
+        if self.oldest().is_some_and(|oldest| oldest <= oldest_seqno(trailer, stored)) {
+            return;
+        }
+        self.keep_after(trailer.seqno());
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(stored);
+        self.list.push((trailer, start..self.bytes.len()));
+    }
+
+    /// Removes the operands that an entry with this sequence number contains.
+    pub(crate) fn keep_after(&mut self, seqno: SeqNo) {
+        while self.list.pop_if(|(trailer, _)| trailer.seqno() <= seqno).is_some() {}
+    }
+
+    fn oldest_first(&self) -> Vec<&[u8]> {
+        self.entries().rev().map(|(trailer, stored)| split(trailer, stored).0).collect()
+    }
+
+    /// Applies the operands to a value. There must be at least one.
+    pub(crate) fn apply(
+        &self,
+        operator: &dyn MergeOperator,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<Vec<u8>, String> {
+        operator.merge(key, value, &self.oldest_first())
+    }
+
+    /// One entry in place of all operands. `None` if there are fewer than two, or if the operator cannot combine them.
+    pub(crate) fn combine(&self, operator: &dyn MergeOperator, key: &[u8]) -> Option<(Trailer, Vec<u8>)> {
+        let oldest = self.oldest().filter(|_| self.len() > 1)?;
+        let mut stored = operator.combine(key, &self.oldest_first())?;
+        stored.extend_from_slice(&oldest.to_le_bytes());
+        Some((Trailer::new(self.newest(), Kind::Combined), stored))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::operator::Append;
+
+    fn collected(entries: &[(SeqNo, Option<SeqNo>, &str)]) -> Operands {
+        let mut operands = Operands::default();
+        for &(seqno, oldest, text) in entries {
+            let kind = if oldest.is_some() { Kind::Combined } else { Kind::Merge };
+            let suffix = oldest.map(|oldest| oldest.to_le_bytes().to_vec()).unwrap_or_default();
+            operands.push(Trailer::new(seqno, kind), &[text.as_bytes(), &suffix].concat());
+        }
+        operands
+    }
+
+    #[test]
+    fn a_write_that_is_stored_twice_counts_once() {
+        let histories: [&[_]; 4] = [
+            &[(9, None, "c"), (7, None, "b"), (7, None, "b"), (5, None, "a")],
+            &[(9, Some(7), "bc"), (9, None, "c"), (7, None, "b"), (5, None, "a")],
+            &[(9, None, "c"), (7, None, "b"), (7, Some(5), "ab"), (5, None, "a")],
+            &[(9, None, "c"), (7, None, "b"), (9, Some(5), "abc")],
+        ];
+        for history in histories {
+            let operands = collected(history);
+            assert_eq!(operands.apply(&Append, b"k", Some(b">")).unwrap(), b">abc", "{history:?}");
+            assert_eq!((operands.newest(), operands.oldest()), (9, Some(5)));
+        }
+    }
+}

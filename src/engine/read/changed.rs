@@ -1,0 +1,85 @@
+//! Finds entries that are newer than a sequence number. A transaction uses this to check that what it read is unchanged.
+//!
+//! The caller must hold a snapshot at or below that number. Compactions then drop a newer entry only if the key has no value
+//! both with and without it.
+
+use super::bounds::Bounds;
+use super::get::table_for;
+use super::source::Source;
+use super::state::ReadState;
+use crate::error::Result;
+use esker_table::key::MAX_SEQNO;
+use esker_table::{LookupKey, ReadOptions, SeqNo, Trailer};
+
+impl ReadState {
+    /// Whether a write after `since` named or covered the key. Searches only memtables and tables with such writes.
+    ///
+    /// # Errors
+    /// Those of [`get`](ReadState::get).
+    pub(crate) fn is_changed(&self, key: &[u8], since: SeqNo) -> Result<bool> {
+        let lookup = LookupKey::new(key, MAX_SEQNO);
+        for memtable in self.memtables().filter(|memtable| memtable.max_seqno() > since) {
+            let newest = memtable.get(&lookup).map(|found| found.trailer.seqno());
+            if newest.max(memtable.covering_tombstone(key, MAX_SEQNO)) > Some(since) {
+                return Ok(true);
+            }
+        }
+        let slots = self.runs().iter().filter_map(|view| table_for(view, &lookup));
+        for slot in slots.filter(|slot| slot.meta().max_seqno > since) {
+            let table = slot.table()?;
+            let mut newest = table.fragments()?.and_then(|fragments| fragments.covering(key, MAX_SEQNO));
+            if table.may_contain(lookup.hash)? {
+                let found = table.get(&lookup, &ReadOptions::default())?;
+                newest = newest.max(found.map(|found| found.trailer.seqno()));
+            }
+            if newest > Some(since) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// A key within `bounds` that a write after `since` named, or the start of a range delete that reaches into them. Scans the
+    /// bounds in all memtables and runs with such writes.
+    ///
+    /// # Errors
+    /// Those of [`get`](ReadState::get).
+    pub(crate) fn changed_within(&self, bounds: &Bounds, since: SeqNo) -> Result<Option<Vec<u8>>> {
+        let reaches_in = |(start, end, seqno): (&[u8], &[u8], SeqNo)| {
+            (seqno > since && bounds.meets(start, end)).then(|| start.to_vec())
+        };
+        let mut sources = Vec::new();
+        for memtable in self.memtables().filter(|memtable| memtable.max_seqno() > since) {
+            if let Some(start) = memtable.range_deletes().find_map(reaches_in) {
+                return Ok(Some(start));
+            }
+            sources.push(Source::memtable(memtable));
+        }
+        for view in self.runs() {
+            let slots = view.slots()[bounds.lower().map_or(0, |lower| view.first_not_before(lower))..].iter();
+            let slots = slots.take_while(|slot| slot.meta().overlaps(bounds.lower(), bounds.upper()));
+            let mut has_newer = false;
+            for slot in slots.filter(|slot| slot.meta().max_seqno > since) {
+                let fragments = slot.table()?.fragments()?;
+                if let Some(start) = fragments.and_then(|fragments| fragments.ranges().find_map(reaches_in)) {
+                    return Ok(Some(start));
+                }
+                has_newer = true;
+            }
+            if has_newer {
+                let options = ReadOptions::default().with_fill_cache(false);
+                sources.push(Source::level(view.clone(), bounds.clone(), &options, view.entries()));
+            }
+        }
+        for mut source in sources {
+            source.seek(bounds.lower().unwrap_or_default(), Trailer::FIRST)?;
+            while source.valid() && !bounds.is_above(source.key()) {
+                if source.trailer().seqno() > since && !bounds.is_below(source.key()) {
+                    return Ok(Some(source.key().to_vec()));
+                }
+                source.next()?;
+            }
+        }
+        Ok(None)
+    }
+}

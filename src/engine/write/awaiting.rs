@@ -1,0 +1,67 @@
+//! [`CommitFuture`]: lets async code await a [`Commit`], with any runtime or none.
+
+use super::commit::Commit;
+use crate::error::Result;
+use crate::sync::std_lock;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+/// Resolves when a submitted write is as durable as requested, with the result of [`Commit::wait`]. `commit.await` makes one.
+/// The store's sync thread wakes the task, so no thread of the runtime blocks. Dropping it does not cancel the write.
+///
+/// ```
+/// use esker::{Db, Durability, WriteBatch, WriteOptions};
+///
+/// async fn save(db: &Db, key: &str, value: &str) -> esker::Result<()> {
+///     let mut batch = WriteBatch::new();
+///     batch.put(key, value);
+///     db.submit(&batch, WriteOptions::new(Durability::Synced))?.await
+/// }
+/// # let dir = tempfile::tempdir()?;
+/// # let db = Db::open(dir.path())?;
+/// # let mut saving = std::pin::pin!(save(&db, "k", "v"));
+/// # let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+/// # while saving.as_mut().poll(&mut context)?.is_pending() {}
+/// # assert!(db.contains_key("k")?);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug)]
+#[must_use = "await it to learn whether the write is durable"]
+pub struct CommitFuture(Arc<Mutex<Awaiting>>);
+
+#[derive(Debug, Default)]
+struct Awaiting {
+    result: Option<Result<()>>,
+    task: Option<Waker>,
+}
+
+impl IntoFuture for Commit {
+    type Output = Result<()>;
+    type IntoFuture = CommitFuture;
+
+    fn into_future(self) -> CommitFuture {
+        let shared = Arc::new(Mutex::new(Awaiting::default()));
+        let future = CommitFuture(shared.clone());
+        self.on_done(move |result| {
+            let done = Awaiting { result: Some(result), task: None };
+            // The lock is released before the wake-up, because a runtime may poll at once.
+            let before = std::mem::replace(&mut *std_lock(&shared), done);
+            before.task.into_iter().for_each(Waker::wake);
+        });
+        future
+    }
+}
+
+impl Future for CommitFuture {
+    type Output = Result<()>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let mut awaiting = std_lock(&self.0);
+        if let Some(result) = &awaiting.result {
+            return Poll::Ready(result.clone());
+        }
+        awaiting.task = Some(context.waker().clone());
+        Poll::Pending
+    }
+}

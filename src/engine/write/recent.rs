@@ -1,0 +1,94 @@
+//! [`RecentWrites`]: the keys of the last few thousand operations, against which transactions check their reads.
+//!
+//! The list exists only while transactions overlap with other writes. So other programs do not pay for it.
+
+use super::batch::{Op, Ops};
+use crate::manifest::KeyspaceId;
+use esker_table::{Kind, SeqNo};
+use std::ops::Range;
+
+/// A half is full when it has this many operations, or this many bytes of keys. Small in tests, so that they overflow it.
+const HALF_OPS: usize = if cfg!(test) { 2 } else { 4096 };
+const HALF_BYTES: usize = 256 << 10;
+
+/// The list has two halves. When the newer one is full, it replaces the older one. All of this happens under the commit lock.
+#[derive(Debug)]
+pub(super) struct RecentWrites {
+    older: Half,
+    newer: Half,
+    /// The list has every operation after this sequence number.
+    after: SeqNo,
+    /// How many halves were filled since a transaction last asked.
+    unused_halves: u32,
+}
+
+#[derive(Debug, Default)]
+struct Half {
+    ops: Vec<RecentOp>,
+    bytes: Vec<u8>,
+}
+
+/// An operation without its value. The ranges are in the bytes of its half.
+#[derive(Debug)]
+struct RecentOp {
+    kind: Kind,
+    keyspace: KeyspaceId,
+    key: Range<u32>,
+    /// Where the end of a range delete ends. It follows the key.
+    end: u32,
+}
+
+impl Half {
+    fn push(&mut self, op: &Op<'_>) {
+        let start = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(op.key);
+        let key = start..self.bytes.len() as u32;
+        if op.kind == Kind::RangeDelete {
+            self.bytes.extend_from_slice(op.value);
+        }
+        self.ops.push(RecentOp { kind: op.kind, keyspace: op.keyspace, key, end: self.bytes.len() as u32 });
+    }
+
+    fn ops_from(&self, first: usize) -> impl Iterator<Item = Op<'_>> {
+        self.ops.get(first..).unwrap_or_default().iter().map(|op| Op {
+            kind: op.kind,
+            keyspace: op.keyspace,
+            key: &self.bytes[op.key.start as usize..op.key.end as usize],
+            value: &self.bytes[op.key.end as usize..op.end as usize],
+        })
+    }
+}
+
+impl RecentWrites {
+    /// An empty list. The next operation has the sequence number `last + 1`.
+    pub(super) fn new(last: SeqNo) -> RecentWrites {
+        RecentWrites { older: Half::default(), newer: Half::default(), after: last, unused_halves: 0 }
+    }
+
+    /// Adds the next operations. Returns whether the list is still of use.
+    pub(super) fn add(&mut self, ops: &Ops<'_>) -> bool {
+        for op in ops.iter() {
+            if self.newer.ops.len() >= HALF_OPS || self.newer.bytes.len() >= HALF_BYTES {
+                self.after += self.older.ops.len() as u64;
+                std::mem::swap(&mut self.older, &mut self.newer);
+                self.newer.ops.clear();
+                self.newer.bytes.clear();
+                self.unused_halves += 1;
+                if self.unused_halves > 2 {
+                    return false;
+                }
+            }
+            self.newer.push(&op);
+        }
+        true
+    }
+
+    /// All operations after `since`. Only range deletes have their values. `None` if the list does not reach back that far.
+    pub(super) fn since(&mut self, since: SeqNo) -> Option<impl Iterator<Item = Op<'_>>> {
+        self.unused_halves = 0;
+        let first = usize::try_from(since.checked_sub(self.after)?).ok()?;
+        Some(
+            self.older.ops_from(first).chain(self.newer.ops_from(first.saturating_sub(self.older.ops.len()))),
+        )
+    }
+}

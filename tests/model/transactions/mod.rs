@@ -1,0 +1,271 @@
+//! Interleaves transactions, operands and entries that expire with flushes, compactions, crashes and repairs, and compares every
+//! answer with a model. `ESKER_SEED=n` runs one seed.
+//!
+//! A commit must fail if a read of the transaction would now give another answer, and must succeed if nobody wrote to what it read.
+
+mod model;
+mod reads;
+
+use esker::operator::{Append, MergeOperator};
+use esker::testing::{CrashMode, SimEnv};
+use esker::{
+    ByLevel, CompactionStrategy, Db, Durability, Env, Error, Keyspace, KeyspaceOptions, RepairOptions,
+    Snapshot, Transaction, WriteBatch,
+};
+use esker_tests::bytes::Random;
+use model::{EXPIRING, Footprint, MERGED, State, Write, key};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Like `Append`, but its operands stay apart until they meet a value.
+struct Apart;
+
+impl MergeOperator for Apart {
+    fn name(&self) -> &str {
+        "apart"
+    }
+
+    fn merge(&self, key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {
+        Append.merge(key, value, operands)
+    }
+}
+
+/// An open transaction, and its model.
+struct Open {
+    transaction: Transaction,
+    /// The state at its snapshot, and the number of writes before that.
+    base: Option<(State, usize)>,
+    writes: Vec<Write>,
+    savepoints: Vec<usize>,
+    /// What its answers depend on, and what it may count as read.
+    needed: Vec<Footprint>,
+    touched: Vec<Footprint>,
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    commits_after_writes: u64,
+    conflicts: u64,
+    compactions: u64,
+}
+
+struct World {
+    random: Random,
+    env: SimEnv,
+    options: KeyspaceOptions,
+    operator: Arc<dyn MergeOperator>,
+    db: Db,
+    keyspaces: [Keyspace; 2],
+    /// The states that a power loss may leave. The last one is the current state.
+    states: Vec<State>,
+    /// Every write so far.
+    log: Vec<Write>,
+    snapshots: Vec<(Snapshot, State)>,
+    open: Vec<Open>,
+    stamp: u32,
+}
+
+fn open_store(
+    env: &SimEnv,
+    options: &KeyspaceOptions,
+    operator: &Arc<dyn MergeOperator>,
+) -> (Db, [Keyspace; 2]) {
+    let builder = Db::builder().env(Arc::new(env.clone())).memory_budget(1 << 20).segment_bytes(8192);
+    let db = builder.keyspace_defaults(options.clone()).open("store").unwrap();
+    // A repair without the MANIFEST would not know a keyspace that has no table. So the default keyspace has the operands.
+    db.set_options(KeyspaceOptions::new().merge_operator(operator.clone())).unwrap();
+    let expiring = db.keyspace_or_create("expiring", options.clone()).unwrap();
+    (db.clone(), [expiring, db.keyspace("default").unwrap()])
+}
+
+impl World {
+    fn new(seed: u64) -> World {
+        let mut random = Random::new(seed);
+        let compaction = match random.below(3) {
+            0 => CompactionStrategy::Tiered { runs: 3, max_space_amp_percent: 400 },
+            n => CompactionStrategy::Leveled { l0_trigger: n + 1, ratio: 2, table_bytes: 4096 },
+        };
+        let format = ByLevel::all(["block", "plain"][random.below(2)].to_owned());
+        let options = KeyspaceOptions::new().compaction(compaction).block_bytes(256).format(format);
+        let operator: Arc<dyn MergeOperator> =
+            if random.below(2) == 0 { Arc::new(Append) } else { Arc::new(Apart) };
+        let env = SimEnv::new();
+        let (db, keyspaces) = open_store(&env, &options, &operator);
+        let (states, log, snapshots, open) = (vec![State::default()], Vec::new(), Vec::new(), Vec::new());
+        World { random, env, options, operator, db, keyspaces, states, log, snapshots, open, stamp: 0 }
+    }
+
+    fn state(&self) -> &State {
+        self.states.last().unwrap()
+    }
+
+    fn any_write(&mut self) -> Write {
+        self.stamp += 1;
+        Write::random(&mut self.random, self.stamp, self.env.now_millis())
+    }
+
+    fn written(&mut self, writes: &[Write]) {
+        self.states.push(self.state().with(writes));
+        self.log.extend_from_slice(writes);
+    }
+
+    fn write(&mut self, writes: &[Write]) {
+        let mut batch = WriteBatch::new();
+        writes.iter().for_each(|write| write.add_to(&self.keyspaces, &mut batch));
+        self.db.write(batch, Durability::Buffered).unwrap();
+        self.written(writes);
+    }
+
+    fn step(&mut self, tally: &mut Tally) {
+        let keyspace = self.random.below(2);
+        match self.random.below(200) {
+            0..=39 => {
+                let writes: Vec<Write> = (0..=self.random.below(3)).map(|_| self.any_write()).collect();
+                self.write(&writes);
+            }
+            40..=43 => {
+                let hot = key(self.random.below(3));
+                self.write(&(0..20u8).map(|n| Write::Merge(hot.clone(), vec![b'A' + n])).collect::<Vec<_>>());
+            }
+            44..=69 => self.check_reads(keyspace),
+            70..=159 => self.step_transaction(tally),
+            160..=169 => self.keyspaces[keyspace].flush().unwrap(),
+            170..=179 => drop(self.db.step_background().unwrap()),
+            180 => self.keyspaces[keyspace].compact(..).unwrap(),
+            181..=185 => self.env.advance(Duration::from_millis(self.random.below(40) as u64)),
+            186..=189 => self.snapshots.push((self.db.snapshot(), self.state().clone())),
+            190..=194 if !self.snapshots.is_empty() => {
+                self.snapshots.swap_remove(self.random.below(self.snapshots.len()));
+            }
+            195..=197 => {
+                let key = key(self.random.below(model::KEYS));
+                self.keyspaces[keyspace].ingest(|writer| writer.put(&key, "ingested")).unwrap();
+                self.written(&[Write::Put(keyspace, key, b"ingested".to_vec(), None)]);
+            }
+            198 => self.crash(tally),
+            _ => {}
+        }
+    }
+
+    fn step_transaction(&mut self, tally: &mut Tally) {
+        let which = self.random.below(3);
+        if which >= self.open.len() {
+            let (base, writes, savepoints, needed, touched) = Default::default();
+            self.open.push(Open { transaction: self.db.begin(), base, writes, savepoints, needed, touched });
+            return;
+        }
+        let mut open = self.open.swap_remove(which);
+        match self.random.below(20) {
+            0..=3 => self.get_in(&mut open),
+            4..=6 => self.scan_in(&mut open),
+            7..=12 => {
+                let write = self.any_write();
+                write.add_in(&self.keyspaces, &open.transaction);
+                open.writes.push(write);
+            }
+            13 => {
+                open.transaction.set_savepoint();
+                open.savepoints.push(open.writes.len());
+            }
+            14 => {
+                assert_eq!(open.transaction.rollback_to_savepoint().is_ok(), !open.savepoints.is_empty());
+                open.writes.truncate(open.savepoints.pop().unwrap_or(usize::MAX));
+            }
+            15 => {
+                self.stamp += 1;
+                let locked = open.transaction.lock(self.stamp.to_be_bytes());
+                if !self.check_outcome(&open, locked) {
+                    return;
+                }
+                open.base = Some((self.state().clone(), self.log.len()));
+            }
+            _ => return self.commit(open, tally),
+        }
+        self.open.push(open);
+    }
+
+    /// Checks the result of a commit or a lock. Returns whether it was a success.
+    fn check_outcome(&self, open: &Open, result: esker::Result<()>) -> bool {
+        let Some((base, since)) = &open.base else { return result.map(|()| true).unwrap() };
+        let now = self.env.now_millis();
+        match result {
+            Ok(()) => {
+                for read in &open.needed {
+                    assert_eq!(
+                        base.scan(read, now),
+                        self.state().scan(read, now),
+                        "a lost conflict on {read:?}"
+                    );
+                }
+                true
+            }
+            Err(Error::Conflict { .. }) => {
+                let meets = |write: &Write| open.touched.iter().any(|read| read.meets(&write.footprint()));
+                assert!(self.log[*since..].iter().any(meets), "a false conflict");
+                false
+            }
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    fn commit(&mut self, mut open: Open, tally: &mut Tally) {
+        let result = std::mem::replace(&mut open.transaction, self.db.begin()).commit();
+        if open.writes.is_empty() {
+            result.unwrap();
+        } else if self.check_outcome(&open, result) {
+            tally.commits_after_writes +=
+                u64::from(open.base.is_some_and(|(_, since)| since < self.log.len()));
+            self.written(&open.writes);
+        } else {
+            tally.conflicts += 1;
+        }
+    }
+
+    /// Kills the process or cuts the power, and opens the store again. Sometimes it is repaired without its MANIFEST first.
+    fn crash(&mut self, tally: &mut Tally) {
+        tally.compactions += self.db.stats().compactions;
+        let (is_kill, mode) = (self.random.below(2) == 0, CrashMode::Subset(self.random.next_u64()));
+        let is_repaired = is_kill && self.random.below(2) == 0 && !self.log.iter().any(Write::is_ingested);
+        if is_repaired {
+            self.write(&[Write::Put(EXPIRING, key(0), b"names the keyspace".to_vec(), None)]);
+            self.keyspaces[EXPIRING].flush().unwrap();
+        }
+        self.env = if is_kill { self.env.kill() } else { self.env.power_loss(mode) };
+        if is_repaired {
+            self.env.remove_file("store/CURRENT".as_ref()).unwrap();
+            for (path, _) in self.env.files().iter().filter(|(path, _)| path.contains("MANIFEST")) {
+                self.env.remove_file(path.as_ref()).unwrap();
+            }
+            esker::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
+        }
+        (self.snapshots, self.open) = Default::default();
+        (self.db, self.keyspaces) = open_store(&self.env, &self.options, &self.operator);
+        let now = self.env.now_millis();
+        let found = [EXPIRING, MERGED].map(|keyspace| self.walk(keyspace, None, true));
+        let matches = |state: &&State| (0..2).all(|n| state.scan(&Footprint::all(n), now) == found[n]);
+        let possible = if is_kill { 1 } else { self.states.len() };
+        let state = self.states.iter().rev().take(possible).find(matches);
+        self.states = vec![
+            state.unwrap_or_else(|| panic!("no such state (repaired: {is_repaired}): {found:?}")).clone(),
+        ];
+    }
+}
+
+#[test]
+fn every_answer_of_transactions_operands_and_expiries_is_the_models() {
+    let only = crate::number("ESKER_SEED");
+    let seeds =
+        only.map_or(0..crate::number("ESKER_TRANSACTION_SEEDS").unwrap_or(150), |seed| seed..seed + 1);
+    let mut tally = Tally::default();
+    for seed in seeds {
+        let run = || {
+            let mut world = World::new(seed);
+            (0..[150, 1000][seed as usize % 2]).for_each(|_| world.step(&mut tally));
+            world.crash(&mut tally);
+        };
+        assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).is_ok(), "ESKER_SEED={seed}");
+    }
+    println!("{tally:?}");
+    let Tally { commits_after_writes, conflicts, compactions } = tally;
+    assert!(only.is_some() || commits_after_writes.min(conflicts).min(compactions) > 500, "too tame a run");
+}

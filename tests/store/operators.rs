@@ -1,0 +1,127 @@
+//! Merge operators: what is recorded, what happens without the operator or when it fails, and how much work reads take.
+
+use esker::operator::{Append, Counter, MergeOperator, Set};
+use esker::testing::SimEnv;
+use esker::{Db, Error, Keyspace, KeyspaceOptions};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+fn open(env: &SimEnv) -> Db {
+    Db::builder().env(Arc::new(env.clone())).open("store").unwrap()
+}
+
+fn with(db: &Db, operator: Arc<dyn MergeOperator>) -> esker::Result<Keyspace> {
+    db.keyspace_or_create("merged", KeyspaceOptions::new().merge_operator(operator))
+}
+
+/// A counter of the program's own, which counts the operands that it is given.
+#[derive(Default)]
+struct Own(AtomicUsize);
+
+impl MergeOperator for Own {
+    fn name(&self) -> &str {
+        "own"
+    }
+
+    fn merge(&self, key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {
+        self.0.fetch_add(operands.len(), Relaxed);
+        Counter.merge(key, value, operands)
+    }
+}
+
+fn count(keyspace: &Keyspace, key: &str) -> Option<i64> {
+    keyspace.get(key).unwrap().and_then(Counter::decode)
+}
+
+fn entries(keyspace: &Keyspace) -> u64 {
+    keyspace.view().unwrap().tables().iter().map(|table| table.entries).sum()
+}
+
+#[test]
+fn any_program_can_use_a_keyspace_with_a_built_in_operator_and_none_can_replace_it() {
+    let env = SimEnv::new();
+    with(&open(&env), Arc::new(Counter)).unwrap().merge("k", Counter::encode(i64::MAX)).unwrap();
+    let db = open(&env);
+    let merged = db.keyspace("merged").unwrap();
+    merged.merge("k", Counter::encode(1)).unwrap();
+    assert_eq!(count(&merged, "k"), Some(i64::MIN));
+    let refused = with(&db, Arc::new(Append)).unwrap_err().to_string();
+    assert!(
+        refused.contains("has the operator `esker.counter`, and cannot take the operator `esker.append`"),
+        "{refused}"
+    );
+    assert_eq!(
+        merged.merge("k", "1").unwrap_err().to_string(),
+        "operand: a counter has 8 bytes, not 1; make them with `Counter::encode`"
+    );
+    let expiring = merged.put_expiring("k", "", std::time::Duration::ZERO);
+    assert!(matches!(expiring, Err(Error::Invalid { option: "expiry", .. })));
+}
+
+#[test]
+fn a_program_without_the_operator_loses_no_operand() {
+    let env = SimEnv::new();
+    let merged = with(&open(&env), Arc::new(Own::default())).unwrap();
+    merged.put("k", Counter::encode(10)).and(merged.put("plain", "value")).unwrap();
+    for key in ["k", "k", "deleted"] {
+        merged.merge(key, Counter::encode(1)).unwrap();
+    }
+    merged.delete_range("d".."e").unwrap();
+    drop(merged);
+    let db = open(&env);
+    let merged = db.keyspace("merged").unwrap();
+    merged.compact(..).unwrap();
+    assert!(matches!(merged.get("k"), Err(Error::Unmergeable { key, .. }) if key == b"k"));
+    assert!(matches!(merged.range(..).next(), Some(Err(Error::Unmergeable { .. }))));
+    assert!(merged.merge("k", "").unwrap_err().to_string().contains("needs the merge operator `own`"));
+    assert_eq!((merged.get("plain").unwrap().unwrap(), entries(&merged)), ("value".into(), 4));
+    with(&db, Arc::new(Own::default())).unwrap();
+    assert_eq!((count(&merged, "k"), count(&merged, "deleted")), (Some(12), None));
+    merged.compact(..).unwrap();
+    assert_eq!((count(&merged, "k"), entries(&merged)), (Some(12), 2));
+}
+
+#[test]
+fn a_value_that_the_operator_refuses_fails_only_the_reads_of_its_key() {
+    let merged = with(&open(&SimEnv::new()), Arc::new(Counter)).unwrap();
+    merged.put("bad", "text").unwrap();
+    for key in ["bad", "bad", "good"] {
+        merged.merge(key, Counter::encode(1)).unwrap();
+    }
+    merged.compact(..).unwrap();
+    let error = merged.get("bad").unwrap_err().to_string();
+    assert!(
+        error.starts_with("the operands of the key `bad` cannot be applied: a counter has 8 bytes, not 4"),
+        "{error}"
+    );
+    assert_eq!((count(&merged, "good"), entries(&merged)), (Some(1), 3));
+    merged.put("bad", Counter::encode(5)).unwrap();
+    assert_eq!(count(&merged, "bad"), Some(5));
+}
+
+#[test]
+fn a_counter_that_is_read_after_each_change_takes_linear_work() {
+    let own = Arc::new(Own::default());
+    let merged = with(&open(&SimEnv::new()), own.clone()).unwrap();
+    for n in 1..=5000 {
+        merged.merge("k", Counter::encode(1)).unwrap();
+        assert_eq!(count(&merged, "k"), Some(n));
+    }
+    assert!(own.0.load(Relaxed) < 5000 * 8);
+}
+
+#[test]
+fn a_set_is_the_same_wherever_its_operands_meet() {
+    let operands = [Set::insert("b"), Set::insert(""), Set::remove("a"), Set::insert("a"), Set::remove("b")];
+    for flushes in 0..1 << operands.len() {
+        let merged = with(&open(&SimEnv::new()), Arc::new(Set)).unwrap();
+        for (n, operand) in operands.iter().enumerate() {
+            merged.merge("k", operand).unwrap();
+            if flushes >> n & 1 == 1 {
+                merged.flush().unwrap();
+            }
+        }
+        assert_eq!(merged.get("k").unwrap().unwrap(), b"\0\x01a");
+        assert!(merged.merge("k", "member").is_err() && merged.merge("k", [1, 5, 0]).is_err());
+    }
+}

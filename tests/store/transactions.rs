@@ -1,0 +1,179 @@
+//! Transactions: locks, limits, long transactions, and commits that are awaited. The suite `model` checks their answers.
+
+use esker::testing::SimEnv;
+use esker::{Db, Durability, Error, KeyspaceOptions, TransactionOptions, WriteBatch, WriteOptions};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Barrier};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+fn open(env: &SimEnv) -> Db {
+    Db::builder().env(Arc::new(env.clone())).memory_budget(1 << 20).open("store").unwrap()
+}
+
+fn impatient() -> TransactionOptions {
+    TransactionOptions::new().timeout(Duration::from_millis(1))
+}
+
+#[test]
+fn a_lock_is_held_until_its_transaction_ends_in_any_way() {
+    let db = open(&SimEnv::new());
+    let is_free = || match db.begin_with(impatient()).lock("k") {
+        Err(Error::LockTimeout { key }) if key == b"k" => false,
+        other => other.map(|()| true).unwrap(),
+    };
+    let ends: [fn(esker::Transaction); 3] = [
+        drop,
+        |tx| tx.commit().unwrap(),
+        |tx| {
+            tx.put("k", "v").unwrap();
+            tx.commit().unwrap();
+        },
+    ];
+    for end in ends {
+        let holder = db.begin();
+        holder.lock("k").and_then(|()| holder.lock("k")).unwrap();
+        assert!(!is_free());
+        end(holder);
+        assert!(is_free());
+    }
+    let panics = || {
+        db.transaction(|tx| tx.lock("k").and_then(|()| tx.put("k", "lost")).map(|()| panic!("in the body")))
+    };
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(panics)).is_err());
+    assert!(is_free());
+    assert_eq!(db.get("k").unwrap().unwrap(), "v");
+}
+
+#[test]
+fn one_side_of_a_deadlock_is_told_and_the_other_goes_on() {
+    let (db, both) = (open(&SimEnv::new()), Barrier::new(2));
+    let run = |first, second| {
+        let tx = db.begin_with(TransactionOptions::new().timeout(Duration::MAX));
+        tx.lock(first).unwrap();
+        both.wait();
+        tx.lock(second)
+    };
+    let results = std::thread::scope(|scope| {
+        let other = scope.spawn(|| run("a", "b"));
+        [run("b", "a"), other.join().unwrap()]
+    });
+    assert!(
+        matches!(results, [Ok(()), Err(Error::Deadlock { .. })] | [Err(Error::Deadlock { .. }), Ok(())]),
+        "{results:?}"
+    );
+}
+
+#[test]
+fn a_range_that_is_open_across_a_lock_reads_its_rest_at_the_new_snapshot() {
+    let db = open(&SimEnv::new());
+    (0..9u8).for_each(|n| db.put([n], "old").unwrap());
+    let tx = db.begin();
+    let mut range = tx.range(..);
+    assert_eq!(range.nth(1).unwrap().unwrap().0, [1]);
+    db.put([2], "new").unwrap();
+    tx.lock("other").unwrap();
+    assert_eq!(range.next().unwrap().unwrap().1, "new");
+    db.put([0], "new").unwrap();
+    assert!(matches!(tx.lock("third"), Err(Error::Conflict { key, .. }) if key == [0]));
+}
+
+#[test]
+fn a_long_transaction_conflicts_only_with_writes_to_what_it_read() {
+    let db = open(&SimEnv::new());
+    let noise = || (0..15_000u32).for_each(|n| db.put(format!("noise/{n}"), "").unwrap());
+    let changes: [(fn(&Db) -> esker::Result<()>, bool); 5] = [
+        (|db| db.put("range0", ""), false),
+        (|db| db.put("key", ""), true),
+        (|db| db.put("range/phantom", ""), true),
+        (|db| db.delete_range("a".."l"), true),
+        (|db| db.delete_range("range/p".."s"), true),
+    ];
+    for (change, conflicts) in changes {
+        let tx = db.begin();
+        tx.get("key").and_then(|_| tx.put("sum", tx.prefix("range/").count().to_string())).unwrap();
+        // Another transaction makes the store keep the recent writes, which the noise then pushes out.
+        db.update("other", |_| db.put("noise", "").ok().map(|()| "")).unwrap();
+        change(&db).unwrap();
+        noise();
+        db.compact(..).unwrap();
+        assert_eq!(matches!(tx.commit(), Err(Error::Conflict { .. })), conflicts);
+    }
+}
+
+#[test]
+fn a_closure_that_always_conflicts_ends_with_the_conflict() {
+    let db = open(&SimEnv::new());
+    let result = db.transaction_with(impatient(), |tx| tx.get("k").and(db.put("k", "")).and(tx.put("l", "")));
+    assert!(result.unwrap_err().to_string().starts_with("another write changed `k` in keyspace `default`"));
+    assert!(!db.contains_key("l").unwrap());
+    assert_eq!(db.stats().snapshots, 0);
+}
+
+#[test]
+fn a_refused_write_leaves_the_rest_of_the_transaction() {
+    let (db, other) = (open(&SimEnv::new()), open(&SimEnv::new()));
+    let tx = db.begin();
+    tx.put("kept", "").unwrap();
+    assert!(matches!(tx.put(vec![0; 70_000], ""), Err(Error::KeyTooLong { .. })));
+    assert!(matches!(tx.put("large", vec![0; db.max_batch_bytes()]), Err(Error::BatchTooLarge { .. })));
+    assert!(matches!(tx.merge("k", ""), Err(Error::Invalid { option: "merge", .. })));
+    assert!(matches!(tx.put_in(&other, "k", ""), Err(Error::Invalid { option: "keyspace", .. })));
+    assert!(matches!(tx.range_in(&other, ..).next(), Some(Err(Error::Invalid { option: "keyspace", .. }))));
+    tx.commit().unwrap();
+    assert_eq!(db.range(..).map(|pair| pair.unwrap().0).collect::<Vec<_>>(), ["kept"]);
+}
+
+#[test]
+fn a_commit_has_the_durability_of_the_store_unless_no_keyspace_of_it_has_a_log() {
+    let env = SimEnv::new();
+    let db = Db::builder().env(Arc::new(env.clone())).durability(Durability::Synced).open("store").unwrap();
+    let cache = db.create_keyspace("cache", KeyspaceOptions::new().log(false)).unwrap();
+    assert!(cache.insert_if_absent("k", "").unwrap() && db.insert_if_absent("synced", "").unwrap());
+    let tx = db.begin();
+    tx.put("buffered", "").and_then(|()| tx.commit_with(WriteOptions::new(Durability::Buffered))).unwrap();
+    let after = open(&env.power_loss(esker::testing::CrashMode::LoseAll));
+    assert!(after.contains_key("synced").unwrap() && !after.contains_key("buffered").unwrap());
+}
+
+struct Flag(AtomicBool);
+
+impl Wake for Flag {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, SeqCst);
+    }
+}
+
+#[test]
+fn an_awaited_commit_wakes_its_task_with_the_result() {
+    for fails in [false, true] {
+        let env = SimEnv::new();
+        let (db, flag) = (open(&env), Arc::new(Flag(AtomicBool::new(false))));
+        let commit =
+            db.submit(WriteBatch::new().put("k", "v"), WriteOptions::new(Durability::Synced)).unwrap();
+        let (mut future, waker) = (std::pin::pin!(commit.into_future()), Waker::from(flag.clone()));
+        assert!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() && !flag.0.load(SeqCst));
+        if fails {
+            env.fail_from(env.calls(), esker::testing::Fault::Stop);
+        }
+        assert_eq!(db.step_background().is_err(), fails);
+        assert!(flag.0.load(SeqCst));
+        assert!(
+            matches!(future.poll(&mut Context::from_waker(&waker)), Poll::Ready(result) if result.is_err() == fails)
+        );
+    }
+}
+
+#[test]
+fn pages_stay_inside_of_their_prefix() {
+    let db = open(&SimEnv::new());
+    ["a", "p/1", "p/2", "p/3", "z"].into_iter().for_each(|key| db.put(key, "").unwrap());
+    let keys = |range: esker::Range| range.map(|pair| pair.unwrap().0).collect::<Vec<_>>();
+    assert_eq!(keys(db.prefix("p/").after("")), ["p/1", "p/2", "p/3"]);
+    assert_eq!(keys(db.prefix("p/").after("p/1").before("zz")), ["p/2", "p/3"]);
+    assert!(keys(db.prefix("p/").after("q")).is_empty() && keys(db.prefix("p/").before("b")).is_empty());
+    let mut begun = db.range(..);
+    begun.nth(1).and(begun.next_back()).unwrap().unwrap();
+    assert_eq!(keys(begun.after("a")), ["p/2", "p/3"]);
+}
