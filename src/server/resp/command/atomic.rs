@@ -1,21 +1,29 @@
 //! Which commands need a compare-and-set on a linearizable keyspace, and how one of them runs on a workspace.
 
-use super::{Command, KeyAccess, strings};
+use super::{KeyAccess, strings};
 use crate::resp::context::{CommandContext, CommandResult};
 use crate::resp::linearizable::Linearizable;
 use crate::resp::parse::Args;
 use crate::resp::reply::Reply;
 use esker_cluster::consensus::Group;
 
-/// Whether a command is more than separate reads or blind writes. These go to the node as in other keyspaces.
-pub(super) fn is_needed(command: &Command, args: Args<'_>) -> bool {
+/// The selected keyspace, if it is linearizable and the command needs a compare-and-set. Separate reads and blind writes need none:
+/// they go to the node as in other keyspaces.
+///
+/// The cheapest check comes first: the command, then the keyspace, then the arguments.
+pub(super) fn keyspace_for(context: &CommandContext<'_>, args: Args<'_>) -> Option<Linearizable> {
+    let command = context.command;
+    let keyspace = || Linearizable::of(context);
     let is_one_group = || Group::of_all(command.keys_of(args)).is_some();
     match command.name {
-        "set" => !strings::is_blind_set(args),
+        "set" => keyspace().filter(|_| !strings::is_blind_set(args)),
         // Libraries send these for any keys. Across hash tags, each key is a request of its own.
-        "del" | "unlink" => is_one_group(),
-        "exists" | "mget" | "mset" | "touch" => command.keys_of(args).nth(1).is_some() && is_one_group(),
-        _ => command.access == KeyAccess::ReadModifyWrite || command.runs_script(),
+        "del" | "unlink" => keyspace().filter(|_| is_one_group()),
+        "exists" | "mget" | "mset" | "touch" => {
+            keyspace().filter(|_| command.keys_of(args).nth(1).is_some() && is_one_group())
+        }
+        _ if command.access == KeyAccess::ReadModifyWrite || command.runs_script() => keyspace(),
+        _ => None,
     }
 }
 

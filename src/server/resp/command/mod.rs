@@ -32,7 +32,6 @@ pub(crate) use transactions::{abort_on_error, check_atomic, is_allowed as is_all
 
 use super::context::{CommandContext, CommandResult};
 use super::error_reply::ErrorReply;
-use super::linearizable::Linearizable;
 use super::parse::Args;
 use super::session::Session;
 use crate::server::Server;
@@ -189,9 +188,7 @@ pub(crate) fn run(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     if context.command.access != KeyAccess::None && context.database()?.is_absent() {
         return absent_database::run_on_absent(context, args);
     }
-    if atomic::is_needed(context.command, args)
-        && let Some(keyspace) = Linearizable::of(context)
-    {
+    if let Some(keyspace) = atomic::keyspace_for(context, args) {
         return atomic::run(keyspace, context, args);
     }
     (context.command.run)(context, args)
