@@ -5,6 +5,7 @@ use super::cursors::ScanPositions;
 use super::expiry::RESERVED_SUFFIXES;
 use super::plain::PlainKeyspace;
 use super::replicated::ReplicatedKeyspace;
+use super::waiters::Waiters;
 use crate::node::NodeHandle;
 use esker::{Db, Durability};
 use esker_cluster::store::is_internal;
@@ -109,6 +110,8 @@ pub(crate) struct Databases {
     on_demand: Vec<Database>,
     /// Where scans of plain keyspaces continue.
     pub(crate) scan_positions: ScanPositions,
+    /// The clients that wait for an element of a list.
+    pub(crate) waiters: Arc<Waiters>,
 }
 
 /// Why the databases cannot be opened.
@@ -169,7 +172,7 @@ impl Databases {
         let on_demand = numbers
             .map(|(first, number)| Database { on_demand: true, ..served(format!("{first}.{number}"), None) })
             .collect();
-        Ok(Databases { list, on_demand, scan_positions: ScanPositions::default() })
+        Ok(Databases { list, on_demand, scan_positions: ScanPositions::default(), waiters: Arc::default() })
     }
 
     /// The database with this number.

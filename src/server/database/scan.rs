@@ -3,6 +3,7 @@
 use super::cursors::{ScanPosition, ScanPositions, hash_bits};
 use super::glob::Glob;
 use super::plain::PlainKeyspace;
+use super::value::type_name;
 use esker::ReadOptions;
 use std::ops::ControlFlow;
 
@@ -14,6 +15,8 @@ pub(crate) struct ScanFilter {
     pub(crate) pattern: Option<Glob>,
     /// How many keys a page looks at, including those that do not match.
     pub(crate) count: usize,
+    /// The name of the type that the values must have, in any case.
+    pub(crate) type_name: Option<Vec<u8>>,
 }
 
 impl ScanFilter {
@@ -24,6 +27,11 @@ impl ScanFilter {
 
     pub(crate) fn is_wanted(&self, key: &[u8]) -> bool {
         self.pattern.as_ref().is_none_or(|glob| glob.matches(key))
+    }
+
+    /// Whether a value has the wanted type.
+    pub(crate) fn is_wanted_value(&self, value: &[u8]) -> bool {
+        self.type_name.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(type_name(value).as_bytes()))
     }
 }
 
@@ -106,6 +114,13 @@ impl PlainKeyspace {
             }
             ControlFlow::Continue(())
         })?;
+        if wanted.type_name.is_some() {
+            for key in std::mem::take(&mut keys) {
+                if self.get(&key)?.is_some_and(|stored| wanted.is_wanted_value(&stored.value)) {
+                    keys.push(key);
+                }
+            }
+        }
         Ok((keys, next))
     }
 
@@ -171,7 +186,7 @@ mod tests {
         keyspace: &PlainKeyspace,
         mut between: impl FnMut(usize, ScanPositions) -> ScanPositions,
     ) -> BTreeMap<Vec<u8>, usize> {
-        let wanted = ScanFilter { pattern: None, count: 7 };
+        let wanted = ScanFilter { pattern: None, count: 7, type_name: None };
         let (mut seen, mut position) = (BTreeMap::new(), ScanPosition::Start);
         let mut positions = ScanPositions::default();
         for number in 0.. {

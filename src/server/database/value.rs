@@ -1,5 +1,6 @@
 //! What a key holds, and how commands change it.
 
+use super::list::is_list;
 use esker::Slice;
 use std::borrow::Cow;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -7,6 +8,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// The current time in the unit of expiries: milliseconds since 1970 by the system's clock.
 pub(crate) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// The type of a stored value, as `TYPE` names it.
+pub(crate) fn type_name(value: &[u8]) -> &'static str {
+    if is_list(value) { "list" } else { "string" }
 }
 
 /// A value and its expiry. Expired values are never returned as a `StoredValue`.

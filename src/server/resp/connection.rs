@@ -164,7 +164,7 @@ impl Connection {
     /// Runs the requests that were received, and sends the replies. Returns why the connection ends, if it does.
     async fn serve_pipeline(&mut self) -> Option<End> {
         let mut pipeline = self.pipeline.take()?;
-        let began = Instant::now();
+        let mut began = Instant::now();
         loop {
             // If replies are waiting to be sent, this does not wait for memory, because sending them frees some.
             if pipeline.output.is_empty() {
@@ -221,6 +221,13 @@ impl Connection {
                     };
                     pipeline.resume(keys, &self.server, &mut self.session);
                 }
+                Pause::Blocked => {
+                    if let Some(end) = self.wait_while_blocked(&mut pipeline).await {
+                        return Some(end);
+                    }
+                    // The wait does not count as latency.
+                    began = Instant::now();
+                }
                 Pause::InputEmpty => break,
                 Pause::Close => return Some(End::Closed),
                 Pause::ProtocolError(error) => {
@@ -241,6 +248,43 @@ impl Connection {
             self.record_held_bytes(pipeline.held_bytes());
             self.pipeline = Some(pipeline);
         }
+        None
+    }
+
+    /// Waits until a blocked command is to run again. Receives in the meantime, so that no element is popped for a client that has
+    /// left.
+    async fn wait_while_blocked(&mut self, pipeline: &mut Pipeline) -> Option<End> {
+        let (client, limit) = (self.session.client.clone(), self.server.limits.request);
+        let why = loop {
+            if self.is_disconnected() || client.is_killed() {
+                return Some(End::Closed);
+            }
+            if self.server.clients.is_stopping() {
+                break "the server is stopping; connect again".to_owned();
+            }
+            if pipeline.bytes_behind() > limit {
+                break format!(
+                    "the requests behind this one take more than the {limit} bytes that max-request-bytes allows; send them on \
+                     another connection"
+                );
+            }
+            if self.server.client_memory.is_tight() {
+                pipeline.shrink();
+            }
+            self.record_held_bytes(pipeline.held_bytes());
+            let wait = self.session.blocking.wait.as_ref()?;
+            tokio::select! {
+                biased;
+                len = poll_fn(|cx| poll_append(&mut self.stream, cx, &mut pipeline.input)) => match len {
+                    Ok(0) | Err(_) => return Some(End::Closed),
+                    Ok(len) => self.server.metrics.bytes_in.add(len as u64),
+                },
+                () = client.notified() => {}
+                () = wait.next_attempt() => return None,
+            }
+        };
+        let error = ErrorReply::new(format!("UNBLOCKED nothing was popped: {why}"));
+        pipeline.resume(Err(error), &self.server, &mut self.session);
         None
     }
 
@@ -373,6 +417,16 @@ impl Connection {
             () = wait_until_killed(&self.session.client) => Err(End::Closed),
         }
     }
+}
+
+/// Appends bytes that have arrived to `input`, and returns their number. It is 0 if the client has closed the connection.
+fn poll_append(stream: &mut Stream, cx: &mut Context<'_>, input: &mut Vec<u8>) -> Poll<io::Result<usize>> {
+    RECEIVED.with_borrow_mut(|received| {
+        let mut buffer = ReadBuf::new(received);
+        ready!(Pin::new(stream).poll_read(cx, &mut buffer))?;
+        input.extend_from_slice(buffer.filled());
+        Poll::Ready(Ok(buffer.filled().len()))
+    })
 }
 
 /// Waits until the client is killed. If the notification is that the server stops, this passes it on to the next wait, that of

@@ -16,7 +16,10 @@ use super::replicated::FetchedKeys;
 use super::reply::Reply;
 use super::session::Session;
 use super::writes::PipelineWrites;
-use crate::database::{Change, Database, Expiry, PlainKeyspace, ServedKeyspace, StoredValue, Workspace};
+use crate::database::{
+    Change, Database, Expiry, PlainKeyspace, STRING_LIKE_LIST, ServedKeyspace, StoredValue, Workspace,
+    is_list,
+};
 use crate::server::Server;
 use esker_cluster::store::MAX_USER_KEY_LEN;
 use std::borrow::Cow;
@@ -58,6 +61,8 @@ pub(crate) enum Completion {
     SentToNode,
     /// It has done nothing, and must run again once all earlier commands are answered.
     RunAgain,
+    /// It has found no element, and must run again after the wait that the session holds.
+    Blocked,
 }
 
 /// What a command returns.
@@ -75,6 +80,11 @@ pub(crate) struct CommandContext<'a> {
     pub(crate) keeps_ttl: bool,
     /// The keys as the commands of a transaction or script see them. If this is set, the store is neither read nor written.
     pub(crate) workspace: Option<&'a mut Workspace>,
+}
+
+/// Refuses a string that would be read as a list.
+fn refuse_list(value: &[u8]) -> Result<(), ErrorReply> {
+    if is_list(value) { Err(ErrorReply::new(format!("ERR {STRING_LIKE_LIST}"))) } else { Ok(()) }
 }
 
 impl<'a> CommandContext<'a> {
@@ -159,14 +169,20 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    /// Writes pairs without a read, and replies OK. On a single copy all of them become visible atomically.
+    /// Refuses a string that is over the limits, or that would be read as a list.
+    pub(crate) fn check_string(&self, key: &[u8], value: &[u8]) -> Result<(), ErrorReply> {
+        self.check_pair(key, value.len())?;
+        refuse_list(value)
+    }
+
+    /// Writes strings without a read, and replies OK. On a single copy all of them become visible atomically.
     pub(crate) fn put<'k>(
         &mut self,
         pairs: impl Iterator<Item = (&'k [u8], &'k [u8])> + Clone,
         expiry: Expiry,
     ) -> CommandResult {
         for (key, value) in pairs.clone() {
-            self.check_pair(key, value.len())?;
+            self.check_string(key, value)?;
         }
         if let Some(workspace) = &mut self.workspace {
             pairs.for_each(|(key, value)| workspace.apply(key, Change::Put(Cow::Borrowed(value), expiry)));
@@ -211,6 +227,15 @@ impl<'a> CommandContext<'a> {
         decide: impl FnOnce(Option<&StoredValue>) -> Result<(Change<'v>, R), ErrorReply>,
         answer: impl FnOnce(R, &mut Reply<'_>),
     ) -> CommandResult {
+        let command = self.command;
+        let decide = |stored: Option<&StoredValue>| {
+            let (change, result) = decide(stored)?;
+            match &change {
+                Change::Put(value, _) if command.group != "list" => refuse_list(value)?,
+                _ => {}
+            }
+            Ok::<_, ErrorReply>((change, result))
+        };
         if let Some(workspace) = self.workspace.as_deref() {
             let (change, result) = decide(workspace.get(key))?;
             if let Change::Put(value, _) = &change {

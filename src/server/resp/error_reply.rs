@@ -13,6 +13,8 @@ impl ErrorReply {
     pub(crate) const NOT_AN_INTEGER: ErrorReply =
         ErrorReply(Cow::Borrowed("ERR value is not an integer or out of range"));
     pub(crate) const NOT_A_FLOAT: ErrorReply = ErrorReply(Cow::Borrowed("ERR value is not a valid float"));
+    pub(crate) const WRONG_TYPE: ErrorReply =
+        ErrorReply(Cow::Borrowed("WRONGTYPE Operation against a key holding the wrong kind of value"));
     pub(crate) const NO_AUTH: ErrorReply = ErrorReply(Cow::Borrowed("NOAUTH Authentication required."));
 
     pub(crate) const STOPPING: ErrorReply = ErrorReply(Cow::Borrowed(

@@ -2,8 +2,9 @@
 
 use super::error_reply::ErrorReply;
 use super::node_requests::NodeResponses;
-use super::replicated::{unexpected, written};
+use super::replicated::{found, single_value, unexpected, written};
 use super::reply::Reply;
+use crate::config::Siblings;
 use crate::database::{
     Glob, ReplicatedKeyspace, ScanFilter, ScanPage, ScanPosition, cursor_bits, first_token, now_ms,
 };
@@ -21,6 +22,9 @@ const PAGE: usize = 1000;
 /// How many deleted and expired records one call of `SCAN` may skip, in addition to `COUNT`. After that the call returns,
 /// possibly without keys, and the client continues from there.
 const PASSED_OVER: usize = 20_000;
+
+/// How many values `SCAN` with `TYPE` reads at the same time.
+const VALUES_AT_ONCE: usize = 32;
 
 /// How long the nodes may take to find and delete all records of a keyspace.
 const CLEARING: Duration = Duration::from_secs(60);
@@ -93,7 +97,30 @@ impl KeyScan {
             (from, limit) = (at, PAGE);
         };
         keys.retain(|key: &Slice| wanted.is_wanted(key));
+        if wanted.type_name.is_some() {
+            keys = self.of_wanted_type(&keys, &wanted).await?;
+        }
         Ok(ScanPage { keys: keys.iter().map(|key| key.to_vec()).collect(), next })
+    }
+
+    /// Reads the values of these keys, and returns the keys whose newest value has the wanted type.
+    async fn of_wanted_type(&self, keys: &[Slice], wanted: &ScanFilter) -> Result<Vec<Slice>, ErrorReply> {
+        let read = |key: &Slice| {
+            self.keyspace.request(self.id, Operation::Get { key: key.clone(), context: None }, self.read)
+        };
+        let mut kept = Vec::new();
+        for keys in keys.chunks(VALUES_AT_ONCE) {
+            let reads = keys.iter().map(read).collect();
+            let responses = NodeResponses::request(&self.keyspace.node, reads, HashMap::new());
+            responses.wait_all().await;
+            for (key, response) in keys.iter().zip(std::iter::from_fn(|| responses.take_next())) {
+                let stored = single_value(found(response)?.0, Siblings::Newest)?;
+                if stored.is_some_and(|stored| wanted.is_wanted_value(&stored.value)) {
+                    kept.push(key.clone());
+                }
+            }
+        }
+        Ok(kept)
     }
 
     /// Passes keys to `visit` until it returns `false`.

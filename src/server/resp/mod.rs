@@ -4,6 +4,7 @@
 //! Each connection is a task. [`pipeline`] has the buffers of a connection that is being served; idle connections have none.
 
 mod access;
+mod blocking;
 mod client_memory;
 mod clients;
 mod command;

@@ -38,6 +38,8 @@ pub(crate) enum Pause {
     ReadPending(PendingRead),
     /// The last command must run again once all commands before it are answered.
     RunAgain,
+    /// The last command must run again after the wait that the session holds.
+    Blocked,
     /// The connection ends after these replies.
     Close,
     /// The input is not a request. The connection ends.
@@ -77,6 +79,11 @@ impl Pipeline {
         self.input.len() == self.start && self.output.is_empty()
     }
 
+    /// Bytes that were received after the request that must run again.
+    pub(crate) fn bytes_behind(&self) -> usize {
+        self.input.len().saturating_sub(self.start + self.rerun_len)
+    }
+
     /// Bytes that its buffers take.
     pub(crate) fn held_bytes(&self) -> usize {
         self.input.capacity() + self.output.capacity() + self.node_requests.merged().len()
@@ -110,6 +117,11 @@ impl Pipeline {
                             self.start = start;
                             self.rerun_len = len;
                             break Pause::ReadPending(read);
+                        }
+                        Completion::Blocked => {
+                            self.start = start;
+                            self.rerun_len = len;
+                            break Pause::Blocked;
                         }
                         Completion::RunAgain => {
                             self.start = start;
@@ -184,7 +196,8 @@ impl Pipeline {
         session.resume = Resume::Again;
         self.last_command = index.unwrap_or(COMMANDS.len());
         // A command that must run again is counted when it does.
-        if !matches!(completion, Completion::ReadPending(_) | Completion::RunAgain) {
+        if !matches!(completion, Completion::ReadPending(_) | Completion::RunAgain | Completion::Blocked) {
+            session.blocking.end_command(&server.databases.waiters);
             self.count(server, self.last_command, failed);
             // A reply that comes later is counted when it exists.
             self.answered +=
@@ -238,6 +251,7 @@ impl Pipeline {
         if session.transaction.is_open() {
             session.transaction = Transaction::default();
         }
+        session.blocking.end_command(&server.databases.waiters);
         self.start += self.rerun_len;
         self.count(server, self.last_command, reply.is_err());
         self.add_reply(reply, session);

@@ -110,7 +110,8 @@ fn not_atomic(name: &str) -> ErrorReply {
     ))
 }
 
-/// Commands that would give wrong results if another client wrote between their read and their write.
+/// Commands that would give wrong results if another client wrote between their read and their write. The same holds for all
+/// commands that change a list.
 const ATOMIC_COMMANDS: [&str; 16] = [
     "append",
     "copy",
@@ -400,7 +401,7 @@ impl CommandContext<'_> {
         decide: impl FnOnce(&[Option<StoredValue>]) -> Result<(Vec<Change<'v>>, R), ErrorReply>,
         answer: impl FnOnce(R, &mut Reply<'_>),
     ) -> CommandResult {
-        if ATOMIC_COMMANDS.contains(&self.command.name) && !self.keeps_ttl {
+        if self.command.group == "list" || ATOMIC_COMMANDS.contains(&self.command.name) && !self.keeps_ttl {
             return Err(not_atomic(self.command.name));
         }
         let Some(fetched) = fetched.filter(|fetched| fetched.stored_values.len() == keys.len()) else {

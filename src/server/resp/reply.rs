@@ -135,6 +135,11 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
+    /// Whether the output from this length on is a null in place of an array.
+    pub(crate) fn is_null_array_from(&self, len: usize) -> bool {
+        matches!(self.out.get(len..), Some(b"_\r\n" | b"*-1\r\n"))
+    }
+
     /// The header of an array. `count` replies must follow.
     pub(crate) fn array(&mut self, count: usize) {
         self.count(b'*', count);

@@ -1,6 +1,7 @@
 //! [`Session`]: the state of a connection between commands.
 
 use super::access::{Access, User};
+use super::blocking::Blocking;
 use super::clients::Client;
 use super::context::Resume;
 use super::parse::Limits;
@@ -42,6 +43,7 @@ pub(crate) struct Session {
     /// What the keys of a command hold, if the command had to wait for that. The command takes this when it runs again.
     pub(crate) resume: Resume,
     pub(crate) transaction: Transaction,
+    pub(crate) blocking: Blocking,
 }
 
 impl Session {
@@ -58,6 +60,7 @@ impl Session {
             acks: Arc::default(),
             resume: Resume::Again,
             transaction: Transaction::default(),
+            blocking: Blocking::default(),
         };
         session.reset(server);
         session

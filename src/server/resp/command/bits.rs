@@ -1,6 +1,7 @@
 //! Commands on the bits of a value: `SETBIT`, `GETBIT` and `BITCOUNT`.
 
 use super::arguments::{integer, is, parse_integer};
+use super::strings::string;
 use crate::database::{Change, Expiry};
 use crate::resp::context::{CommandContext, CommandResult};
 use crate::resp::error_reply::ErrorReply;
@@ -25,7 +26,7 @@ pub(super) fn setbit(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
     context.modify(
         args.get(1),
         |stored| {
-            let mut bytes = stored.map_or(Vec::new(), |stored| stored.value.to_vec());
+            let mut bytes = string(stored)?.unwrap_or_default().to_vec();
             bytes.resize(bytes.len().max(at + 1), 0);
             let before = bytes.get(at).is_some_and(|byte| byte & bit != 0);
             if let Some(byte) = bytes.get_mut(at) {
@@ -40,7 +41,7 @@ pub(super) fn setbit(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 pub(super) fn getbit(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (at, bit) = locate(args.get(2))?;
     context.read(args.get(1), move |stored, reply| {
-        reply.flag(stored.and_then(|stored| stored.value.get(at)).is_some_and(|byte| byte & bit != 0));
+        reply.flag(string(stored)?.and_then(|value| value.get(at)).is_some_and(|byte| byte & bit != 0));
         Ok(())
     })
 }
@@ -73,7 +74,7 @@ fn range(options: &[Vec<u8>], bytes: usize) -> Result<Option<(usize, usize)>, Er
 pub(super) fn bitcount(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let options: Vec<Vec<u8>> = args.from(2).iter().map(<[u8]>::to_vec).collect();
     context.read(args.get(1), move |stored, reply| {
-        let value = stored.map_or(&[][..], |stored| &stored.value);
+        let value = string(stored)?.unwrap_or_default();
         // As in Redis, wrong options are an error only if the key exists.
         let range = if stored.is_some() { range(&options, value.len())? } else { None };
         let Some((first, last)) = range else {

@@ -2,6 +2,7 @@
 
 use super::arguments::{integer, parse_integer};
 use super::long_double::LongDouble;
+use super::strings::string;
 use crate::database::{Change, Expiry};
 use crate::resp::context::{CommandContext, CommandResult};
 use crate::resp::error_reply::ErrorReply;
@@ -12,9 +13,9 @@ fn add(context: &mut CommandContext<'_>, key: &[u8], difference: i64) -> Command
     context.modify(
         key,
         |stored| {
-            let before = match stored {
+            let before = match string(stored)? {
                 None => 0,
-                Some(stored) => parse_integer(&stored.value).ok_or(ErrorReply::NOT_AN_INTEGER)?,
+                Some(text) => parse_integer(text).ok_or(ErrorReply::NOT_AN_INTEGER)?,
             };
             let sum = before
                 .checked_add(difference)
@@ -47,7 +48,7 @@ pub(super) fn incrbyfloat(context: &mut CommandContext<'_>, args: Args<'_>) -> C
     context.modify(
         args.get(1),
         |stored| {
-            let before = stored.map_or(Ok(LongDouble::ZERO), |stored| fraction(&stored.value))?;
+            let before = string(stored)?.map_or(Ok(LongDouble::ZERO), fraction)?;
             let sum = before.plus(fraction(args.get(2))?);
             if sum.is_infinite() {
                 return Err(ErrorReply::fixed("ERR increment would produce NaN or Infinity"));

@@ -1,7 +1,7 @@
 //! Commands that work on keys, whatever their values are: `DEL`, `EXISTS`, `TYPE`, `FLUSHDB` and the like.
 
 use super::arguments::is;
-use crate::database::{ReplicatedKeyspace, ServedKeyspace, hash};
+use crate::database::{ReplicatedKeyspace, ServedKeyspace, hash, type_name};
 use crate::resp::context::{CommandContext, CommandResult, Completion};
 use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;
@@ -38,7 +38,7 @@ pub(super) fn exists(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 
 pub(super) fn type_of(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     context.read(args.get(1), |stored, reply| {
-        reply.simple(if stored.is_some() { "string" } else { "none" });
+        reply.simple(stored.map_or("none", |stored| type_name(&stored.value)));
         Ok(())
     })
 }

@@ -7,6 +7,7 @@ mod absent_database;
 mod arguments;
 mod atomic;
 mod bits;
+mod blocking_pop;
 mod client;
 mod cluster;
 mod connection;
@@ -14,6 +15,7 @@ mod counters;
 mod expiry;
 mod introspection;
 mod keys;
+mod lists;
 mod long_double;
 mod object;
 mod rename;
@@ -185,6 +187,14 @@ pub(crate) fn run(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     if transactions::queues(context) {
         return transactions::queue(context, args);
     }
+    if blocking_pop::waits(context.command) {
+        return blocking_pop::run(context, args);
+    }
+    run_once(context, args)
+}
+
+/// Runs a command in the way that the selected database needs.
+fn run_once(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     if context.command.access != KeyAccess::None && context.database()?.is_absent() {
         return absent_database::run_on_absent(context, args);
     }

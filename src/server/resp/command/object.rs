@@ -2,6 +2,7 @@
 
 use super::arguments::{integer, is, parse_integer};
 use super::subcommands::{Subcommands, subcommand};
+use crate::database::is_list;
 use crate::resp::context::{CommandContext, CommandResult, Completion};
 use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;
@@ -14,6 +15,7 @@ const EMBEDDED: usize = 44;
 /// The encoding that Redis would report for this value.
 fn encoding(value: &[u8]) -> &'static [u8] {
     match value {
+        value if is_list(value) => b"quicklist",
         value if parse_integer(value).is_some() => b"int",
         value if value.len() <= EMBEDDED => b"embstr",
         _ => b"raw",

@@ -42,6 +42,7 @@ fn put_under(
         }
         _ => (vec![Change::None, Change::None], Moved::NoSource),
     };
+    context.wake_later(keys.get(1));
     context.modify_many(keys.iter().take(2), decide, answer)
 }
 

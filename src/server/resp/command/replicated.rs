@@ -1,7 +1,7 @@
 //! `EK.GET`, `EK.SET`, `EK.DEL` and `EK.LEVEL`: access to causal contexts, siblings and consistency levels.
 
 use super::arguments::is;
-use crate::database::{ReplicatedKeyspace, ServedKeyspace};
+use crate::database::{ReplicatedKeyspace, ServedKeyspace, is_list};
 use crate::resp::context::{CommandContext, CommandResult, Completion};
 use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;
@@ -95,6 +95,9 @@ pub(super) fn get(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     context.send_to_node(&keyspace, request, move |response, reply| {
         let token = pending.map(|pending| pending.after(&response));
         let (versions, context) = found(response)?;
+        if versions.iter().any(|version| is_list(&version.value)) {
+            return Err(ErrorReply::WRONG_TYPE);
+        }
         show(token, &versions, &context, bound_to, reply);
         Ok(())
     })
@@ -105,7 +108,7 @@ fn write(context: &mut CommandContext<'_>, key: &[u8], change: Change, options: 
     let keyspace = replicated(context)?;
     let options = self::options(options)?;
     if let Change::Put { value, .. } = &change {
-        context.check_pair(key, value.len())?;
+        context.check_string(key, value)?;
     }
     let id = CommandContext::replicated_id(&keyspace)?;
     let (key, level) = (Slice::copy_from(key), options.level.unwrap_or(context.session.levels.write));

@@ -20,8 +20,7 @@ fn number(text: &[u8]) -> Option<u64> {
 
 pub(super) fn scan(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let cursor = number(args.get(1)).ok_or(ErrorReply::fixed("ERR invalid cursor"))?;
-    let mut wanted = ScanFilter { pattern: None, count: DEFAULT_COUNT };
-    let mut strings = true;
+    let mut wanted = ScanFilter { pattern: None, count: DEFAULT_COUNT, type_name: None };
     let mut rest = args.from(2).iter();
     while let Some(word) = rest.next() {
         let value = rest.next().ok_or(ErrorReply::SYNTAX)?;
@@ -31,16 +30,16 @@ pub(super) fn scan(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
             let count = usize::try_from(integer(value)?).ok().filter(|count| *count > 0);
             wanted.count = count.ok_or(ErrorReply::SYNTAX)?.min(MAX_COUNT);
         } else if is(word, "TYPE") {
-            strings = is(value, "string");
+            wanted.type_name = Some(value.to_vec());
         } else {
             return Err(ErrorReply::SYNTAX);
         }
     }
     let position = ScanPosition::of(cursor);
-    let answer = move |page: ScanPage, reply: &mut Reply<'_>| {
+    let answer = |page: ScanPage, reply: &mut Reply<'_>| {
         reply.array(2);
         reply.bulk(page.next.number().to_string().as_bytes());
-        keys_answer(if strings { &page.keys } else { &[] }, reply);
+        keys_answer(&page.keys, reply);
     };
     context.flush_writes();
     if let ServedKeyspace::Replicated(keyspace) = context.keyspace()? {

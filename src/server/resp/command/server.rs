@@ -229,9 +229,10 @@ fn server_section(server: &Server, text: &mut String) {
 fn clients_section(server: &Server, text: &mut String) {
     let _ = write!(
         text,
-        "connected_clients:{}\r\nmaxclients:{}\r\nblocked_clients:0\r\n",
+        "connected_clients:{}\r\nmaxclients:{}\r\nblocked_clients:{}\r\n",
         server.clients.count(),
-        server.config.max_clients
+        server.config.max_clients,
+        server.databases.waiters.count()
     );
 }
 

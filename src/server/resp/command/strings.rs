@@ -1,7 +1,7 @@
 //! Commands on string values: `GET`, `SET` and the like.
 
 use super::arguments::{TimeUnit, integer, is};
-use crate::database::{Change, Expiry, StoredValue, now_ms};
+use crate::database::{Change, Expiry, StoredValue, is_list, now_ms};
 use crate::resp::context::{CommandContext, CommandResult, Completion};
 use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;
@@ -12,9 +12,17 @@ fn value(stored: Option<&StoredValue>) -> Option<&[u8]> {
     stored.map(|stored| stored.value.as_bytes())
 }
 
+/// The string that a key holds. A list is an error.
+pub(super) fn string(stored: Option<&StoredValue>) -> Result<Option<&[u8]>, ErrorReply> {
+    match value(stored) {
+        Some(value) if is_list(value) => Err(ErrorReply::WRONG_TYPE),
+        value => Ok(value),
+    }
+}
+
 pub(super) fn get(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     context.read(args.get(1), |stored, reply| {
-        reply.optional(value(stored));
+        reply.optional(string(stored)?);
         Ok(())
     })
 }
@@ -100,6 +108,9 @@ pub(super) fn set(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     context.modify(
         key,
         |stored| {
+            if options.answer_old || options.compared.is_some() {
+                string(stored)?;
+            }
             let wanted = options.allows(stored);
             let change = if wanted { Change::Put(Cow::Borrowed(value), expiry) } else { Change::None };
             Ok((change, (wanted, stored.cloned())))
@@ -150,7 +161,10 @@ fn answer_old(old: Option<StoredValue>, reply: &mut Reply<'_>) {
 pub(super) fn getset(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     context.modify(
         args.get(1),
-        |stored| Ok((Change::Put(Cow::Borrowed(args.get(2)), Expiry::Never), stored.cloned())),
+        |stored| {
+            string(stored)?;
+            Ok((Change::Put(Cow::Borrowed(args.get(2)), Expiry::Never), stored.cloned()))
+        },
         answer_old,
     )
 }
@@ -158,7 +172,7 @@ pub(super) fn getset(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 pub(super) fn getdel(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     context.modify(
         args.get(1),
-        |stored| Ok((if stored.is_some() { Change::Delete } else { Change::None }, stored.cloned())),
+        |stored| Ok((if string(stored)?.is_some() { Change::Delete } else { Change::None }, stored.cloned())),
         answer_old,
     )
 }
@@ -171,6 +185,7 @@ pub(super) fn getex(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
     context.modify(
         args.get(1),
         |stored| {
+            string(stored)?;
             // As in Redis, a wrong expiry is an error only if the key exists.
             let Some(stored) = stored else { return Ok((Change::None, None)) };
             let change = match options.expiry("getex")? {
@@ -195,7 +210,8 @@ pub(super) fn mget(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
             )));
         }
         reply.array(stored_values.len());
-        stored_values.iter().for_each(|stored| reply.optional(value(stored.as_ref())));
+        // As in Redis, a list counts as absent.
+        stored_values.iter().for_each(|stored| reply.optional(string(stored.as_ref()).unwrap_or_default()));
         Ok(())
     })
 }
@@ -219,7 +235,7 @@ pub(super) fn mset(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
 pub(super) fn msetnx(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let pairs = pairs(args, "msetnx")?;
     for (key, value) in pairs.clone() {
-        context.check_pair(key, value.len())?;
+        context.check_string(key, value)?;
     }
     let keys = pairs.clone().map(|(key, _)| key);
     context.modify_many(
@@ -236,7 +252,7 @@ pub(super) fn msetnx(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 
 pub(super) fn strlen(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     context.read(args.get(1), |stored, reply| {
-        reply.size(value(stored).unwrap_or_default().len());
+        reply.size(string(stored)?.unwrap_or_default().len());
         Ok(())
     })
 }
@@ -245,7 +261,7 @@ pub(super) fn append(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
     context.modify(
         args.get(1),
         |stored| {
-            let mut longer = value(stored).unwrap_or_default().to_vec();
+            let mut longer = string(stored)?.unwrap_or_default().to_vec();
             longer.extend_from_slice(args.get(2));
             let len = longer.len();
             Ok((Change::Put(Cow::Owned(longer), Expiry::Keep), len))
@@ -271,7 +287,7 @@ fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
 pub(super) fn getrange(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (start, end) = (integer(args.get(2))?, integer(args.get(3))?);
     context.read(args.get(1), move |stored, reply| {
-        reply.bulk(part(value(stored).unwrap_or_default(), start, end));
+        reply.bulk(part(string(stored)?.unwrap_or_default(), start, end));
         Ok(())
     })
 }
@@ -288,7 +304,7 @@ pub(super) fn setrange(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
     context.modify(
         args.get(1),
         |stored| {
-            let mut patched = value(stored).unwrap_or_default().to_vec();
+            let mut patched = string(stored)?.unwrap_or_default().to_vec();
             patched.resize(patched.len().max(len), 0);
             if let Some(target) = patched.get_mut(offset..len) {
                 target.copy_from_slice(patch);

@@ -3,8 +3,8 @@
 //! `SET` is a blind write or a read-modify-write, depending on its options. Its row says read-modify-write.
 
 use super::{
-    Command, KeyAccess, KeySpec, bits, client, cluster, connection, counters, expiry, introspection, keys,
-    object, rename, replicated, scan, scripting, server, strings, transactions,
+    Command, KeyAccess, KeySpec, bits, blocking_pop, client, cluster, connection, counters, expiry,
+    introspection, keys, lists, object, rename, replicated, scan, scripting, server, strings, transactions,
 };
 
 /// No keys among the arguments.
@@ -17,6 +17,8 @@ const TWO: KeySpec = KeySpec { first: 1, last: 2, step: 1 };
 const SECOND: KeySpec = KeySpec { first: 2, last: 2, step: 1 };
 /// All arguments are keys.
 const ALL: KeySpec = KeySpec { first: 1, last: -1, step: 1 };
+/// All arguments but the last are keys.
+const BUT_LAST: KeySpec = KeySpec { first: 1, last: -2, step: 1 };
 /// Keys and values alternate.
 const PAIRS: KeySpec = KeySpec { first: 1, last: -1, step: 2 };
 
@@ -46,6 +48,8 @@ pub(crate) static COMMANDS: &[Command] = &[
     row!("asking" 1 None NONE, "cluster", "Accepted: each node answers for all keys.", connection::accept),
     row!("auth" -2 None NONE, "connection", "Authenticates the connection.", connection::auth, true),
     row!("bitcount" -2 Read FIRST, "bitmap", "Counts the bits that are set.", bits::bitcount),
+    row!("blpop" -3 ReadModifyWrite BUT_LAST, "list", "Removes and returns the first element of a list, and waits for one if needed.", blocking_pop::blpop),
+    row!("brpop" -3 ReadModifyWrite BUT_LAST, "list", "Removes and returns the last element of a list, and waits for one if needed.", blocking_pop::brpop),
     row!("client" -2 None NONE, "connection", "Shows and changes client connections.", client::client),
     row!("cluster" -2 None NONE, "cluster", "Describes the cluster.", cluster::cluster),
     row!("command" -1 None NONE, "server", "Describes the commands.", introspection::command),
@@ -86,6 +90,15 @@ pub(crate) static COMMANDS: &[Command] = &[
     row!("keys" 2 Read NONE, "generic", "The keys that match a pattern.", scan::keys),
     row!("lastsave" 1 None NONE, "server", "Returns the current time, because every acknowledged write is saved.", server::lastsave),
     row!("latency" -2 None NONE, "server", "Accepted: no latency events are recorded.", server::latency),
+    row!("lindex" 3 Read FIRST, "list", "An element of a list.", lists::lindex),
+    row!("llen" 2 Read FIRST, "list", "Counts the elements of a list.", lists::llen),
+    row!("lpop" -2 ReadModifyWrite FIRST, "list", "Removes and returns the first elements of a list.", lists::lpop),
+    row!("lpush" -3 ReadModifyWrite FIRST, "list", "Prepends elements to a list.", lists::lpush),
+    row!("lpushx" -3 ReadModifyWrite FIRST, "list", "Prepends elements to a list, if it exists.", lists::lpushx),
+    row!("lrange" 4 Read FIRST, "list", "A part of a list.", lists::lrange),
+    row!("lrem" 4 ReadModifyWrite FIRST, "list", "Removes the elements of a list that equal a value.", lists::lrem),
+    row!("lset" 4 ReadModifyWrite FIRST, "list", "Replaces an element of a list.", lists::lset),
+    row!("ltrim" 4 ReadModifyWrite FIRST, "list", "Keeps only a part of a list.", lists::ltrim),
     row!("memory" -2 Read SECOND, "server", "The bytes that a key takes.", object::memory),
     row!("mget" -2 Read ALL, "string", "The values of keys, at one moment.", strings::mget),
     row!("module" -2 None NONE, "server", "Lists modules. There are none.", server::module),
@@ -108,6 +121,9 @@ pub(crate) static COMMANDS: &[Command] = &[
     row!("renamenx" 3 ReadModifyWrite TWO, "generic", "Renames a key, if the new name does not exist.", rename::renamenx),
     row!("reset" 1 None NONE, "connection", "Resets the connection to its initial state.", connection::reset, true),
     row!("role" 1 None NONE, "server", "Returns the role of the node, which is always master.", server::role),
+    row!("rpop" -2 ReadModifyWrite FIRST, "list", "Removes and returns the last elements of a list.", lists::rpop),
+    row!("rpush" -3 ReadModifyWrite FIRST, "list", "Appends elements to a list.", lists::rpush),
+    row!("rpushx" -3 ReadModifyWrite FIRST, "list", "Appends elements to a list, if it exists.", lists::rpushx),
     row!("scan" -2 Read NONE, "generic", "Returns the keys in several steps.", scan::scan),
     row!("script" -2 None NONE, "scripting", "Keeps, forgets and stops scripts.", scripting::script),
     row!("select" 2 None NONE, "connection", "Chooses the database.", connection::select),

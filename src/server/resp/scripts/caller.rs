@@ -15,9 +15,11 @@ use std::collections::BTreeMap;
 pub(super) type Seen = BTreeMap<Vec<u8>, Option<StoredValue>>;
 
 /// Commands that a script cannot call, as in Redis.
-const NOT_IN_SCRIPTS: [&str; 21] = [
+const NOT_IN_SCRIPTS: [&str; 23] = [
     "acl",
     "auth",
+    "blpop",
+    "brpop",
     "client",
     "config",
     "discard",

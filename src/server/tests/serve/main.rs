@@ -9,6 +9,7 @@ mod crowds;
 mod durability;
 mod http;
 mod life;
+mod lists;
 mod process;
 mod protocol;
 mod redis;

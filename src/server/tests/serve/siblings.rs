@@ -5,7 +5,7 @@ use crate::process::Server;
 use std::time::Duration;
 
 /// A cluster of two nodes.
-fn two(dirs: &[tempfile::TempDir; 2], flags: &[&str]) -> [Server; 2] {
+pub(crate) fn two(dirs: &[tempfile::TempDir; 2], flags: &[&str]) -> [Server; 2] {
     let first = Server::start(&dirs[0], flags);
     let peer = first.peer.to_string();
     let second = Server::start(&dirs[1], &[flags, &["--join", &peer]].concat());

@@ -11,6 +11,7 @@ mod scripts;
 mod server;
 
 use crate::process::Server;
+use crate::siblings::two;
 use answers::{Connection, show};
 use requests::{Dice, Request, SHAPES, request};
 use server::Redis;
@@ -50,10 +51,11 @@ struct Pair {
 }
 
 impl Pair {
-    fn new(redis: &Redis, esker: &Server, resp3: bool) -> Pair {
+    /// The connections to Esker may go to different nodes.
+    fn new(redis: &Redis, esker: [&Server; 2], resp3: bool) -> Pair {
         let mut pair = Pair {
             redis: [redis.connect(), redis.connect()],
-            esker: [Connection::tcp(esker.resp), Connection::tcp(esker.resp)],
+            esker: esker.map(|node| Connection::tcp(node.resp)),
             queued: [None, None],
             is_apart: false,
             sent: Vec::new(),
@@ -97,6 +99,15 @@ impl Pair {
         }
         Some(format!("{}\n  redis  {}\n  esker  {}", show_request(request), show(&redis), show(&esker)))
     }
+
+    /// Returns a description if a key holds something else in each server.
+    fn compare_key(&mut self, key: &[u8]) -> Option<String> {
+        ["GET", "LRANGE 0 -1", "PEXPIRETIME"].into_iter().find_map(|line| {
+            let mut request = words(line);
+            request.insert(1, key.to_vec());
+            self.play(0, &request)
+        })
+    }
 }
 
 /// Whether this is the reply of an `EXEC` that did nothing.
@@ -125,7 +136,7 @@ fn words(line: &str) -> Request {
 /// Runs a sequence, and then compares all remaining keys.
 fn sequence(redis: &Redis, esker: &Server, seed: u64) -> Result<(), String> {
     let mut dice = Dice::new(seed);
-    let mut pair = Pair::new(redis, esker, seed % 2 == 1);
+    let mut pair = Pair::new(redis, [esker; 2], seed % 2 == 1);
     let fail = |pair: &Pair, difference: String| {
         let before = pair.sent.join("\n    ");
         Err(format!("seed {seed}: {difference}\n  after\n    {before}"))
@@ -155,10 +166,8 @@ fn sequence(redis: &Redis, esker: &Server, seed: u64) -> Result<(), String> {
         }
     }
     for key in requests::KEYS {
-        for command in ["GET", "PEXPIRETIME"] {
-            if let Some(difference) = pair.play(0, &vec![command.into(), key.to_vec()]) {
-                return fail(&pair, difference);
-            }
+        if let Some(difference) = pair.compare_key(key) {
+            return fail(&pair, difference);
         }
     }
     Ok(())
@@ -192,13 +201,46 @@ fn random_sequences_get_the_same_replies_from_a_lone_node() {
     compare(&Server::start(&dir, &FLAGS), &redis, 1_000_000..1_000_000 + rounds());
 }
 
+/// Runs sequences of requests on lists, and compares what remains of each.
+fn compare_lists(esker: [&Server; 2], redis: &Redis, seeds: impl Iterator<Item = u64>) {
+    for seed in seeds {
+        let (mut dice, mut pair) = (Dice::new(seed), Pair::new(redis, esker, seed % 2 == 1));
+        let mut requests = vec![(0, words("FLUSHALL"))];
+        requests.extend((0..LENGTH).map(|_| (dice.below(2), requests::list_request(&mut dice))));
+        requests.extend(["DISCARD", "SCAN 0 TYPE list", "SCAN 0 TYPE string"].map(|line| (0, words(line))));
+        let difference = requests.iter().find_map(|(client, request)| pair.play(*client, request));
+        if let Some(difference) =
+            difference.or_else(|| requests::LIST_KEYS.iter().find_map(|key| pair.compare_key(key)))
+        {
+            panic!("seed {seed}: {difference}\n  after\n    {}", pair.sent.join("\n    "));
+        }
+    }
+}
+
+#[test]
+fn lists_get_the_same_replies_from_a_single_copy() {
+    let Some(redis) = redis() else { return };
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    compare_lists([&Server::start_plain(&dirs[0], &FLAGS); 2], &redis, 0..rounds() / 2);
+    compare_lists([&Server::start(&dirs[1], &FLAGS); 2], &redis, rounds() / 2..rounds());
+}
+
+#[test]
+fn lists_get_the_same_replies_from_a_linearizable_cluster() {
+    let Some(redis) = redis() else { return };
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let nodes = two(&dirs, &[&FLAGS[..], &["--conflicts", "linearizable"]].concat());
+    nodes.iter().for_each(|node| node.client().play("SET first write => +OK"));
+    compare_lists(nodes.each_ref(), &redis, rounds()..rounds() + rounds() / 4);
+}
+
 #[test]
 fn scripts_get_the_same_replies() {
     let Some(redis) = redis() else { return };
     let dir = tempfile::tempdir().unwrap();
     let esker = Server::start(&dir, &FLAGS);
     for resp3 in [false, true] {
-        let mut pair = Pair::new(&redis, &esker, resp3);
+        let mut pair = Pair::new(&redis, [&esker; 2], resp3);
         pair.play(0, &words("FLUSHALL"));
         let request = |script: &&str| ["EVAL", script, "2", "a", "b", "1", "x"].map(Vec::from).to_vec();
         let differences: Vec<_> =

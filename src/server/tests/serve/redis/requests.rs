@@ -120,6 +120,8 @@ pub(super) const SHAPES: &[&str] = &[
     "append K V",
     "asking",
     "bitcount K {N N|N|N N BYTE|N N BIT|N N BIT|N N BOGUS|}",
+    "blpop K {K}* {0.002|0.002|-1|x|nan}",
+    "brpop K {K}* {0.002|0.002|-1|x|nan}",
     "client {getname|id|info|list|getredir|unpause|trackinginfo|bogus|setname|setname x|setname V|no-evict on|no-evict N|help}",
     "client kill {type|id|user|bogus|skipme} {pubsub|master|0|x|bogus}",
     "client list {type|id|bogus} {normal|pubsub|master|N|bogus}",
@@ -165,6 +167,16 @@ pub(super) const SHAPES: &[&str] = &[
     "keys {*|a*|?|user:*|[ab]|[^a]|\\\\a|V}",
     "lastsave",
     "latency {latest|history x|history|reset|bogus|doctor}",
+    "lindex K N",
+    "llen K",
+    "lpop K {|N}",
+    "lpush K V {V}*",
+    "lpush K V {V}*",
+    "lpushx K V {V}*",
+    "lrange K N N",
+    "lrem K N V",
+    "lset K N V",
+    "ltrim K N N",
     "memory {usage K|usage K samples N|usage K bogus 1|usage|doctor|purge|bogus}",
     "mget K {K}*",
     "mset K V {K V}*",
@@ -188,8 +200,12 @@ pub(super) const SHAPES: &[&str] = &[
     "renamenx K K",
     "reset",
     "role",
+    "rpop K {|N}",
+    "rpush K V {V}*",
+    "rpush K V {V}*",
+    "rpushx K V {V}*",
     // `COUNT` is so high that all keys are returned at once, because the number of calls may differ.
-    "scan {0|x} {MATCH a*|MATCH *|TYPE string|TYPE hash|COUNT 1000|COUNT 0|COUNT x|BOGUS}*",
+    "scan {0|x} {MATCH a*|MATCH *|TYPE string|TYPE list|TYPE hash|COUNT 1000|COUNT 0|COUNT x|BOGUS}*",
     "script {load return(1)|load return(|exists e0e1f9fabfc9d4800c877a703b823ac0578ff8db x|flush|flush sync|flush bogus|kill|help|bogus}",
     "select {0|0|1|15|16|-1|x}",
     "set K V",
@@ -212,8 +228,41 @@ pub(super) const SHAPES: &[&str] = &[
     "wait 0 {0|1|x|-1}",
     "watch K {K}*",
     "watch K",
-    "lpush-is-no-command N N",
+    "hset-is-no-command N N",
 ];
+
+/// Templates that build longer lists than [`SHAPES`] do, and mix them with strings. `L` is one of a few keys with the same hash tag,
+/// `E` one of a few elements, and `I` a small index.
+const LIST_SHAPES: &[&str] = &[
+    "{lpush|rpush} L E E {E}*",
+    "{lpush|rpush} L E E {E}*",
+    "{lpush|rpush|lpushx|rpushx} L E {E}*",
+    "{lpop|rpop} L {||0|2|I|N}",
+    "{blpop|brpop} L {L}* 0.002",
+    "lrange L 0 -1",
+    "lrange L {I|I|N} {I|I|N}",
+    "ltrim L {0|1|I|N} {-1|-2|I|N}",
+    "lindex L {I|I|N}",
+    "lset L {I|I|N} E",
+    "lrem L {I|I|N} E",
+    "{llen|type|pexpiretime|persist|exists} L",
+    "{pexpireat L T|del L|rename L L|renamenx L L|copy L L|copy L L REPLACE|mget L L|set L E}",
+    "{get L|getdel L|getex L PERSIST|getset L E|set L E GET|setnx L E|append L E|strlen L|getrange L 0 1|setrange L 1 E}",
+    "{incr L|incrbyfloat L 1|getbit L 1|setbit L 1 1|bitcount L}",
+    "eval return(redis.call('lpush',KEYS[1],redis.call('rpop',KEYS[2])or'none')) 2 L L",
+    "{multi|exec|exec}",
+];
+
+/// The keys of [`list_request`].
+pub(super) const LIST_KEYS: &[&[u8]] = &[b"{l}a", b"{l}b", b"{l}c"];
+
+/// Returns the next request on lists.
+pub(super) fn list_request(dice: &mut Dice) -> Request {
+    let mut request = Request::new();
+    let shape = dice.of(LIST_SHAPES);
+    fill(dice, shape, &mut request);
+    request
+}
 
 /// Returns the next request.
 pub(super) fn request(dice: &mut Dice) -> Request {
@@ -257,6 +306,9 @@ fn fill(dice: &mut Dice, shape: &str, out: &mut Request) {
         rest = behind;
         out.push(match word {
             "K" => dice.of(KEYS).to_vec(),
+            "L" => dice.of(LIST_KEYS).to_vec(),
+            "E" => dice.of(&["x", "y", "1", ""]).into(),
+            "I" => (dice.below(13) as i64 - 6).to_string().into(),
             "V" => dice.of(VALUES).to_vec(),
             "N" => dice.of(NUMBERS).to_vec(),
             "F" => dice.of(FRACTIONS).to_vec(),

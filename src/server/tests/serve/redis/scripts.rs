@@ -104,4 +104,8 @@ pub(super) const SCRIPTS: &[&str] = &[
     "return {bit.band(255, 15), bit.tohex(255), bit.tohex(255, -4), bit.bxor(1, 2, 4), bit.lshift(1, 31), bit.rshift(-1, 28)}",
     "return {bit.arshift(-256, 4), bit.rol(0x12345678, 12), bit.bswap(0x12345678), bit.tobit(0xffffffff), bit.bnot(0)}",
     "return {tostring(3.14159265358979), tostring(1e100), table.concat({1, 2}, ','), ('x'):rep(3), math.floor(2.7)}",
+    // Lists.
+    "return {redis.call('rpush', 'l', 1, 'x', ''), redis.call('lpop', 'l', 2), redis.call('lrange', 'l', 0, -1)}",
+    "return {redis.pcall('get', 'l'), redis.call('rpop', 'l'), redis.call('rpop', 'l'), redis.call('rpop', 'l', 1)}",
+    "return redis.call('blpop', 'l', 0)",
 ];

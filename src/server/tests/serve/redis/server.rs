@@ -17,6 +17,8 @@ impl Redis {
         let child = Command::new("redis-server")
             .args(["--port", "0", "--unixsocket"])
             .arg(dir.path().join("socket"))
+            // Redis notices the timeouts of blocked clients this often in a second.
+            .args(["--hz", "500"])
             .args(["--save", "", "--appendonly", "no", "--dir"])
             .arg(dir.path())
             .stdin(Stdio::null())

@@ -1,0 +1,86 @@
+//! [`Blocking`]: how `BLPOP` and `BRPOP` wait.
+//!
+//! Each attempt is a pop that does not wait, so it is as atomic as `LPOP`. If it finds nothing, the connection waits, and the
+//! command runs again. It holds no lock and no thread in between.
+//!
+//! A push through this node wakes the client that has waited longest. Other nodes do not announce their pushes. So on several nodes
+//! that client also looks by itself: often at first, and then every [`LONGEST_PAUSE`].
+
+use super::context::CommandContext;
+use crate::database::{QueueId, Waiter, Waiters};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// The bounds of the pause between two attempts that look for pushes through other nodes. Within them, the pause is an eighth of
+/// the time waited.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+
+/// The pause of all other clients. They look too, because a restore wakes nobody, and the first client may be slow.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+
+/// What the running command of a connection waits for, and whom it must wake.
+#[derive(Debug, Default)]
+pub(crate) struct Blocking {
+    /// Boxed, so that an idle connection needs only a pointer.
+    pub(crate) wait: Option<Box<Wait>>,
+    /// The keys in which the command may have stored a list.
+    pushed: BTreeSet<QueueId>,
+}
+
+impl Blocking {
+    /// Ends the wait of a command that has its reply, and wakes the clients that wait for its pushes.
+    pub(crate) fn end_command(&mut self, waiters: &Waiters) {
+        self.wait = None;
+        while let Some(queue) = self.pushed.pop_first() {
+            waiters.wake(queue);
+        }
+    }
+}
+
+/// The state of a blocking command between its attempts.
+#[derive(Debug)]
+pub(crate) struct Wait {
+    waiter: Waiter,
+    began: Instant,
+    /// `None` if the command waits forever.
+    deadline: Option<Instant>,
+    /// Whether an attempt has found nothing.
+    pub(crate) has_blocked: bool,
+    /// Whether pushes may go through other nodes.
+    pub(crate) has_other_nodes: bool,
+}
+
+impl Wait {
+    /// Begins to wait. A timeout of zero means forever.
+    pub(crate) fn new(waiter: Waiter, timeout: Duration) -> Wait {
+        let began = Instant::now();
+        let deadline = began.checked_add(timeout).filter(|_| !timeout.is_zero());
+        Wait { waiter, began, deadline, has_blocked: false, has_other_nodes: false }
+    }
+
+    /// Whether the timeout has passed.
+    pub(crate) fn is_over(&self) -> bool {
+        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+    }
+
+    /// Waits until the next attempt is due.
+    pub(crate) async fn next_attempt(&self) {
+        let pause = match self.has_other_nodes && self.waiter.is_first() {
+            true => (self.began.elapsed() / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE),
+            false => IDLE_PAUSE,
+        };
+        let due = Instant::now() + pause;
+        let _ =
+            timeout_at(self.deadline.map_or(due, |deadline| deadline.min(due)), self.waiter.woken()).await;
+    }
+}
+
+impl CommandContext<'_> {
+    /// Records that the command may store a list in this key. A client that waits for the key is woken when the command has ended,
+    /// or its transaction or script.
+    pub(crate) fn wake_later(&mut self, key: &[u8]) {
+        self.session.blocking.pushed.insert(QueueId::of(self.session.database, key));
+    }
+}
