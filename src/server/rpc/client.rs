@@ -153,7 +153,7 @@ impl Esker for Clients {
             call.into_parts();
         let request = self.request(&keyspace, options.as_ref(), |id| {
             let context = convert::context(context, id.context_key(&key))?;
-            let change = Change::Put { value: convert::slice(value), expires_at: convert::expiry(ttl_ms)? };
+            let change = Change::Put { value: convert::value(value)?, expires_at: convert::expiry(ttl_ms)? };
             Ok(Operation::Write { key: convert::slice(key), change, context })
         });
         Ok(self.respond(request, &headers, convert::write_answer).await)
@@ -200,7 +200,7 @@ async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sen
         let limit = left.min(PIECE as u64) as usize;
         let operation = Operation::Scan { from, limit, values };
         let response = node.request(Request { operation, ..template.clone() }).await;
-        let (pairs, next) = match response {
+        let (pairs, next) = match convert::without_lists(response) {
             Response::Scanned { pairs, next } => (pairs, next),
             other => {
                 let _ = sender.send(convert::scan_rejected(convert::refusal(other))).await;

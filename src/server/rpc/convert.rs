@@ -4,6 +4,7 @@
 
 use super::client::ClientDefaults;
 use super::proto;
+use crate::database::{STRING_LIKE_LIST, is_list};
 use crate::node::wall_millis;
 use bytes::Bytes;
 use esker::{Durability, Slice};
@@ -21,6 +22,30 @@ pub(super) fn slice(bytes: Bytes) -> Slice {
 
 fn bytes(slice: Slice) -> Bytes {
     Bytes::from_owner(slice)
+}
+
+/// Converts a value to write. It must not be read as a Redis list later.
+pub(super) fn value(bytes: Bytes) -> Result<Slice, Rejection> {
+    if is_list(&bytes) { Err(Rejection::Invalid(STRING_LIKE_LIST.to_owned())) } else { Ok(slice(bytes)) }
+}
+
+/// Replaces a response that has a Redis list by a rejection. A client would take the list for a string.
+pub(super) fn without_lists(response: Response) -> Response {
+    let has_list = |versions: &[Version]| versions.iter().any(|version| is_list(&version.value));
+    let why = match &response {
+        Response::Found { versions, .. } if has_list(versions) => {
+            "the key holds a Redis list: read it with LRANGE".to_owned()
+        }
+        Response::Scanned { pairs, .. } => match pairs.iter().find(|(_, versions)| has_list(versions)) {
+            Some((key, _)) => format!(
+                "the key `{}` holds a Redis list: scan without values, and read the list with LRANGE",
+                key.get(..100).unwrap_or(key).escape_ascii()
+            ),
+            None => return response,
+        },
+        _ => return response,
+    };
+    Response::Rejected(Rejection::Invalid(why))
 }
 
 pub(super) fn context(bytes: Option<Bytes>, key: ContextKey) -> Result<Option<Context>, Rejection> {
@@ -99,7 +124,7 @@ fn version(version: Version) -> proto::Version {
 
 pub(super) fn get_answer(response: Response, key: ContextKey) -> proto::GetAnswer {
     use proto::get_answer::Outcome;
-    let outcome = match response {
+    let outcome = match without_lists(response) {
         Response::Found { versions, context, replied } => Outcome::Found(proto::Found {
             versions: versions.into_iter().map(version).collect(),
             context: context.to_bytes(key).into(),

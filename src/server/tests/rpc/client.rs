@@ -1,9 +1,12 @@
 //! Tests of the gRPC service for clients.
 
-use super::members::{PATIENCE, channel, three, three_with};
+use super::members::{PATIENCE, channel, three, three_with, write};
 use ::esker_server::rpc::ClientDefaults;
 use ::esker_server::rpc::proto::esker_client::EskerClient;
 use ::esker_server::rpc::proto::*;
+use esker::Slice;
+use esker_cluster::request::{Level::Quorum, Operation, Request};
+use esker_cluster::store::Change;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -208,6 +211,42 @@ async fn a_header_carries_the_session_to_another_node() {
     match two.get(in_session(get, token)).await.expect("it is answered").into_inner().outcome {
         Some(get_answer::Outcome::Found(found)) => assert_eq!(values(&found), ["value"]),
         other => panic!("{other:?}"),
+    }
+    for member in members {
+        member.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_redis_list_is_neither_read_nor_written_as_a_string() {
+    // The list with the element `a`, as it is stored.
+    const LIST: &[u8] =
+        b"\xe8esker-list\x3b\xbb\xbd\x3f\xd3\x7d\x9f\xc1\x8c\x9a\xc0\xa3\x6e\x1c\x10\x97\x01\0\0\0a";
+    let scratch = TempDir::new().expect("a directory");
+    let members = three(&scratch).await;
+    let mut client = connect(&members[0].address).await;
+    let forged =
+        PutRequest { key: "q".into(), value: LIST.into(), options: options(), ..PutRequest::default() };
+    let why = rejected(client.put(forged).await.expect("it is answered").into_inner()).why;
+    assert!(why.contains("stored form of a list"), "{why}");
+
+    let change = Change::Put { value: Slice::copy_from(LIST), expires_at: None };
+    let operation = Operation::Write { key: Slice::copy_from(b"q"), change, context: None };
+    members[0].handle.request(Request { operation, ..write("q", "", Quorum) }).await;
+    let read = GetRequest { key: "q".into(), options: options(), ..GetRequest::default() };
+    let outcome = client.get(read).await.expect("it is answered").into_inner().outcome;
+    assert!(
+        matches!(&outcome, Some(get_answer::Outcome::Rejected(it)) if it.why.contains("LRANGE")),
+        "{outcome:?}"
+    );
+    for values in [true, false] {
+        let scan = ScanRequest { values, options: options(), ..ScanRequest::default() };
+        let mut pieces = client.scan(scan).await.expect("it is answered").into_inner();
+        match pieces.message().await.expect("a piece").and_then(|answer| answer.outcome) {
+            Some(scan_answer::Outcome::Rejected(it)) if values => assert!(it.why.contains("`q`"), "{it:?}"),
+            Some(scan_answer::Outcome::Piece(piece)) if !values => assert_eq!(piece.pairs.len(), 1),
+            other => panic!("{other:?}"),
+        }
     }
     for member in members {
         member.stop().await;
