@@ -57,8 +57,8 @@ if [ "$kind" = one ]; then
     is '' SET cli:nx 2 NX
     is 5 APPEND cli:nx 2345
 else
-    has 'cannot do exactly' INCR cli:x
-    has 'cannot do exactly' SET cli:nx 1 NX
+    has 'conflicts linearizable' INCR cli:x
+    has 'conflicts linearizable' SET cli:nx 1 NX
 fi
 has 'unknown command' NOSUCHCOMMAND
 exit "$wrong"

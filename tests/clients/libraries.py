@@ -37,11 +37,39 @@ def redis_py_lock():
     assert int(redis.Redis(port=port(0)).get("counter")) == 20 * THREADS
 
 
+def python_redis_lock():
+    import redis_lock
+
+    # The lock and its list of signals are two keys, so on several nodes the name needs a hash tag.
+    name = "{jobs}" if len(PORTS) > 1 else "jobs"
+
+    def work(n):
+        client = redis.Redis(port=port(n))
+        for _ in range(10):
+            # The lock does not expire, so only the signal of a release ends the wait.
+            with redis_lock.Lock(client, name, signal_expire=60_000):
+                client.set("jobs", int(client.get("jobs") or 0) + 1)
+
+    together(work)
+    assert int(redis.Redis(port=port(0)).get("jobs")) == 10 * THREADS
+    mine, other = (redis_lock.Lock(redis.Redis(port=port(n)), name, expire=30) for n in range(2))
+    assert mine.acquire() and not other.acquire(timeout=1)
+    mine.extend(60)
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(other.acquire)
+        while redis.Redis(port=port(1)).info("clients")["blocked_clients"] == 0:
+            time.sleep(0.01)
+        mine.reset()
+        assert waiting.result()
+    assert mine.get_owner_id() == other.id
+    other.release()
+
+
 def flask_limiter():
     from flask import Flask
     from flask_limiter import Limiter
 
-    for strategy in ["fixed-window", "sliding-window-counter"]:
+    for strategy in ["fixed-window", "sliding-window-counter", "moving-window"]:
 
         def work(n):
             app = Flask("app")
