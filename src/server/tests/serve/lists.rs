@@ -81,6 +81,8 @@ fn a_wait_passes_over_strings_and_ends_with_its_timeout() {
 fn no_element_goes_to_a_client_that_has_left() {
     on_both(|server| {
         let (mut killed, mut client) = (server.client(), server.client());
+        // The first write seals the ring. A client that is killed meanwhile would get an error.
+        client.play("SET first write => +OK");
         let id = killed.say("CLIENT ID");
         killed.send(&request(&words("BLPOP q 0")));
         let gone = blocked(server, "BLPOP q 0", 2);
