@@ -130,6 +130,7 @@ fn child(child: &Child) -> Result<()> {
         write_buffer: size.write_buffer << 20,
         synced: workload.is_synced() && *task == Task::Measure,
         limited: size.memory_limit.is_some(),
+        extra: workload.extra().filter(|_| *task == Task::Measure),
     };
     let scale = size.scale(*value_size);
     match task {

@@ -225,7 +225,7 @@ mod tests {
     use super::*;
     use crate::peer::{Order, PeerName, Setup, Visit};
 
-    const SETUP: Setup = Setup { cache: 0, write_buffer: 0, synced: false, limited: false };
+    const SETUP: Setup = Setup { cache: 0, write_buffer: 0, synced: false, limited: false, extra: None };
     const SCALE: Scale = Scale { keys: 1000, value_bytes: 100, time: Duration::from_millis(300) };
 
     #[test]

@@ -79,7 +79,20 @@ pub(crate) fn work(peer: &dyn Peer, workload: Workload, scale: Scale) -> Result<
     if let Some(beside) = beside.transpose()? {
         whole.beside = Some(beside.operations as f64 / beside.elapsed.as_secs_f64());
     }
+    if workload == Workload::Counters {
+        check_counters(peer, whole.operations)?;
+    }
     Ok(whole)
+}
+
+/// Fails unless the counters add up to `sum`.
+fn check_counters(peer: &dyn Peer, sum: u64) -> Result<()> {
+    let mut found = 0;
+    peer.scan(&key(0), Order::Forwards, &mut |_, value| {
+        found += value.try_into().map_or(0, |value| peer.counted(value));
+        true
+    })?;
+    if found == sum { Ok(()) } else { Err(format!("the counters add up to {found}, not to {sum}").into()) }
 }
 
 /// Reads every record in order.

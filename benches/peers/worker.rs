@@ -145,6 +145,8 @@ impl<'a> Worker<'a> {
             }
             Workload::Seekrandom10 => self.scan_from_anywhere(10)?,
             Workload::Seekrandom100 => self.scan_from_anywhere(100)?,
+            Workload::Counters => self.peer.count(&key(self.random.below(keys)))?,
+            Workload::Transactions | Workload::Transactions2 | Workload::Unchecked => self.replace_two()?,
             _ => self.ycsb()?,
         }
         Ok(1)
@@ -203,17 +205,41 @@ impl<'a> Worker<'a> {
     /// Writes the records from position `at` on in one batch.
     fn put_batch(&mut self, at: u64) -> Result<u64> {
         let count = BATCH.min(self.end - at);
+        let (order, keys) = (self.order.clone(), self.scale.keys);
+        self.fill_batch((0..count as usize).map(|n| order.at((at + n as u64) % keys)));
+        self.peer.put_all(&self.batch)?;
+        Ok(count)
+    }
+
+    /// Makes a batch with new values for these records.
+    fn fill_batch(&mut self, numbers: impl ExactSizeIterator<Item = u64>) {
         self.stamp = self.stamp.wrapping_add(1);
-        self.batch.resize_with(count as usize, Default::default);
-        for (at, (record, value)) in (at..).zip(&mut self.batch) {
-            let number = self.order.at(at % self.scale.keys);
+        self.batch.resize_with(numbers.len(), Default::default);
+        for (number, (record, value)) in numbers.zip(&mut self.batch) {
             fill_value(number, self.stamp, self.scale.value_bytes, value);
             record.clear();
             record.extend_from_slice(&key(number));
             self.user_bytes += (record.len() + value.len()) as u64;
         }
-        self.peer.put_all(&self.batch)?;
-        Ok(count)
+    }
+
+    /// Reads two random records, and writes both.
+    fn replace_two(&mut self) -> Result<()> {
+        let numbers = [(); 2].map(|()| self.random.below(self.scale.keys));
+        self.fill_batch(numbers.into_iter());
+        if self.workload == Workload::Unchecked {
+            numbers.into_iter().try_for_each(|number| self.get(number))?;
+            return self.peer.put_all(&self.batch);
+        }
+        let mut is_right = true;
+        self.peer.replace_all(&self.batch, &mut |key, value| {
+            is_right &= number_of(key).zip(value).is_some_and(|(number, value)| is_value_of(number, value));
+        })?;
+        if is_right {
+            Ok(())
+        } else {
+            Err(format!("one of the records {numbers:?} is missing or wrong").into())
+        }
     }
 
     fn get(&self, number: u64) -> Result<()> {

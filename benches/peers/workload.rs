@@ -1,5 +1,6 @@
 //! The workloads by name, and what each needs.
 
+use crate::peer::Extra;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,14 @@ pub(crate) enum Workload {
     Reopen,
     /// Writes at full speed, and then at 70 % of that rate with concurrent reads, second by second. Runs only if it is named.
     Longfill,
+    /// Adds 1 to random counters by a merge operator. Runs only if it is named, as do the next three.
+    Counters,
+    /// Reads two random records and writes both, in an optimistic, serializable transaction.
+    Transactions,
+    /// The same with two threads.
+    Transactions2,
+    /// The same reads and writes without a transaction: two gets and a batch.
+    Unchecked,
 }
 
 /// The store with which a workload starts.
@@ -77,18 +86,14 @@ pub(crate) enum Start {
 impl Workload {
     /// The workloads that run if none is named.
     pub(crate) fn defaults() -> Vec<Workload> {
-        Workload::value_variants()
-            .iter()
-            .copied()
-            .filter(|workload| *workload != Workload::Longfill)
-            .collect()
+        Workload::value_variants().iter().copied().filter(|workload| *workload < Workload::Longfill).collect()
     }
 
     pub(crate) fn start(self) -> Start {
         use Workload as W;
         match self {
             W::Fillseq | W::Fillrandom | W::Fillrandom2 | W::Fillbatch100 | W::Overwrite3 => Start::Empty,
-            W::Syncedputs | W::Syncedputs8 | W::Longfill => Start::Empty,
+            W::Syncedputs | W::Syncedputs8 | W::Longfill | W::Counters => Start::Empty,
             W::Readrandom | W::Readrandom2 | W::Readmissing | W::Readseq | W::Readreverse => Start::Loaded,
             W::Seekrandom10 | W::Seekrandom100 | W::YcsbC => Start::Loaded,
             W::Reopen => Start::Killed,
@@ -98,9 +103,18 @@ impl Workload {
 
     pub(crate) fn threads(self) -> u64 {
         match self {
-            Workload::Fillrandom2 | Workload::Readrandom2 => 2,
+            Workload::Fillrandom2 | Workload::Readrandom2 | Workload::Transactions2 => 2,
             Workload::Syncedputs8 => 8,
             _ => 1,
+        }
+    }
+
+    /// What the store must be opened with.
+    pub(crate) fn extra(self) -> Option<Extra> {
+        match self {
+            Workload::Counters => Some(Extra::Counters),
+            Workload::Transactions | Workload::Transactions2 => Some(Extra::Transactions),
+            _ => None,
         }
     }
 

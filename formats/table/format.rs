@@ -51,7 +51,7 @@ pub struct Capabilities {
     /// [`TableWriter::add_raw_block`] and [`TableReader::raw_block_at`] work.
     pub block_copy: bool,
     /// A table can hold entries of the kinds `Merge`, `Combined` and `PutExpiry`. It stores them like puts. If not, the
-    /// keyspace takes no merge operator and no entries that expire.
+    /// engine writes tables that may have such entries in the format `block`.
     pub all_kinds: bool,
 }
 

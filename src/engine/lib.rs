@@ -7,8 +7,10 @@
 //! | open a store and set its options | [`Db::open`], [`Builder`] |
 //! | use several keyspaces in a store | [`Db::keyspace_or_create`], [`Keyspace`] |
 //! | write, one by one or atomically | [`Keyspace::put`], [`Keyspace::delete`], [`Keyspace::delete_range`], [`WriteBatch`] |
+//! | read and write without losing another thread's write | [`Db::transaction`], [`Transaction`], [`Keyspace::update`], [`Keyspace::merge`] |
+//! | let an entry expire | [`Keyspace::put_expiring`] |
 //! | choose the durability of a write, and wait for it | [`Durability`], [`Db::submit`], [`Db::barrier`], [`Commit`] |
-//! | read | [`Keyspace::get`], [`Keyspace::range`], [`Cursor`], [`Snapshot`] |
+//! | read | [`Keyspace::get`], [`Keyspace::range`], [`Range::after`], [`Cursor`], [`Snapshot`] |
 //! | load sorted data in bulk | [`Keyspace::ingest`] |
 //! | choose how data is stored and when it expires | [`KeyspaceOptions`], [`Keyspace::set_options`] |
 //! | choose when tables are merged, and add table formats | [`CompactionStrategy`], [`Builder::table_format`] |

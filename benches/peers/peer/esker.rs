@@ -1,6 +1,7 @@
 //! Esker. Its memory budget is the size of the other stores' cache and of two write buffers.
 
-use super::{LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Visit};
+use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Visit};
+use esker::operator::Counter;
 use esker::{ByLevel, Db, Durability, Event, Keyspace, KeyspaceOptions, WriteBatch};
 use std::path::Path;
 use std::sync::Arc;
@@ -34,6 +35,9 @@ impl Esker {
             .listener(Arc::new(count))
             .open(dir)?;
         let keyspace = db.keyspace("default")?;
+        if setup.extra == Some(Extra::Counters) {
+            keyspace.set_options(KeyspaceOptions::new().merge_operator(Arc::new(Counter)))?;
+        }
         Ok(Esker { db, keyspace, durability, compactions })
     }
 }
@@ -85,6 +89,19 @@ impl Peer for Esker {
             quiet = if self.compactions.load(Ordering::Acquire) == 0 { quiet + 1 } else { 0 };
         }
         Ok(())
+    }
+
+    fn count(&self, key: &[u8]) -> Result<()> {
+        Ok(self.keyspace.merge(key, Counter::encode(1))?)
+    }
+
+    fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {
+        Ok(self.db.transaction(|tx| {
+            for (key, _) in pairs {
+                found(key, tx.get(key)?.as_deref());
+            }
+            pairs.iter().try_for_each(|(key, value)| tx.put(key, value))
+        })?)
     }
 
     fn syncs(&self) -> Option<u64> {

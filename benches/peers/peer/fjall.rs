@@ -1,21 +1,31 @@
 //! fjall.
 
-use super::{LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Visit};
+use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Visit};
 use fjall::config::{
     BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
 };
-use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use fjall::{
+    CompressionType, Database, Keyspace, KeyspaceCreateOptions, OptimisticTxDatabase, PersistMode,
+    Readable as _,
+};
 use std::path::Path;
 
 pub(super) struct Fjall {
     db: Database,
+    transactions: Option<OptimisticTxDatabase>,
     keyspace: Keyspace,
     synced: bool,
 }
 
 impl Fjall {
     pub(super) fn open(dir: &Path, setup: Setup) -> Result<Fjall> {
-        let db = Database::builder(dir).cache_size(setup.cache as u64).worker_threads(2).open()?;
+        let (db, transactions) = if setup.extra == Some(Extra::Transactions) {
+            let db =
+                OptimisticTxDatabase::builder(dir).cache_size(setup.cache as u64).worker_threads(2).open()?;
+            (db.inner().clone(), Some(db))
+        } else {
+            (Database::builder(dir).cache_size(setup.cache as u64).worker_threads(2).open()?, None)
+        };
         let bits = FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(10.0));
         let options = || {
             KeyspaceCreateOptions::default()
@@ -25,7 +35,7 @@ impl Fjall {
                 .max_memtable_size(setup.write_buffer as u64)
         };
         let keyspace = db.keyspace("default", options)?;
-        Ok(Fjall { db, keyspace, synced: setup.synced })
+        Ok(Fjall { db, transactions, keyspace, synced: setup.synced })
     }
 
     fn persist(&self) -> Result<()> {
@@ -74,6 +84,20 @@ impl Peer for Fjall {
         match order {
             Order::Forwards => visit_all(&mut self.keyspace.range(from..)),
             Order::Backwards => visit_all(&mut self.keyspace.range(..=from).rev()),
+        }
+    }
+
+    fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {
+        let db = self.transactions.as_ref().ok_or("the store was not opened for transactions")?;
+        loop {
+            let mut tx = db.write_tx()?;
+            for (key, _) in pairs {
+                found(key, tx.get(&self.keyspace, key)?.as_deref());
+            }
+            pairs.iter().for_each(|(key, value)| tx.insert(&self.keyspace, key.as_slice(), value.as_slice()));
+            if tx.commit()?.is_ok() {
+                return self.persist();
+            }
         }
     }
 

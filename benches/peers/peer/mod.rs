@@ -39,6 +39,16 @@ pub(crate) enum Order {
 /// Takes a pair of a scan, and returns whether it wants more.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
 
+/// Takes a key, and its value if it has one.
+pub(crate) type Found<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>);
+
+/// What a store offers only if it is opened for that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extra {
+    Counters,
+    Transactions,
+}
+
 /// A store.
 pub(crate) trait Peer: Sync {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()>;
@@ -56,6 +66,22 @@ pub(crate) trait Peer: Sync {
 
     /// Waits until everything is in files and background work is done.
     fn settle(&self) -> Result<()>;
+
+    /// Adds 1 to a counter without reading it. Needs [`Extra::Counters`].
+    fn count(&self, _key: &[u8]) -> Result<()> {
+        Err("this store has no merge operator".into())
+    }
+
+    /// The number in the value of a counter.
+    fn counted(&self, value: [u8; 8]) -> u64 {
+        u64::from_be_bytes(value)
+    }
+
+    /// Passes the keys of the pairs and their values to `found`, and writes the pairs, in one transaction. Tries again after a
+    /// conflict. Needs [`Extra::Transactions`].
+    fn replace_all(&self, _pairs: &[(Vec<u8>, Vec<u8>)], _found: Found<'_>) -> Result<()> {
+        Err("this store has no optimistic transactions".into())
+    }
 
     /// How many times it has synced a file since it was opened. `None` if it does not report this.
     fn syncs(&self) -> Option<u64> {
@@ -80,6 +106,7 @@ pub(crate) struct Setup {
     /// Whether memory is limited, so that files may not fit into the system's cache.
     #[cfg_attr(not(feature = "lmdb"), expect(dead_code, reason = "LMDB alone is set up otherwise then"))]
     pub(crate) limited: bool,
+    pub(crate) extra: Option<Extra>,
 }
 
 /// The stores. Even those that are not built in have a name, so that measurements from other builds can be shown.
@@ -154,7 +181,8 @@ impl PeerName {
 mod tests {
     use super::*;
 
-    const SETUP: Setup = Setup { cache: 8 << 20, write_buffer: 4 << 20, synced: false, limited: false };
+    const SETUP: Setup =
+        Setup { cache: 8 << 20, write_buffer: 4 << 20, synced: false, limited: false, extra: None };
 
     fn keys(peer: &dyn Peer, from: &str, order: Order) -> Vec<String> {
         let mut keys = Vec::new();

@@ -1,14 +1,20 @@
 //! RocksDB.
 
-use super::{Order, Peer, Result, Setup, Visit};
+use super::{Extra, Found, Order, Peer, Result, Setup, Visit};
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, Options, WaitForCompactOptions, WriteBatch, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, OptimisticTransactionDB,
+    OptimisticTransactionOptions, Options, WaitForCompactOptions, WriteBatch, WriteOptions,
 };
 use std::path::Path;
 
 pub(super) struct Rocks {
-    db: DB,
+    db: Opened,
     synced: bool,
+}
+
+enum Opened {
+    Plain(DB),
+    Optimistic(OptimisticTransactionDB),
 }
 
 impl Rocks {
@@ -23,7 +29,22 @@ impl Rocks {
         options.set_write_buffer_size(setup.write_buffer);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_max_background_jobs(2);
-        Ok(Rocks { db: DB::open(&options, dir)?, synced: setup.synced })
+        if setup.extra == Some(Extra::Counters) {
+            // RocksDB's own operator, so that no call crosses from C++ to Rust.
+            options = options.get_options_from_string("merge_operator=uint64add")?;
+        }
+        let db = match setup.extra {
+            Some(Extra::Transactions) => Opened::Optimistic(OptimisticTransactionDB::open(&options, dir)?),
+            _ => Opened::Plain(DB::open(&options, dir)?),
+        };
+        Ok(Rocks { db, synced: setup.synced })
+    }
+
+    fn plain(&self) -> Result<&DB> {
+        match &self.db {
+            Opened::Plain(db) => Ok(db),
+            Opened::Optimistic(_) => Err("the store was opened for transactions".into()),
+        }
     }
 
     fn write(&self) -> WriteOptions {
@@ -35,7 +56,7 @@ impl Rocks {
 
 impl Peer for Rocks {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
-        Ok(self.db.put_opt(key, value, &self.write())?)
+        Ok(self.plain()?.put_opt(key, value, &self.write())?)
     }
 
     fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
@@ -43,20 +64,23 @@ impl Peer for Rocks {
         for (key, value) in pairs {
             batch.put(key, value);
         }
-        Ok(self.db.write_opt(batch, &self.write())?)
+        Ok(self.plain()?.write_opt(batch, &self.write())?)
     }
 
     fn delete(&self, key: &[u8]) -> Result<()> {
-        Ok(self.db.delete_opt(key, &self.write())?)
+        Ok(self.plain()?.delete_opt(key, &self.write())?)
     }
 
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool> {
-        let value = self.db.get_pinned(key)?;
+        let value = match &self.db {
+            Opened::Plain(db) => db.get_pinned(key)?,
+            Opened::Optimistic(db) => db.get_pinned(key)?,
+        };
         Ok(value.map(|value| found(&value)).is_some())
     }
 
     fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()> {
-        let mut iterator = self.db.raw_iterator();
+        let mut iterator = self.plain()?.raw_iterator();
         match order {
             Order::Forwards => iterator.seek(from),
             Order::Backwards => iterator.seek_for_prev(from),
@@ -73,8 +97,34 @@ impl Peer for Rocks {
         Ok(iterator.status()?)
     }
 
+    fn count(&self, key: &[u8]) -> Result<()> {
+        Ok(self.plain()?.merge_opt(key, 1u64.to_le_bytes(), &self.write())?)
+    }
+
+    fn counted(&self, value: [u8; 8]) -> u64 {
+        u64::from_le_bytes(value)
+    }
+
+    fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {
+        let Opened::Optimistic(db) = &self.db else {
+            return Err("the store was not opened for transactions".into());
+        };
+        loop {
+            let tx = db.transaction_opt(&self.write(), &OptimisticTransactionOptions::default());
+            for (key, _) in pairs {
+                // Only keys that are read in this way are checked at the commit.
+                found(key, tx.get_pinned_for_update(key, true)?.as_deref());
+            }
+            pairs.iter().try_for_each(|(key, value)| tx.put(key, value))?;
+            match tx.commit() {
+                Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::TryAgain) => {}
+                committed => return Ok(committed?),
+            }
+        }
+    }
+
     fn settle(&self) -> Result<()> {
-        self.db.flush()?;
-        Ok(self.db.wait_for_compact(&WaitForCompactOptions::default())?)
+        self.plain()?.flush()?;
+        Ok(self.plain()?.wait_for_compact(&WaitForCompactOptions::default())?)
     }
 }

@@ -151,3 +151,19 @@ fn damage_is_named_with_file_and_offset() {
     assert!(matches!(&error, Error::Corruption { path, offset: 0, .. } if *path == tables[0]), "{error}");
     assert_eq!(db.verify().unwrap().problems.len(), 1);
 }
+
+#[test]
+fn operands_and_expiries_go_to_tables_of_a_format_that_holds_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let chunked = options();
+    let builder = Db::builder().table_format(Arc::new(Chunked));
+    let db = builder.keyspace_defaults(chunked.clone()).open(dir.path()).unwrap();
+    let logs = db.create_keyspace("logs", chunked.merge_operator(Arc::new(esker::operator::Append))).unwrap();
+    for key in ["a", "b"] {
+        db.put_expiring(key, "v", std::time::Duration::from_secs(1 << 20)).unwrap();
+        logs.merge("k", key).unwrap();
+        db.flush().unwrap();
+    }
+    db.compact(..).unwrap();
+    assert_eq!((db.range(..).count(), logs.get("k").unwrap().unwrap()), (2, "ab".into()));
+}

@@ -8,7 +8,7 @@ use super::split::Splitter;
 use crate::Result;
 use crate::manifest::AddedFile;
 use crate::memtable::Memtable;
-use esker_table::Fragments;
+use esker_table::{Fragments, Kind};
 use std::sync::Arc;
 
 /// Merges sealed memtables of a keyspace into one table of L0. Makes several tables if there are very many range
@@ -34,7 +34,9 @@ pub(crate) fn flush(
         .with_operator(context.options.merge_operator.as_deref())
         .with_clock(context.now_millis);
     let kept = collapse.surviving_tombstones();
-    let mut outputs = Outputs::new(context, 0, None, Splitter::never(), kept)?.without_syncs();
+    let mut outputs = Outputs::new(context, 0, None, Splitter::never(), kept)?
+        .for_entries_that(|| memtables.iter().any(has_expiry))?
+        .without_syncs();
     let cursors = memtables
         .iter()
         .map(|memtable| {
@@ -55,4 +57,14 @@ pub(crate) fn flush(
     }
     collapse.finish(&mut outputs)?;
     outputs.finish_unsynced()
+}
+
+/// Whether any entry has an expiry.
+fn has_expiry(memtable: &Arc<Memtable>) -> bool {
+    let mut cursor = memtable.cursor();
+    cursor.first();
+    while cursor.valid() && cursor.trailer().kind() != Some(Kind::PutExpiry) {
+        cursor.next();
+    }
+    cursor.valid()
 }

@@ -64,7 +64,8 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let splitter = Splitter::new(merge.grandparents.clone(), merge.table_bytes, merge.max_overlap_bytes);
     let kept = collapse.surviving_tombstones();
     let to = merge.output_level;
-    let mut outputs = Outputs::new(context, to, Some(merge.output_run), splitter, kept)?;
+    let mut outputs = Outputs::new(context, to, Some(merge.output_run), splitter, kept)?
+        .for_entries_that(|| merge.tables().any(|table| table.half_expired_at.is_some()))?;
     // The first attempt relied on blocks that were verified earlier. Their memory may have changed since.
     let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
     let unhooked = options.filter.is_none()

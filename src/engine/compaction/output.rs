@@ -136,6 +136,15 @@ impl<'a> Outputs<'a> {
         })
     }
 
+    /// Writes `block` tables instead, if the chosen format cannot hold the entries. `expire` says whether any has an expiry.
+    pub(crate) fn for_entries_that(mut self, expire: impl FnOnce() -> bool) -> Result<Outputs<'a>> {
+        if !self.format.capabilities().all_kinds && (self.context.record.merge_operator.is_some() || expire())
+        {
+            self.format = self.context.registry.by_name("block")?.clone();
+        }
+        Ok(self)
+    }
+
     /// Leaves the sync of the first table to the caller of [`finish_unsynced`](Self::finish_unsynced).
     pub(crate) fn without_syncs(mut self) -> Outputs<'a> {
         self.unsynced = Some(Vec::new());

@@ -1,7 +1,7 @@
 //! [`Keyspace::put_expiring`]: single entries that vanish at a given time. See [`super::expiry`] for the time to live of a whole
 //! keyspace.
 
-use super::{Keyspace, recorded};
+use super::Keyspace;
 use crate::error::{Error, Result};
 use crate::expiry::{self, Expiry};
 use crate::write::{WriteBatch, WriteOptions};
@@ -20,7 +20,7 @@ impl Keyspace {
     ///
     /// # Errors
     /// Those of [`put`](Keyspace::put). `Invalid` if the value is not at least 8 bytes shorter than [`MAX_VALUE_LEN`], or if the
-    /// keyspace has a fold, a merge operator or a table format that cannot hold the entry.
+    /// keyspace has a fold or a merge operator.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -104,7 +104,6 @@ impl Keyspace {
         if self.state.record.merge_operator.is_some() {
             return refused("has a merge operator, whose operands would outlive the value");
         }
-        recorded::check_all_kinds(&self.core().formats, &self.state.options)?;
         let (len, most) = (value.len(), MAX_VALUE_LEN - expiry::TIME_LEN);
         if len > most {
             return Err(Error::invalid(

@@ -28,22 +28,6 @@ pub(super) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions
             return Err(Error::invalid("format", what));
         }
     }
-    if options.merge_operator.is_some() {
-        check_all_kinds(registry, options)?;
-    }
-    Ok(())
-}
-
-/// Refuses formats that cannot hold operands and entries that expire.
-pub(super) fn check_all_kinds(registry: &FormatRegistry, options: &KeyspaceOptions) -> Result<()> {
-    for name in options.format.iter() {
-        if !registry.by_name(name)?.capabilities().all_kinds {
-            let what = format!(
-                "the table format `{name}` holds no operands and no entries that expire; choose another"
-            );
-            return Err(Error::invalid("format", what));
-        }
-    }
     Ok(())
 }
 

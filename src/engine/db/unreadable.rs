@@ -124,7 +124,8 @@ impl Core {
         };
         let write = || {
             let mut outputs =
-                Outputs::new(&context, level, Some(run), Splitter::never(), remains.tombstones)?;
+                Outputs::new(&context, level, Some(run), Splitter::never(), remains.tombstones)?
+                    .for_entries_that(|| table.half_expired_at.is_some())?;
             for entry in remains.entries {
                 outputs.entry(&entry.key, entry.trailer, &entry.value)?;
             }

@@ -155,7 +155,7 @@ impl Memtable {
 
     /// The newest entry of the key that the lookup's snapshot sees. The entry may be a delete. Range deletes
     /// are not applied. The value shares the memtable's memory.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn get(&self, key: &LookupKey<'_>) -> Option<Found> {
         if !self.filter.may_contain(key.hash) {
             return None;

@@ -19,8 +19,6 @@ enum Answer {
     Nothing,
     Deleted,
     Value(Slice),
-    /// An operand, or a value with an expiry.
-    Unresolved(Found),
 }
 
 /// A value and its expiry.
@@ -45,9 +43,11 @@ impl Value {
     }
 }
 
-/// Counters on the stack, added to the shared counters once.
+/// What a lookup notes on its way. The counters are added to the shared ones once.
 #[derive(Default)]
-struct ProbeCounts {
+struct LookupNotes {
+    /// The trailer of the entry that was found, if it is an operand or has an expiry.
+    unresolved: Option<Trailer>,
     probes: u64,
     misses: u64,
     filter_negatives: u64,
@@ -70,20 +70,24 @@ impl ReadState {
         Ok(bytes.map(|bytes| Value { bytes, expires_at }))
     }
 
+    #[inline(always)]
     fn get_noting_expiry(
         &self,
         key: &LookupKey<'_>,
         options: &ReadOptions,
         expires_at: &mut Option<u64>,
     ) -> Result<Option<Slice>> {
-        let mut counts = ProbeCounts::default();
-        let found = self.find(key, options, &mut counts, expires_at);
+        let mut notes = LookupNotes::default();
+        let mut found = self.find(key, options, &mut notes);
+        if let Some(trailer) = notes.unresolved {
+            found = self.resolve(key, trailer, found, options, expires_at);
+        }
         let read = &self.metrics().read;
         read.gets.add(1);
         read.hits.add(u64::from(matches!(found, Ok(Some(_)))));
-        read.table_probes.add(counts.probes);
-        read.table_misses.add(counts.misses);
-        read.filter_negatives.add(counts.filter_negatives);
+        read.table_probes.add(notes.probes);
+        read.table_misses.add(notes.misses);
+        read.filter_negatives.add(notes.filter_negatives);
         found
     }
 
@@ -104,96 +108,109 @@ impl ReadState {
         values
     }
 
+    /// The stored value of the newest entry.
+    #[inline(always)]
     fn find(
         &self,
         key: &LookupKey<'_>,
         options: &ReadOptions,
-        counts: &mut ProbeCounts,
-        expires_at: &mut Option<u64>,
+        notes: &mut LookupNotes,
     ) -> Result<Option<Slice>> {
         for memtable in self.memtables() {
-            match search_memtable(memtable, key)? {
+            match search_memtable(memtable, key, notes)? {
                 Answer::Nothing => {}
                 Answer::Deleted => return Ok(None),
                 Answer::Value(value) => return Ok(Some(value)),
-                Answer::Unresolved(found) => return self.resolve(key, found, options, expires_at),
             }
         }
         for view in self.runs() {
             let Some(slot) = table_for(view, key) else { continue };
-            match search_table(slot, key, options, counts)? {
+            match search_table(slot, key, options, notes)? {
                 Answer::Nothing => {}
                 Answer::Deleted => return Ok(None),
                 Answer::Value(value) => return Ok(Some(value)),
-                Answer::Unresolved(found) => return self.resolve(key, found, options, expires_at),
             }
         }
         Ok(None)
     }
 
     /// The value of a key whose newest entry is an operand or has an expiry.
-    #[inline(never)]
+    #[cold]
     fn resolve(
         &self,
         key: &LookupKey<'_>,
-        found: Found,
+        trailer: Trailer,
+        stored: Result<Option<Slice>>,
         options: &ReadOptions,
         expires_at: &mut Option<u64>,
     ) -> Result<Option<Slice>> {
-        if found.trailer.kind() != Some(Kind::PutExpiry) {
+        if trailer.kind() != Some(Kind::PutExpiry) {
             return self.merged(key, options);
         }
-        let Some(value) = Value::unless_expired(found.trailer, found.value, self.now_millis()) else {
-            return Ok(None);
-        };
-        *expires_at = value.expires_at;
-        Ok(Some(value.bytes))
+        let value = stored?.and_then(|stored| Value::unless_expired(trailer, stored, self.now_millis()));
+        *expires_at = value.as_ref().and_then(|value| value.expires_at);
+        Ok(value.map(|value| value.bytes))
     }
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn table_for<'a>(view: &'a LevelView, key: &LookupKey<'_>) -> Option<&'a TableSlot> {
     let slot = view.find(key.user_key)?;
     (slot.meta().min_seqno <= key.snapshot).then_some(slot)
 }
 
-#[inline]
-fn search_memtable(memtable: &Arc<Memtable>, key: &LookupKey<'_>) -> Result<Answer> {
+#[inline(always)]
+fn search_memtable(memtable: &Arc<Memtable>, key: &LookupKey<'_>, notes: &mut LookupNotes) -> Result<Answer> {
     let cover = memtable.covering_tombstone(key.user_key, key.snapshot);
-    newer_of(memtable.get(key), cover, None)
+    newer_of(memtable.get(key), cover, None, notes)
 }
 
+#[inline(always)]
 fn search_table(
     slot: &TableSlot,
     key: &LookupKey<'_>,
     options: &ReadOptions,
-    counts: &mut ProbeCounts,
+    notes: &mut LookupNotes,
 ) -> Result<Answer> {
     let table = slot.table()?;
     let cover = match table.fragments()? {
         None => None,
         Some(fragments) => fragments.covering(key.user_key, key.snapshot),
     };
-    counts.probes += 1;
+    notes.probes += 1;
     let mut found = None;
     if table.may_contain(key.hash)? {
         found = table.get(key, options)?;
     } else {
-        counts.filter_negatives += 1;
+        notes.filter_negatives += 1;
     }
-    counts.misses += u64::from(found.is_none());
-    newer_of(found, cover, Some(table.path()))
+    notes.misses += u64::from(found.is_none());
+    newer_of(found, cover, Some(table.path()), notes)
 }
 
 /// Compares the newest entry of a key in one memtable or table with the newest tombstone there that covers the
 /// key.
 #[inline(always)]
-fn newer_of(found: Option<Found>, cover: Option<SeqNo>, path: Option<&Path>) -> Result<Answer> {
+fn newer_of(
+    found: Option<Found>,
+    cover: Option<SeqNo>,
+    path: Option<&Path>,
+    notes: &mut LookupNotes,
+) -> Result<Answer> {
     // Most memtables and tables have neither.
-    if found.is_none() && cover.is_none() { Ok(Answer::Nothing) } else { newer_of_some(found, cover, path) }
+    if found.is_none() && cover.is_none() {
+        Ok(Answer::Nothing)
+    } else {
+        newer_of_some(found, cover, path, notes)
+    }
 }
 
-fn newer_of_some(found: Option<Found>, cover: Option<SeqNo>, path: Option<&Path>) -> Result<Answer> {
+fn newer_of_some(
+    found: Option<Found>,
+    cover: Option<SeqNo>,
+    path: Option<&Path>,
+    notes: &mut LookupNotes,
+) -> Result<Answer> {
     let Some(found) = found else {
         return Ok(if cover.is_some() { Answer::Deleted } else { Answer::Nothing });
     };
@@ -203,7 +220,10 @@ fn newer_of_some(found: Option<Found>, cover: Option<SeqNo>, path: Option<&Path>
     match found.trailer.kind() {
         Some(Kind::Put) => Ok(Answer::Value(found.value)),
         Some(Kind::Delete) => Ok(Answer::Deleted),
-        Some(Kind::PutExpiry | Kind::Merge | Kind::Combined) => Ok(Answer::Unresolved(found)),
+        Some(Kind::PutExpiry | Kind::Merge | Kind::Combined) => {
+            notes.unresolved = Some(found.trailer);
+            Ok(Answer::Value(found.value))
+        }
         _ => Err(unknown_kind(path, found.trailer)),
     }
 }

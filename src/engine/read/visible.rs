@@ -50,12 +50,12 @@ enum Position {
     Unplaced,
     /// On the merge's current entry. The merge goes forwards.
     Forward,
-    /// Like `Forward`, but the value is not the stored one, and is saved.
-    Resolved,
     /// On the merge's current entry. The merge goes backwards, and its next entry has another key.
     Backward,
     /// On the saved key and value. The merge goes backwards and has moved on to the key before.
     Copied,
+    /// On the saved key and value, which was made from the merge's current entry. The merge goes forwards.
+    Resolved,
     BeforeFirst,
     AfterLast,
     Failed(Error),
@@ -158,9 +158,8 @@ impl VisibleCursor {
     #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         match self.position {
-            Position::Forward | Position::Resolved | Position::Backward => self.merge.key(),
-            Position::Copied => &self.key,
-            _ => &[],
+            Position::Forward | Position::Backward => self.merge.key(),
+            _ => self.saved_pair().0,
         }
     }
 
@@ -169,8 +168,18 @@ impl VisibleCursor {
     pub(crate) fn value(&self) -> &[u8] {
         match self.position {
             Position::Forward | Position::Backward => self.merge.value(),
-            Position::Copied | Position::Resolved => self.shared_value.as_deref().unwrap_or(&self.value),
-            _ => &[],
+            _ => self.saved_pair().1,
+        }
+    }
+
+    /// The saved key and value, if the cursor stands on them. Not inlined, so that the loops of scans stay short.
+    #[inline(never)]
+    fn saved_pair(&self) -> (&[u8], &[u8]) {
+        match self.position {
+            Position::Copied | Position::Resolved => {
+                (&self.key, self.shared_value.as_deref().unwrap_or(&self.value))
+            }
+            _ => (&[], &[]),
         }
     }
 

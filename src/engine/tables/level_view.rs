@@ -114,7 +114,7 @@ impl LevelView {
     }
 
     /// The table whose bounds include `user_key`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, user_key: &[u8]) -> Option<&Arc<TableSlot>> {
         // A key without the common prefix lies outside of all bounds.
         let head = key::head(self.prefix.strip(user_key)?);

@@ -74,7 +74,7 @@ impl Table {
     ///
     /// # Errors
     /// `Corruption`, `Io` or `Unsupported`. The other methods that read the file fail in the same way.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>> {
         if self.clip_end.is_some() && !self.meta.contains(key.user_key) {
             return Ok(None);
