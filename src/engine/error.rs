@@ -124,14 +124,15 @@ pub enum Error {
         name: String,
     },
     /// A key has operands that cannot be applied: the program lacks the keyspace's
-    /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. Other keys are not affected.
+    /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. A range ends at that key, and
+    /// [`Range::after`](crate::Range::after) goes on behind it.
     Unmergeable {
         /// The key.
         key: Vec<u8>,
         /// What is wrong, and what to do.
         what: String,
     },
-    /// Another write changed what a transaction had read. The transaction wrote nothing. Run it again.
+    /// Another write, or an expiry, changed what a transaction had read. The transaction wrote nothing. Run it again.
     Conflict {
         /// The name of the keyspace.
         keyspace: String,
@@ -262,7 +263,7 @@ impl fmt::Display for Error {
             }
             Error::Conflict { keyspace, key } => write!(
                 f,
-                "another write changed `{}` in keyspace `{keyspace}` after the transaction read it; run the transaction again",
+                "`{}` in keyspace `{keyspace}` has changed since the transaction read it; run the transaction again",
                 shown(key)
             ),
             Error::Deadlock { key } => write!(

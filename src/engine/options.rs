@@ -239,7 +239,8 @@ pub struct KeyspaceOptions {
     pub collector: Option<Arc<dyn CollectorFactory>>,
     /// Applies the operands of [`Keyspace::merge`](crate::Keyspace::merge). Recorded by name, and fixed afterwards. The store finds
     /// built-in operators by itself. If a program lacks the operator, it cannot merge, and cannot read keys that still have
-    /// operands. Everything else works. Cannot be combined with a fold or a collector.
+    /// operands, or scan past them. Compactions keep the operands. Cannot be combined with a fold or a collector, and cannot be one of
+    /// the [defaults](crate::Builder::keyspace_defaults) for all keyspaces.
     pub merge_operator: Option<Arc<dyn MergeOperator>>,
     /// A label by which a program recognizes its own keyspaces, of up to 255 bytes. Empty by default. The
     /// engine does not use it. Recorded when the keyspace is created, and fixed afterwards; see

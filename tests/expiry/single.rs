@@ -32,7 +32,13 @@ fn an_entry_is_there_until_its_last_millisecond_also_after_a_restart() {
     let env = env.kill();
     let db = open(&env, KeyspaceOptions::new());
     assert_eq!(db.get_expiring("k").unwrap(), Some(("updated".into(), Some(until))));
+    let mut cursor = db.cursor().unwrap();
+    assert!(
+        db.compare_and_swap("k", Some(b"updated"), Some(b"swapped")).unwrap().is_ok()
+            && cursor.seek("k").unwrap()
+    );
     env.advance(Duration::from_millis(1));
+    assert!(!cursor.seek("k").unwrap());
     assert_eq!((db.get("k").unwrap(), db.last().unwrap()), (None, None));
     db.compact(..).unwrap();
     assert_eq!(entries(&db), 0);

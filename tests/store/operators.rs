@@ -125,3 +125,45 @@ fn a_set_is_the_same_wherever_its_operands_meet() {
         assert!(merged.merge("k", "member").is_err() && merged.merge("k", [1, 5, 0]).is_err());
     }
 }
+
+#[test]
+fn readers_that_are_behind_and_readers_of_their_own_operands_take_linear_work_too() {
+    let (db, own) = (open(&SimEnv::new()), Arc::new(Own::default()));
+    let (merged, long) = (with(&db, own.clone()).unwrap(), db.begin());
+    for n in 0..500 {
+        let behind = db.snapshot();
+        (0..20).for_each(|_| merged.merge("k", Counter::encode(1)).unwrap());
+        assert_eq!(count(&merged, "k"), Some(20 * n + 20));
+        assert_eq!(behind.get_in(&merged, "k").unwrap().and_then(Counter::decode).unwrap_or(0), 20 * n);
+        long.merge_in(&merged, "own", Counter::encode(1)).unwrap();
+        assert_eq!(long.get_in(&merged, "own").unwrap().and_then(Counter::decode), Some(n + 1));
+    }
+    assert!(own.0.load(Relaxed) < 500 * 50);
+}
+
+#[test]
+fn a_repair_takes_the_operands_of_a_lost_table_from_the_log_and_counts_none_twice() {
+    for (lost, with_manifest) in (0..3).flat_map(|lost| [(lost, true), (lost, false)]) {
+        let env = SimEnv::new();
+        let db = open(&env);
+        let merged = with(&db, Arc::new(Counter)).unwrap();
+        db.put("keeps the log", "").and_then(|()| merged.merge("k", Counter::encode(5000))).unwrap();
+        merged.delete_range(..).unwrap();
+        for operands in [100, 10, 2] {
+            (0..operands).for_each(|_| merged.merge("k", Counter::encode(1)).unwrap());
+            merged.flush().unwrap();
+        }
+        let env = env.kill();
+        let (tables, others): (Vec<_>, Vec<_>) =
+            env.files().into_iter().partition(|(path, _)| path.ends_with(".sst"));
+        let manifests = others.iter().filter(|(path, _)| !with_manifest && path.contains("MANIFEST"));
+        manifests
+            .chain([&tables[lost]])
+            .for_each(|(path, _)| esker::Env::remove_file(&env, path.as_ref()).unwrap());
+        esker::repair("store", esker::RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+        let merged = open(&env).keyspace("merged").unwrap();
+        assert_eq!(count(&merged, "k"), Some(112), "table {lost}, with the MANIFEST: {with_manifest}");
+        merged.compact(..).unwrap();
+        assert_eq!(count(&merged, "k"), Some(112));
+    }
+}

@@ -105,7 +105,7 @@ fn a_long_transaction_conflicts_only_with_writes_to_what_it_read() {
 fn a_closure_that_always_conflicts_ends_with_the_conflict() {
     let db = open(&SimEnv::new());
     let result = db.transaction_with(impatient(), |tx| tx.get("k").and(db.put("k", "")).and(tx.put("l", "")));
-    assert!(result.unwrap_err().to_string().starts_with("another write changed `k` in keyspace `default`"));
+    assert!(result.unwrap_err().to_string().starts_with("`k` in keyspace `default` has changed"));
     assert!(!db.contains_key("l").unwrap());
     assert_eq!(db.stats().snapshots, 0);
 }
@@ -176,4 +176,60 @@ fn pages_stay_inside_of_their_prefix() {
     let mut begun = db.range(..);
     begun.nth(1).and(begun.next_back()).unwrap().unwrap();
     assert_eq!(keys(begun.after("a")), ["p/2", "p/3"]);
+}
+
+#[test]
+fn transactions_that_drain_a_queue_do_not_step_over_earlier_deletes() {
+    let db = open(&SimEnv::new());
+    (0..3000u32).for_each(|n| db.put(n.to_be_bytes(), "").unwrap());
+    let pop = |tx: &mut esker::Transaction| tx.range(..).next().map(|pair| tx.delete(pair?.0)).transpose();
+    while db.transaction(pop).unwrap().is_some() {}
+    assert!(db.stats().deletes_passed < 3000 * 50, "{}", db.stats().deletes_passed);
+}
+
+#[test]
+fn many_ranges_conflict_exactly_with_the_writes_inside_of_them() {
+    let db = open(&SimEnv::new());
+    let key = |n: u16| n.to_be_bytes();
+    for written in [0, 9, 10, 14, 15, 17, 18, 19, 20, 9990, 9997, 9998, 20_000] {
+        let tx = db.begin();
+        for n in (1..1000).rev().step_by(2).map(|n| n * 10) {
+            tx.range(key(n + 3)..key(n + 8)).chain(tx.range(key(n)..key(n + 5))).for_each(drop);
+        }
+        tx.range(..).after(key(19_999)).before(key(20_001)).for_each(drop);
+        db.update("other", |old| Some([old.unwrap_or_default(), b"."].concat())).unwrap();
+        let other = db.begin();
+        other
+            .get("x")
+            .and_then(|_| db.put("y", ""))
+            .and_then(|()| other.put("x", ""))
+            .and_then(|()| other.commit())
+            .unwrap();
+        (0..10).for_each(|_| db.put("noise", "").unwrap());
+        db.put(key(written), "").unwrap();
+        let is_inside = (written % 20 >= 10 && written % 10 < 8) || written == 20_000;
+        assert_eq!(tx.put("done", "").and_then(|()| tx.commit()).is_err(), is_inside, "{written}");
+    }
+}
+
+#[test]
+fn a_slow_update_gets_its_turn_among_quick_ones() {
+    let (db, is_done) = (open(&SimEnv::new()), AtomicBool::new(false));
+    let quick = std::thread::scope(|scope| {
+        let quick = scope.spawn(|| {
+            (0..2_000_000)
+                .take_while(|_| !is_done.load(SeqCst))
+                .map(|_| db.update("k", |_| Some("quick")).unwrap())
+                .count()
+        });
+        while !db.contains_key("k").unwrap() {}
+        let slow = |_: Option<&[u8]>| {
+            std::thread::sleep(Duration::from_millis(20));
+            Some("slow")
+        };
+        db.update("k", slow).unwrap();
+        is_done.store(true, SeqCst);
+        quick.join().unwrap()
+    });
+    assert!(quick < 2_000_000, "the slow update waited for the end of the others");
 }

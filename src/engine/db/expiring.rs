@@ -13,7 +13,8 @@ impl Keyspace {
     /// Sets a key to a value that expires after a [`Duration`](std::time::Duration) or at a [`SystemTime`], with the store's
     /// default durability. A later put replaces the expiry together with the value.
     ///
-    /// From that millisecond on, the key has no value for any reader, snapshots included, and no older value comes back. The
+    /// From that millisecond on, the key has no value for any reader, snapshots included, and no older value comes back. Only
+    /// a scan that is under way keeps the time at which it began. The
     /// next flush or compaction that reads the entry removes it. Background work also rewrites tables of which half has expired,
     /// except with [`Fifo`](crate::CompactionStrategy::Fifo). The system clock decides, also while the store is closed. If it goes
     /// back, an entry that was not removed yet may be seen again.

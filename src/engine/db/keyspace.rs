@@ -238,7 +238,7 @@ impl Keyspace {
         self.range_within(range.bounds(), options)
     }
 
-    pub(super) fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
+    fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
         match self.cursor_parts(options) {
             Ok((state, seqno)) => Range::new(state, seqno, bounds, options, options.snapshot.clone()),
             Err(error) => Range::new(self.state.read_state(), 0, bounds, options, None).failing(error),
@@ -295,7 +295,7 @@ impl Keyspace {
         Ok(Cursor::new(state, seqno, Bounds::all(), options, options.snapshot.clone()))
     }
 
-    fn cursor_parts(&self, options: &ReadOptions) -> Result<(Arc<crate::read::ReadState>, SeqNo)> {
+    pub(super) fn cursor_parts(&self, options: &ReadOptions) -> Result<(Arc<crate::read::ReadState>, SeqNo)> {
         let fixed = self.fixed_seqno(options)?;
         let state = self.state.read_state();
         let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());

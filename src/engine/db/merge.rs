@@ -11,7 +11,11 @@ impl Keyspace {
     /// but every read shows the result.
     ///
     /// Each operand is an entry. So with a [time to live](crate::KeyspaceOptions::ttl) or
-    /// [`Fifo`](crate::CompactionStrategy::Fifo), old operands may vanish while newer ones stay.
+    /// [`Fifo`](crate::CompactionStrategy::Fifo), old operands may vanish while newer ones stay. A
+    /// [compaction filter](crate::CompactionFilter) sees only values. It may remove or replace one that newer operands then apply to.
+    ///
+    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). It can still be read, but not put, and its
+    /// operands are kept apart.
     ///
     /// # Errors
     /// Those of [`put`](Keyspace::put). `Invalid` if the keyspace has no operator, or if the operator refuses the operand.

@@ -69,6 +69,10 @@ impl Given {
             Some(chosen) => {
                 chosen.check().and_then(|()| check_formats(registry, &chosen)).map(|()| Given::Own(chosen))
             }
+            None if builder.keyspace_defaults.merge_operator.is_some() => {
+                let what = "a merge operator stays with a keyspace for good; give it to `Builder::keyspace_options` for one keyspace";
+                Err(Error::invalid("keyspace_defaults", what))
+            }
             None => Ok(Given::Defaults(builder.keyspace_defaults.clone())),
         }
     }

@@ -7,7 +7,8 @@
 //! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and the sequence numbers of the entries
 //!    determine the order of the tables. Where tables overlap, the newer one is put above the older one. All tables of a
 //!    keyspace are merged into one run if the ages of their entries interleave, because then no order of whole tables is
-//!    right. The same happens if one of them is damaged, or if the log has entries that the tables have lost.
+//!    right. The same happens if one of them is damaged, if the log has entries that the tables have lost, or if
+//!    the keyspace has a merge operator.
 //!
 //! Nothing is deleted. Replaced files get a second name in the directory `lost` before the new MANIFEST takes effect. An
 //! interrupted repair leaves the store either as it was or repaired.

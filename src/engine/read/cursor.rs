@@ -1,6 +1,7 @@
 //! [`Cursor`]: the public cursor.
 
 use super::bounds::Bounds;
+use super::get::Value;
 use super::options::ReadOptions;
 use super::snapshot::SnapshotGuard;
 use super::state::ReadState;
@@ -17,6 +18,8 @@ use std::sync::Arc;
 /// that key. Once it has passed the first key, `next` returns to that key. If a move fails, all further steps
 /// return the same error until one of the `seek` methods positions the cursor again. So an error never looks
 /// like the end.
+///
+/// The cursor reads the clock once after each seek, and shows the entries that had not [expired](crate::Keyspace::put_expiring) then.
 ///
 /// The cursor keeps alive what it reads: memtables, and tables that have since become obsolete.
 ///
@@ -53,8 +56,14 @@ impl Cursor {
         Cursor { visible: state.visible(visible_seqno, snapshot, bounds, &options.tables) }
     }
 
-    fn note_seek(&self) {
+    fn note_seek(&mut self) {
+        self.visible.forget_time();
         self.visible.state().metrics().read.seeks.add(1);
+    }
+
+    /// The current value with its expiry.
+    pub(crate) fn expiring_value(&self) -> Value {
+        Value { bytes: self.value_slice(), expires_at: self.visible.expires_at() }
     }
 
     /// Announces that values will be read as slices, so that they need not be copied.

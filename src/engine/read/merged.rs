@@ -32,27 +32,43 @@ pub(super) struct MergedValues(Mutex<MergedByKey>);
 
 #[derive(Debug, Default)]
 struct MergedByKey {
-    values: HashMap<Box<[u8]>, (SeqNo, Slice)>,
+    /// Ascending by sequence number. Older results are for snapshots and transactions that are behind.
+    values: HashMap<Box<[u8]>, Vec<(SeqNo, Slice)>>,
     bytes: usize,
 }
 
 impl MergedValues {
-    fn get(&self, key: &[u8]) -> Option<(SeqNo, Slice)> {
-        std_lock(&self.0).values.get(key).cloned()
+    /// The newest result that `snapshot` sees.
+    fn get(&self, key: &[u8], snapshot: SeqNo) -> Option<(SeqNo, Slice)> {
+        std_lock(&self.0).values.get(key)?.iter().rfind(|(seqno, _)| *seqno <= snapshot).cloned()
     }
 
     fn insert(&self, key: &[u8], seqno: SeqNo, value: &Slice) {
-        let bytes_of = |value: &Slice| key.len() + value.len() + RESULT_BYTES;
+        let bytes_of = |results: &[(SeqNo, Slice)]| -> usize {
+            results.iter().map(|(_, value)| key.len() + value.len() + RESULT_BYTES).sum()
+        };
         let mut kept = std_lock(&self.0);
-        if bytes_of(value) > KEPT_BYTES || kept.values.get(key).is_some_and(|(newer, _)| *newer > seqno) {
-            return;
+        let mut results = kept.values.remove(key).unwrap_or_default();
+        kept.bytes -= bytes_of(&results);
+        results.insert(results.partition_point(|(older, _)| *older < seqno), (seqno, value.clone()));
+        // A result goes if its neighbours are no further from each other than from the newest. So a logarithmic number stays, and
+        // the work of a reader grows only with how far it is behind.
+        let newest = results[results.len() - 1].0;
+        for at in (1..results.len() - 1).rev() {
+            if results[at + 1].0 - results[at - 1].0 <= newest - results[at + 1].0 {
+                results.remove(at);
+            }
         }
-        kept.bytes -= kept.values.remove(key).map_or(0, |(_, old)| bytes_of(&old));
-        if kept.bytes + bytes_of(value) > KEPT_BYTES {
+        while bytes_of(&results) > KEPT_BYTES {
+            results.remove(0);
+        }
+        if kept.bytes + bytes_of(&results) > KEPT_BYTES {
             *kept = MergedByKey::default();
         }
-        kept.bytes += bytes_of(value);
-        kept.values.insert(key.into(), (seqno, value.clone()));
+        if !results.is_empty() {
+            kept.bytes += bytes_of(&results);
+            kept.values.insert(key.into(), results);
+        }
     }
 }
 
@@ -93,8 +109,7 @@ impl Descent<'_> {
     /// Ends the descent if a kept result contains the operand with this sequence number.
     fn reach_kept(&mut self, seqno: SeqNo) -> Step {
         if self.operands.len() == WORTH_KEEPING {
-            let kept = self.state.merged_values().get(self.key.user_key);
-            self.kept = kept.filter(|(seqno, _)| *seqno <= self.key.snapshot);
+            self.kept = self.state.merged_values().get(self.key.user_key, self.key.snapshot);
         }
         let Some((kept, value)) = self.kept.take_if(|(kept, _)| *kept >= seqno) else { return Continue(()) };
         self.operands.keep_after(kept);

@@ -32,6 +32,8 @@ pub(crate) struct ReadState {
     cache: TableCache,
     /// The sequence number of the tables that were ingested last. 0 if none were since the store was opened.
     ingested: SeqNo,
+    /// Every write after this sequence number is in the memtables.
+    flushed: SeqNo,
     operator: Option<Arc<dyn MergeOperator>>,
     merged: MergedValues,
 }
@@ -53,6 +55,7 @@ impl ReadState {
             runs,
             cache: cache.clone(),
             ingested: 0,
+            flushed: 0,
             operator: None,
             merged: MergedValues::default(),
         }
@@ -61,6 +64,16 @@ impl ReadState {
     /// Sets the sequence number of the newest ingested tables.
     pub(crate) fn with_ingested(self, seqno: SeqNo) -> ReadState {
         ReadState { ingested: seqno, ..self }
+    }
+
+    /// Sets the sequence number up to which memtables were flushed since the store was opened.
+    pub(crate) fn with_flushed(self, seqno: SeqNo) -> ReadState {
+        ReadState { flushed: seqno, ..self }
+    }
+
+    /// Whether no write after `seqno` has left the memtables. A reader at that number is then like one without a snapshot.
+    pub(crate) fn has_memtables_since(&self, seqno: SeqNo) -> bool {
+        self.flushed.max(self.ingested) <= seqno
     }
 
     /// Sets the merge operator.
@@ -77,6 +90,7 @@ impl ReadState {
             runs: self.runs.clone(),
             cache: self.cache.clone(),
             ingested: self.ingested,
+            flushed: self.flushed,
             operator: self.operator.clone(),
             merged: MergedValues::default(),
         }

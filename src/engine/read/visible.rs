@@ -141,6 +141,11 @@ impl VisibleCursor {
         self.skipped.state()
     }
 
+    /// Lets the cursor read the clock again at the next entry with an expiry.
+    pub(crate) fn forget_time(&mut self) {
+        self.now_millis = None;
+    }
+
     /// Announces that values will be read with [`value_slice`](VisibleCursor::value_slice).
     pub(crate) fn share_values(&mut self) {
         self.longest_copy = None;

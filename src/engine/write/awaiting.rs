@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 /// Resolves when a submitted write is as durable as requested, with the result of [`Commit::wait`]. `commit.await` makes one.
-/// The store's sync thread wakes the task, so no thread of the runtime blocks. Dropping it does not cancel the write.
+/// The store's sync thread wakes the task, so no thread of the runtime waits for the device. Dropping it does not cancel the write.
+/// `submit` itself waits while flushes or compactions are behind, unless [`no_stall`](crate::WriteOptions::no_stall) is set.
 ///
 /// ```
 /// use esker::{Db, Durability, WriteBatch, WriteOptions};

@@ -68,7 +68,10 @@ pub(crate) struct Committer {
     pub(crate) publish: PublishQueue,
     pub(crate) log: Log,
     pub(crate) requests: SyncRequests,
+    /// The locks of transactions.
     pub(crate) locks: KeyLocks,
+    /// The locks by which changes of single keys take turns, if one of them keeps losing.
+    pub(crate) turns: KeyLocks,
 }
 
 /// The state under the commit lock.
@@ -145,6 +148,7 @@ impl Committer {
             log,
             requests: SyncRequests::default(),
             locks: KeyLocks::default(),
+            turns: KeyLocks::default(),
         }
     }
 
@@ -190,9 +194,12 @@ impl Committer {
                 state = self.wait_unpaused(state, options.no_stall)?;
             }
             self.store.health.check_writable()?;
-            if let Some(reads) = reads.as_deref_mut().filter(|reads| reads.since + 1 < state.next_seqno) {
-                state = self.check_reads(state, reads)?;
-                continue;
+            if let Some(reads) = reads.as_deref_mut() {
+                if reads.since + 1 < state.next_seqno {
+                    state = self.check_reads(state, reads)?;
+                    continue;
+                }
+                reads.check_alive(&*self.store.env)?;
             }
             match state.reserve(ops, options.durability) {
                 Ok(ready) => break ready,

@@ -10,6 +10,8 @@
 //! | few | against [`RecentWrites`], under the commit lock |
 //! | many | in the memtables and tables, without the lock. Then the writes that came meanwhile are checked. |
 //!
+//! A value that expires before the commit counts as changed, because later transactions no longer see it.
+//!
 //! If many writes come during each of [`FREE_ROUNDS`] such rounds, the next one keeps the lock. So every check ends.
 
 use super::batch::Op;
@@ -17,7 +19,8 @@ use super::committer::{CommitState, Committer};
 use super::keyspace_state::KeyspaceState;
 use super::recent::RecentWrites;
 use crate::error::{Error, Result};
-use crate::read::Bounds;
+use crate::fs::Env;
+use crate::read::{Bounds, Value};
 use crate::sync::{MutexGuard, lock};
 use esker_table::{Kind, SeqNo, Slice};
 use std::collections::BTreeSet;
@@ -27,8 +30,9 @@ use std::sync::Arc;
 
 const FREE_ROUNDS: u32 = 3;
 
-/// The most pairs of a write and a read range that are compared under the commit lock.
-const MOST_COMPARISONS: u64 = 1 << 16;
+/// The most pairs of a write and a read range that are compared under the commit lock. If there are more, the ranges are sorted
+/// first, without the lock.
+const MOST_COMPARISONS: u64 = 1 << 12;
 
 /// The keys and ranges that a transaction has read. The transaction must hold a snapshot at or below `since`.
 #[derive(Debug, Default)]
@@ -38,6 +42,8 @@ pub(crate) struct ReadSet {
     keyspaces: Vec<KeyspaceReads>,
     /// How often the current check has searched the memtables and tables.
     rounds: u32,
+    /// The first time at which a value that was read expires, and the conflict from then on.
+    first_expiry: Option<(u64, Error)>,
 }
 
 #[derive(Debug)]
@@ -45,6 +51,8 @@ struct KeyspaceReads {
     keyspace: Arc<KeyspaceState>,
     keys: BTreeSet<Box<[u8]>>,
     ranges: Vec<ReadRange>,
+    /// The same keys as `ranges` has, in ascending ranges that do not overlap. Empty until they are needed.
+    sorted: Vec<Bounds>,
 }
 
 /// A range of keys. Unlike [`Bounds`], it can end at any key without a copy of that key.
@@ -79,20 +87,37 @@ impl ReadRange {
 impl KeyspaceReads {
     /// Whether the operation changes something that was read.
     fn is_changed_by(&self, op: &Op<'_>) -> bool {
+        let next = self.sorted.get(self.sorted.partition_point(|bounds| bounds.is_above(op.key)));
         if op.kind != Kind::RangeDelete {
-            return self.keys.contains(op.key) || self.ranges.iter().any(|range| range.contains(op.key));
+            return self.keys.contains(op.key)
+                || next.is_some_and(|bounds| !bounds.is_below(op.key))
+                || self.unsorted().iter().any(|range| range.contains(op.key));
         }
         let first = self.keys.range::<[u8], _>((Included(op.key), Unbounded)).next();
         first.is_some_and(|key| **key < *op.value)
-            || self.ranges.iter().any(|range| range.bounds().meets(op.key, op.value))
+            || next.is_some_and(|bounds| bounds.meets(op.key, op.value))
+            || self.unsorted().iter().any(|range| range.bounds().meets(op.key, op.value))
+    }
+
+    fn unsorted(&self) -> &[ReadRange] {
+        if self.sorted.is_empty() { &self.ranges } else { &[] }
+    }
+
+    fn sort(&mut self) {
+        self.sorted = self.ranges.iter().map(ReadRange::bounds).collect();
+        self.sorted.sort_unstable_by(|a, b| a.lower.cmp(&b.lower));
+        self.sorted.dedup_by(|next, joined| {
+            let overlaps = !joined.is_above(next.lower().unwrap_or_default());
+            if overlaps {
+                joined.upper = joined.upper.take().zip(next.upper.take()).map(|(a, b)| a.max(b));
+            }
+            overlaps
+        });
     }
 
     /// Searches the memtables and tables for a change after `since`.
     fn check_stored(&self, since: SeqNo) -> Result<()> {
         let state = self.keyspace.read_state();
-        if self.keyspace.is_dropped() {
-            return Err(Error::NoSuchKeyspace { name: self.keyspace.name().to_owned() });
-        }
         for key in &self.keys {
             if state.is_changed(key, since)? {
                 return Err(self.conflict(key));
@@ -123,6 +148,7 @@ impl ReadSet {
                     keyspace: keyspace.clone(),
                     keys: BTreeSet::new(),
                     ranges: Vec::new(),
+                    sorted: Vec::new(),
                 });
                 self.keyspaces.len() - 1
             });
@@ -133,6 +159,29 @@ impl ReadSet {
         self.reads_in(keyspace).keys.insert(key.into());
     }
 
+    /// Notes the expiry of a value that was read, if it has one.
+    pub(crate) fn note_expiry(&mut self, keyspace: &Arc<KeyspaceState>, key: &[u8], value: &Value) {
+        if let Some(millis) = value.expires_at
+            && self.first_expiry.as_ref().is_none_or(|(first, _)| millis < *first)
+        {
+            self.first_expiry = Some((millis, self.reads_in(keyspace).conflict(key)));
+        }
+    }
+
+    /// Checks for changes that no write makes: a value has expired, or a keyspace was dropped.
+    ///
+    /// # Errors
+    /// `Conflict`, `NoSuchKeyspace`.
+    pub(super) fn check_alive(&self, env: &dyn Env) -> Result<()> {
+        if let Some(reads) = self.keyspaces.iter().find(|reads| reads.keyspace.is_dropped()) {
+            return Err(Error::NoSuchKeyspace { name: reads.keyspace.name().to_owned() });
+        }
+        match &self.first_expiry {
+            Some((millis, conflict)) if *millis <= env.now_millis() => Err(conflict.clone()),
+            _ => Ok(()),
+        }
+    }
+
     /// Adds a range, or replaces the one that an earlier call with the same `index` has added.
     pub(crate) fn set_range(
         &mut self,
@@ -140,7 +189,8 @@ impl ReadSet {
         index: &mut Option<usize>,
         range: ReadRange,
     ) {
-        let ranges = &mut self.reads_in(keyspace).ranges;
+        let KeyspaceReads { ranges, sorted, .. } = self.reads_in(keyspace);
+        sorted.clear();
         match *index {
             Some(index) => ranges[index] = range,
             None => {
@@ -150,13 +200,9 @@ impl ReadSet {
         }
     }
 
-    /// Checks the reads against the recent writes up to `last`. `None` if these are not all known, or too many.
-    fn check_recent(&self, recent: &mut RecentWrites, last: SeqNo) -> Option<Result<()>> {
+    /// Checks the reads against the recent writes. `None` if the list lacks some of them.
+    fn check_recent(&self, recent: &mut RecentWrites) -> Option<Result<()>> {
         let mut ops = recent.since(self.since)?;
-        let ranges: usize = self.keyspaces.iter().map(|reads| reads.ranges.len()).sum();
-        if self.rounds == 0 && (last - self.since).saturating_mul(ranges as u64) > MOST_COMPARISONS {
-            return None;
-        }
         Some(ops.try_for_each(
             |op| match self.keyspaces.iter().find(|reads| reads.keyspace.id == op.keyspace) {
                 Some(reads) if reads.is_changed_by(&op) => Err(reads.conflict(op.key)),
@@ -178,9 +224,15 @@ impl Committer {
         mut state: MutexGuard<'a, CommitState>,
         reads: &mut ReadSet,
     ) -> Result<MutexGuard<'a, CommitState>> {
+        let unsorted: usize = reads.keyspaces.iter().map(|reads| reads.unsorted().len()).sum();
+        if (state.next_seqno - reads.since).saturating_mul(unsorted as u64) > MOST_COMPARISONS {
+            drop(state);
+            reads.keyspaces.iter_mut().for_each(KeyspaceReads::sort);
+            state = self.wait_unpaused(lock(&self.state), false)?;
+        }
         let last = state.next_seqno - 1;
         let recent = state.recent.get_or_insert_with(|| Box::new(RecentWrites::new(last)));
-        match reads.check_recent(recent, last) {
+        match reads.check_recent(recent) {
             Some(Ok(())) => reads.rounds = 0,
             Some(Err(conflict)) => {
                 drop(state);

@@ -43,6 +43,8 @@ struct Layers {
     version: Arc<Version>,
     /// The sequence number of the tables that were ingested last. 0 if none were ingested since the store was opened.
     ingested: SeqNo,
+    /// The sequence number of the memtable that was flushed last. 0 if none was flushed since the store was opened.
+    flushed: SeqNo,
     operator: Option<Arc<dyn MergeOperator>>,
 }
 
@@ -116,7 +118,14 @@ impl KeyspaceState {
             record: record.into(),
             options: options.into(),
             cache,
-            layers: Mutex::new(Layers { mem, sealed: VecDeque::new(), version, ingested: 0, operator }),
+            layers: Mutex::new(Layers {
+                mem,
+                sealed: VecDeque::new(),
+                version,
+                ingested: 0,
+                flushed: 0,
+                operator,
+            }),
             read: Pinned::new(read),
             gaps,
             flushing: std::sync::Mutex::new(()),
@@ -247,7 +256,8 @@ impl KeyspaceState {
     /// Shows readers a version that contains the `flushed` oldest sealed memtables as tables.
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
         let mut layers = lock(&self.layers);
-        layers.sealed.drain(..flushed);
+        let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
+        layers.flushed = newest.unwrap_or(layers.flushed);
         layers.version = version.clone();
         self.backlog.note_version(&version, &self.options.compaction);
         self.show(&layers);
@@ -257,8 +267,8 @@ impl KeyspaceState {
     fn show(&self, layers: &Layers) {
         let sealed = layers.sealed.iter().rev().map(|s| s.mem.clone()).collect();
         let state = ReadState::new(layers.mem.clone(), sealed, layers.version.clone(), &self.cache);
-        self.read
-            .store(Arc::new(state.with_ingested(layers.ingested).with_operator(layers.operator.clone())));
+        let state = state.with_ingested(layers.ingested).with_flushed(layers.flushed);
+        self.read.store(Arc::new(state.with_operator(layers.operator.clone())));
     }
 }
 

@@ -7,6 +7,7 @@ use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::sync::{Condvar, Mutex, lock};
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -17,6 +18,8 @@ type LockedKey = (KeyspaceId, Arc<[u8]>);
 pub(crate) struct KeyLocks {
     table: Mutex<LockTable>,
     passed: Condvar,
+    /// The number of locked keys. Only a hint, because it is read without the lock.
+    locked: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -47,6 +50,11 @@ impl LockTable {
 }
 
 impl KeyLocks {
+    /// Whether any key is locked.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.locked.load(Relaxed) > 0
+    }
+
     /// Locks a key. Does nothing if the owner holds it already.
     ///
     /// # Errors
@@ -73,6 +81,7 @@ impl KeyLocks {
             None => {}
         }
         table.queues.entry(locked.clone()).or_default().push_back(owner.id);
+        self.locked.store(table.queues.len(), Relaxed);
         let mut began = None;
         while table.waiting_for.contains_key(&owner.id) {
             let left = timeout.saturating_sub(began.get_or_insert_with(Instant::now).elapsed());
@@ -104,6 +113,7 @@ impl KeyLocks {
                 None => drop(table.queues.remove(&key)),
             }
         }
+        self.locked.store(table.queues.len(), Relaxed);
         drop(guard);
         if is_passed {
             self.passed.notify_all();
@@ -114,7 +124,7 @@ impl KeyLocks {
 #[cfg(all(test, loom))]
 mod loom_tests {
     use super::*;
-    use loom::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use loom::sync::atomic::AtomicUsize;
 
     /// Each thread locks its keys in order. At most one of them meets a deadlock, and no key has two holders.
     fn check(orders: &'static [&'static [u8]]) {

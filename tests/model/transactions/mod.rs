@@ -15,7 +15,7 @@ use esker::{
 use esker_tests::bytes::Random;
 use model::{EXPIRING, Footprint, MERGED, State, Write, key};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Like `Append`, but its operands stay apart until they meet a value.
 struct Apart;
@@ -40,6 +40,8 @@ struct Open {
     /// What its answers depend on, and what it may count as read.
     needed: Vec<Footprint>,
     touched: Vec<Footprint>,
+    /// The first expiry among the stored values that it needed.
+    first_expiry: Option<SystemTime>,
 }
 
 #[derive(Debug, Default)]
@@ -150,8 +152,16 @@ impl World {
     fn step_transaction(&mut self, tally: &mut Tally) {
         let which = self.random.below(3);
         if which >= self.open.len() {
-            let (base, writes, savepoints, needed, touched) = Default::default();
-            self.open.push(Open { transaction: self.db.begin(), base, writes, savepoints, needed, touched });
+            let (base, writes, savepoints, needed, touched, first_expiry) = Default::default();
+            self.open.push(Open {
+                transaction: self.db.begin(),
+                base,
+                writes,
+                savepoints,
+                needed,
+                touched,
+                first_expiry,
+            });
             return;
         }
         let mut open = self.open.swap_remove(which);
@@ -199,6 +209,11 @@ impl World {
                 }
                 true
             }
+            Err(Error::Conflict { .. })
+                if open.first_expiry.is_some_and(|first| first <= model::time(now)) =>
+            {
+                false
+            }
             Err(Error::Conflict { .. }) => {
                 let meets = |write: &Write| open.touched.iter().any(|read| read.meets(&write.footprint()));
                 assert!(self.log[*since..].iter().any(meets), "a false conflict");
@@ -213,6 +228,10 @@ impl World {
         if open.writes.is_empty() {
             result.unwrap();
         } else if self.check_outcome(&open, result) {
+            assert!(
+                open.first_expiry.is_none_or(|first| first > model::time(self.env.now_millis())),
+                "it read what has expired"
+            );
             tally.commits_after_writes +=
                 u64::from(open.base.is_some_and(|(_, since)| since < self.log.len()));
             self.written(&open.writes);

@@ -50,14 +50,18 @@ impl World {
     }
 
     /// Notes a read. An answer does not depend on keys that the transaction has replaced.
-    fn note(open: &mut Open, read: Footprint) {
+    fn note(&self, open: &mut Open, read: Footprint) {
         let replaces = |write: &Write, key: &Footprint| {
             !matches!(write, Write::Merge(..)) && write.footprint().meets(key)
         };
         let keys = (0..KEYS).map(|number| Footprint::of_key(read.keyspace, &key(number)));
-        open.needed.extend(
-            keys.filter(|key| read.meets(key) && !open.writes.iter().any(|write| replaces(write, key))),
-        );
+        for key in keys.filter(|key| read.meets(key) && !open.writes.iter().any(|write| replaces(write, key)))
+        {
+            let stored =
+                open.base.as_ref().and_then(|(base, _)| base.scan(&key, self.env.now_millis()).pop());
+            open.first_expiry = open.first_expiry.into_iter().chain(stored.and_then(|found| found.2)).min();
+            open.needed.push(key);
+        }
         open.touched.push(read);
     }
 
@@ -66,7 +70,7 @@ impl World {
         let expected = self.seen_by(open).scan(&read, self.env.now_millis()).pop();
         let found = open.transaction.get_expiring_in(&self.keyspaces[read.keyspace], &read.start).unwrap();
         assert_eq!(found.map(|(value, expiry)| (read.start.clone(), value.to_vec(), expiry)), expected);
-        World::note(open, read);
+        self.note(open, read);
     }
 
     /// Takes some entries from both ends of a range. The transaction may write in between.
@@ -93,7 +97,7 @@ impl World {
             }
         }
         drop(range);
-        reads.into_iter().for_each(|read| World::note(open, read));
+        reads.into_iter().for_each(|read| self.note(open, read));
         open.writes.extend(writes);
     }
 }

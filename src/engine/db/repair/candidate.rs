@@ -5,6 +5,7 @@ use super::entries::{Bounds, Entry, TableEntries};
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileMeta, Stamp};
+use crate::operator::oldest_seqno;
 use crate::tables::FormatRegistry;
 use crate::{Error, Result};
 use esker_table::footer::Footer;
@@ -179,6 +180,19 @@ impl Candidate {
     /// # Errors
     /// `Corruption` or `Io`.
     pub(super) fn holds(&self, key: &[u8], seqno: SeqNo) -> Result<bool> {
+        self.has_entry(key, seqno, |oldest| oldest <= seqno)
+    }
+
+    /// Whether this table has an entry of the key with this or a higher sequence number, or a newer range delete over it.
+    ///
+    /// # Errors
+    /// `Corruption` or `Io`.
+    pub(super) fn reaches(&self, key: &[u8], seqno: SeqNo) -> Result<bool> {
+        self.has_entry(key, seqno, |_| true)
+    }
+
+    /// Like [`reaches`](Candidate::reaches), but an entry counts only if `counts` accepts the oldest write that it contains.
+    fn has_entry(&self, key: &[u8], seqno: SeqNo, counts: impl Fn(SeqNo) -> bool) -> Result<bool> {
         let Some(reader) = &self.reader else { return Ok(false) };
         let inside = |meta: &Arc<FileMeta>| meta.smallest[..] <= *key && !meta.ends_before(key);
         if !self.known.as_ref().is_none_or(inside) {
@@ -186,10 +200,18 @@ impl Candidate {
         }
         let failed = |e| Error::table(&self.path, e);
         let counts_as = |own: SeqNo| self.seqno_override.unwrap_or(own);
-        let newest = LookupKey::new(key, MAX_SEQNO);
-        let found = reader.get(&newest, &ReadOptions::default().with_fill_cache(false)).map_err(failed)?;
-        if found.is_some_and(|found| counts_as(found.trailer.seqno()) >= seqno) {
-            return Ok(true);
+        let at = |snapshot| {
+            let found =
+                reader.get(&LookupKey::new(key, snapshot), &ReadOptions::default().with_fill_cache(false));
+            Ok(found.map_err(failed)?.filter(|found| counts_as(found.trailer.seqno()) >= seqno))
+        };
+        // An operand hides nothing, so older versions may count. Look for the entry itself first, because there may be many.
+        let mut next = at(seqno)?.map_or_else(|| at(MAX_SEQNO), |itself| Ok::<_, Error>(Some(itself)))?;
+        while let Some(found) = next {
+            if counts(oldest_seqno(found.trailer, &found.value)) {
+                return Ok(true);
+            }
+            next = found.trailer.seqno().checked_sub(1).map_or(Ok(None), at)?;
         }
         let deleted = reader.range_tombstones().map_err(failed)?.covering(key, MAX_SEQNO);
         Ok(deleted.is_some_and(|own| counts_as(own) >= seqno))

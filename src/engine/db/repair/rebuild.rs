@@ -3,7 +3,7 @@
 use super::candidate::{self, Candidate};
 use super::entries::{Bounds, Entry, Merge, Stream, TableEntries};
 use super::report::DamagedTable;
-use super::writer::TABLE_BYTES;
+use super::writer::{Output, TABLE_BYTES};
 use super::{Error, HIGHEST_ID, Remains, Repair, Result};
 use crate::fs::filename::FileName;
 use crate::manifest::{
@@ -101,24 +101,53 @@ impl Repair<'_> {
         let mut edit = state.snapshot();
         for keyspace in &mut edit.keyspaces {
             let record = keyspace.record.clone().unwrap_or_default();
-            for file in std::mem::take(&mut keyspace.added) {
+            let files = std::mem::take(&mut keyspace.added);
+            for file in &files {
                 if self.candidates.get(&file.meta.number).is_some_and(Candidate::is_intact) {
                     self.report.tables_kept += 1;
-                    keyspace.added.push(file);
+                    keyspace.added.push(file.clone());
                 } else {
-                    keyspace.added.extend(self.replace(keyspace.id, &record, &file)?);
+                    keyspace.added.extend(self.replace(keyspace.id, &record, file, &files)?);
                 }
             }
         }
         Ok(edit)
     }
 
-    /// Writes the tables that replace a damaged or missing one.
+    /// The entries of the log that belong into a damaged table of a keyspace with a merge operator. Each operand must end up in
+    /// exactly one table. The table's sequence numbers do not tell which, because an entry may contain older writes.
+    fn lost_operands(&self, id: KeyspaceId, file: &AddedFile, files: &[AddedFile]) -> Result<Vec<Entry>> {
+        let (meta, Output { env, dir, .. }) = (&file.meta, &self.output);
+        let (entries, tombstones) =
+            self.log.entries(*env, dir, id, (0, meta.max_seqno), Some(&bounds_of(meta)))?;
+        let deleted = newest(&tombstones);
+        let age = |file: &AddedFile| (file.level, std::cmp::Reverse(file.run));
+        let intact =
+            |other: &&AddedFile| self.candidates.get(&other.meta.number).is_some_and(Candidate::is_intact);
+        let (older, newer): (Vec<_>, Vec<_>) =
+            files.iter().filter(intact).partition(|other| age(other) > age(file));
+        let [older, newer] =
+            [older, newer].map(|files| files.iter().map(|file| file.meta.number).collect::<Vec<_>>());
+        let mut lost = Vec::new();
+        for entry in entries {
+            let (key, seqno) = (&entry.key, entry.trailer.seqno());
+            if deleted.covering(key, MAX_SEQNO) < Some(seqno)
+                && !self.any_holds(&older, |table| table.reaches(key, seqno))?
+                && !self.any_holds(&newer, |table| table.holds(key, seqno))?
+            {
+                lost.push(entry);
+            }
+        }
+        Ok(lost)
+    }
+
+    /// Writes the tables that replace a damaged or missing one. `files` are all tables of its keyspace.
     fn replace(
         &mut self,
         id: KeyspaceId,
         record: &KeyspaceRecord,
         file: &AddedFile,
+        files: &[AddedFile],
     ) -> Result<Vec<AddedFile>> {
         let meta = &file.meta;
         let path = FileName::Table(meta.number).path(self.output.dir);
@@ -137,8 +166,13 @@ impl Repair<'_> {
         let bounds = bounds_of(meta);
         // The log may still have entries that the table has lost.
         let seqnos = (meta.min_seqno, meta.max_seqno);
-        let (entries, tombstones) =
+        let (mut entries, tombstones) =
             self.log.entries(self.output.env, self.output.dir, id, seqnos, Some(&bounds))?;
+        if record.merge_operator.is_some() {
+            entries = self.lost_operands(id, file, files)?;
+            let what = "its keyspace has a merge operator, so values in its range may lack older operands";
+            rewrite.damaged.iter_mut().for_each(|damaged| damaged.what.push(what.to_owned()));
+        }
         let clipped = newest(&tombstones).clip(Some(&bounds.smallest), Some(&end_of(&bounds)));
         rewrite.tombstones.extend(clipped.iter());
         rewrite.streams.push(Stream::Sorted(entries.into_iter()));
@@ -396,8 +430,10 @@ impl Repair<'_> {
         }
         let nothing_rescued = rescued.0.is_empty() && rescued.1.is_empty();
         metas.retain(|meta| meta.entries > 0 || meta.range_tombstones > 0);
+        // An obsolete table may hold operands that a newer one contains. In one run, a compaction always sees both.
         if !damaged
             && nothing_rescued
+            && record.merge_operator.is_none()
             && let Some(layers) = layers(&mut metas)
         {
             self.report.tables_kept += metas.len();

@@ -78,7 +78,9 @@ impl TransactionOptions {
 /// - Writes stay in memory until the commit, which writes them as one batch. Dropping the transaction discards them.
 /// - The commit fails with [`Error::Conflict`] if anybody has written a key that the transaction read, or a key in a range that it
 ///   read. Writes outside of transactions count too. A transaction without writes, or without reads, never conflicts.
-/// - Entries that expire, or that a compaction filter changes, cause no conflict. They may vanish between two reads.
+/// - It also fails if a value that the transaction read has [expired](Keyspace::put_expiring) by then. Within a transaction, such a
+///   value may vanish between two reads.
+/// - What a compaction filter, a keyspace's time to live or `Fifo` removes causes no conflict.
 ///
 /// Methods that end in `_in` take a keyspace, and the others use the default one. A transaction holds a
 /// [snapshot](crate::Snapshot) and remembers every key that it read, so keep it short. Its writes may have

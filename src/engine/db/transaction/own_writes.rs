@@ -24,6 +24,9 @@ pub(super) struct OwnWrites {
     /// The positions of the operations on each key, ascending.
     by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
     range_deletes: Vec<BatchPosition>,
+    /// The value of a key after the operand at a position, for the newest operand of each key that was read. So a read applies only
+    /// the operands that came since. The stored value under them counts as read, and cannot change without a conflict.
+    merged: BTreeMap<BatchPosition, Slice>,
 }
 
 impl OwnWrites {
@@ -55,6 +58,7 @@ impl OwnWrites {
             }
             at = next;
         }
+        self.merged.split_off(&end);
         self.indexed = self.indexed.min(end);
         self.batch.truncate(end);
     }
@@ -83,7 +87,7 @@ impl OwnWrites {
     /// The value of a key after the operations before `end`, which must be indexed. Calls `stored` only if the result depends
     /// on the value in the store.
     pub(super) fn value(
-        &self,
+        &mut self,
         keyspace: &Keyspace,
         key: &[u8],
         end: BatchPosition,
@@ -93,14 +97,17 @@ impl OwnWrites {
         let covers = |op: &Op<'_>| op.keyspace == id && op.key <= key && key < op.value;
         let cover = self.before(&self.range_deletes, end).find(|(_, op)| covers(op)).map(|(at, _)| at);
         let positions = self.by_key.get(&id).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
-        let mut operands = Operands::default();
+        let (mut operands, mut newest) = (Operands::default(), None);
         let base = self.before(positions, end).take_while(|(at, _)| cover < Some(*at)).find(|(at, op)| {
-            if op.kind == Kind::Merge {
+            let is_new_operand = op.kind == Kind::Merge && !self.merged.contains_key(at);
+            if is_new_operand {
                 operands.push(Trailer::new(u64::from(at.count), op.kind), op.value);
+                newest.get_or_insert(*at);
             }
-            op.kind != Kind::Merge
+            !is_new_operand
         });
         let value = match base {
+            Some((at, op)) if op.kind == Kind::Merge => self.merged.get(&at).cloned().map(Value::lasting),
             Some((_, op)) if op.kind != Kind::Delete => {
                 let now = keyspace.core().store.env.now_millis();
                 Value::unless_expired(Trailer::new(0, op.kind), op.value.into(), now)
@@ -108,11 +115,14 @@ impl OwnWrites {
             None if cover.is_none() => stored()?,
             _ => None,
         };
-        if operands.is_empty() {
-            return Ok(value);
-        }
+        let Some(newest) = newest else { return Ok(value) };
         let (operator, value) =
             (keyspace.options().merge_operator.as_deref(), value.map(|value| value.bytes));
-        read::apply(operator, key, value.as_deref(), &operands).map(|merged| Some(Value::lasting(merged)))
+        let merged = read::apply(operator, key, value.as_deref(), &operands)?;
+        if let Some(older) = base.map(|(at, _)| at) {
+            self.merged.remove(&older);
+        }
+        self.merged.insert(newest, merged.clone());
+        Ok(Some(Value::lasting(merged)))
     }
 }

@@ -3,7 +3,7 @@
 use super::{Transaction, TransactionState};
 use crate::db::Keyspace;
 use crate::error::Result;
-use crate::read::{Bounds, Range, Value};
+use crate::read::{Bounds, Cursor, Value};
 use crate::write::batch::BatchPosition;
 use crate::write::conflicts::ReadRange;
 use esker_table::{SeqNo, Slice};
@@ -14,7 +14,10 @@ use std::ops::Bound::{Excluded, Included};
 /// only the writes that were made before it.
 ///
 /// Only the part that was iterated counts as read. So a transaction that takes the first entry of a queue does not conflict with
-/// writes behind that entry. After an error, the range returns nothing more.
+/// writes behind that entry. After an error, the range returns nothing more. [`Transaction::get_expiring`] has the expiry of an entry.
+///
+/// A range steps over each key that the transaction itself has deleted. So to take many entries in one transaction, iterate over
+/// one range instead of asking for the first entry again and again.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -49,9 +52,9 @@ pub struct TransactionRange<'a> {
 #[derive(Debug, Default)]
 struct TransactionRangeEnd {
     /// The stored entries, and the sequence number at which they are read.
-    stored: Option<(SeqNo, Box<Range>)>,
-    /// The next stored entry, if it was read already.
-    next: Option<(Slice, Slice)>,
+    stored: Option<(SeqNo, Box<Cursor>)>,
+    /// The key of the next stored entry, if the cursor stands on it already.
+    next: Option<Slice>,
     /// Where the read set has the keys that this end has passed.
     recorded: Option<usize>,
 }
@@ -68,6 +71,23 @@ impl<'a> TransactionRange<'a> {
         TransactionRange { transaction, keyspace, whole, rest, own_end, ends, is_done }
     }
 
+    /// Leaves out `key` and all keys before it, like [`Range::after`](crate::Range::after).
+    #[must_use]
+    pub fn after(self, key: impl AsRef<[u8]>) -> TransactionRange<'a> {
+        self.narrowed(|bounds| bounds.after(key.as_ref()))
+    }
+
+    /// Leaves out `key` and all keys after it, like [`Range::before`](crate::Range::before).
+    #[must_use]
+    pub fn before(self, key: impl AsRef<[u8]>) -> TransactionRange<'a> {
+        self.narrowed(|bounds| bounds.before(key.as_ref()))
+    }
+
+    fn narrowed(self, narrow: impl FnOnce(Bounds) -> Bounds) -> TransactionRange<'a> {
+        let narrower = TransactionRange::new(self.transaction, &self.keyspace, narrow(self.rest.bounds()));
+        TransactionRange { own_end: self.own_end, is_done: self.is_done || narrower.is_done, ..narrower }
+    }
+
     /// The next stored key at this end, unless the other end has passed it.
     fn peek_stored(&mut self, state: &TransactionState, forward: bool) -> Result<Option<Slice>> {
         let end = &mut self.ends[usize::from(forward)];
@@ -76,12 +96,28 @@ impl<'a> TransactionRange<'a> {
         if end.stored.take_if(|(read_at, _)| *read_at != seqno).is_some() {
             end.next = None;
         }
-        let open = || (seqno, Box::new(self.keyspace.range_within(self.rest.bounds(), &state.view)));
-        let (_, stored) = end.stored.get_or_insert_with(open);
-        if end.next.is_none() {
-            end.next = if forward { stored.next() } else { stored.next_back() }.transpose()?;
+        let cursor = match &mut end.stored {
+            Some((_, cursor)) => cursor,
+            none => {
+                let (layers, _) = self.keyspace.cursor_parts(&state.view)?;
+                // A snapshot has gaps of its own, which begin empty. With those, each transaction that takes the first entry of a
+                // queue would step over all earlier deletes.
+                let own_gaps = state.view.snapshot.clone().filter(|_| !layers.has_memtables_since(seqno));
+                let cursor = Cursor::new(layers, seqno, self.rest.bounds(), &state.view, own_gaps);
+                &mut none.insert((seqno, Box::new(cursor))).1
+            }
+        };
+        if end.next.is_none() && if forward { cursor.next() } else { cursor.prev() }? {
+            end.next = Some(cursor.key().into());
         }
-        Ok(end.next.as_ref().map(|(key, _)| key).filter(|key| self.rest.contains(key)).cloned())
+        Ok(end.next.clone().filter(|key| self.rest.contains(key)))
+    }
+
+    /// Takes the next stored entry at this end if it has this key.
+    fn take_stored(&mut self, key: &Slice, forward: bool) -> Option<Value> {
+        let end = &mut self.ends[usize::from(forward)];
+        end.next.take_if(|next| next == key)?;
+        end.stored.as_ref().map(|(_, cursor)| cursor.expiring_value())
     }
 
     /// Records that an end has passed `key`, or everything if there is no key.
@@ -106,8 +142,9 @@ impl<'a> TransactionRange<'a> {
             let key = if forward { keys.min() } else { keys.max() };
             self.pass(state, key.as_ref(), forward);
             let Some(key) = key else { return Ok(None) };
-            let stored = self.ends[usize::from(forward)].next.take_if(|(stored, _)| *stored == key);
-            let stored = || Ok(stored.map(|(_, value)| Value::lasting(value)));
+            let stored = self.take_stored(&key, forward);
+            let stored =
+                || Ok(stored.inspect(|value| state.reads.note_expiry(&self.keyspace.state, &key, value)));
             if let Some(value) = state.writes.value(&self.keyspace, &key, self.own_end, stored)? {
                 return Ok(Some((key, value.bytes)));
             }

@@ -103,7 +103,8 @@ impl Transaction {
         let TransactionState { view, reads, writes, .. } = state;
         let mut stored = || {
             reads.add_key(&keyspace.state, key);
-            keyspace.get_value(key, view)
+            let value = keyspace.get_value(key, view)?;
+            Ok(value.inspect(|value| reads.note_expiry(&keyspace.state, key, value)))
         };
         if writes.batch.is_empty() {
             return stored();

@@ -1,16 +1,51 @@
 //! Atomic changes of one key. Each is a transaction that is run until it commits, so it returns no conflict.
+//!
+//! A slow change could lose against quick ones forever. So after some conflicts it takes a [`Turn`], and the others wait until it
+//! is done. Turns only make the order fair: the transactions alone make the changes atomic.
 
 use super::{Transaction, TransactionOptions, retry};
 use crate::Slice;
 use crate::db::Keyspace;
 use crate::error::Result;
-use std::time::Duration;
+use crate::write::locks::{KeyLocks, LockOwner};
+use std::time::{Duration, SystemTime};
+
+/// A change takes a turn after this many attempts.
+const FREE_ATTEMPTS: u32 = 4;
+
+/// A change goes on without its turn after this long, because the holder's closure may be waiting for it.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+
+/// The lock on a key among the changes of single keys, if it is taken. Dropping this releases it.
+struct Turn<'a>(&'a KeyLocks, LockOwner);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.release(&mut self.1);
+    }
+}
+
+/// Writes the new value of a key whose old value, if any, expired at `expires_at`.
+fn replace(
+    tx: &Transaction,
+    key: &[u8],
+    new: Option<&[u8]>,
+    expires_at: Option<Option<SystemTime>>,
+) -> Result<()> {
+    match (new, expires_at) {
+        (Some(new), Some(Some(time))) => tx.put_expiring(key, new, time),
+        (Some(new), _) => tx.put(key, new),
+        (None, Some(_)) => tx.delete(key),
+        (None, None) => Ok(()),
+    }
+}
 
 impl Keyspace {
     /// Sets a key to `new` if its value is `expected`, atomically. `None` stands for no value, so `new: None` deletes the key.
     /// Returns `Ok(Err(current))` if the key has another value.
     ///
-    /// This and the other changes of single keys have the store's default durability, and never fail because of other writers.
+    /// This and the other changes of single keys have the store's default durability, keep an [expiry](Keyspace::put_expiring),
+    /// and never fail because of other writers. To set an expiry too, as for a lease, use a [transaction](crate::Db::transaction).
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).
@@ -29,12 +64,12 @@ impl Keyspace {
         expected: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<Result<(), Option<Slice>>> {
-        self.until_committed(|tx| {
-            let current = tx.get(&key)?;
-            match new {
-                _ if current.as_deref() != expected => Ok(Err(current)),
-                Some(new) => tx.put(&key, new).map(Ok),
-                None => tx.delete(&key).map(Ok),
+        self.until_committed(key.as_ref(), |tx, key| {
+            let (current, expires_at) = tx.get_expiring(key)?.unzip();
+            if current.as_deref() == expected {
+                replace(tx, key, new, expires_at).map(Ok)
+            } else {
+                Ok(Err(current))
             }
         })
     }
@@ -56,8 +91,8 @@ impl Keyspace {
     }
 
     /// Replaces the value of a key by what `change` makes of it, atomically, and returns the new value. `None` stands for no value.
-    /// An [expiry](Keyspace::put_expiring) stays. `change` is called again if another thread writes the key meanwhile. It must not
-    /// write the key itself.
+    /// `change` is called again if another thread writes the key meanwhile, and must not write the key itself. Changes of single keys
+    /// take turns if one keeps losing. Other writes do not wait, so a steady stream of them can hold up a slow `change`.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).
@@ -76,20 +111,30 @@ impl Keyspace {
         key: impl AsRef<[u8]>,
         mut change: impl FnMut(Option<&[u8]>) -> Option<V>,
     ) -> Result<Option<V>> {
-        self.until_committed(|tx| {
-            let (old, expires_at) = tx.get_expiring(&key)?.unzip();
+        self.until_committed(key.as_ref(), |tx, key| {
+            let (old, expires_at) = tx.get_expiring(key)?.unzip();
             let new = change(old.as_deref());
-            match (&new, expires_at.flatten()) {
-                (Some(new), Some(time)) => tx.put_expiring(&key, new, time)?,
-                (Some(new), None) => tx.put(&key, new)?,
-                (None, _) if old.is_some() => tx.delete(&key)?,
-                (None, _) => {}
-            }
-            Ok(new)
+            replace(tx, key, new.as_ref().map(V::as_ref), expires_at).map(|()| new)
         })
     }
 
-    fn until_committed<T>(&self, body: impl FnMut(&mut Transaction) -> Result<T>) -> Result<T> {
-        retry::run(self, TransactionOptions::new().timeout(Duration::MAX), body)
+    fn until_committed<T>(
+        &self,
+        key: &[u8],
+        mut body: impl FnMut(&Transaction, &[u8]) -> Result<T>,
+    ) -> Result<T> {
+        let (mut turn, mut attempts) = (Turn(&self.core().committer.turns, LockOwner::default()), 0u32);
+        retry::run(self, TransactionOptions::new().timeout(Duration::MAX), |tx| {
+            let Turn(turns, owner) = &mut turn;
+            attempts = attempts.saturating_add(1);
+            if attempts > FREE_ATTEMPTS || turns.is_in_use() {
+                let _ = turns.acquire(owner, self.state.id, key, LONGEST_WAIT);
+            }
+            // A change that has not lost yet only waits. If it kept the turn, the queue would never end while the key is busy.
+            if attempts <= FREE_ATTEMPTS {
+                turns.release(owner);
+            }
+            body(tx, key)
+        })
     }
 }
