@@ -79,6 +79,17 @@ pub enum Error {
         /// The reason.
         reason: String,
     },
+    /// The store cannot give all changes from this position on. Read the store anew: see [`Db::keep_changes`].
+    ///
+    /// [`Db::keep_changes`]: crate::Db::keep_changes
+    ChangesGone {
+        /// The store's directory.
+        path: PathBuf,
+        /// The sequence number of the first change that was asked for.
+        since: u64,
+        /// Why the changes are gone, and what to do.
+        what: String,
+    },
     /// The store was closed.
     Closed,
     /// A hook or listener panicked, or the engine itself did, on a thread where no caller sees the panic. The
@@ -214,6 +225,13 @@ impl fmt::Display for Error {
             }
             Error::NotEmpty { path, what } => write!(f, "{}: {what}", path.display()),
             Error::ReadOnly { reason } => write!(f, "the store is read-only: {reason}"),
+            Error::ChangesGone { path, since, what } => {
+                write!(
+                    f,
+                    "the store in {} cannot give the changes from number {since} on: {what}",
+                    path.display()
+                )
+            }
             Error::Closed => f.write_str("the store was closed; open it again"),
             Error::Panicked { who, what } => write!(f, "{who} panicked: {what}"),
             Error::Busy { what } => write!(f, "the store is busy: {what}; try again later"),

@@ -14,6 +14,8 @@
 //! | choose when tables are merged, and add table formats | [`CompactionStrategy`], [`Builder::table_format`] |
 //! | add code to flushes and compactions | [`Fold`], [`CompactionFilter`], [`Collector`], [`View`] |
 //! | copy and observe a store | [`Db::checkpoint`], [`Db::stats`], [`EventListener`] |
+//! | follow the writes to a store | [`Db::changes`], [`Db::keep_changes`], [`Keyspace::watch`] |
+//! | back up and restore a store | [`Db::backup`], [`Backups`] |
 //! | check, repair and inspect a store | [`Db::verify`], [`repair`], [`inspect`] |
 
 #![deny(unsafe_code)]
@@ -47,12 +49,14 @@ pub use hooks::{
 #[cfg(feature = "testing")]
 pub mod testing;
 
+pub use db::{BackupCheck, BackupReport, Backups, Generation};
 pub use db::{
     Builder, DEFAULT_KEYSPACE_NAME, DamagedLog, DamagedTable, Db, IngestWriter, InspectOptions, Inspected,
     Keyspace, KeyspaceStats, LevelStats, MIN_MEMORY_BUDGET, RecoveryReport, RepairOptions, RepairReport,
     Snapshot, Stats, TableInfo, TornLog, Unflushed, UnflushedEntry, UnreadableTable, VerifyReport, View,
     inspect, repair,
 };
+pub use db::{Change, ChangeBatch, ChangeKind, Changes, Subscription};
 pub use event::{Event, EventListener};
 pub use options::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, Recovery, TableIo};
 pub use read::{Cursor, KeyRange, Range, ReadOptions};

@@ -3,6 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod at_once;
+#[path = "../backup/mod.rs"]
+mod backup;
+#[path = "../changes/mod.rs"]
+mod changes;
 mod checkpoints;
 mod drops;
 mod features;

@@ -18,6 +18,7 @@ use crate::fs::{Env, refuses_links};
 use crate::manifest::{self, StoreState};
 use crate::record::{LogKind, Salvage};
 use crate::sync::std_lock;
+use esker_table::SeqNo;
 use std::path::{Path, PathBuf};
 
 /// How many bytes are copied at a time.
@@ -97,41 +98,68 @@ fn put_in_place(env: &dyn Env, tmp: &Path, to: &Path) -> Result<()> {
 
 fn fill(core: &Core, tmp: &Path) -> Result<()> {
     let env = core.store.env.as_ref();
-    // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to wait.
-    core.flush_unlogged()?;
     let _keep = KeepLog::new(core);
-    let (mut state, last_segment, log_end, written, left) = {
-        let _pause = core.committer.pause();
-        core.flush_unlogged()?;
-        let (lsn, segment, offset) = core.committer.log_end();
-        core.committer.write_to_os(lsn)?;
-        let left = core.committer.log.closed_segments();
-        (core.store.versions.state(), segment, offset, core.committer.log.written_end(), left)
-    };
-    for meta in state.tables() {
+    let moment = Moment::of(core)?;
+    for meta in moment.state.tables() {
         let from = core.store.versions.table_path(meta.number);
         let to = FileName::Table(meta.number).path(tmp);
         link(env, &from, &to, meta.size)?;
     }
-    for number in chain(env, &core.store.dir, &state, last_segment)? {
-        let from = FileName::Wal(number).path(&core.store.dir);
-        let len = match written {
-            _ if number == last_segment => log_end,
-            // The file that is being written has preallocated zeros after its records.
-            Some((segment, len)) if number == segment => len,
-            // A closed segment may still have preallocated zeros, which background work cuts at any time.
-            _ => match left.get(&number) {
-                Some(len) => *len,
-                None => env.file_len(&from).map_err(|error| Error::io(&from, "look at", error))?,
-            },
-        };
-        copy(env, &from, &FileName::Wal(number).path(tmp), len)?;
+    for &(number, len) in &moment.segments {
+        let name = FileName::Wal(number);
+        copy(env, &name.path(&core.store.dir), &name.path(tmp), len)?;
     }
-    state.newest_wal = last_segment;
-    state.closed_wal = Some((last_segment, log_end));
-    state.next_file = core.store.versions.new_file_number();
-    state.obsolete.clear();
-    manifest::write_store(env, tmp, &state)
+    std_lock(&core.retention).for_a_copy().write(env, tmp)?;
+    manifest::write_store(env, tmp, &moment.state)
+}
+
+/// An open store at one moment, as a copy of it must be.
+pub(super) struct Moment {
+    /// The state for the MANIFEST of the copy. It pins its tables.
+    pub(super) state: StoreState,
+    /// The numbers of the log's segments, ascending, each with its length.
+    pub(super) segments: Vec<(u64, u64)>,
+    /// The sequence number of the last write.
+    pub(super) seqno: SeqNo,
+}
+
+impl Moment {
+    /// Steps 1 and 2 in the head of this file. The caller must [keep the log](KeepLog).
+    pub(super) fn of(core: &Core) -> Result<Moment> {
+        let (env, dir) = (core.store.env.as_ref(), &core.store.dir);
+        // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to wait.
+        core.flush_unlogged()?;
+        let (mut state, (last_segment, log_end), seqno, written, left) = {
+            let _pause = core.committer.pause();
+            core.flush_unlogged()?;
+            // The state is read first. A flush may begin a segment at any time, and name it as the oldest.
+            let state = core.store.versions.state();
+            let (lsn, end, seqno) = core.committer.log_end_and_seqno();
+            core.committer.write_to_os(lsn)?;
+            let left = core.committer.log.closed_segments();
+            (state, end, seqno, core.committer.log.written_end(), left)
+        };
+        let mut segments = Vec::new();
+        for number in chain(env, dir, &state, last_segment)? {
+            let path = FileName::Wal(number).path(dir);
+            let len = match written {
+                _ if number == last_segment => log_end,
+                // The file that is being written has preallocated zeros after its records.
+                Some((segment, len)) if number == segment => len,
+                // A closed segment may still have preallocated zeros, which background work cuts at any time.
+                _ => match left.get(&number) {
+                    Some(len) => *len,
+                    None => env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?,
+                },
+            };
+            segments.push((number, len));
+        }
+        state.newest_wal = last_segment;
+        state.closed_wal = Some((last_segment, log_end));
+        state.next_file = core.store.versions.new_file_number();
+        state.obsolete.clear();
+        Ok(Moment { state, segments, seqno })
+    }
 }
 
 /// The log segments that the state needs, up to `last`.

@@ -1,6 +1,7 @@
 //! [`Core`]: the shared state of an open store, and work that concerns more than one keyspace.
 
 use super::background;
+use super::changes::Retention;
 use super::directory::Directory;
 use super::open::{RecoveryReport, cache_bytes};
 use crate::error::{Error, Result};
@@ -34,6 +35,8 @@ pub(crate) struct Core {
     pub(crate) formats: Arc<FormatRegistry>,
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
+    /// What readers of changes need of the log. Locked after `log_readers`, and before the locks of the log.
+    pub(crate) retention: Mutex<Retention>,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) directory: Directory,
 }
@@ -167,7 +170,7 @@ impl Core {
         }
     }
 
-    /// Removes log segments that the MANIFEST does not need.
+    /// Removes log segments that the MANIFEST does not need. Sets those aside that readers of changes need.
     pub(crate) fn remove_old_segments(&self) {
         if self.read_only || self.store.health.check_open().is_err() {
             return;
@@ -177,8 +180,10 @@ impl Core {
         if *log_readers > 0 {
             return;
         }
+        let mut retention = std_lock(&self.retention);
         for number in self.committer.forget_segments_before(self.store.versions.oldest_wal()) {
-            if self.remove_file(FileName::Wal(number)) == Some(true) {
+            if !retention.retire(&self.store, number) && self.remove_file(FileName::Wal(number)) == Some(true)
+            {
                 self.store.events.emit(&Event::LogSegmentRemoved { number });
             }
         }
@@ -251,8 +256,11 @@ impl Core {
             if !self.read_only {
                 self.store.versions.close();
             }
+            // A change of the subscriptions finishes too.
+            let _retention = std_lock(&self.retention);
             health.close();
         }
+        committer.publish.wake();
         self.leave_tables_to_readers();
         self.directory.unlock();
         drop(pause);

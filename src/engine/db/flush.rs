@@ -23,6 +23,7 @@ use crate::write::keyspace_state::{KeyspaceState, Sealed};
 use crate::write::workers::Duty;
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 use std::thread;
 use std::time::Duration;
@@ -131,11 +132,8 @@ impl Core {
         let began = self.store.env.monotonic();
         let written = flushes.chunks_mut(SYNCS_AT_ONCE).try_for_each(|some| self.write_tables(some));
         let ready = written.and_then(|()| self.sync_names(&flushes)).and_then(|()| self.ready_log(&flushes));
-        if let Err(error) = ready {
-            self.discard(flushes.iter().flat_map(|flush| &flush.added));
-            return Err(error);
-        }
-        self.put_in_force(&flushes)?;
+        let oldest = ready.inspect_err(|_| self.discard(flushes.iter().flat_map(|flush| &flush.added)))?;
+        self.put_in_force(&flushes, oldest)?;
         let took = self.store.env.monotonic().saturating_sub(began);
         self.tell_flushed(&flushes, took);
         Ok(true)
@@ -214,8 +212,8 @@ impl Core {
     }
 
     /// Prepares the log for the new tables: syncs it if necessary, and begins a new segment if no active memtable has entries
-    /// in the current one.
-    fn ready_log(&self, flushes: &[KeyspaceFlush<'_>]) -> Result<()> {
+    /// in the current one. Returns the oldest segment that is needed after the flush.
+    fn ready_log(&self, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
         // A table makes its entries durable. So all earlier writes must be made durable first. Otherwise a power loss could
         // lose an earlier write, or a part of a batch, and keep a later one. If only one keyspace has unflushed entries,
         // the tables have all earlier writes and no sync is needed.
@@ -225,15 +223,20 @@ impl Core {
             let lsn = last.map(|sealed| sealed.lsn).max().unwrap_or(0);
             self.note_failure(self.committer.sync_under_locks(lsn))?;
         }
-        self.note_failure(self.committer.leave_idle_segment())
-    }
-
-    /// Records the tables in the MANIFEST, shows them to readers, and releases the memtables.
-    fn put_in_force(&self, flushes: &[KeyspaceFlush<'_>]) -> Result<()> {
+        self.note_failure(self.committer.leave_idle_segment())?;
         let flushed: BTreeMap<KeyspaceId, usize> =
             flushes.iter().map(|flush| (flush.keyspace.id, flush.sealed.len())).collect();
         // The MANIFEST may only name segments that exist. The segment that records are appended to may have no file yet.
         let oldest = self.committer.oldest_needed_segment(&flushed).min(self.store.versions.newest_wal());
+        if self.committer.log.keeps_changes.load(Ordering::SeqCst) {
+            // A subscription reads the log. So a power loss must not leave entries in tables that the log has lost.
+            self.note_failure(self.committer.sync_under_locks(self.committer.log_end().0))?;
+        }
+        Ok(oldest)
+    }
+
+    /// Records the tables in the MANIFEST, shows them to readers, and releases the memtables.
+    fn put_in_force(&self, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Result<()> {
         let keyspaces = flushes.iter().map(|flush| {
             let seqno = flush.sealed.last().map_or(0, |last| last.seqno);
             KeyspaceEdit {

@@ -1,7 +1,9 @@
 //! The public handles [`Db`], [`Keyspace`] and [`Snapshot`], and their implementation.
 
 mod background;
+mod backup;
 mod builder;
+mod changes;
 mod checkpoint;
 mod core;
 mod directory;
@@ -22,7 +24,9 @@ mod unreadable;
 mod verify;
 mod view;
 
+pub use backup::{BackupCheck, BackupReport, Backups, Generation};
 pub use builder::{Builder, MIN_MEMORY_BUDGET};
+pub use changes::{Change, ChangeBatch, ChangeKind, Changes, Subscription};
 pub use ingest::IngestWriter;
 pub use inspect::{InspectOptions, Inspected, inspect};
 pub use keyspace::Keyspace;

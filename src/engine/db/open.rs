@@ -9,9 +9,10 @@
 //!    files that are not needed.
 
 use super::builder::Builder;
+use super::changes::Retention;
 use super::core::{Caches, Core, Locks};
 use super::directory::Directory;
-use super::{DEFAULT_KEYSPACE_NAME, Db, Handle, checkpoint, directory, recorded};
+use super::{DEFAULT_KEYSPACE_NAME, Db, Handle, backup, checkpoint, directory, recorded};
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::{self, FileName};
@@ -127,6 +128,10 @@ fn prepare_dir(builder: &Builder, dir: &Path) -> Result<bool> {
         }
         Err(error) => return Err(Error::io(dir, "list", error)),
     };
+    if backup::is_half_restored(&names) {
+        let what = "a restore into it has not finished; run the restore again".to_owned();
+        return Err(Error::NotEmpty { path: dir.to_owned(), what });
+    }
     if manifest::exists(env, dir)? {
         return Ok(true);
     }
@@ -231,11 +236,19 @@ fn assemble(
     let replay = recovered.replay(env, dir, &builder, &set)?;
     let mut report = recovery_report(loaded.as_ref(), &replay);
     report.repaired = set.with_state(|state| state.repaired);
+    let mut retention = Retention::load(env, dir, &set.state(), recovered.last_seqno, &replay)?;
     let needed = recovered.first_segment();
     let segment = match builder.read_only {
         true => None,
-        false => Some(make_writable(&builder, dir, &set, loaded.as_ref(), &replay, needed, &mut report)?),
+        false => Some(make_writable(&builder, dir, &set, &replay, needed, retention.keeps_changes())?),
     };
+    if let Some(segment) = &segment {
+        retention.start_writing(env, dir, segment.number())?;
+        let debris = loaded.iter().flat_map(|loaded| &loaded.debris).copied();
+        let debris: Vec<_> = debris.filter(|name| !retention.needs(*name)).collect();
+        set.remove_debris(&debris)?;
+        report.removed_files = debris.len();
+    }
     let older_segments = older_segments(env, dir, segment.as_ref())?;
     let failing = health.clone();
     let store = Arc::new(StoreContext {
@@ -256,6 +269,7 @@ fn assemble(
         Log::new(segment, older_segments, builder.table_io),
         recovered.last_seqno,
     ));
+    committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
     recovered.hand_over(&committer, &keyspaces);
     let core = Arc::new(Core {
         id: NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed),
@@ -269,6 +283,7 @@ fn assemble(
         formats: registry,
         caches,
         locks: Locks::default(),
+        retention: Mutex::new(retention),
         threads: Mutex::default(),
         directory: Directory::new(lock),
     });
@@ -341,15 +356,14 @@ pub(super) fn known_log(state: &StoreState) -> wal::Known {
     wal::Known { oldest: state.oldest_wal, newest: state.newest_wal, end: state.closed_wal }
 }
 
-/// Step 4 in the head of this file. `needed` is the oldest log segment that is still needed, if any.
+/// Step 4 in the head of this file, up to the new segment. `needed` is the oldest log segment that is still needed, if any.
 fn make_writable(
     builder: &Builder,
     dir: &Path,
     set: &VersionSet,
-    loaded: Option<&LoadReport>,
     replay: &wal::Replay,
     needed: Option<u64>,
-    report: &mut RecoveryReport,
+    keeps_changes: bool,
 ) -> Result<wal::Segment> {
     let env = builder.env.as_ref();
     if let Some(number) = replay.read_only {
@@ -359,17 +373,13 @@ fn make_writable(
     wal::settle(env, dir, replay)?;
     set.start_writing()?;
     let number = set.new_file_number();
-    let (previous, previous_end) = replay.last.unwrap_or((0, 0));
-    let segment = wal::Segment::create_after(env, dir, number, previous, previous_end, builder.table_io)?;
+    let previous = replay.last.unwrap_or((0, 0));
+    let segment = wal::Segment::create_with(env, dir, number, previous, builder.table_io, keeps_changes)?;
     // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store that was
     // never flushed could disappear unnoticed. Older segments only have entries that are in tables, and may be removed.
     let oldest = needed.unwrap_or(number);
     let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ())?;
-    if let Some(loaded) = loaded {
-        set.remove_debris(&loaded.debris)?;
-        report.removed_files = loaded.debris.len();
-    }
     Ok(segment)
 }
 
@@ -512,7 +522,8 @@ pub(super) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
         Err(error) => return Err(Error::io(dir, "list", error)),
     };
     let ours = |name: &String| {
-        FileName::parse(name).is_some() || name == filename::LOST || name == checkpoint::UNFINISHED
+        let is_mark = [checkpoint::UNFINISHED, backup::UNFINISHED].contains(&name.as_str());
+        FileName::parse(name).is_some() || filename::is_side_file(name) || is_mark
     };
     if !names.iter().any(|name| FileName::parse(name).is_some()) {
         return Err(Error::NoStore { path: dir.to_owned() });

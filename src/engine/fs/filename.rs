@@ -9,6 +9,9 @@
 //!   000012.wal.tmp    a copy of a segment, before it is renamed over the original
 //!   000017.sst        a table that a synced MANIFEST names or has named
 //!   000018.sst.tmp    a table that no MANIFEST names yet, or whose renaming was interrupted
+//!   CHANGES           the subscriptions to changes, if there are any
+//!   kept-log/         segments that only readers of changes need
+//!   CHECKSUMS         the checksums of tables that a backup has read
 //! ```
 //!
 //! All numbers come from one counter and have at least six digits.
@@ -20,6 +23,18 @@ pub(crate) const CURRENT: &str = "CURRENT";
 /// The directory where repair puts replaced files.
 pub(crate) const LOST: &str = "lost";
 pub(crate) const CURRENT_TMP: &str = "CURRENT.tmp";
+/// The file with the subscriptions to changes.
+pub(crate) const CHANGES: &str = "CHANGES";
+/// The directory for log segments that only readers of changes need.
+pub(crate) const KEPT_LOG: &str = "kept-log";
+/// The file with the checksums of tables that a backup has read.
+pub(crate) const CHECKSUMS: &str = "CHECKSUMS";
+
+/// Whether Esker gives this name to something in a store's directory that the MANIFEST does not govern.
+pub(crate) fn is_side_file(name: &str) -> bool {
+    [LOST, KEPT_LOG].contains(&name)
+        || [CHANGES, CHECKSUMS].contains(&name.strip_suffix(".tmp").unwrap_or(name))
+}
 
 /// The name of a file in a store's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

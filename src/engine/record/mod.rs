@@ -11,6 +11,7 @@
 
 mod reader;
 mod salvage;
+pub(crate) mod text;
 mod writer;
 
 pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record, peek_header};
@@ -40,6 +41,10 @@ pub(crate) const VERSION: u32 = 1;
 /// this feature may read the store but not write to it, because it would drop the options.
 pub(crate) const RECORDED_OPTIONS: u32 = 1;
 
+/// A read-only-compatible feature of the write-ahead log: the store keeps changes for a subscription. An Esker version that
+/// does not know this feature may read the store but not write to it, because it would remove the segments with them.
+pub(crate) const KEPT_CHANGES: u32 = 2;
+
 /// The purpose of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogKind {
@@ -60,7 +65,7 @@ impl LogKind {
     /// The feature bits that this version of Esker knows.
     fn features(self) -> Features {
         let read_only_compatible = match self {
-            LogKind::Wal => 0,
+            LogKind::Wal => KEPT_CHANGES,
             LogKind::Manifest => RECORDED_OPTIONS,
         };
         Features { incompatible: 0, read_only_compatible, compatible: 0 }

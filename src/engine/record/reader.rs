@@ -116,21 +116,37 @@ impl LogReader {
         Ok(reader)
     }
 
+    /// Continues at `offset`, where a record begins or the records end. Does not read the header.
+    ///
+    /// # Errors
+    /// `Corruption` if the file ends before `offset`.
+    pub(crate) fn resume(
+        source: Arc<dyn ByteSource>,
+        path: &Path,
+        expect: Expect,
+        offset: u64,
+    ) -> Result<LogReader> {
+        let reader = LogReader::unread(source, path, expect, offset);
+        match reader.len() {
+            len if len < offset => {
+                Err(reader.corruption(len, format!("the file ends here, but it had {offset} bytes")))
+            }
+            _ => Ok(reader),
+        }
+    }
+
+    fn unread(source: Arc<dyn ByteSource>, path: &Path, expect: Expect, at: u64) -> LogReader {
+        let file = ReadWindow { source, bytes: Slice::new(), at: 0 };
+        LogReader { file, path: path.to_owned(), expect, header: None, read_only: false, at, end: None }
+    }
+
     /// Reads the header, or continues without one if it is damaged. The next record is the first after the header.
     pub(super) fn open_lenient(
         source: Arc<dyn ByteSource>,
         path: &Path,
         expect: Expect,
     ) -> Result<LogReader> {
-        let mut reader = LogReader {
-            file: ReadWindow { source, bytes: Slice::new(), at: 0 },
-            path: path.to_owned(),
-            expect,
-            header: None,
-            read_only: false,
-            at: HEADER_LEN as u64,
-            end: None,
-        };
+        let mut reader = LogReader::unread(source, path, expect, HEADER_LEN as u64);
         if reader.file.len() >= HEADER_LEN as u64 {
             let bytes = reader.bytes(0, HEADER_LEN)?;
             reader.decode_header(&bytes)?;

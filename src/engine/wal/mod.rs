@@ -14,9 +14,11 @@
 //! distinguish a lost, shortened or damaged segment from a torn tail. The write path defines the payload of the
 //! records.
 
+mod follow;
 mod replay;
 mod segment;
 
+pub(crate) use follow::{Follower, Place};
 pub(crate) use replay::{Known, Replay, replay, settle};
 pub(crate) use segment::Segment;
 

@@ -435,9 +435,9 @@ fn open_file(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
 }
 
 /// The first `len` bytes of a file.
-struct Front {
-    source: Arc<dyn ByteSource>,
-    len: u64,
+pub(super) struct Front {
+    pub(super) source: Arc<dyn ByteSource>,
+    pub(super) len: u64,
 }
 
 impl ByteSource for Front {

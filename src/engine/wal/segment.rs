@@ -3,7 +3,7 @@
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::options::TableIo;
-use crate::record::{HEADER_LEN, LogHeader, LogKind, encode_header};
+use crate::record::{HEADER_LEN, KEPT_CHANGES, LogHeader, LogKind, encode_header_with};
 use crate::sync::{AtomicU64, Mutex, Ordering, lock};
 use crate::{Error, Result};
 use std::io;
@@ -60,13 +60,26 @@ impl Segment {
         previous_end: u64,
         io: TableIo,
     ) -> Result<Segment> {
+        Segment::create_with(env, dir, number, (previous, previous_end), io, false)
+    }
+
+    /// Like [`create_after`](Segment::create_after). With `keeps_changes`, the header has the feature [`KEPT_CHANGES`].
+    pub(crate) fn create_with(
+        env: &dyn Env,
+        dir: &Path,
+        number: u64,
+        (previous, previous_end): (u64, u64),
+        io: TableIo,
+        keeps_changes: bool,
+    ) -> Result<Segment> {
         let path = FileName::Wal(number).path(dir);
         let created = match io {
             TableIo::Mmap => env.create_mapped(&path),
             TableIo::Pread => env.create(&path),
         };
         let file = created.map_err(|e| Error::io(&path, "create", e))?;
-        let header = encode_header(&LogHeader { kind: LogKind::Wal, number, previous, previous_end });
+        let header = LogHeader { kind: LogKind::Wal, number, previous, previous_end };
+        let header = encode_header_with(&header, if keeps_changes { KEPT_CHANGES } else { 0 });
         let begun = file
             .append(&header)
             .map_err(|e| Error::io(&path, "write", e))

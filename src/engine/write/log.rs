@@ -22,7 +22,7 @@ use crate::error::{Error, Result};
 use crate::options::{Durability, TableIo};
 use crate::record::{self, HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
 use crate::sync::{AtomicU64, Condvar, Mutex, Ordering, lock, std_lock, try_lock, wait};
-use crate::wal::Segment;
+use crate::wal::{Place, Segment};
 use esker_table::SeqNo;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -55,6 +55,8 @@ pub(crate) struct Log {
     /// Closed segments whose files still have preallocated zeros after their records. No other lock is taken under this one.
     pub(super) untrimmed: std::sync::Mutex<Vec<Arc<Segment>>>,
     pub(super) io: TableIo,
+    /// Whether the store keeps changes for a subscription. New segments then say so, and flushes sync the log.
+    pub(crate) keeps_changes: AtomicBool,
 }
 
 impl Log {
@@ -78,6 +80,7 @@ impl Log {
             closed: std::sync::Mutex::new(closed),
             untrimmed: std::sync::Mutex::default(),
             io,
+            keeps_changes: AtomicBool::new(false),
         }
     }
 
@@ -420,6 +423,12 @@ impl Committer {
     pub(crate) fn log_end(&self) -> (Lsn, u64, u64) {
         let state = lock(&self.state);
         (state.log.appended, state.log.segment, state.log.offset)
+    }
+
+    /// Like [`log_end`](Committer::log_end), with the last sequence number that was assigned by then.
+    pub(crate) fn log_end_and_seqno(&self) -> (Lsn, Place, SeqNo) {
+        let state = lock(&self.state);
+        (state.log.appended, (state.log.segment, state.log.offset), state.next_seqno - 1)
     }
 
     /// The segment and the offset up to which the log is synced, including all older segments that recovery needs.

@@ -2,6 +2,8 @@
 
 use crate::sync::{AtomicU64, Condvar, Mutex, MutexGuard, Ordering, lock, wait};
 use esker_table::SeqNo;
+use std::sync::PoisonError;
+use std::time::Instant;
 
 /// How many tickets the queue can hold, counted from the oldest unpublished one.
 #[cfg(not(loom))]
@@ -57,7 +59,7 @@ struct PublishState {
     /// The last sequence number of each turn that is inserted and not published, at index `turn % RING`. 0 if there
     /// is none.
     inserted: [SeqNo; RING],
-    /// The number of sleeping writers.
+    /// The number of sleeping threads: writers, and readers of changes.
     waiting: usize,
 }
 
@@ -110,6 +112,30 @@ impl PublishQueue {
         if wake {
             self.published.notify_all();
         }
+    }
+
+    /// Sleeps until `seqno` is visible, the deadline passes, or `has_ended` returns true. Whoever makes `has_ended` true must
+    /// call [`wake`](PublishQueue::wake) afterwards.
+    pub(crate) fn wait_for(&self, seqno: SeqNo, deadline: Option<Instant>, has_ended: impl Fn() -> bool) {
+        let mut state = lock(&self.state);
+        state.waiting += 1;
+        while self.visible() < seqno && !has_ended() {
+            state = match deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
+                None => wait(&self.published, state),
+                Some(left) if left.is_zero() => break,
+                Some(left) => {
+                    self.published.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0
+                }
+            };
+        }
+        state.waiting -= 1;
+    }
+
+    /// Makes the threads in [`wait_for`](PublishQueue::wait_for) check their conditions. They check under the lock, so this
+    /// takes it too. Otherwise a wake-up between a check and the sleep would be lost.
+    pub(crate) fn wake(&self) {
+        drop(lock(&self.state));
+        self.published.notify_all();
     }
 
     /// Records the insert and waits until an earlier writer publishes it.
@@ -284,6 +310,23 @@ mod loom_tests {
     #[test]
     fn loom_two_writers_and_a_reader() {
         model(5, 2, true);
+    }
+
+    #[test]
+    fn loom_a_reader_of_changes_misses_neither_a_write_nor_the_end() {
+        loom::model(|| {
+            let (shared, ended) = (Shared::new(), Arc::new(AtomicBool::new(false)));
+            let (reader, has_ended) = (shared.clone(), ended.clone());
+            let closer = thread::spawn(move || {
+                reader.queue.wait_for(1, None, || false);
+                assert!(reader.inserted[1].load(Ordering::Relaxed));
+                has_ended.store(true, Ordering::Release);
+                reader.queue.wake();
+            });
+            shared.write();
+            shared.queue.wait_for(2, None, || ended.load(Ordering::Acquire));
+            closer.join().unwrap();
+        });
     }
 
     /// With a ring of two, the third writer may have to wait before it can record its insert.

@@ -75,7 +75,8 @@ impl Committer {
         let StoreContext { env, dir, versions, .. } = &*self.store;
         // After a failed edit, the MANIFEST may or may not name this segment. Its file must not be overwritten then.
         versions.check()?;
-        Segment::create_after(env.as_ref(), dir, number, previous, 0, self.log.io)
+        let keeps_changes = self.log.keeps_changes.load(Ordering::SeqCst);
+        Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, keeps_changes)
     }
 
     /// Names a segment in the MANIFEST. This must be done before a record is written to the segment.
@@ -98,6 +99,17 @@ impl Committer {
             state.log.rotate(|| self.store.versions.new_file_number());
         }
         self.write_buffer(&mut writer, true).map(|_| ())
+    }
+
+    /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and continues in a segment that says so.
+    pub(crate) fn begin_to_keep_changes(&self) -> Result<()> {
+        self.log.keeps_changes.store(true, Ordering::SeqCst);
+        // A link cannot describe a segment without records.
+        let end = lock(&self.state).log.append_payload(&[]);
+        self.sync_under_locks(end)?;
+        // A prepared segment may have been created before the flag was set.
+        self.rotate_if(|state| state.log.next.is_some())?;
+        self.rotate_if(|_| true)
     }
 
     /// If the current segment is nearly full, prepares the next one and switches to it. Called by background work.

@@ -1,0 +1,266 @@
+//! [`Backups`]: a directory of backups. Lists, verifies and removes its generations.
+
+use super::catalog::{self, Catalog, GENERATIONS, Generation};
+use super::pool::{FILES, Pool, Stored};
+use super::restore;
+use crate::db::open::create_dir;
+use crate::error::{Error, Result};
+use crate::fs::{DirLock, Env, LocalEnv, LockMode};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The file that marks a directory of backups. It is also its lock.
+const MARK: &str = "ESKER-BACKUPS";
+
+/// A directory with generations that [`Db::backup`](crate::Db::backup) has made. They share equal files, and each can be restored
+/// or removed without the others. Several stores may use one directory.
+///
+/// A backup or a removal needs the directory for itself. Restores and verifications can run together. A call that finds the
+/// directory in use fails with [`Error::Io`] of the kind `WouldBlock`. Listing is always possible.
+///
+/// ```
+/// # let dir = tempfile::tempdir()?;
+/// # let (db, path) = (esker::Db::open(dir.path().join("store"))?, dir.path().join("backups"));
+/// for day in ["monday", "tuesday", "wednesday"] {
+///     db.put("day", day)?;
+///     db.backup(&path)?;
+/// }
+/// let backups = esker::Backups::open(&path)?;
+/// assert!(backups.verify(None)?.is_intact());
+/// assert_eq!(backups.keep_newest(2)?, [1]);
+/// assert_eq!(backups.numbers()?, [2, 3]);
+/// assert_eq!(backups.generation(3)?.seqno, 3);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Backups {
+    env: Arc<dyn Env>,
+    root: PathBuf,
+}
+
+/// What [`Backups::verify`] found.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BackupCheck {
+    /// The generations that can be restored, ascending.
+    pub intact: Vec<u64>,
+    /// Those that cannot.
+    pub damaged: Vec<u64>,
+    /// The number of intact files. A shared file is read and counted once.
+    pub files: u64,
+    /// Their size in bytes.
+    pub bytes: u64,
+    /// An error for each file that is damaged, missing or unreadable.
+    pub problems: Vec<Error>,
+}
+
+impl BackupCheck {
+    /// Whether all checked generations can be restored.
+    pub fn is_intact(&self) -> bool {
+        self.damaged.is_empty()
+    }
+}
+
+impl Backups {
+    /// The backups in this directory.
+    ///
+    /// # Errors
+    /// `Invalid` if it is no directory of backups. `Io`.
+    pub fn open(path: impl AsRef<Path>) -> Result<Backups> {
+        Backups::open_in(Arc::new(LocalEnv), path)
+    }
+
+    /// Like [`open`](Backups::open), in another environment than the operating system's.
+    ///
+    /// # Errors
+    /// Those of [`open`](Backups::open).
+    pub fn open_in(env: Arc<dyn Env>, path: impl AsRef<Path>) -> Result<Backups> {
+        let path = path.as_ref();
+        let root = env.absolute(path).map_err(|error| Error::io(path, "find", error))?;
+        match env.file_len(&root.join(MARK)) {
+            Ok(_) => Ok(Backups { env, root }),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                let what = format!(
+                    "{} has no file {MARK}; give a directory to which a store was backed up",
+                    root.display()
+                );
+                Err(Error::invalid("backups", what))
+            }
+            Err(error) => Err(Error::io(&root, "look at", error)),
+        }
+    }
+
+    /// Prepares a directory for a backup, durably, and locks it.
+    pub(super) fn create(env: Arc<dyn Env>, root: &Path) -> Result<(Backups, Box<dyn DirLock>)> {
+        let names = restore::names_in(&*env, root)?;
+        if let Some(stranger) = names.first().filter(|_| !names.iter().any(|name| name == MARK)) {
+            let what = format!("it holds `{stranger}` and no backups of a store; choose an empty directory");
+            return Err(Error::NotEmpty { path: root.to_owned(), what });
+        }
+        let backups = Backups { env, root: root.to_owned() };
+        let lock = backups.lock(LockMode::Exclusive)?;
+        let sync = || backups.env.sync_dir(root).map_err(|error| Error::io(root, "sync", error));
+        // The mark is durable first. Otherwise a crash could leave a directory that looks like somebody else's.
+        sync()?;
+        [FILES, GENERATIONS].iter().try_for_each(|name| create_dir(&*backups.env, &root.join(name)))?;
+        Ok((backups, lock))
+    }
+
+    fn lock(&self, mode: LockMode) -> Result<Box<dyn DirLock>> {
+        self.env.lock(&self.root.join(MARK), mode).map_err(|error| {
+            if error.kind() != io::ErrorKind::WouldBlock {
+                return Error::io(&self.root, "lock", error);
+            }
+            let by = error.get_ref().map_or_else(|| "another call".to_owned(), ToString::to_string);
+            let what = format!("{by} uses these backups; try again when it has finished");
+            Error::io(&self.root, "lock", io::Error::new(io::ErrorKind::WouldBlock, what))
+        })
+    }
+
+    fn pool(&self) -> Pool<'_> {
+        Pool::new(&*self.env, &self.root)
+    }
+
+    fn catalog(&self, number: u64) -> Result<Catalog> {
+        Catalog::read(&*self.env, &self.root, number)?.ok_or_else(|| self.no_generation(number))
+    }
+
+    fn no_generation(&self, number: u64) -> Error {
+        let what =
+            format!("{} has none with the number {number}; list those that it has", self.root.display());
+        Error::invalid("generation", what)
+    }
+
+    /// The numbers of all generations, from the oldest to the newest.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn numbers(&self) -> Result<Vec<u64>> {
+        catalog::list(&*self.env, &self.root)
+    }
+
+    /// Describes a generation. Reads only its catalog.
+    ///
+    /// # Errors
+    /// `Invalid` if there is no such generation. `Corruption`, `Unsupported`, `Io`.
+    pub fn generation(&self, number: u64) -> Result<Generation> {
+        self.catalog(number).map(|catalog| catalog.generation)
+    }
+
+    fn newest(&self) -> Result<u64> {
+        let none =
+            || Error::invalid("generation", format!("{} has none; make a backup first", self.root.display()));
+        self.numbers()?.last().copied().ok_or_else(none)
+    }
+
+    /// Makes a store in `to` from a generation, or from the newest if `generation` is `None`. `to` must be missing or empty. Every
+    /// byte is checked. The store is durable when the call returns.
+    ///
+    /// After a crash, `to` is complete, or still empty, or cannot be opened. The same call then begins again. The subscriptions
+    /// of the restored store have [lost their changes](crate::Db::keep_changes).
+    ///
+    /// # Errors
+    /// `Invalid` if there is no such generation. `NotEmpty` if `to` has other files than an unfinished restore. `Locked` if another
+    /// restore writes there. `Corruption` if the generation is damaged: no older one is tried. `Unsupported`, `Io`.
+    pub fn restore(&self, generation: Option<u64>, to: impl AsRef<Path>) -> Result<Generation> {
+        let _lock = self.lock(LockMode::Shared)?;
+        let catalog = self.catalog(generation.map_or_else(|| self.newest(), Ok)?)?;
+        restore::restore(&*self.env, &self.pool(), &catalog, to.as_ref())?;
+        Ok(catalog.generation)
+    }
+
+    /// Reads all files of a generation, or of all generations if `generation` is `None`, and compares their checksums.
+    ///
+    /// # Errors
+    /// `Invalid` if there is no such generation, or none at all. `Unsupported`, `Io`. Damage is not an error here: the result
+    /// lists it.
+    pub fn verify(&self, generation: Option<u64>) -> Result<BackupCheck> {
+        let _lock = self.lock(LockMode::Shared)?;
+        self.newest()?;
+        let (pool, mut check) = (self.pool(), BackupCheck::default());
+        let mut checked: BTreeMap<Stored, bool> = BTreeMap::new();
+        for number in generation.map_or_else(|| self.numbers(), |number| Ok(vec![number]))? {
+            let (files, mut is_intact) = match self.catalog(number) {
+                Ok(catalog) => (catalog.files, true),
+                Err(error) if error.is_corruption() => {
+                    check.problems.push(error);
+                    (Vec::new(), false)
+                }
+                Err(error) => return Err(error),
+            };
+            for file in files {
+                is_intact &= *checked.entry(file).or_insert_with_key(|file| {
+                    let read = pool.read(file, None).map_err(|problem| check.problems.push(problem));
+                    read.inspect(|()| (check.files, check.bytes) = (check.files + 1, check.bytes + file.len))
+                        .is_ok()
+                });
+            }
+            if is_intact { &mut check.intact } else { &mut check.damaged }.push(number);
+        }
+        Ok(check)
+    }
+
+    /// Removes a generation, even a damaged one, and the files that no other generation needs. A crash leaves all others intact.
+    ///
+    /// # Errors
+    /// `Invalid` if there is no such generation. `Corruption` or `Unsupported` if the catalog of another generation cannot be
+    /// read: this one is removed then, but its files stay. `Io`.
+    pub fn remove(&self, generation: u64) -> Result<()> {
+        let _lock = self.lock(LockMode::Exclusive)?;
+        if !self.numbers()?.contains(&generation) {
+            return Err(self.no_generation(generation));
+        }
+        self.remove_all(&[generation])
+    }
+
+    /// Removes all but the newest `count` generations of each [store](Generation::store). Returns the numbers of the removed ones.
+    ///
+    /// # Errors
+    /// `Invalid` if `count` is 0. `Corruption` if a catalog is damaged, or if a file of a generation that would stay is missing or
+    /// has a wrong length. Nothing is removed then. `Unsupported`, `Io`.
+    pub fn keep_newest(&self, count: usize) -> Result<Vec<u64>> {
+        if count == 0 {
+            return Err(Error::invalid(
+                "keep",
+                "at least 1 generation must stay; remove the last one by its number",
+            ));
+        }
+        let _lock = self.lock(LockMode::Exclusive)?;
+        let (mut seen, mut old, mut needed) =
+            (BTreeMap::<PathBuf, usize>::new(), Vec::new(), BTreeSet::new());
+        for number in self.numbers()?.into_iter().rev() {
+            let Catalog { generation, files } = self.catalog(number)?;
+            let newer = seen.entry(generation.store).or_default();
+            *newer += 1;
+            if *newer > count { old.insert(0, number) } else { needed.extend(files) }
+        }
+        let pool = self.pool();
+        needed.iter().try_for_each(|file| pool.open(file).map(drop))?;
+        self.remove_all(&old).map(|()| old)
+    }
+
+    fn remove_all(&self, numbers: &[u64]) -> Result<()> {
+        // A killed backup may have left a catalog whose name is not durable. It must be, before older ones go.
+        catalog::sync(&*self.env, &self.root)?;
+        for &number in numbers {
+            let path = catalog::path(&self.root, number);
+            self.env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error))?;
+        }
+        catalog::sync(&*self.env, &self.root)?;
+        self.sweep()
+    }
+
+    /// Removes the files that no generation needs. The caller has the exclusive lock, and has synced the names of the catalogs.
+    pub(super) fn sweep(&self) -> Result<()> {
+        let pool = self.pool();
+        let mut unused = pool.list()?;
+        for number in self.numbers()? {
+            for file in self.catalog(number)?.files {
+                unused.remove(&file);
+            }
+        }
+        unused.iter().try_for_each(|file| pool.remove(file))
+    }
+}

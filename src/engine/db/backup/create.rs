@@ -1,0 +1,272 @@
+//! Adds a generation to a directory of backups.
+//!
+//! 1. The store is noted at one [`Moment`], as for a checkpoint.
+//! 2. The log is checked and copied. From then on the store may remove its segments again.
+//! 3. The tables that the pool lacks are checked and copied, and so is a MANIFEST for the moment.
+//! 4. The catalog is written.
+//!
+//! An interrupted backup leaves complete files in the pool. The next one uses them, and removes those that it does not need.
+
+use super::backups::Backups;
+use super::catalog::{self, Catalog, Generation};
+use super::checksums::{self, Checksums};
+use super::digest::{Content, Digest};
+use super::pool::{Pool, Stored};
+use crate::db::Db;
+use crate::db::checkpoint::{KeepLog, Moment};
+use crate::db::core::Core;
+use crate::db::open::known_log;
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::fs::Env;
+use crate::fs::filename::{CHANGES, CURRENT, FileName};
+use crate::manifest::{self, StoreState};
+use crate::options::Recovery;
+use crate::sync::std_lock;
+use crate::wal;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The directory for unfinished files, in the directory of the backups.
+const INCOMING: &str = "incoming";
+
+/// What a backup has done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupReport {
+    /// The new generation.
+    pub generation: Generation,
+    /// How many of its files were copied. The directory had the others already.
+    pub copied_files: u64,
+    /// Their size in bytes.
+    pub copied_bytes: u64,
+}
+
+impl Db {
+    /// Adds a generation to the [backups](Backups) in the directory `to`, which is created if it is missing. The generation has
+    /// the store as it is when the call begins, and is durable when the call returns. Reads continue, and writers pause only
+    /// briefly.
+    ///
+    /// Only files that the directory lacks are copied, and they are checked first. No file is linked, so damage to the store does
+    /// not reach the backup. The store remembers the checksums of its tables, so that the next backup need not read them. A store
+    /// that was opened read-only remembers nothing: see [`backup_for`](Db::backup_for).
+    ///
+    /// After an error or a crash, all earlier generations are intact, and the new one is complete or absent.
+    ///
+    /// # Errors
+    /// `NotEmpty` if `to` has other files than backups. `Corruption` or `MissingFile` if a file to be copied is damaged.
+    /// `ReadOnly` after a failure of the store: open it read-only then. `Closed`. `Io`, also if another call uses the directory.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let path = |name| dir.path().join(name);
+    /// use esker::{Backups, Db};
+    /// let db = Db::open(path("store"))?;
+    /// db.put("k", "monday")?;
+    /// let monday = db.backup(path("backups"))?.generation;
+    /// db.put("k", "tuesday")?;
+    /// db.backup(path("backups"))?;
+    ///
+    /// Backups::open(path("backups"))?.restore(Some(monday.number), path("restored"))?;
+    /// assert_eq!(Db::open(path("restored"))?.get("k")?.unwrap(), "monday");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn backup(&self, to: impl AsRef<Path>) -> Result<BackupReport> {
+        let core = self.core();
+        backup(core, to.as_ref(), &core.store.dir, !core.read_only)
+    }
+
+    /// Like [`backup`](Db::backup), on behalf of the store in `origin`. This store must be opened read-only. It must be `origin`
+    /// itself, or a checkpoint of it that was never opened for writing. So a program can back up a store that another one has
+    /// open, if that one makes the checkpoint.
+    ///
+    /// The generation names `origin` as its store, and the checksums are remembered there, in the file `CHECKSUMS`.
+    ///
+    /// # Errors
+    /// Those of [`backup`](Db::backup). `Invalid` if this store was opened for writing.
+    pub fn backup_for(&self, origin: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<BackupReport> {
+        let core = self.core();
+        if !core.read_only {
+            return Err(Error::invalid("backup_for", "open the store read-only, or use `backup`"));
+        }
+        backup(core, to.as_ref(), &absolute(&*core.store.env, origin.as_ref())?, true)
+    }
+}
+
+fn absolute(env: &dyn Env, path: &Path) -> Result<PathBuf> {
+    let path = env.absolute(path).map_err(|error| Error::io(path, "find", error))?;
+    Ok(path.components().collect())
+}
+
+fn backup(core: &Core, to: &Path, origin: &Path, remembers: bool) -> Result<BackupReport> {
+    let (env, health) = (&*core.store.env, &core.store.health);
+    if core.read_only { health.check_open() } else { health.check_writable() }?;
+    let root = absolute(env, to)?;
+    let (backups, _lock) = Backups::create(core.store.env.clone(), &root)?;
+    let number = catalog::list(env, &root)?.last().map_or(Some(1), |last| last.checked_add(1));
+    let number = number.ok_or_else(|| {
+        Error::invalid("backup", "no generation can follow the last one; use another directory")
+    })?;
+    let began = env.now_millis();
+    let mut run = Run::begin(core, &root, Checksums::read(env, origin))?;
+    let copied = run.copy_store();
+    // The next backup tries again if this fails.
+    let _ = env.remove_dir_all(&run.incoming);
+    let seqno = copied?;
+    run.pool.sync()?;
+    let catalog = Catalog::new([number, began, seqno], &absolute(env, origin)?.to_string_lossy(), run.files);
+    catalog.write(env, &root)?;
+    // The generation is complete. The rest only saves space and time.
+    let must_remember = remembers && run.found != run.known && health.check_open().is_ok();
+    let remembered = if must_remember { run.found.write(env, origin) } else { Ok(()) };
+    if let Err(error) = remembered.and(backups.sweep()) {
+        core.store.events.emit(&Event::BackgroundError { what: error.to_string() });
+    }
+    Ok(BackupReport {
+        generation: catalog.generation,
+        copied_files: run.copied.0,
+        copied_bytes: run.copied.1,
+    })
+}
+
+/// A backup in progress.
+struct Run<'a> {
+    core: &'a Core,
+    env: &'a dyn Env,
+    pool: Pool<'a>,
+    incoming: PathBuf,
+    /// The files that the pool had at the start.
+    present: BTreeSet<Stored>,
+    /// The digests that the store remembers, and those of the tables of this generation.
+    known: Checksums,
+    found: Checksums,
+    /// The files of this generation.
+    files: Vec<Stored>,
+    /// The number of copied files, and their bytes.
+    copied: (u64, u64),
+}
+
+impl<'a> Run<'a> {
+    fn begin(core: &'a Core, root: &Path, known: Checksums) -> Result<Run<'a>> {
+        let (env, incoming) = (&*core.store.env, root.join(INCOMING));
+        match env.remove_dir_all(&incoming) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(Error::io(&incoming, "remove", error));
+            }
+            _ => env.create_dir_all(&incoming).map_err(|error| Error::io(&incoming, "create", error))?,
+        }
+        let pool = Pool::new(env, root);
+        let present = pool.list()?;
+        Ok(Run {
+            core,
+            env,
+            pool,
+            incoming,
+            present,
+            known,
+            found: Checksums::default(),
+            files: Vec::new(),
+            copied: (0, 0),
+        })
+    }
+
+    /// Brings all files of the store into the pool. Returns the sequence number of the last write.
+    fn copy_store(&mut self) -> Result<u64> {
+        let core = self.core;
+        let (state, seqno) = if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
+        if let Some(ledger) = std_lock(&core.retention).for_a_copy().encode() {
+            let path = self.incoming.join(CHANGES);
+            let written = self.env.create(&path).and_then(|file| file.append(ledger.as_bytes()));
+            written.map_err(|error| Error::io(&path, "write", error))?;
+            self.add_whole(CHANGES, &path)?;
+        }
+        for table in state.tables() {
+            // After the store was closed, another process may remove its tables.
+            core.store.health.check_open()?;
+            let (key, name) = (checksums::key(&state, table), FileName::Table(table.number).to_string());
+            let path = core.store.versions.table_path(table.number);
+            let check = || core.caches.tables.slot(table).table()?.verify();
+            let digest = self.add(&name, (&path, table.size), self.known.0.get(&key).copied(), check)?;
+            self.found.0.insert(key, digest);
+        }
+        // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied as it is.
+        let dir = if core.read_only { core.store.dir.clone() } else { self.incoming.clone() };
+        if !core.read_only {
+            manifest::write_store(self.env, &dir, &state)?;
+        }
+        let current =
+            manifest::read_current(self.env, &dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
+        for name in [FileName::Manifest(current).to_string(), CURRENT.to_owned()] {
+            self.add_whole(&name, &dir.join(&name))?;
+        }
+        core.store.health.check_open().map(|()| seqno)
+    }
+
+    /// Notes the state of a store that is being written, and copies its log.
+    fn copy_live_log(&mut self) -> Result<(StoreState, u64)> {
+        let (_keep, dir) = (KeepLog::new(self.core), &self.core.store.dir);
+        let Moment { state, segments, seqno } = Moment::of(self.core)?;
+        let numbers: Vec<u64> = segments.iter().map(|(number, _)| *number).collect();
+        wal::replay(self.env, dir, &numbers, Recovery::Absolute, &known_log(&state), &mut |_, _, _| Ok(()))?;
+        for (number, len) in segments {
+            let name = FileName::Wal(number);
+            self.add(&name.to_string(), (&name.path(dir), len), None, || Ok(()))?;
+        }
+        Ok((state, seqno))
+    }
+
+    /// Copies the log of a store that was opened read-only. The opening has checked it.
+    fn copy_resting_log(&mut self) -> Result<(StoreState, u64)> {
+        let (state, dir) = (self.core.store.versions.state(), &self.core.store.dir);
+        for number in wal::list(self.env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal) {
+            let name = FileName::Wal(number);
+            self.add_whole(&name.to_string(), &name.path(dir))?;
+        }
+        Ok((state, self.core.committer.visible()))
+    }
+
+    fn add_whole(&mut self, name: &str, path: &Path) -> Result<()> {
+        let len = self.env.file_len(path).map_err(|error| Error::io(path, "look at", error))?;
+        self.add(name, (path, len), None, || Ok(())).map(|_| ())
+    }
+
+    /// Adds the first `len` bytes of a file to the generation. If the pool lacks them, calls `check` and copies them. `known` is
+    /// their digest, if the store remembers it.
+    fn add(
+        &mut self,
+        name: &str,
+        (path, len): (&Path, u64),
+        known: Option<Digest>,
+        check: impl FnOnce() -> Result<()>,
+    ) -> Result<Digest> {
+        let stored = |digest| Stored { name: name.to_owned(), len, digest };
+        let open = || self.env.open(path).map_err(|error| Error::io(path, "open", error));
+        let similar = self.present.range(stored(Digest::default())..).next();
+        let digest = match known {
+            None if similar.is_some_and(|file| file.name == name && file.len == len) => {
+                Some(Content { source: &*open()?, path, len }.digest()?)
+            }
+            known => known,
+        };
+        let file = match digest
+            .map(stored)
+            .filter(|file| self.present.contains(file) && self.pool.open(file).is_ok())
+        {
+            Some(shared) => shared,
+            None => {
+                check()?;
+                let file = self.pool.add(
+                    name,
+                    &Content { source: &*open()?, path, len },
+                    &self.incoming.join("copy"),
+                )?;
+                self.copied = (self.copied.0 + 1, self.copied.1 + len);
+                file
+            }
+        };
+        let digest = file.digest;
+        self.files.push(file);
+        Ok(digest)
+    }
+}

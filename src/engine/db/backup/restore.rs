@@ -1,0 +1,97 @@
+//! Makes a store from a generation.
+//!
+//! The files are copied into the directory itself, which may be a mount point. CURRENT comes last. Until then a mark keeps the
+//! directory from being opened, and tells the next restore that it may remove what is there.
+
+use super::catalog::Catalog;
+use super::pool::Pool;
+use crate::db::directory;
+use crate::db::open::create_dir;
+use crate::error::{Error, Result};
+use crate::fs::filename::{CHANGES, CURRENT, CURRENT_TMP, FileName, LOCK};
+use crate::fs::{Env, LockMode};
+use std::io;
+use std::path::Path;
+
+/// The file that marks a directory during a restore.
+pub(crate) const UNFINISHED: &str = "unfinished-restore";
+
+/// Whether a directory with these names has a restore that did not finish.
+pub(crate) fn is_half_restored(names: &[String]) -> bool {
+    names.iter().any(|name| name == UNFINISHED) && names.iter().all(|name| name != CURRENT)
+}
+
+/// The names in a directory, without the one that a new file system has. Creates the directory if it is missing.
+pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
+    match env.read_dir(dir) {
+        Ok(names) => {
+            // A process may have been killed after it created the directory. If the parent is not readable, somebody else did.
+            let _ = dir.parent().map(|parent| env.sync_dir(parent));
+            Ok(names.into_iter().filter(|name| name != "lost+found").collect())
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => create_dir(env, dir).map(|()| Vec::new()),
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
+            Err(Error::NotEmpty { path: dir.to_owned(), what: "it is a file; give a directory".to_owned() })
+        }
+        Err(error) => Err(Error::io(dir, "list", error)),
+    }
+}
+
+/// See [`Backups::restore`](super::Backups::restore).
+pub(super) fn restore(env: &dyn Env, pool: &Pool<'_>, catalog: &Catalog, to: &Path) -> Result<()> {
+    let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
+    // The first check keeps the lock's file out of somebody else's directory.
+    leftovers(env, to)?;
+    let _lock = directory::lock(env, to, LockMode::Exclusive)?;
+    clear(env, to)?;
+    let mark = to.join(UNFINISHED);
+    env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
+    sync(env, to)?;
+    if let Err(error) = fill(env, pool, catalog, to) {
+        // The disk may be full. The next attempt removes anything that remains.
+        let _ = clear(env, to);
+        return Err(error);
+    }
+    // The store is complete. If this file stays there, it does no harm.
+    let _ = env.remove_file(&mark);
+    sync(env, to)
+}
+
+fn fill(env: &dyn Env, pool: &Pool<'_>, catalog: &Catalog, to: &Path) -> Result<()> {
+    for file in &catalog.files {
+        pool.read(file, Some(&to.join(if file.name == CURRENT { CURRENT_TMP } else { &file.name })))?;
+    }
+    sync(env, to)?;
+    let current = to.join(CURRENT);
+    env.rename(&to.join(CURRENT_TMP), &current).map_err(|error| Error::io(&current, "create", error))?;
+    sync(env, to)
+}
+
+/// The files that an unfinished restore has copied to `dir`.
+///
+/// # Errors
+/// `NotEmpty` if anything else is there.
+fn leftovers(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
+    let mut names = names_in(env, dir)?;
+    let is_ours = is_half_restored(&names);
+    names.retain(|name| name != LOCK && name != UNFINISHED);
+    match names.iter().find(|name| !is_ours || (FileName::parse(name).is_none() && *name != CHANGES)) {
+        None => Ok(names),
+        Some(name) => {
+            let what =
+                format!("it holds `{name}`, and a restore replaces nothing; give a new or empty directory");
+            Err(Error::NotEmpty { path: dir.to_owned(), what })
+        }
+    }
+}
+
+fn clear(env: &dyn Env, dir: &Path) -> Result<()> {
+    leftovers(env, dir)?
+        .iter()
+        .map(|name| dir.join(name))
+        .try_for_each(|path| env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error)))
+}
+
+fn sync(env: &dyn Env, dir: &Path) -> Result<()> {
+    env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
+}

@@ -1,0 +1,155 @@
+//! [`ChangeBatch`], [`Change`] and [`ChangeKind`]: what a feed gives.
+
+use crate::write::batch::Op;
+use esker_table::{Kind, Slice};
+use std::sync::Arc;
+
+/// The changes that one call made atomically: a put, a delete, a whole batch, an ingest or the drop of a keyspace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangeBatch {
+    /// The changes, in the order in which they apply. There is at least one.
+    pub changes: Vec<Change>,
+    /// The position after this batch. Pass it to [`Db::changes`](crate::Db::changes) to continue there.
+    pub next: u64,
+}
+
+/// One change of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Change {
+    /// Its sequence number. The first change of a store has the number 1.
+    pub seqno: u64,
+    /// The name that its keyspace had. Empty for [`ChangeKind::Unlogged`].
+    pub keyspace: Arc<str>,
+    /// What has changed.
+    pub kind: ChangeKind,
+}
+
+/// What a [`Change`] does.
+///
+/// An entry that expires, or that a compaction filter or a FIFO compaction removes, makes no change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ChangeKind {
+    /// The key has this value.
+    Put {
+        /// The key.
+        key: Slice,
+        /// The value.
+        value: Slice,
+    },
+    /// The key has this value until it expires.
+    PutExpiring {
+        /// The key.
+        key: Slice,
+        /// The value.
+        value: Slice,
+        /// When the value expires, in milliseconds since 1970.
+        expires_millis: u64,
+    },
+    /// The keyspace's merge operator combines the operand with the key's value.
+    Merge {
+        /// The key.
+        key: Slice,
+        /// The operand, not the result.
+        operand: Slice,
+    },
+    /// The key is deleted. It may not have existed.
+    Delete {
+        /// The key.
+        key: Slice,
+    },
+    /// All keys in a range are deleted. An empty or inverted range deletes nothing.
+    DeleteRange {
+        /// The start of the range, inclusive.
+        start: Slice,
+        /// Its end, exclusive.
+        end: Slice,
+    },
+    /// Entries were [ingested](crate::Keyspace::ingest). The log does not have them, so read the keyspace anew.
+    Ingested,
+    /// The keyspace was dropped. A later one may have the same name.
+    KeyspaceDropped,
+    /// The log has nothing for some sequence numbers. They went to writes to keyspaces without a log, or to an ingest or a drop
+    /// that failed. No keyspace with a log has changed.
+    Unlogged {
+        /// How many numbers, from that of this change on.
+        count: u64,
+    },
+}
+
+impl ChangeKind {
+    /// The key, if the change concerns exactly one.
+    pub fn key(&self) -> Option<&[u8]> {
+        match self {
+            ChangeKind::Put { key, .. }
+            | ChangeKind::PutExpiring { key, .. }
+            | ChangeKind::Merge { key, .. }
+            | ChangeKind::Delete { key } => Some(key),
+            _ => None,
+        }
+    }
+
+    /// The change that an operation of the log makes. `None` if the operation is not valid. The bytes are copied, so that a key
+    /// that the caller keeps does not keep a whole piece of the log in memory.
+    pub(super) fn of(op: &Op<'_>) -> Option<ChangeKind> {
+        let key = Slice::copy_from(op.key);
+        Some(match op.kind {
+            Kind::Put => ChangeKind::Put { key, value: Slice::copy_from(op.value) },
+            Kind::PutExpiry => {
+                let (value, expires) = op.value.split_last_chunk()?;
+                ChangeKind::PutExpiring {
+                    key,
+                    value: Slice::copy_from(value),
+                    expires_millis: u64::from_le_bytes(*expires),
+                }
+            }
+            Kind::Merge => ChangeKind::Merge { key, operand: Slice::copy_from(op.value) },
+            Kind::Delete => ChangeKind::Delete { key },
+            Kind::RangeDelete => ChangeKind::DeleteRange { start: key, end: Slice::copy_from(op.value) },
+            _ => return None,
+        })
+    }
+}
+
+/// Whether an operation can change a key that begins with `prefix`.
+pub(super) fn touches(op: &Op<'_>, prefix: &[u8]) -> bool {
+    if op.kind != Kind::RangeDelete {
+        return op.key.starts_with(prefix);
+    }
+    // If the range has a key with the prefix, this is the first one.
+    let first = op.key.max(prefix);
+    first.starts_with(prefix) && first < op.value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn op<'a>(kind: Kind, key: &'a str, value: &'a [u8]) -> Op<'a> {
+        Op { kind, keyspace: 0, key: key.as_bytes(), value }
+    }
+
+    #[test]
+    fn the_time_of_expiry_is_split_from_the_value() {
+        let (key, value) = (Slice::copy_from(b"k"), Slice::copy_from(b"v"));
+        let expiring = ChangeKind::of(&op(Kind::PutExpiry, "k", b"v\x01\x02\0\0\0\0\0\0"));
+        assert_eq!(
+            expiring,
+            Some(ChangeKind::PutExpiring { key: key.clone(), value: value.clone(), expires_millis: 513 })
+        );
+        assert_eq!(ChangeKind::of(&op(Kind::PutExpiry, "k", b"short")), None);
+        assert_eq!(
+            ChangeKind::of(&op(Kind::Merge, "k", b"v")),
+            Some(ChangeKind::Merge { key, operand: value })
+        );
+    }
+
+    #[test]
+    fn a_range_touches_a_prefix_if_they_share_a_key() {
+        let deletes = |start, end: &str| touches(&op(Kind::RangeDelete, start, end.as_bytes()), b"b/");
+        assert!(deletes("a", "c") && deletes("b/1", "b/2") && deletes("", "b/\0") && deletes("b/z", "z"));
+        assert!(!deletes("a", "b/") && !deletes("b0", "z") && !deletes("b/2", "b/1") && !deletes("b/", "b/"));
+    }
+}

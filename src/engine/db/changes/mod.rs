@@ -1,0 +1,27 @@
+//! The change feed: every write to a store in order, read from the log.
+//!
+//! ```text
+//!   kept-log/000012.wal  kept-log/000015.wal  000019.wal      000023.wal
+//!   ├── only subscriptions and feeds need these ──┤├── recovery needs these ──┤
+//!        ▲ subscription `index`          ▲ a feed                            ▲ writers
+//! ```
+//!
+//! Writers do nothing for the feed. A [feed](feed) reads the files of the log, and sleeps where writers wait for each other.
+//! [`Retention`] decides which segments stay. The [ledger] is the part of it that survives a restart.
+//!
+//! Each sequence number belongs to a record of the log, to a [mark](ledger::Mark) for an ingest or a drop, or to a write without
+//! a log. A feed accounts for each of them, so it cannot skip a write in silence.
+#![doc = include_str!("FORMAT.md")]
+
+mod change;
+mod feed;
+mod frontier;
+mod ledger;
+mod retention;
+mod subscriptions;
+
+pub use change::{Change, ChangeBatch, ChangeKind};
+pub use feed::Changes;
+pub(super) use ledger::Marked;
+pub(super) use retention::Retention;
+pub use subscriptions::Subscription;

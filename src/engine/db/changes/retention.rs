@@ -1,0 +1,279 @@
+//! [`Retention`]: which segments of the log the readers of changes need, and in which segment a position is.
+//!
+//! Without a subscription, a power loss can take writes from the log that tables still have. So segments from before the
+//! opening count only if a subscription has kept them.
+
+use super::frontier::Frontier;
+use super::ledger::{Anchor, Ledger, Mark, Marked, Standing};
+use crate::db::core::Core;
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::fs::Env;
+use crate::fs::filename::{FileName, KEPT_LOG};
+use crate::manifest::StoreState;
+use crate::sync::std_lock;
+use crate::wal::{self, Follower};
+use crate::write::batch::decode_payload;
+use crate::write::context::StoreContext;
+use crate::write::keyspace_state::KeyspaceState;
+use esker_table::SeqNo;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+/// What the readers of changes need of the log.
+#[derive(Debug)]
+pub(crate) struct Retention {
+    pub(super) ledger: Ledger,
+    /// Whether the file may differ from `ledger` in a way that a later opening could misread.
+    is_stale: bool,
+    /// The positions of the open feeds, by their ids.
+    pub(super) feeds: BTreeMap<u64, Anchor>,
+    next_feed: u64,
+    /// The first position of this opening.
+    opening: Anchor,
+    /// From this segment on, the log has all logged writes.
+    oldest: u64,
+    /// The segments in [`KEPT_LOG`].
+    set_aside: BTreeSet<u64>,
+    /// The end of the log as recovery found it.
+    pub(super) recovered: Frontier,
+    /// The part of that which is known to be on the device.
+    pub(super) recovered_durably: Frontier,
+}
+
+impl Retention {
+    /// Reads the subscriptions of a recovered store, whose last sequence number is `last`. Changes nothing on disk.
+    pub(crate) fn load(
+        env: &dyn Env,
+        dir: &Path,
+        state: &StoreState,
+        last: SeqNo,
+        replay: &wal::Replay,
+    ) -> Result<Retention> {
+        let found = Ledger::read(env, dir)?;
+        let mut ledger = found.clone();
+        ledger.reconcile(state, last);
+        let (recovered, recovered_durably) = Frontier::recovered(replay, last);
+        let opening = Anchor { since: last + 1, segment: recovered.end.0 };
+        Ok(Retention {
+            is_stale: ledger != found && !found.subscriptions.is_empty(),
+            oldest: ledger.anchors().map(|anchor| anchor.segment).min().unwrap_or(u64::MAX),
+            ledger,
+            feeds: BTreeMap::new(),
+            next_feed: 0,
+            opening,
+            set_aside: BTreeSet::new(),
+            recovered,
+            recovered_durably,
+        })
+    }
+
+    /// Prepares for writes, which begin in `segment`. Removes the segments that were set aside and are not needed any more.
+    pub(crate) fn start_writing(&mut self, env: &dyn Env, dir: &Path, segment: u64) -> Result<()> {
+        self.opening.segment = segment;
+        self.oldest = self.oldest.min(segment);
+        if std::mem::take(&mut self.is_stale) {
+            self.ledger.replace(env, dir)?;
+        }
+        let kept = dir.join(KEPT_LOG);
+        let numbers = match wal::list(env, &kept) {
+            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => return Ok(()),
+            listed => listed?,
+        };
+        // After a repair, new segments may get the numbers of old ones. So this removal must not fail.
+        for number in numbers {
+            let path = FileName::Wal(number).path(&kept);
+            match self.needs(FileName::Wal(number)) {
+                true => drop(self.set_aside.insert(number)),
+                false => env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error))?,
+            }
+        }
+        env.sync_dir(&kept).map_err(|error| Error::io(&kept, "sync", error))
+    }
+
+    /// Whether a subscription has changes kept.
+    pub(crate) fn keeps_changes(&self) -> bool {
+        self.ledger.anchors().next().is_some()
+    }
+
+    /// The ledger for a copy of the store. The copy has another future than the store, and the same sequence numbers for it.
+    /// So its subscriptions only tell their readers that they must begin again.
+    pub(crate) fn for_a_copy(&self) -> Ledger {
+        let mut ledger = self.ledger.clone();
+        ledger.lose_changes(Standing::Copied);
+        ledger
+    }
+
+    fn holds(&self) -> impl Iterator<Item = Anchor> {
+        self.ledger.anchors().chain(self.feeds.values().copied())
+    }
+
+    /// Whether a subscription or a feed needs this file.
+    pub(crate) fn needs(&self, name: FileName) -> bool {
+        matches!(name, FileName::Wal(number) if self.holds().any(|anchor| anchor.segment <= number))
+    }
+
+    /// Takes a segment that recovery does not need any more. Returns whether it is kept. If not, the caller removes it.
+    pub(crate) fn retire(&mut self, store: &StoreContext, number: u64) -> bool {
+        let name = FileName::Wal(number);
+        if !self.needs(name) {
+            self.forget(number);
+            return false;
+        }
+        let (env, kept) = (&store.env, store.dir.join(KEPT_LOG));
+        // The directory must be durable before a file moves there. The move need not be: readers look in both places.
+        let ready = match self.set_aside.is_empty() {
+            true => env.create_dir_all(&kept).and_then(|()| env.sync_dir(&store.dir)),
+            false => Ok(()),
+        };
+        match ready.and_then(|()| env.rename(&name.path(&store.dir), &name.path(&kept))) {
+            Ok(()) => drop(self.set_aside.insert(number)),
+            // The segment stays where it is until the next opening.
+            Err(error) => report(store, &Error::io(&name.path(&kept), "create", error)),
+        }
+        true
+    }
+
+    /// Notes that a segment is removed.
+    fn forget(&mut self, number: u64) {
+        self.oldest = self.oldest.max(number + 1);
+        self.ledger.marks.retain(|_, mark| mark.segment > number);
+    }
+
+    /// Removes the segments that were set aside and are not needed any more.
+    pub(super) fn prune(&mut self, store: &StoreContext) {
+        // After the store was closed, another process may use the directory.
+        while store.health.check_open().is_ok()
+            && let Some(&number) = self.set_aside.first()
+            && !self.needs(FileName::Wal(number))
+        {
+            self.set_aside.remove(&number);
+            self.forget(number);
+            let path = FileName::Wal(number).path(&store.dir.join(KEPT_LOG));
+            match store.env.remove_file(&path) {
+                Ok(()) => store.events.emit(&Event::LogSegmentRemoved { number }),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                // The next opening tries again.
+                Err(error) => report(store, &Error::io(&path, "remove", error)),
+            }
+        }
+    }
+
+    /// Changes the ledger durably. After an error, it is unchanged in memory.
+    pub(super) fn amend(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
+        let mut ledger = self.ledger.clone();
+        change(&mut ledger);
+        if ledger != self.ledger || self.is_stale {
+            self.is_stale = true;
+            ledger.replace(&*store.env, &store.dir)?;
+            (self.ledger, self.is_stale) = (ledger, false);
+        }
+        Ok(())
+    }
+
+    /// Like [`amend`](Retention::amend), for a change after which fewer segments are needed. Removes these segments. If the
+    /// disk is full, removes them first, to make space for the file.
+    pub(super) fn shrink(&mut self, store: &StoreContext, change: impl Fn(&mut Ledger)) -> Result<()> {
+        match self.amend(store, &change) {
+            Err(error) if error.is_out_of_space() => change(&mut self.ledger),
+            amended => amended?,
+        }
+        self.prune(store);
+        self.amend(store, |_| ())
+    }
+
+    /// Registers a feed. Returns its id.
+    pub(super) fn add_feed(&mut self, anchor: Anchor) -> u64 {
+        self.next_feed += 1;
+        self.feeds.insert(self.next_feed, anchor);
+        self.next_feed
+    }
+
+    /// The position after all writes so far.
+    pub(super) fn now(&self, core: &Core) -> Anchor {
+        self.log_end(core).0
+    }
+
+    /// The position after all writes so far, and its offset in its segment.
+    pub(super) fn log_end(&self, core: &Core) -> (Anchor, u64) {
+        if core.read_only {
+            return (self.opening, self.recovered.end.1);
+        }
+        let (_, (segment, offset), last) = core.committer.log_end_and_seqno();
+        (Anchor { since: last + 1, segment }, offset)
+    }
+
+    /// Finds the segment in which a reader of the changes from `since` on begins.
+    ///
+    /// # Errors
+    /// `ChangesGone`. `Corruption`, `MissingFile`, `Io`.
+    pub(super) fn locate(&self, core: &Core, since: SeqNo) -> Result<Anchor> {
+        let gone = |what: String| Err(Error::ChangesGone { path: core.store.dir.clone(), since, what });
+        let now = self.now(core);
+        if since > now.since {
+            let what =
+                "the position is from another store, or from writes that were lost; read the store anew";
+            return gone(format!("its last change has the number {}, so {what}", now.since - 1));
+        }
+        if since == now.since {
+            return Ok(now);
+        }
+        let opening = Some(self.opening).filter(|opening| opening.segment >= self.oldest);
+        let known = self
+            .holds()
+            .chain(opening)
+            .filter(|anchor| anchor.since <= since)
+            .map(|anchor| anchor.segment)
+            .max();
+        // Records that are still in the log's buffer are not searched.
+        let end = core.committer.log.written_end().unwrap_or(self.recovered.end);
+        let follow = |segment| Follower::new(core.store.env.clone(), &core.store.dir, segment);
+        let mut later = follow(known.map_or(self.oldest, |known| known + 1)).segments()?;
+        later.retain(|&segment| segment <= end.0);
+        // A binary search for the last segment whose first commit is not after `since`.
+        let (mut found, mut candidates) = (known, later.as_slice());
+        while let Some(&segment) = candidates.get(candidates.len() / 2) {
+            let first =
+                follow(segment).next(end)?.and_then(|record| Some(decode_payload(&record.payload)?.0));
+            let (before, after) = candidates.split_at(candidates.len() / 2);
+            match first.is_some_and(|first| first <= since) {
+                true => (found, candidates) = (Some(segment), &after[1..]),
+                false => candidates = before,
+            }
+        }
+        match found {
+            Some(segment) => Ok(Anchor { since, segment }),
+            None => {
+                gone("they are not kept; subscribe with `keep_changes`, then read the store anew".to_owned())
+            }
+        }
+    }
+}
+
+fn report(store: &StoreContext, error: &Error) {
+    store.events.emit(&Event::BackgroundError { what: error.to_string() });
+}
+
+impl Core {
+    /// Runs `apply`, which makes a change that passes by the log, and marks the change for feeds. Writers must be paused, the
+    /// log must be synced, and `seqno` must not be visible yet.
+    pub(crate) fn mark_change(
+        &self,
+        kind: Marked,
+        keyspace: &KeyspaceState,
+        seqno: SeqNo,
+        apply: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let mut retention = std_lock(&self.retention);
+        self.store.health.check_open()?;
+        let segment = retention.now(self).segment;
+        let mark = Mark { kind, segment, keyspace: keyspace.id, name: keyspace.name().into() };
+        match retention.keeps_changes() {
+            true => retention.amend(&self.store, |ledger| drop(ledger.marks.insert(seqno, mark)))?,
+            false => drop(retention.ledger.marks.insert(seqno, mark)),
+        }
+        // The file keeps the mark after a failure, because only the next opening shows whether the change was made.
+        apply().inspect_err(|_| drop(retention.ledger.marks.remove(&seqno)))
+    }
+}

@@ -1,0 +1,116 @@
+//! Checked text: small files of lines with a version and a checksum, which are replaced as a whole. `FORMAT.md` has the layout.
+
+use crate::fs::Env;
+use crate::{Error, Result};
+use esker_table::codec::checksum::crc32c;
+use std::io;
+use std::path::Path;
+
+/// A longer file is not read, because Esker has not written it.
+const MAX_LEN: u64 = 256 << 20;
+
+/// A kind of checked text.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TextFormat {
+    /// The first word of the file.
+    pub(crate) name: &'static str,
+    /// The version that is written, and the newest that is read.
+    pub(crate) version: u32,
+    /// What a user can do if the file is damaged.
+    pub(crate) advice: &'static str,
+}
+
+impl TextFormat {
+    /// The bytes of a file with these lines. No line may contain a line feed.
+    pub(crate) fn encode(&self, lines: impl IntoIterator<Item = String>) -> String {
+        let mut text = format!("{} {}\n", self.name, self.version);
+        text.extend(lines.into_iter().map(|line| line + "\n"));
+        let crc = crc32c(text.as_bytes());
+        text + &format!("crc {crc:08x}\n")
+    }
+
+    /// Creates or replaces the file `name` in `dir`, durably and atomically.
+    ///
+    /// # Errors
+    /// `Io`. The file then has its old content or the new one.
+    pub(crate) fn write(
+        &self,
+        env: &dyn Env,
+        dir: &Path,
+        name: &str,
+        lines: impl IntoIterator<Item = String>,
+    ) -> Result<()> {
+        let (path, tmp) = (dir.join(name), dir.join(format!("{name}.tmp")));
+        let file = env.create(&tmp).map_err(|error| Error::io(&tmp, "create", error))?;
+        let written = file.append(self.encode(lines).as_bytes()).and_then(|()| file.sync());
+        drop(file);
+        if let Err(error) = written.and_then(|()| env.rename(&tmp, &path)) {
+            // The disk may be full, so do not leave a partial file.
+            let _ = env.remove_file(&tmp);
+            return Err(Error::io(&path, "write", error));
+        }
+        env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
+    }
+
+    /// Passes the first word and the rest of each line to `each`, which returns `None` if it does not understand them.
+    /// Returns whether the file exists.
+    ///
+    /// # Errors
+    /// `Corruption`, `Unsupported`, `Io`.
+    pub(crate) fn read(
+        &self,
+        env: &dyn Env,
+        path: &Path,
+        mut each: impl FnMut(&str, &str) -> Option<()>,
+    ) -> Result<bool> {
+        let source = match env.open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            opened => opened.map_err(|error| Error::io(path, "open", error))?,
+        };
+        let bytes = source
+            .read(0, source.len().min(MAX_LEN) as usize)
+            .map_err(|error| Error::io(path, "read", error))?;
+        let mut lines =
+            checked(&bytes).ok_or_else(|| self.damaged(path, 0, "its checksum is wrong"))?.lines();
+        let first = lines.next().unwrap_or_default();
+        match first.strip_prefix(self.name).and_then(|version| version.trim().parse::<u32>().ok()) {
+            None => return Err(self.damaged(path, 0, "it is another kind of file")),
+            Some(version) if version > self.version => {
+                let what = format!(
+                    "it has version {version}, and this Esker reads up to {}; use a newer one",
+                    self.version
+                );
+                return Err(Error::Unsupported { path: path.to_owned(), what });
+            }
+            Some(_) => {}
+        }
+        let mut offset = first.len() + 1;
+        for line in lines {
+            let known = line.split_once(' ').and_then(|(word, rest)| each(word, rest));
+            known.ok_or_else(|| self.damaged(path, offset, "this line is not valid"))?;
+            offset += line.len() + 1;
+        }
+        Ok(true)
+    }
+
+    /// The error for a damaged file of this kind.
+    pub(crate) fn damaged(&self, path: &Path, offset: usize, what: &str) -> Error {
+        Error::corruption(path, offset as u64, format!("{what}; {}", self.advice))
+    }
+}
+
+/// The text before the last line, if that line has its checksum.
+fn checked(bytes: &[u8]) -> Option<&str> {
+    let (text, last) = bytes.split_at_checked(bytes.len().checked_sub("crc 01234567\n".len())?)?;
+    (last == format!("crc {:08x}\n", crc32c(text)).as_bytes()).then(|| std::str::from_utf8(text).ok())?
+}
+
+/// Splits a text into `N` decimal numbers and the rest after them.
+pub(crate) fn numbers<const N: usize>(mut text: &str) -> Option<([u64; N], &str)> {
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
+        (*number, text) = (word.parse().ok()?, rest);
+    }
+    Some((numbers, text))
+}

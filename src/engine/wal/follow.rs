@@ -1,0 +1,154 @@
+//! [`Follower`]: reads the commits of the log in order, while the log grows and its old segments are set aside.
+//!
+//! The caller says up to which place the log is written. Nothing before that place changes any more, so all damage is
+//! corruption. A segment is in the store's directory, or in [`KEPT_LOG`] below it. It moves only in that direction. So a reader
+//! that looks in this order cannot miss it.
+
+use super::replay::Front;
+use crate::fs::Env;
+use crate::fs::filename::{FileName, KEPT_LOG};
+use crate::record::{Expect, HEADER_LEN, LogKind, LogReader, Record};
+use crate::{Error, Recovery, Result};
+use esker_table::ByteSource;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// A place in the log: the number of a segment, and an offset in it.
+pub(crate) type Place = (u64, u64);
+
+/// Reads the commits of the log in order.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    env: Arc<dyn Env>,
+    dir: PathBuf,
+    /// The place of the next record.
+    place: Place,
+    /// Reads the segment from `place` on. With it is the next segment, if the reader goes to the end of this one.
+    open: Option<(LogReader, Option<u64>)>,
+}
+
+impl Follower {
+    /// A reader at the start of `segment` of the store in `dir`.
+    pub(crate) fn new(env: Arc<dyn Env>, dir: &Path, segment: u64) -> Follower {
+        Follower { env, dir: dir.to_owned(), place: (segment, HEADER_LEN as u64), open: None }
+    }
+
+    /// The oldest segment that this reader needs.
+    pub(crate) fn segment(&self) -> u64 {
+        self.place.0
+    }
+
+    /// The next commit before `end`. A record must end at `end`. After an error, the next call tries the same record again.
+    ///
+    /// # Errors
+    /// `Corruption`, `MissingFile`, `Unsupported`, `Io`.
+    pub(crate) fn next(&mut self, end: Place) -> Result<Option<Record>> {
+        while self.place < end {
+            let (mut reader, following) = match self.open.take() {
+                Some(open) => open,
+                None => self.open_up_to(end)?,
+            };
+            match (reader.next()?, following) {
+                (Some(record), _) => {
+                    self.place.1 = record.end;
+                    self.open = Some((reader, following));
+                    if record.is_commit() {
+                        return Ok(Some(record));
+                    }
+                }
+                (None, Some(following)) => self.place = (following, HEADER_LEN as u64),
+                // The reader was opened for an earlier end.
+                (None, None) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Goes back to a record that [`next`](Follower::next) has just returned.
+    pub(crate) fn put_back(&mut self, record: &Record) {
+        self.skip_to(record.offset);
+    }
+
+    /// Continues at this offset of the segment, where a record begins or will begin.
+    pub(crate) fn skip_to(&mut self, offset: u64) {
+        (self.place.1, self.open) = (offset, None);
+    }
+
+    /// The numbers of all segments from this reader's on, ascending.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub(crate) fn segments(&self) -> Result<Vec<u64>> {
+        let mut numbers = super::list(&*self.env, &self.dir)?;
+        match super::list(&*self.env, &self.dir.join(KEPT_LOG)) {
+            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
+            kept => numbers.extend(kept?),
+        }
+        numbers.retain(|&number| number >= self.segment());
+        numbers.sort_unstable();
+        numbers.dedup();
+        Ok(numbers)
+    }
+
+    fn open_up_to(&self, end: Place) -> Result<(LogReader, Option<u64>)> {
+        let (number, offset) = self.place;
+        let (len, following) = match number == end.0 {
+            true => (Some(end.1), None),
+            false => {
+                let following = self.segments()?.into_iter().find(|&other| other > number).unwrap_or(end.0);
+                (self.end_before(following, end)?, Some(following))
+            }
+        };
+        let (source, path) = self.open_file(number)?;
+        let source = match len {
+            Some(len) if len < source.len() => Arc::new(Front { source, len: len.max(offset) }),
+            _ => source,
+        };
+        Ok((LogReader::resume(source, &path, expect(number, len.unwrap_or(u64::MAX)), offset)?, following))
+    }
+
+    /// Where this reader's segment ends, according to the next one. `None` if that one never got a record. Recovery has then
+    /// cut the file at its end.
+    fn end_before(&self, following: u64, end: Place) -> Result<Option<u64>> {
+        let (source, path) = self.open_file(following)?;
+        let mut reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64))?;
+        let Some(header) = reader.header().copied() else { return Err(self.missing(following)) };
+        if header.previous != self.segment() {
+            return Err(self.missing(header.previous));
+        }
+        if header.previous_end > 0 {
+            return Ok(Some(header.previous_end));
+        }
+        if end <= (following, HEADER_LEN as u64) {
+            // The link may be torn, or not written yet.
+            return Ok(None);
+        }
+        Ok(reader.next()?.and_then(|record| record.link()).map(|link| link.end))
+    }
+
+    /// Opens a segment, wherever it is.
+    ///
+    /// # Errors
+    /// `MissingFile`, `Io`.
+    pub(crate) fn open_file(&self, number: u64) -> Result<(Arc<dyn ByteSource>, PathBuf)> {
+        for dir in [self.dir.clone(), self.dir.join(KEPT_LOG)] {
+            let path = FileName::Wal(number).path(&dir);
+            match self.env.open(&path) {
+                Ok(source) => return Ok((source, path)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(Error::io(&path, "open", error)),
+            }
+        }
+        Err(self.missing(number))
+    }
+
+    fn missing(&self, number: u64) -> Error {
+        let path = FileName::Wal(number).path(&self.dir.join(KEPT_LOG));
+        Error::MissingFile { path, what: "it has changes that are not read yet".to_owned() }
+    }
+}
+
+fn expect(number: u64, synced: u64) -> Expect {
+    Expect { kind: LogKind::Wal, number, recovery: Recovery::Absolute, synced }
+}

@@ -1,0 +1,179 @@
+//! A reader outside of the store keeps a mirror of it, and the machine fails at every call that changes the disk.
+//!
+//! The reader loses nothing in a crash. So after the recovery, its mirror must become equal to the store from the changes after
+//! its position alone. That fails if the feed skips a write, gives one that is lost, or if a sequence number is used twice.
+
+use super::builder;
+use esker::testing::{CrashMode, Fault, SimEnv};
+use esker::{Change, ChangeKind, Db, Durability, KeyspaceOptions, Result, WriteBatch};
+use std::collections::BTreeMap;
+
+const LOGGED: [&str; 2] = ["default", "other"];
+
+#[derive(Clone, Default)]
+struct Reader {
+    /// `None` until the subscription is acknowledged.
+    position: Option<u64>,
+    confirmed: u64,
+    seen: Vec<Change>,
+    mirror: BTreeMap<(String, Vec<u8>), Vec<u8>>,
+}
+
+fn is_logged(change: &Change) -> bool {
+    !matches!(change.kind, ChangeKind::Unlogged { .. })
+}
+
+impl Reader {
+    fn catch_up(&mut self, db: &Db) -> Result<u64> {
+        let kept = db.keep_changes("mirror")?;
+        assert!(kept >= self.confirmed && kept <= *self.position.get_or_insert(kept));
+        let mut feed = db.changes(self.position.unwrap())?;
+        while let Some(batch) = feed.try_next()? {
+            assert_eq!(Some(batch.changes[0].seqno), self.position);
+            self.position = Some(batch.next);
+            batch.changes.into_iter().filter(is_logged).for_each(|change| self.apply(change));
+        }
+        Ok(feed.position())
+    }
+
+    fn apply(&mut self, change: Change) {
+        let at = |key: &[u8]| (change.keyspace.to_string(), key.to_vec());
+        match &change.kind {
+            ChangeKind::Put { key, value } => drop(self.mirror.insert(at(key), value.to_vec())),
+            ChangeKind::Delete { key } => drop(self.mirror.remove(&at(key))),
+            ChangeKind::DeleteRange { start, end } => {
+                self.mirror.retain(|key, _| !(at(start)..at(end)).contains(key))
+            }
+            ChangeKind::Ingested => {
+                drop(self.mirror.insert(at(b"ingested"), change.seqno.to_be_bytes().to_vec()))
+            }
+            ChangeKind::KeyspaceDropped => {
+                self.mirror.retain(|(keyspace, _), _| **keyspace != *change.keyspace)
+            }
+            other => panic!("{other:?}"),
+        }
+        self.seen.push(change);
+    }
+
+    /// Opens the store, writes to it, and compares the mirror with it. The store is returned before it is closed.
+    fn check(&mut self, env: &SimEnv) -> Db {
+        let resting = self.position.map(|_| read_at_rest(env));
+        let db = builder(env).open("store").unwrap();
+        assert!(self.position.is_none() || db.subscriptions().unwrap().len() == 1);
+        self.position.get_or_insert_with(|| db.keep_changes("mirror").unwrap());
+        // If the store uses numbers again, these writes get them.
+        (0..5).for_each(|i| db.put([b'n', i], db.snapshot().seqno().to_be_bytes()).unwrap());
+        self.catch_up(&db).unwrap();
+        let mut stored = BTreeMap::new();
+        for (name, keyspace) in LOGGED.iter().filter_map(|name| Some((name, db.keyspace(name).ok()?))) {
+            let pairs = keyspace.range(..).map(Result::unwrap);
+            stored.extend(pairs.map(|(key, value)| ((name.to_string(), key.to_vec()), value.to_vec())));
+        }
+        assert!(stored == self.mirror, "{:?}\n{:?}", stored.keys(), self.mirror.keys());
+        // All that is not confirmed can be read again, and is the same.
+        let kept = db.keep_changes("mirror").unwrap();
+        let mut feed = db.changes(kept).unwrap();
+        let again =
+            std::iter::from_fn(|| feed.try_next().unwrap()).flat_map(|batch| batch.changes).filter(is_logged);
+        assert!(again.eq(self.seen.iter().filter(|change| change.seqno >= kept).cloned()));
+        let from_then = self.seen.iter().filter(|change| change.seqno >= kept);
+        assert!(resting.is_none_or(|resting| from_then.clone().count() == resting.len() + 5
+            && from_then.zip(&resting).all(|(seen, at_rest)| seen == at_rest)));
+        db
+    }
+}
+
+/// The unconfirmed changes that a store has before it is opened for writing.
+fn read_at_rest(env: &SimEnv) -> Vec<Change> {
+    let db = builder(env).read_only(true).open("store").unwrap();
+    let feed = db.changes(db.keep_changes("mirror").unwrap()).unwrap().durability(Durability::Buffered);
+    feed.flat_map(|batch| batch.unwrap().changes).filter(is_logged).collect()
+}
+
+/// Writes and reads in an order that the seed decides, up to the first error.
+fn run(env: &SimEnv, reader: &mut Reader, mut seed: u64) -> Result<()> {
+    let mut draw = |below: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (seed >> 33) % below
+    };
+    let mut db = builder(env).open("store")?;
+    db.create_keyspace("cache", KeyspaceOptions::new().log(false))?;
+    reader.catch_up(&db)?;
+    for step in 0..70 {
+        let keyspace = db.keyspace_or_create(LOGGED[draw(2) as usize], KeyspaceOptions::new())?;
+        let (key, value) = ([b'a' + draw(20) as u8], vec![step; draw(1500) as usize]);
+        match draw(24) {
+            0 | 1 => keyspace.flush()?,
+            2 => db.flush()?,
+            3 => drop(
+                keyspace
+                    .ingest(|tables| tables.put("ingested", (db.snapshot().seqno() + 1).to_be_bytes()))?,
+            ),
+            4 if db.keyspace("other").is_ok() => db.drop_keyspace("other")?,
+            5 => {
+                db.close()?;
+                db = builder(env).open("store")?;
+            }
+            6 | 7 => db.keyspace("cache")?.put(key, value)?,
+            8 | 9 => drop(reader.catch_up(&db)?),
+            10 => {
+                db.keyspace("cache")?.put(key, value)?;
+                let position = reader.catch_up(&db)?;
+                db.confirm_changes("mirror", position)?;
+                reader.confirmed = position;
+            }
+            11 | 12 => drop(db.step_background()?),
+            13 => keyspace.delete(key)?,
+            14 | 15 => {
+                let mut batch = WriteBatch::new();
+                keyspace
+                    .put_to(&mut batch, key, &value)
+                    .delete_range(key, [key[0] + 2])
+                    .put([key[0] + 1], &value);
+                db.write(batch, if step % 2 == 0 { Durability::Synced } else { Durability::Buffered })?;
+            }
+            _ => keyspace.put(key, value)?,
+        }
+    }
+    db.close()
+}
+
+fn fail_everywhere(seed: u64, fault: Fault) {
+    let whole = SimEnv::new();
+    whole.start_trace();
+    run(&whole, &mut Reader::default(), seed).unwrap();
+    let calls: Vec<_> = whole.trace().into_iter().filter(|call| call.op.changes()).collect();
+    assert!(
+        calls.iter().any(|call| call.path.starts_with("store/kept-log")),
+        "the seed sets no segment aside"
+    );
+    for call in calls {
+        let (env, mut reader) = (SimEnv::new(), Reader::default());
+        env.fail_at(call.number, fault);
+        let _ = run(&env, &mut reader, seed);
+        println!("seed {seed}, {fault:?} at {call}");
+        let mode = [CrashMode::LoseAll, CrashMode::Subset(call.number), CrashMode::TornLast(call.number)]
+            [call.number as usize % 3];
+        reader.clone().check(&env.power_loss(mode));
+        // The process is killed, and the power fails after the next start.
+        let killed = env.kill();
+        let db = reader.check(&killed);
+        db.put("lost", "perhaps").unwrap();
+        reader.check(&killed.power_loss(CrashMode::Subset(call.number)));
+    }
+}
+
+/// One seed, or as many as `ESKER_CHANGES_SEEDS` says.
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("ESKER_CHANGES_SEEDS").map_or(1, |seeds| seeds.parse().unwrap())
+}
+
+#[test]
+fn a_mirror_survives_a_crash_at_every_call() {
+    seeds().for_each(|seed| fail_everywhere(2 * seed, Fault::Stop));
+}
+
+#[test]
+fn a_mirror_survives_a_failure_of_every_call() {
+    seeds().for_each(|seed| fail_everywhere(2 * seed + 1, Fault::Io));
+}
