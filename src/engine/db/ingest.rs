@@ -4,6 +4,7 @@
 //! the tables are recorded in the MANIFEST. The new tables become the newest run of level 0, so that their entries hide all
 //! older ones. All their entries count as written with one sequence number, which the MANIFEST records.
 
+use super::changes::Marked;
 use super::core::Core;
 use crate::compaction::{Outputs, Sink, Splitter};
 use crate::error::{Error, Result};
@@ -148,10 +149,12 @@ fn add(core: &Core, keyspace: &Arc<KeyspaceState>, added: Vec<AddedFile>) -> Res
         }],
         ..VersionEdit::default()
     };
-    let installed = core.log_and_apply(edit, |versions| {
-        for (_, version) in versions {
-            keyspace.install_ingested(version.clone(), seqno);
-        }
+    let installed = core.mark_change(Marked::Ingest, keyspace, seqno, || {
+        core.log_and_apply(edit, |versions| {
+            for (_, version) in versions {
+                keyspace.install_ingested(version.clone(), seqno);
+            }
+        })
     });
     // Publish the sequence number even after a failure, because later writes wait for it.
     core.committer.publish.publish(ticket);

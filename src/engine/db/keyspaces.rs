@@ -1,5 +1,7 @@
 //! Creates and drops keyspaces, and changes their options.
 
+use super::changes::Marked;
+use super::core::Core;
 use super::{Db, Keyspace, recorded};
 use crate::error::{Error, Result};
 use crate::manifest::{Ages, KeyspaceEdit, VersionEdit};
@@ -163,13 +165,9 @@ impl Db {
         // the drop.
         let (_compacting, _flushing) = (std_lock(&keyspace.compacting), std_lock(&keyspace.flushing));
         let pause = core.committer.pause();
-        let edit = VersionEdit {
-            keyspaces: vec![KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() }],
-            ..VersionEdit::default()
-        };
         // Earlier writes may have copied the contents elsewhere. So they must be durable before the drop is.
         core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))
-            .and_then(|()| core.log_and_apply(edit, |_| ()))
+            .and_then(|()| record_drop(core, &keyspace))
             // The keyspace is unchanged. If only the disk was full, writing to it can continue later.
             .inspect_err(|_| end(false))?;
         // Remove it from the committer first. After that, none of its memtables can be sealed any more.
@@ -249,6 +247,21 @@ impl Keyspace {
         core.committer.workers.wake();
         Ok(())
     }
+}
+
+/// Records in the MANIFEST that a keyspace is dropped. The drop gets a sequence number, which is its place among the changes.
+/// Writers must be paused.
+fn record_drop(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
+    let (seqno, ticket) = core.committer.allocate_seqno();
+    let edit = VersionEdit {
+        last_seqno: Some(seqno),
+        keyspaces: vec![KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() }],
+        ..VersionEdit::default()
+    };
+    let recorded = core.mark_change(Marked::Drop, keyspace, seqno, || core.log_and_apply(edit, |_| ()));
+    // Publish the sequence number even after a failure, because later writes wait for it.
+    core.committer.publish.publish(ticket);
+    recorded
 }
 
 fn check_name(name: &str) -> Result<()> {
