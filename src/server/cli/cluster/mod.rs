@@ -69,6 +69,18 @@ impl Cluster {
     }
 }
 
+/// Makes the node at `at` write a checkpoint with this name, which needs no encoding. Returns its message.
+pub(super) fn ask_for_checkpoint(
+    at: String,
+    ca: Option<PathBuf>,
+    user: Option<String>,
+    name: &str,
+) -> Result<String, Failure> {
+    let node = remote::Remote::new(&At { at, ca }, &User { user }, None)?;
+    let message = node.bytes("POST", &format!("/checkpoint?name={name}"), &[])?;
+    Ok(String::from_utf8_lossy(&message).trim().to_owned())
+}
+
 /// How often the progress of work on a node is checked.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
