@@ -1,5 +1,6 @@
 //! `esker checkpoint`: creates a second store that shares the tables of this one.
 
+use super::borrowed::{Server, suggest_server};
 use super::failure::{Outcome, RunResult};
 use super::output::print_line;
 use super::progress;
@@ -13,6 +14,8 @@ pub(crate) struct Checkpoint {
     #[command(flatten)]
     location: Location,
     #[command(flatten)]
+    server: Server,
+    #[command(flatten)]
     layout: Layout,
     /// Print a JSON object with `checkpoint`, the directory.
     #[arg(long)]
@@ -23,8 +26,10 @@ pub(crate) struct Checkpoint {
 
 impl Checkpoint {
     pub(crate) fn run(&self) -> RunResult {
-        let (db, _) = self.layout.open(&self.location, None)?;
         let spinner = progress::spinner("writing the checkpoint");
+        let borrowed = self.server.borrow(&self.location)?;
+        let location = borrowed.as_ref().map_or(&self.location, |borrowed| &borrowed.location);
+        let (db, _) = self.layout.open(location, None).map_err(suggest_server)?;
         db.checkpoint(&self.dest)?;
         db.close()?;
         spinner.finish_and_clear();

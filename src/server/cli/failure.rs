@@ -6,6 +6,10 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
+/// The advice for a locked store.
+pub(super) const IF_A_NODE_RUNS: &str =
+    "; if a node runs there, write to it over the network, as docs/loading.md shows";
+
 /// The result of a command that ran to its end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outcome {
@@ -76,9 +80,7 @@ impl From<esker::Error> for Failure {
             esker::Error::Corruption { .. } if !sentence.contains("esker repair") => {
                 "; restore a checkpoint, or run `esker repair` to keep the intact data"
             }
-            esker::Error::Locked { .. } => {
-                "; if a node runs there, write to it over the network, as docs/loading.md shows"
-            }
+            esker::Error::Locked { .. } => IF_A_NODE_RUNS,
             esker::Error::Io { source, .. } => match source.kind() {
                 io::ErrorKind::PermissionDenied => "; check the owner and the permissions of the directory",
                 io::ErrorKind::ReadOnlyFilesystem => "; write to another place, or make this one writable",

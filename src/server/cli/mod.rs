@@ -4,7 +4,9 @@
 //! 130: ended early by a signal. Results go to standard output. Everything else goes to standard error, and an error is one
 //! sentence.
 
+mod backup;
 mod bench;
+mod borrowed;
 mod certificates;
 mod checkpoint;
 mod cluster;
@@ -20,10 +22,12 @@ mod output;
 mod pair_source;
 mod progress;
 mod repair;
+mod restore;
 mod scan;
 mod serve;
 mod stats;
 mod store;
+mod subscriptions;
 mod verify;
 
 pub(crate) use compact::disk_bytes;
@@ -64,6 +68,9 @@ enum Command {
     Compact(compact::Compact),
     Repair(repair::Repair),
     Checkpoint(checkpoint::Checkpoint),
+    Backup(backup::Backup),
+    Restore(restore::Restore),
+    Subscriptions(subscriptions::Subscriptions),
     Keyspaces(kv::Keyspaces),
     Inspect(inspect::Inspect),
     Bench(bench::Bench),
@@ -87,6 +94,9 @@ impl Command {
             Command::Compact(c) => c.run(),
             Command::Repair(c) => c.run(),
             Command::Checkpoint(c) => c.run(),
+            Command::Backup(c) => c.run(),
+            Command::Restore(c) => c.run(),
+            Command::Subscriptions(c) => c.run(),
             Command::Keyspaces(c) => c.run(),
             Command::Inspect(c) => c.run(),
             Command::Bench(c) => c.run(),

@@ -41,7 +41,7 @@ pub(crate) enum CompressionChoice {
 }
 
 /// Options for writing.
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub(crate) struct Layout {
     /// Memory for memtables, caches and compaction, such as 64MiB. [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]

@@ -1,0 +1,228 @@
+//! `esker backup`: makes, lists, verifies and removes the backups of a store.
+
+use super::borrowed::{Server, suggest_server};
+use super::failure::{Failure, Outcome, RunResult};
+use super::output::{print_line, say};
+use super::progress;
+use super::store::{Location, open_for_reading};
+use crate::pairs::size::human_size;
+use clap::{Args, Subcommand};
+use esker::{Backups, Error, Generation};
+use serde_json::{Value, json};
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+/// Back up a store to a directory, and list, verify or remove its backups. For a whole cluster, use `esker cluster backup`.
+#[derive(Args, Debug)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Backup {
+    #[command(subcommand)]
+    command: Command,
+    /// Print JSON.
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Add a generation. Only files that the directory lacks are copied. With --at, a server may have the store open.
+    Create(Create),
+    /// List the generations. Exit status 1 if one cannot be read.
+    List(Directory),
+    /// Read the files of the generations and compare their checksums. Exit status 1 if something is damaged.
+    Verify(Verify),
+    /// Remove generations, and the files that no other generation needs.
+    Remove(Remove),
+}
+
+#[derive(Args, Debug)]
+struct Directory {
+    /// The directory of the backups.
+    backups: PathBuf,
+}
+
+#[derive(Args, Debug)]
+struct Create {
+    #[command(flatten)]
+    location: Location,
+    #[command(flatten)]
+    server: Server,
+    /// Afterwards, remove all but the newest N generations of each store.
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+    /// The directory of the backups. It is created if it is missing.
+    backups: PathBuf,
+}
+
+#[derive(Args, Debug)]
+struct Verify {
+    #[command(flatten)]
+    directory: Directory,
+    /// Only this generation.
+    #[arg(long, value_name = "N")]
+    generation: Option<u64>,
+}
+
+#[derive(Args, Debug)]
+struct Remove {
+    #[command(flatten)]
+    directory: Directory,
+    /// Remove this generation.
+    #[arg(long, value_name = "N", required_unless_present = "keep", conflicts_with = "keep")]
+    generation: Option<u64>,
+    /// Remove all but the newest N generations of each store.
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+}
+
+impl Backup {
+    pub(crate) fn run(&self) -> RunResult {
+        match &self.command {
+            Command::Create(create) => self.create(create),
+            Command::List(directory) => self.list(&Backups::open(&directory.backups)?),
+            Command::Verify(Verify { directory, generation }) => {
+                self.verify(&Backups::open(&directory.backups)?, *generation)
+            }
+            Command::Remove(remove) => self.remove(remove),
+        }
+    }
+
+    fn print(&self, json: &Value, text: String) -> Result<(), Failure> {
+        print_line(if self.json { json.to_string() } else { text })
+    }
+
+    fn create(&self, Create { location, server, keep, backups }: &Create) -> RunResult {
+        let spinner = progress::spinner("backing up");
+        let report = {
+            let borrowed = server.borrow(location)?;
+            let source = borrowed.as_ref().map_or(location, |borrowed| &borrowed.location);
+            let db = open_for_reading(source).map_err(suggest_server)?;
+            db.backup_for(&location.db, backups)?
+        };
+        let removed = keep.map_or(Ok(Vec::new()), |keep| Backups::open(backups)?.keep_newest(keep.get()));
+        spinner.finish_and_clear();
+        let Generation { number, files, bytes, .. } = report.generation;
+        let removed = removed.map_err(|error| {
+            Failure::new(format!(
+                "generation {number} is complete, but older ones could not be removed: {error}"
+            ))
+        })?;
+        let mut json = described(&report.generation);
+        json["copied_files"] = report.copied_files.into();
+        json["copied_bytes"] = report.copied_bytes.into();
+        json["removed"] = removed.clone().into();
+        let (all, copied) = (human_size(bytes), human_size(report.copied_bytes));
+        let also =
+            if removed.is_empty() { String::new() } else { format!("; removed: {}", listed(&removed)) };
+        self.print(
+            &json,
+            format!("generation {number}: {files} files with {all}, of which {copied} were copied{also}"),
+        )?;
+        Ok(Outcome::Done)
+    }
+
+    fn list(&self, backups: &Backups) -> RunResult {
+        let (mut generations, mut outcome) = (Vec::new(), Outcome::Done);
+        for number in backups.numbers()? {
+            match backups.generation(number) {
+                Ok(generation) => generations.push(generation),
+                Err(error) => {
+                    say(format_args!("esker: {error}"));
+                    outcome = Outcome::Negative;
+                }
+            }
+        }
+        let mut text =
+            format!("{:>10}  {:<23}  {:>10}  {:>12}  store", "generation", "made", "size", "last write");
+        for Generation { number, created_millis, bytes, seqno, store, .. } in &generations {
+            let (made, size) = (utc(*created_millis), human_size(*bytes));
+            text += &format!("\n{number:>10}  {made:<23}  {size:>10}  {seqno:>12}  {}", store.display());
+        }
+        self.print(&generations.iter().map(described).collect(), text)?;
+        Ok(outcome)
+    }
+
+    fn verify(&self, backups: &Backups, generation: Option<u64>) -> RunResult {
+        let spinner = progress::spinner("verifying");
+        let check = backups.verify(generation)?;
+        spinner.finish_and_clear();
+        let damages: Vec<String> = check.problems.iter().map(Error::to_string).collect();
+        let json = json!({
+            "intact": check.intact, "damaged": check.damaged, "files": check.files, "bytes": check.bytes, "damages": damages,
+        });
+        let (intact, damaged, size) =
+            (listed(&check.intact), listed(&check.damaged), human_size(check.bytes));
+        self.print(
+            &json,
+            format!(
+                "{} intact files with {size}; intact generations: {intact}; damaged: {damaged}",
+                check.files
+            ),
+        )?;
+        damages.iter().for_each(|damage| say(format_args!("esker: {damage}")));
+        Ok(if check.is_intact() { Outcome::Done } else { Outcome::Negative })
+    }
+
+    fn remove(&self, Remove { directory, generation, keep }: &Remove) -> RunResult {
+        let backups = Backups::open(&directory.backups)?;
+        let removed = match *generation {
+            Some(number) => backups.remove(number).map(|()| vec![number]),
+            None => backups.keep_newest(keep.map_or(0, NonZeroUsize::get)),
+        };
+        let removed = removed.map_err(plain)?;
+        self.print(&json!({ "removed": removed }), format!("removed generations: {}", listed(&removed)))?;
+        Ok(Outcome::Done)
+    }
+}
+
+/// The failure for an error about backups. Damage gets no advice about the repair of a store.
+pub(super) fn plain(error: Error) -> Failure {
+    if error.is_corruption() { Failure::new(error.to_string()) } else { error.into() }
+}
+
+/// A generation as a JSON object.
+pub(super) fn described(generation: &Generation) -> Value {
+    let Generation { number, created_millis, seqno, store, files, bytes, .. } = generation;
+    json!({
+        "generation": number, "created_millis": created_millis, "seqno": seqno, "store": store.to_string_lossy(),
+        "files": files, "bytes": bytes,
+    })
+}
+
+fn listed(numbers: &[u64]) -> String {
+    if numbers.is_empty() {
+        "none".to_owned()
+    } else {
+        numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// The date and time of these milliseconds since 1970.
+pub(super) fn utc(millis: u64) -> String {
+    let (days, seconds) = (millis / 86_400_000, millis / 1000 % 86_400);
+    // Days are counted from 1 March of the year 0, so that a leap day is the last day of its year. 400 years have 146,097 days.
+    let (era, day) = ((days + 719_468) / 146_097, (days + 719_468) % 146_097);
+    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let from_march = (5 * day + 2) / 153;
+    let (month, day) = ((from_march + 2) % 12 + 1, day - (153 * from_march + 2) / 5 + 1);
+    let year = era * 400 + year + u64::from(month <= 2);
+    format!(
+        "{year}-{month:02}-{day:02} {:02}:{:02}:{:02} UTC",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::utc;
+
+    #[test]
+    fn dates_know_leap_years() {
+        assert_eq!(utc(0), "1970-01-01 00:00:00 UTC");
+        assert_eq!(utc(1_709_251_199_999), "2024-02-29 23:59:59 UTC");
+        assert_eq!(utc(4_107_542_400_000), "2100-03-01 00:00:00 UTC");
+    }
+}

@@ -1,0 +1,99 @@
+//! [`Borrowed`]: a short-lived checkpoint, through which a command reads a store that a server has open.
+//!
+//! The server writes the checkpoint into its own data directory, and the command copies from there. So no request can make a
+//! server write to another place, and the copy gets the permissions of the user who asks for it.
+
+use super::cluster::ask_for_checkpoint;
+use super::failure::{Failure, IF_A_NODE_RUNS};
+use super::output::say;
+use super::store::Location;
+use crate::database::now_ms;
+use clap::{Args, ValueHint};
+use esker::Db;
+use std::path::{Path, PathBuf};
+
+/// Where a server puts its checkpoints, in its data directory.
+const DIRECTORY: &str = "checkpoints";
+
+/// How the names of borrowed checkpoints begin. The time in milliseconds and the process follow.
+const PREFIX: &str = "borrowed-";
+
+/// A borrowed checkpoint that is this many milliseconds old and not open was left by a killed command.
+const STALE_AFTER: u64 = 120_000;
+
+/// The server that has the store open.
+#[derive(Args, Debug)]
+pub(super) struct Server {
+    /// The HTTP address of the server that has the store open, with `https://` if it uses TLS. It must run on this machine.
+    #[arg(long, value_name = "HOST:PORT")]
+    at: Option<String>,
+    /// With --at: the file of the authority that signs the server's certificate. [env: ESKER_TLS_CA]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::AnyPath, requires = "at")]
+    ca: Option<PathBuf>,
+    /// With --at: the user, if the server has passwords. [env: ESKER_USER, or ESKER_PASSWORD]
+    #[arg(long, value_name = "NAME:PASSWORD", requires = "at")]
+    user: Option<String>,
+}
+
+/// A checkpoint that is removed when this is dropped. It must be closed by then.
+#[derive(Debug)]
+pub(super) struct Borrowed {
+    pub(super) location: Location,
+}
+
+impl Server {
+    /// Asks the server for a checkpoint of the store. `None` if no server was named.
+    pub(super) fn borrow(&self, store: &Location) -> Result<Option<Borrowed>, Failure> {
+        let Some(at) = &self.at else { return Ok(None) };
+        std::fs::metadata(store.db.join("CURRENT"))
+            .map_err(|error| Failure::file("find a store in", &store.db, &error))?;
+        let directory = store.db.join(DIRECTORY);
+        remove_stale(&directory);
+        let name = format!("{PREFIX}{}-{}", now_ms(), std::process::id());
+        let message = ask_for_checkpoint(at.clone(), self.ca.clone(), self.user.clone(), &name)?;
+        let db = directory.join(name);
+        if !db.is_dir() {
+            let store = store.db.display();
+            return Err(Failure::new(format!(
+                "the server at {at} does not run on {store}; give its data directory with --db, and delete the checkpoint that it made ({message})"
+            )));
+        }
+        Ok(Some(Borrowed { location: Location { db } }))
+    }
+}
+
+impl Drop for Borrowed {
+    fn drop(&mut self) {
+        if let Err(error) = Db::destroy(&self.location.db) {
+            say(format_args!(
+                "esker: note: delete {}, which is not needed any more: {error}",
+                self.location.db.display()
+            ));
+        }
+    }
+}
+
+fn remove_stale(directory: &Path) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        let made = |name: &str| name.strip_prefix(PREFIX)?.split_once('-')?.0.parse::<u64>().ok();
+        if entry
+            .file_name()
+            .to_str()
+            .and_then(made)
+            .is_some_and(|made| now_ms().saturating_sub(made) > STALE_AFTER)
+        {
+            // This fails if a command still has the checkpoint open.
+            let _ = Db::destroy(entry.path());
+        }
+    }
+}
+
+/// Changes the advice for a locked store, for commands that can work through a server.
+pub(super) fn suggest_server(failure: impl Into<Failure>) -> Failure {
+    match failure.into() {
+        Failure::Said(sentence) => Failure::Said(
+            sentence.replace(IF_A_NODE_RUNS, ", or, if a server runs there, give its HTTP address with --at"),
+        ),
+        other => other,
+    }
+}

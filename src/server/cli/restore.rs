@@ -1,0 +1,42 @@
+//! `esker restore`: makes a store from a backup.
+
+use super::backup::{described, plain, utc};
+use super::failure::{Outcome, RunResult};
+use super::output::print_line;
+use super::progress;
+use super::store::Location;
+use clap::Args;
+use esker::{Backups, Generation};
+use std::path::PathBuf;
+
+/// Make a store from a generation that `esker backup create` has made. The directory of the store must be missing or empty.
+#[derive(Args, Debug)]
+pub(crate) struct Restore {
+    #[command(flatten)]
+    location: Location,
+    /// The generation, as `esker backup list` shows it. [default: the newest]
+    #[arg(long, value_name = "N")]
+    generation: Option<u64>,
+    /// Print a JSON object that describes the generation.
+    #[arg(long)]
+    json: bool,
+    /// The directory of the backups.
+    backups: PathBuf,
+}
+
+impl Restore {
+    pub(crate) fn run(&self) -> RunResult {
+        let spinner = progress::spinner("restoring");
+        let restored =
+            Backups::open(&self.backups)?.restore(self.generation, &self.location.db).map_err(plain)?;
+        spinner.finish_and_clear();
+        let Generation { number, created_millis, store, .. } = &restored;
+        print_line(match self.json {
+            true => described(&restored).to_string(),
+            false => {
+                format!("restored generation {number}: {} as of {}", store.display(), utc(*created_millis))
+            }
+        })?;
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,102 @@
+//! Tests of `backup`, `restore` and `subscriptions`, and of `checkpoint` through a server.
+
+use crate::node::Node;
+use crate::process::{Scratch, esker, file_of};
+use serde_json::json;
+
+#[test]
+fn generations_are_made_listed_verified_restored_and_removed() {
+    let scratch = Scratch::with_pairs(b"a\t1\n");
+    let (db, backups, old, new) =
+        (&scratch.db(), &scratch.path("backups"), &scratch.path("old"), &scratch.path("new"));
+    assert!(esker(&["backup", "list", backups]).sentence(2).contains(backups));
+    assert!(esker(&["backup"]).sentence(2).contains("create"));
+    esker(&["compact", "--db", db]).text(0);
+    assert!(esker(&["backup", "create", "--db", db, backups]).text(0).starts_with("generation 1: "));
+    assert_eq!(esker(&["backup", "create", "--json", "--db", db, backups]).json(0)["copied_bytes"], 0);
+    esker(&["put", "--db", db, "a", "2"]).text(0);
+    assert_eq!(
+        esker(&["backup", "create", "--json", "--keep", "2", "--db", db, backups]).json(0)["removed"],
+        json!([1])
+    );
+    assert_eq!(
+        esker(&["backup", "list", backups]).text(0).lines().filter(|line| line.ends_with(db)).count(),
+        2
+    );
+    assert_eq!(esker(&["backup", "verify", "--json", backups]).json(0)["intact"], json!([2, 3]));
+
+    esker(&["restore", "--db", old, "--generation", "2", backups]).text(0);
+    esker(&["restore", "--db", new, backups]).text(0);
+    assert!(esker(&["restore", "--db", old, backups]).sentence(2).contains("replaces nothing"));
+    assert_eq!(esker(&["get", "--db", old, "a"]).text(0), "1\n");
+    assert_eq!(esker(&["get", "--db", new, "a"]).text(0), "2\n");
+
+    assert!(esker(&["backup", "remove", backups]).sentence(2).contains("--generation"));
+    esker(&["backup", "remove", "--generation", "3", backups]).text(0);
+    let table = file_of(&scratch.path("backups/files"), |name| name.contains(".sst"));
+    std::fs::write(&table, "short").unwrap();
+    assert_eq!(esker(&["backup", "verify", "--json", backups]).json(1)["damaged"], json!([2]));
+    let refused = esker(&["restore", "--db", &scratch.path("third"), backups]);
+    assert!(refused.sentence(2).contains(table.to_str().unwrap()) && !refused.err.contains("esker repair"));
+}
+
+#[test]
+fn a_store_that_a_server_has_open_is_copied_through_the_server() {
+    let scratch = Scratch::with_pairs(b"a\t1\n");
+    let (db, backups, copy, restored) =
+        (&scratch.db(), &scratch.path("backups"), &scratch.path("copy"), &scratch.path("restored"));
+    esker(&["compact", "--db", db]).text(0);
+    let node = Node::start(db, &[]);
+    assert_eq!(node.ask(&["SET", "b", "2"]), "+OK");
+    assert!(esker(&["backup", "create", "--db", db, backups]).sentence(2).contains("--at"));
+    assert!(esker(&["checkpoint", "--db", db, copy]).sentence(2).contains("--at"));
+    // A killed command has left this checkpoint long ago.
+    assert!(node.http("POST", "/checkpoint?name=borrowed-1000-1").starts_with("HTTP/1.1 200"));
+
+    esker(&["checkpoint", "--db", db, "--at", &node.http, copy]).text(0);
+    let create = || esker(&["backup", "create", "--json", "--db", db, "--at", &node.http, backups]).json(0);
+    assert_eq!(create()["store"], json!(db));
+    assert_eq!(node.ask(&["SET", "b", "3"]), "+OK");
+    let second = create();
+    assert!(second["copied_files"].as_u64() < second["files"].as_u64(), "{second}");
+    assert!(std::path::Path::new(db).join("CHECKSUMS").exists());
+    assert_eq!(std::fs::read_dir(scratch.path("db/checkpoints")).unwrap().count(), 0);
+    let wrong = esker(&["backup", "create", "--db", copy, "--at", &node.http, backups]);
+    assert!(wrong.sentence(2).contains("does not run on"));
+    node.stop();
+
+    assert_eq!(esker(&["get", "--db", copy, "b"]).text(0), "2\n");
+    esker(&["restore", "--db", restored, backups]).text(0);
+    let node = Node::start(restored, &[]);
+    assert_eq!([node.ask(&["GET", "a"]), node.ask(&["GET", "b"])], ["1", "3"]);
+}
+
+#[test]
+fn commands_keep_the_changes_of_a_subscription_until_it_is_released() {
+    let scratch = Scratch::new();
+    let db = &scratch.db();
+    esker::Db::open(db).unwrap().keep_changes("index").unwrap();
+    esker(&["put", "--db", db, "a", "1"]).text(0);
+    esker(&["compact", "--db", db]).text(0);
+    esker(&["delete", "--db", db, "a"]).text(0);
+    assert!(
+        esker(&["subscriptions", "--db", db])
+            .text(0)
+            .starts_with("index: keeps the changes from number 1 on")
+    );
+    let store = esker::Db::builder().read_only(true).open(db).unwrap();
+    assert_eq!(
+        store
+            .changes(1)
+            .unwrap()
+            .filter(|batch| batch.as_ref().unwrap().changes[0].kind.key() == Some(b"a"))
+            .count(),
+        2
+    );
+    drop(store);
+
+    assert!(esker(&["subscriptions", "--db", db, "--release", "other"]).sentence(1).contains("`other`"));
+    esker(&["subscriptions", "--db", db, "--release", "index"]).text(0);
+    assert_eq!(esker(&["subscriptions", "--db", db, "--json"]).json(0), json!([]));
+    assert_eq!(std::fs::read_dir(scratch.path("db/kept-log")).unwrap().count(), 0);
+}
