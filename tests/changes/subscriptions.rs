@@ -2,7 +2,7 @@
 
 use super::{builder, fill, kept, lines, open};
 use esker::testing::{Fault, SimEnv};
-use esker::{Backups, Db, Env, Error, RepairOptions};
+use esker::{Backups, ChangeKind, Db, Env, Error, RepairOptions};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -158,6 +158,32 @@ fn damage_to_the_kept_log_is_an_error_that_names_the_file() {
     assert!(error.contains("CHANGES") && error.contains("remove it"), "{error}");
     whole.remove_file(Path::new("store/CHANGES")).unwrap();
     assert_eq!(open(&whole).range(..).count(), 40);
+}
+
+#[test]
+fn an_ingest_that_fails_at_any_call_is_reported_if_and_only_if_it_has_happened() {
+    for at in 0.. {
+        let env = SimEnv::new();
+        let db = open(&env);
+        db.keep_changes("reader").unwrap();
+        db.keep_changes("other").unwrap();
+        env.fail_at(env.calls() + at, Fault::Io);
+        let _ = db.ingest(|tables| tables.put("k", "v"));
+        if env.faults_fired() == 0 {
+            break;
+        }
+        let seen = db.changes(1).unwrap().try_next().ok().flatten();
+        let _ = db.put("later", "");
+        if at % 2 == 0 || db.sync().is_err() {
+            // This writes the file of the subscriptions again.
+            db.release_changes("other").unwrap();
+        }
+        let db = open(&env.kill());
+        let first = db.changes(1).unwrap().try_next().unwrap();
+        assert!(seen.is_none() || seen == first, "call {at}");
+        let is_reported = first.is_some_and(|batch| batch.changes[0].kind == ChangeKind::Ingested);
+        assert_eq!(is_reported, db.contains_key("k").unwrap(), "call {at}");
+    }
 }
 
 #[test]

@@ -253,11 +253,11 @@ impl Core {
             // A compaction may run a flush of another keyspace, so compactions end first.
             let _compacting: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.compacting)).collect();
             let _flushing: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.flushing)).collect();
+            // A change of the subscriptions finishes too.
+            let _retention = std_lock(&self.retention);
             if !self.read_only {
                 self.store.versions.close();
             }
-            // A change of the subscriptions finishes too.
-            let _retention = std_lock(&self.retention);
             health.close();
         }
         committer.publish.wake();

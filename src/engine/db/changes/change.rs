@@ -67,7 +67,8 @@ pub enum ChangeKind {
         /// Its end, exclusive.
         end: Slice,
     },
-    /// Entries were [ingested](crate::Keyspace::ingest). The log does not have them, so read the keyspace anew.
+    /// Entries were [ingested](crate::Keyspace::ingest). The log does not have them, so read the keyspace anew. After
+    /// failures of the disk, an ingest that returned an error may be reported too.
     Ingested,
     /// The keyspace was dropped. A later one may have the same name.
     KeyspaceDropped,

@@ -297,12 +297,7 @@ impl Changes {
     /// mark. `has_successor` says that a record follows them, so that the store cannot use them again.
     fn pass_gap(&mut self, last: SeqNo, has_successor: bool) -> Result<Option<ChangeBatch>> {
         let seqno = self.next;
-        let mark = std_lock(&self.core.retention)
-            .ledger
-            .marks
-            .range(seqno..=last)
-            .next()
-            .map(|(at, mark)| (*at, mark.clone()));
+        let mark = std_lock(&self.core.retention).first_mark(seqno..=last);
         let (change, next) = match mark {
             Some((at, mark)) if at == seqno => {
                 let kind = if mark.kind == Marked::Drop {

@@ -19,6 +19,7 @@ use crate::write::keyspace_state::KeyspaceState;
 use esker_table::SeqNo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 /// What the readers of changes need of the log.
@@ -27,6 +28,9 @@ pub(crate) struct Retention {
     pub(super) ledger: Ledger,
     /// Whether the file may differ from `ledger` in a way that a later opening could misread.
     is_stale: bool,
+    /// The marks whose edits of the MANIFEST have failed. Feeds do not give them. They stay in the ledger as long as the next
+    /// opening may find the edit.
+    in_doubt: BTreeSet<SeqNo>,
     /// The positions of the open feeds, by their ids.
     pub(super) feeds: BTreeMap<u64, Anchor>,
     next_feed: u64,
@@ -60,6 +64,7 @@ impl Retention {
             is_stale: ledger != found && !found.subscriptions.is_empty(),
             oldest: ledger.anchors().map(|anchor| anchor.segment).min().unwrap_or(u64::MAX),
             ledger,
+            in_doubt: BTreeSet::new(),
             feeds: BTreeMap::new(),
             next_feed: 0,
             opening,
@@ -164,6 +169,9 @@ impl Retention {
     pub(super) fn amend(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
         let mut ledger = self.ledger.clone();
         change(&mut ledger);
+        if !self.in_doubt.is_empty() && !store.versions.has_failed() {
+            ledger.marks.retain(|seqno, _| !self.in_doubt.contains(seqno));
+        }
         if ledger != self.ledger || self.is_stale {
             self.is_stale = true;
             ledger.replace(&*store.env, &store.dir)?;
@@ -181,6 +189,17 @@ impl Retention {
         }
         self.prune(store);
         self.amend(store, |_| ())
+    }
+
+    /// Like [`amend`](Retention::amend), for a line that must not stay in the file after an error.
+    pub(super) fn add(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
+        self.amend(store, change).inspect_err(|_| drop(self.amend(store, |_| ())))
+    }
+
+    /// The first mark among these sequence numbers whose change has happened.
+    pub(super) fn first_mark(&self, seqnos: RangeInclusive<SeqNo>) -> Option<(SeqNo, Mark)> {
+        let mut marks = self.ledger.marks.range(seqnos);
+        marks.find(|(seqno, _)| !self.in_doubt.contains(seqno)).map(|(seqno, mark)| (*seqno, mark.clone()))
     }
 
     /// Registers a feed. Returns its id.
@@ -270,10 +289,13 @@ impl Core {
         let segment = retention.now(self).segment;
         let mark = Mark { kind, segment, keyspace: keyspace.id, name: keyspace.name().into() };
         match retention.keeps_changes() {
-            true => retention.amend(&self.store, |ledger| drop(ledger.marks.insert(seqno, mark)))?,
+            true => retention.add(&self.store, |ledger| drop(ledger.marks.insert(seqno, mark)))?,
             false => drop(retention.ledger.marks.insert(seqno, mark)),
         }
-        // The file keeps the mark after a failure, because only the next opening shows whether the change was made.
-        apply().inspect_err(|_| drop(retention.ledger.marks.remove(&seqno)))
+        apply().inspect_err(|_| {
+            retention.in_doubt.insert(seqno);
+            // If this fails too, a reader may later be told of an ingest that did not happen. It then only reads more.
+            let _ = retention.amend(&self.store, |_| ());
+        })
     }
 }

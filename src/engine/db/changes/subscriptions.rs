@@ -162,12 +162,7 @@ fn subscribe(core: &Core, retention: &mut Retention, name: &str) -> Result<u64> 
     }
     let anchor = retention.now(core);
     settle(core, anchor.since)?;
-    let recorded = retention.amend(&core.store, |ledger| ledger.keep(name, anchor));
-    if recorded.is_err() {
-        // The file may have the subscription, for which nothing will be kept.
-        let _ = retention.amend(&core.store, |_| ());
-    }
-    recorded.map(|()| anchor.since)
+    retention.add(&core.store, |ledger| ledger.keep(name, anchor)).map(|()| anchor.since)
 }
 
 /// Makes the writes before `position` durable, so that no later write gets one of their numbers.
