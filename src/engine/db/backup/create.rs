@@ -2,7 +2,7 @@
 //!
 //! 1. The store is noted at one [`Moment`], as for a checkpoint.
 //! 2. The log is checked and copied. From then on the store may remove its segments again.
-//! 3. The tables that the pool lacks are checked and copied, and so is a MANIFEST for the moment.
+//! 3. The tables that the pool lacks are copied and checked. A MANIFEST for the moment is added.
 //! 4. The catalog is written.
 //!
 //! An interrupted backup leaves complete files in the pool. The next one uses them, and removes those that it does not need.
@@ -48,7 +48,7 @@ impl Db {
     /// the store as it is when the call begins, and is durable when the call returns. Reads continue, and writers pause only
     /// briefly.
     ///
-    /// Only files that the directory lacks are copied, and they are checked first. No file is linked, so damage to the store does
+    /// Only files that the directory lacks are copied, and each is checked for damage. No file is linked, so damage to the store does
     /// not reach the backup. The store remembers the checksums of its tables, so that the next backup need not read them. A store
     /// that was opened read-only remembers nothing: see [`backup_for`](Db::backup_for).
     ///
@@ -231,7 +231,7 @@ impl<'a> Run<'a> {
         self.add(name, (path, len), None, || Ok(())).map(|_| ())
     }
 
-    /// Adds the first `len` bytes of a file to the generation. If the pool lacks them, calls `check` and copies them. `known` is
+    /// Adds the first `len` bytes of a file to the generation. If the pool lacks them, copies them and calls `check`. `known` is
     /// their digest, if the store remembers it.
     fn add(
         &mut self,
@@ -255,11 +255,11 @@ impl<'a> Run<'a> {
         {
             Some(shared) => shared,
             None => {
-                check()?;
                 let file = self.pool.add(
                     name,
                     &Content { source: &*open()?, path, len },
                     &self.incoming.join("copy"),
+                    check,
                 )?;
                 self.copied = (self.copied.0 + 1, self.copied.1 + len);
                 file

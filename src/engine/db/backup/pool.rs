@@ -70,9 +70,18 @@ impl<'a> Pool<'a> {
         Ok(names.iter().filter_map(|name| Stored::from_file_name(name)).collect())
     }
 
-    /// Copies a file into the pool, by way of `tmp`. Its name is durable after [`sync`](Pool::sync).
-    pub(super) fn add(&self, name: &str, content: &Content<'_>, tmp: &Path) -> Result<Stored> {
+    /// Copies a file into the pool, by way of `tmp`, unless `check` finds it damaged. Its name is durable after
+    /// [`sync`](Pool::sync).
+    pub(super) fn add(
+        &self,
+        name: &str,
+        content: &Content<'_>,
+        tmp: &Path,
+        check: impl FnOnce() -> Result<()>,
+    ) -> Result<Stored> {
         let file = Stored { name: name.to_owned(), len: content.len, digest: content.copy(self.env, tmp)? };
+        // The copy has brought the file into the page cache. Without that, the check would wait for the device at each block.
+        check()?;
         let path = self.path(&file);
         self.env.rename(tmp, &path).map_err(|error| Error::io(&path, "create", error))?;
         Ok(file)
