@@ -171,8 +171,11 @@ impl Store {
             return self.called.note(false);
         };
         self.committer.write_large_buffer(committed.lsn).unwrap();
-        let commit =
-            Commit::new(self.committer.clone(), committed.lsn, Durability::Synced, committed.last_seqno);
+        let commit = Commit::submitted(
+            &self.committer,
+            Some(committed),
+            WriteOptions::new(Durability::Synced).deferred(true),
+        );
         let (log, called) = (self.log.clone(), self.called.clone());
         commit.on_done(move |result| {
             if result.is_ok() {
