@@ -1,0 +1,176 @@
+//! [`Ledger`]: the size, the expiry and the use of every key of a store with a limit. It chooses the keys to evict.
+
+use super::Eviction;
+use crate::manifest::KeyspaceId;
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+
+/// About the memory that the ledger and a table need for a pair, besides its bytes.
+const OVERHEAD: u64 = 128;
+
+/// How many random keys compete for each eviction.
+const SAMPLES: usize = 16;
+
+/// The count of an unused key halves after this many uses for each key of the store.
+const HALF_LIFE: u64 = 10;
+
+/// What a pair counts against the limit. The ledger has a second copy of the key.
+pub(crate) fn charge(key: &[u8], value_len: usize) -> u64 {
+    2 * key.len() as u64 + value_len as u64 + OVERHEAD
+}
+
+/// A hash of a keyspace and a key, with a secret seed. If two keys ever have the same one, only one of them is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct KeyId(u64);
+
+/// What a key holds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Size {
+    /// See [`charge`].
+    pub(super) bytes: u64,
+    /// In milliseconds since 1970.
+    pub(super) expires_at: Option<u64>,
+}
+
+/// A key that has a value.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) id: KeyId,
+    pub(super) keyspace: KeyspaceId,
+    pub(super) key: Box<[u8]>,
+    pub(super) size: Size,
+    /// The [`Ledger::clock`] at its last use.
+    used_at: u64,
+    /// The count of its uses at that time.
+    uses: u8,
+}
+
+impl Entry {
+    /// The count of its uses now, in a store with this many keys.
+    fn uses(&self, clock: u64, keys: usize) -> u8 {
+        let halvings = (clock - self.used_at) / (HALF_LIFE * keys as u64);
+        if halvings < 8 { self.uses >> halvings } else { 0 }
+    }
+}
+
+/// See the head of this file.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    seed: RandomState,
+    /// In no order, so that a random index is a random key.
+    entries: Vec<Entry>,
+    places: HashMap<KeyId, usize>,
+    by_expiry: BTreeSet<(u64, KeyId)>,
+    /// Counts the uses of all keys.
+    clock: u64,
+    dice: u64,
+    /// The bytes of all keys.
+    pub(super) bytes: u64,
+    /// The bytes of the keys that expire.
+    pub(super) expiring_bytes: u64,
+    pub(super) evicted: u64,
+    pub(super) expired: u64,
+}
+
+impl Ledger {
+    pub(super) fn id(&self, keyspace: KeyspaceId, key: &[u8]) -> KeyId {
+        KeyId(self.seed.hash_one((keyspace, key)))
+    }
+
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    pub(super) fn size(&self, id: KeyId) -> Option<Size> {
+        self.places.get(&id).map(|&place| self.entries[place].size)
+    }
+
+    /// Counts a use of a key, if it has a value.
+    pub(super) fn touch(&mut self, id: KeyId) {
+        let Some(&place) = self.places.get(&id) else { return };
+        self.clock += 1;
+        let keys = self.entries.len();
+        let entry = &mut self.entries[place];
+        (entry.uses, entry.used_at) = (entry.uses(self.clock, keys).saturating_add(1), self.clock);
+    }
+
+    /// Records what a key holds. A key that is known keeps its uses.
+    pub(super) fn set(&mut self, id: KeyId, keyspace: KeyspaceId, key: &[u8], size: Size) {
+        let entry = match self.remove(id) {
+            Some(known) => Entry { size, ..known },
+            None => Entry { id, keyspace, key: key.into(), size, used_at: self.clock, uses: 0 },
+        };
+        self.insert(entry);
+    }
+
+    /// Adds a key that is not known.
+    pub(super) fn insert(&mut self, entry: Entry) {
+        self.bytes += entry.size.bytes;
+        if let Some(at) = entry.size.expires_at {
+            self.expiring_bytes += entry.size.bytes;
+            self.by_expiry.insert((at, entry.id));
+        }
+        self.places.insert(entry.id, self.entries.len());
+        self.entries.push(entry);
+    }
+
+    pub(super) fn remove(&mut self, id: KeyId) -> Option<Entry> {
+        let place = self.places.remove(&id)?;
+        let entry = self.entries.swap_remove(place);
+        if let Some(moved) = self.entries.get(place) {
+            self.places.insert(moved.id, place);
+        }
+        self.bytes -= entry.size.bytes;
+        if let Some(at) = entry.size.expires_at {
+            self.expiring_bytes -= entry.size.bytes;
+            self.by_expiry.remove(&(at, id));
+        }
+        Some(entry)
+    }
+
+    /// The keys for which a condition is true. Looks at all keys.
+    pub(super) fn ids_where(&self, is_wanted: impl Fn(&Entry) -> bool) -> Vec<KeyId> {
+        self.entries.iter().filter(|entry| is_wanted(entry)).map(|entry| entry.id).collect()
+    }
+
+    /// Forgets the keys that have expired. The engine hides and removes them by itself.
+    pub(super) fn expire(&mut self, now_millis: u64) {
+        while let Some(&(_, id)) = self.by_expiry.first().filter(|(at, _)| *at <= now_millis) {
+            self.remove(id);
+            self.expired += 1;
+        }
+    }
+
+    /// Removes and returns the next key to evict. `None` if the policy allows none that is not spared.
+    pub(super) fn take_victim(&mut self, by: Eviction, is_spared: impl Fn(KeyId) -> bool) -> Option<Entry> {
+        let (clock, keys) = (self.clock, self.entries.len());
+        let id = match by {
+            Eviction::None => None,
+            Eviction::ByExpiry => self.by_expiry.iter().map(|&(_, id)| id).find(|&id| !is_spared(id)),
+            Eviction::LeastRecentlyUsed => self.lowest_sample(is_spared, |entry| (0, entry.used_at)),
+            Eviction::LeastFrequentlyUsed => {
+                self.lowest_sample(is_spared, |entry| (entry.uses(clock, keys), entry.used_at))
+            }
+        };
+        self.remove(id?)
+    }
+
+    fn lowest_sample(
+        &mut self,
+        is_spared: impl Fn(KeyId) -> bool,
+        rank: impl Fn(&Entry) -> (u8, u64),
+    ) -> Option<KeyId> {
+        let places = [(); SAMPLES].map(|()| self.roll() % self.entries.len().max(1));
+        let samples = places.iter().filter_map(|&place| self.entries.get(place));
+        let lowest = samples.filter(|entry| !is_spared(entry.id)).min_by_key(|entry| rank(entry));
+        lowest.or_else(|| self.entries.iter().find(|entry| !is_spared(entry.id))).map(|entry| entry.id)
+    }
+
+    /// A random number (SplitMix64).
+    fn roll(&mut self) -> usize {
+        self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let z = (self.dice ^ (self.dice >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (z ^ (z >> 31)) as usize
+    }
+}

@@ -1,0 +1,176 @@
+//! Stores in memory: the ordinary engine over [`MemoryEnv`], with a size limit if the caller wants one.
+//!
+//! | part | what it is |
+//! |---|---|
+//! | this file | the public entry points, and the two places where reads and writes meet the limit |
+//! | [`limit`] | the write path of a store with a limit: refuses a write, or evicts after it |
+//! | [`changes`] | what a write does to the size of each key |
+//! | [`ledger`] | the size and the use of every key, and the choice of the next key to evict |
+
+mod changes;
+mod ledger;
+mod limit;
+
+pub(crate) use ledger::charge;
+pub(crate) use limit::Limit;
+
+use super::core::Core;
+use super::{Builder, Db};
+use crate::error::{Error, Result};
+use crate::fs::in_memory::{DIRECTORY, MemoryEnv};
+use crate::write::WriteOptions;
+use crate::write::batch::Ops;
+use crate::write::committer::{Committed, Until};
+use crate::write::conflicts::ReadSet;
+use crate::write::keyspace_state::KeyspaceState;
+use std::sync::Arc;
+
+/// The memory budget of a store with a limit is an eighth of the limit, but at least this.
+const LEAST_BUDGET: u64 = 4 << 20;
+
+/// Which keys a store in memory deletes when it is full. See [`Builder::in_memory_limited`].
+///
+/// A *use* of a key is a write or a lookup. Ranges and cursors do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Eviction {
+    /// None. Writes that need more room fail.
+    #[default]
+    None,
+    /// Of 16 random keys, the one whose last use is the oldest.
+    LeastRecentlyUsed,
+    /// Of 16 random keys, the one with the fewest uses. Up to 255 uses count. The count of an unused key halves each time that the
+    /// store has had ten uses for each of its keys.
+    LeastFrequentlyUsed,
+    /// The key that [expires](crate::Keyspace::put_expiring) first. Other keys stay, and writes fail if these fill the store.
+    ByExpiry,
+}
+
+/// How full a store with a size limit is. See [`Db::memory_usage`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemoryUsage {
+    /// The bytes that count against the limit.
+    pub used_bytes: u64,
+    /// The limit in bytes.
+    pub max_bytes: u64,
+    /// The keys of all keyspaces.
+    pub keys: u64,
+    /// How many keys were evicted.
+    pub evicted: u64,
+    /// How many keys have expired.
+    pub expired: u64,
+}
+
+impl Db {
+    /// Creates an empty store in memory, without a size limit. It works like any other store, but touches no file. Its contents are
+    /// gone with its last handle. A [`checkpoint`](Db::checkpoint) saves them as a store on disk.
+    ///
+    /// # Errors
+    /// `Io` if the system gives no memory or no thread.
+    ///
+    /// ```
+    /// let db = esker::Db::in_memory()?;
+    /// db.put("planet/3", "Earth")?;
+    /// assert_eq!(db.get("planet/3")?.unwrap(), "Earth");
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn in_memory() -> Result<Db> {
+        Builder::new().in_memory()
+    }
+
+    /// How full the store is. `None` unless it has a [size limit](Builder::in_memory_limited).
+    pub fn memory_usage(&self) -> Option<MemoryUsage> {
+        self.core().limit.get().map(|limit| limit.usage(self.core()))
+    }
+}
+
+impl Builder {
+    /// Like [`Db::in_memory`], with these options. The [environment](Builder::env) is not used.
+    ///
+    /// # Errors
+    /// Those of [`Db::in_memory`]. `Invalid` if an option is not valid, or forbids creating a store.
+    ///
+    /// ```
+    /// let db = esker::Db::builder().memory_budget(8 << 20).in_memory()?;
+    /// assert_eq!(db.first()?, None);
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn in_memory(self) -> Result<Db> {
+        if self.read_only || !self.create_if_missing {
+            let option = if self.read_only { "read_only" } else { "create_if_missing" };
+            return Err(Error::invalid(option, "a store in memory is always new; leave this option out"));
+        }
+        self.env(Arc::new(MemoryEnv::default())).open(DIRECTORY)
+    }
+
+    /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. A pair counts with its
+    /// value, twice its key, and 128 bytes. Expired pairs do not count.
+    ///
+    /// A write that exceeds the limit evicts other keys before it returns. If that cannot make enough room, it fails with
+    /// [`Error::Full`] and changes nothing. Deletes, and other writes that need no more room, always work. An operand counts as if
+    /// it were appended until it is written, and an ingested pair as if its key were new.
+    ///
+    /// An eviction is an ordinary delete. Snapshots still see the key, and a transaction that has read it conflicts.
+    ///
+    /// The process needs up to about twice the limit, because old values stay until a compaction. What snapshots, ranges and
+    /// [`Slice`](crate::Slice)s keep alive comes on top. The [memory budget](Builder::memory_budget) is lowered to an eighth of the
+    /// limit, or to 4 MiB if that is more. Writers take turns, and lookups share one lock.
+    ///
+    /// # Errors
+    /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0.
+    ///
+    /// ```
+    /// use esker::{Db, Eviction};
+    /// let cache = Db::builder().in_memory_limited(1 << 20, Eviction::LeastRecentlyUsed)?;
+    /// cache.put("front page", "<html>")?;
+    /// for i in 0..5000u32 {
+    ///     cache.put(i.to_be_bytes(), [0; 1000])?;
+    ///     assert!(cache.contains_key("front page")?);
+    /// }
+    /// let usage = cache.memory_usage().unwrap();
+    /// assert!(usage.used_bytes <= 1 << 20 && usage.evicted > 4000);
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn in_memory_limited(mut self, max_bytes: u64, eviction: Eviction) -> Result<Db> {
+        if max_bytes == 0 {
+            return Err(Error::invalid("max_bytes", "give more than 0, or use `in_memory` for no limit"));
+        }
+        let limit = Limit::new(max_bytes, eviction);
+        let budget = usize::try_from((max_bytes / 8).max(LEAST_BUDGET)).unwrap_or(usize::MAX);
+        self.memory_budget = self.memory_budget.min(budget);
+        self.keyspace_defaults = limit.fit(self.keyspace_defaults);
+        for options in self.keyspace_options.values_mut() {
+            *options = limit.fit(options.clone());
+        }
+        let db = self.in_memory()?;
+        db.core().limit.get_or_init(|| Box::new(limit));
+        Ok(db)
+    }
+}
+
+impl Core {
+    /// Sends operations through the [write path](crate::write::committer::Committer::write), within the limit if there is one.
+    #[inline]
+    pub(super) fn write(
+        &self,
+        keyspace: Option<&KeyspaceState>,
+        ops: &Ops<'_>,
+        reads: Option<&mut ReadSet>,
+        options: WriteOptions,
+        until: Until,
+    ) -> Result<Committed> {
+        match self.limit.get() {
+            None => self.committer.write(keyspace, ops, reads, options, until, &|| self.step()),
+            Some(limit) => limit.write(self, keyspace, ops, reads, options, until),
+        }
+    }
+
+    /// Tells the limit, if there is one, that a key is looked up.
+    #[inline]
+    pub(super) fn note_lookup(&self, keyspace: &KeyspaceState, key: &[u8]) {
+        if let Some(limit) = self.limit.get() {
+            limit.touch(keyspace.id, key);
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! [`MemoryEnv`]: an environment that keeps the files of one store in memory.
+//!
+//! The store's directory is [`DIRECTORY`]. All other paths lead to the file system, so a checkpoint is a real copy. Each file is an
+//! anonymous memory map, because the system gets such memory back as soon as the file and its last reader are gone.
+
+use super::{DirLock, Env, LocalEnv, LockMode, WritableFile};
+use crate::sync::std_lock;
+use esker_table::{ByteSource, Slice};
+use memmap2::MmapMut;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fmt, io};
+
+/// The directory of a store in memory. It exists from the start.
+pub(crate) const DIRECTORY: &str = ":memory:";
+
+/// The smallest map of a file. Only the pages that are written take memory.
+const LEAST_MAP: usize = 1 << 20;
+
+/// See the head of this file.
+#[derive(Default)]
+pub(crate) struct MemoryEnv {
+    files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
+}
+
+struct MemoryFile(Mutex<Content>);
+
+enum Content {
+    /// The first bytes of a map that nobody reads.
+    Growing(MmapMut, usize),
+    /// Bytes that readers may share. An append copies them.
+    Shared(Slice),
+}
+
+impl Content {
+    fn bytes(&self) -> &[u8] {
+        match self {
+            Content::Growing(map, len) => &map[..*len],
+            Content::Shared(bytes) => bytes,
+        }
+    }
+
+    fn append(&mut self, more: &[u8]) -> io::Result<()> {
+        let (start, end) = (self.bytes().len(), self.bytes().len() + more.len());
+        if !matches!(self, Content::Growing(map, _) if end <= map.len()) {
+            let mut map = MmapMut::map_anon(end.saturating_mul(4).max(LEAST_MAP))?;
+            // A huge page would make the unused end take memory.
+            #[cfg(target_os = "linux")]
+            let _ = map.advise(memmap2::Advice::NoHugePage);
+            map[..start].copy_from_slice(self.bytes());
+            *self = Content::Growing(map, start);
+        }
+        if let Content::Growing(map, len) = self {
+            map[start..end].copy_from_slice(more);
+            *len = end;
+        }
+        Ok(())
+    }
+
+    fn share(&mut self) -> Slice {
+        let bytes = match std::mem::replace(self, Content::Shared(Slice::new())) {
+            Content::Growing(map, len) => Slice::from_owner(Arc::new(map)).into_part(0..len),
+            Content::Shared(bytes) => bytes,
+        };
+        *self = Content::Shared(bytes.clone());
+        bytes
+    }
+}
+
+impl WritableFile for Arc<MemoryFile> {
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        std_lock(&self.0).append(bytes)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// What a file held when it was opened.
+struct Opened(Slice);
+
+impl ByteSource for Opened {
+    fn len(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
+        part(&self.0, offset, len as u64)
+    }
+
+    fn is_mapped(&self) -> bool {
+        true
+    }
+
+    fn whole(&self) -> Option<Slice> {
+        Some(self.0.clone())
+    }
+}
+
+fn part(bytes: &Slice, offset: u64, len: u64) -> io::Result<Slice> {
+    match offset.checked_add(len).filter(|&end| end <= bytes.len() as u64) {
+        Some(end) => Ok(bytes.slice(offset as usize..end as usize)),
+        None => Err(io::ErrorKind::UnexpectedEof.into()),
+    }
+}
+
+/// Nobody else can reach the files, so the lock has nothing to do.
+#[derive(Debug)]
+struct NoLock;
+
+impl DirLock for NoLock {}
+
+fn is_outside(path: &Path) -> bool {
+    !path.starts_with(DIRECTORY)
+}
+
+impl MemoryEnv {
+    fn file(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
+        std_lock(&self.files).get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn contents(&self, path: &Path) -> io::Result<Slice> {
+        Ok(std_lock(&self.file(path)?.0).share())
+    }
+}
+
+impl Env for MemoryEnv {
+    fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
+        if path == Path::new(DIRECTORY) { Ok(path.to_owned()) } else { LocalEnv.absolute(path) }
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
+        if is_outside(path) {
+            return LocalEnv.create(path);
+        }
+        let file = Arc::new(MemoryFile(Mutex::new(Content::Shared(Slice::new()))));
+        std_lock(&self.files).insert(path.to_owned(), file.clone());
+        Ok(Box::new(file))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
+        if is_outside(path) { LocalEnv.open(path) } else { Ok(Arc::new(Opened(self.contents(path)?))) }
+    }
+
+    fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
+        if is_outside(path) {
+            return LocalEnv.map(path, len);
+        }
+        Ok(Arc::new(Opened(part(&self.contents(path)?, 0, len)?)))
+    }
+
+    fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {
+        if is_outside(path) {
+            return LocalEnv.truncate(path, len);
+        }
+        let file = self.file(path)?;
+        let mut content = std_lock(&file.0);
+        *content = Content::Shared(part(&content.share(), 0, len)?);
+        Ok(())
+    }
+
+    fn file_len(&self, path: &Path) -> io::Result<u64> {
+        if is_outside(path) {
+            return LocalEnv.file_len(path);
+        }
+        Ok(std_lock(&self.file(path)?.0).bytes().len() as u64)
+    }
+
+    fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
+        if is_outside(path) {
+            return LocalEnv.read_dir(path);
+        }
+        let files = std_lock(&self.files);
+        let inside = files.keys().filter(|file| file.parent() == Some(path));
+        Ok(inside.filter_map(|file| Some(file.file_name()?.to_str()?.to_owned())).collect())
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        if is_outside(path) { LocalEnv.create_dir_all(path) } else { Ok(()) }
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        if is_outside(path) {
+            return LocalEnv.remove_dir_all(path);
+        }
+        std_lock(&self.files).retain(|file, _| !file.starts_with(path));
+        Ok(())
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        if is_outside(path) {
+            return LocalEnv.remove_file(path);
+        }
+        let removed = std_lock(&self.files).remove(path);
+        removed.map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match (is_outside(from), is_outside(to)) {
+            (true, true) => LocalEnv.rename(from, to),
+            (false, false) => {
+                let mut files = std_lock(&self.files);
+                let file = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
+                files.insert(to.to_owned(), file);
+                Ok(())
+            }
+            _ => Err(io::ErrorKind::CrossesDevices.into()),
+        }
+    }
+
+    fn hard_link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        if is_outside(path) { LocalEnv.sync_dir(path) } else { Ok(()) }
+    }
+
+    fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
+        if is_outside(path) { LocalEnv.lock(path, mode) } else { Ok(Box::new(NoLock)) }
+    }
+
+    fn now_millis(&self) -> u64 {
+        LocalEnv.now_millis()
+    }
+
+    fn monotonic(&self) -> Duration {
+        LocalEnv.monotonic()
+    }
+}
+
+impl fmt::Debug for MemoryEnv {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("MemoryEnv")
+    }
+}
+
+impl fmt::Debug for MemoryFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("MemoryFile")
+    }
+}

@@ -1,0 +1,256 @@
+//! Stores in memory: they answer like a map, stay within their limit, and evict the right keys.
+
+use super::key;
+use esker::operator::{Append, Counter};
+use esker::{
+    CompactionStrategy, Db, Durability, Error, Eviction, Keyspace, KeyspaceOptions, WriteBatch, WriteOptions,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+type Map = BTreeMap<Vec<u8>, Vec<u8>>;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// With the smallest budget, so that there are flushes and compactions.
+fn limited(max_bytes: u64, eviction: Eviction) -> Db {
+    Db::builder().memory_budget(1 << 20).in_memory_limited(max_bytes, eviction).unwrap()
+}
+
+fn contents(keyspace: &Keyspace) -> Map {
+    keyspace.range(..).map(|pair| pair.map(|(key, value)| (key.to_vec(), value.to_vec())).unwrap()).collect()
+}
+
+fn charge(map: &Map) -> u64 {
+    map.iter().map(|(key, value)| (2 * key.len() + value.len() + 128) as u64).sum()
+}
+
+fn used(db: &Db) -> u64 {
+    db.memory_usage().unwrap().used_bytes
+}
+
+/// Bytes that do not compress.
+fn noise(seed: u64, len: usize) -> Vec<u8> {
+    (0..len as u64 / 8)
+        .flat_map(|i| xxhash_rust::xxh3::xxh3_64_with_seed(&i.to_le_bytes(), seed).to_le_bytes())
+        .collect()
+}
+
+/// Writes a random batch, directly or in a transaction, and applies it to the model unless the store is full.
+fn write_something(db: &Db, model: &mut Map, step: u64) {
+    let dice = |n: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&n.to_le_bytes(), step);
+    let (mut batch, tx) = (WriteBatch::new(), db.begin());
+    let mut undo = Vec::new();
+    for n in (0..=dice(0) % 3).map(|op| 10 + op * 10) {
+        let number = (dice(n) % 600) as u16;
+        let (key, value) = (number.to_be_bytes().to_vec(), noise(dice(n), dice(n + 1) as usize % 1500));
+        let (last, new) = match dice(n + 2) % 40 {
+            0 => {
+                let end = (number + 20).to_be_bytes();
+                tx.delete_range(&key[..]..&end[..]).map(|()| batch.delete_range(&key, end)).unwrap();
+                (number + 19, None)
+            }
+            1..5 => tx.delete(&key).map(|()| batch.delete(&key)).map(|_| (number, None)).unwrap(),
+            5..25 => {
+                tx.put_expiring(&key, &value, HOUR).unwrap();
+                db.put_expiring_to(&mut batch, &key, &value, HOUR);
+                (number, Some(value))
+            }
+            _ => {
+                tx.put(&key, &value).map(|()| batch.put(&key, &value)).map(|_| (number, Some(value))).unwrap()
+            }
+        };
+        for key in (number..=last).map(|number| number.to_be_bytes().to_vec()) {
+            undo.push((model.remove(&key), key));
+        }
+        model.extend(new.map(|value| (key, value)));
+    }
+    match if dice(1) % 2 == 0 { tx.commit() } else { db.write(batch, Durability::Synced) } {
+        Err(Error::Full { .. }) => {
+            for (old, key) in undo.into_iter().rev() {
+                model.remove(&key);
+                model.extend(old.map(|value| (key, value)));
+            }
+        }
+        written => {
+            written.unwrap();
+            for (_, key) in undo {
+                assert_eq!(
+                    db.get(&key).unwrap().as_deref(),
+                    model.get(&key).map(Vec::as_slice),
+                    "step {step}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_store_in_memory_answers_like_a_map_and_can_be_saved() {
+    let (db, mut model) = (Db::builder().memory_budget(1 << 20).in_memory().unwrap(), Map::new());
+    for step in 0..3000 {
+        write_something(&db, &mut model, step);
+        assert!(step % 100 != 0 || contents(&db) == model, "step {step}");
+    }
+    assert!(db.stats().flushes > 0 && db.memory_usage().is_none());
+    assert!(db.verify().unwrap().problems.is_empty());
+    assert!(!db.path().exists() && Db::in_memory().unwrap().first().unwrap().is_none());
+    let dir = tempfile::tempdir().unwrap();
+    db.checkpoint(dir.path().join("copy")).unwrap();
+    db.compact(..).unwrap();
+    assert!(contents(&db) == model);
+    db.close().unwrap();
+    assert!(contents(&Db::open(dir.path().join("copy")).unwrap()) == model);
+}
+
+#[test]
+fn with_a_limit_every_key_is_absent_or_has_its_newest_value() {
+    use Eviction::{ByExpiry, LeastFrequentlyUsed, LeastRecentlyUsed};
+    for eviction in [Eviction::None, LeastRecentlyUsed, LeastFrequentlyUsed, ByExpiry] {
+        let (db, mut model) = (limited(150_000, eviction), Map::new());
+        for step in 0..2000 {
+            write_something(&db, &mut model, step);
+            assert!(used(&db) <= 150_000, "{eviction:?}, step {step}");
+            if step % 50 == 0 {
+                let found = contents(&db);
+                assert!(found.iter().all(|(key, value)| model.get(key) == Some(value)), "{eviction:?}");
+                assert!(eviction != Eviction::None || found == model);
+                assert_eq!(used(&db), charge(&found), "{eviction:?}, step {step}");
+            }
+        }
+        assert_eq!(db.memory_usage().unwrap().evicted > 0, eviction != Eviction::None);
+    }
+}
+
+#[test]
+fn a_full_store_refuses_only_what_needs_more_room() {
+    let db = limited(10 * 1144, Eviction::None);
+    (0..10).for_each(|i| db.put(key(i), [1; 1000]).unwrap());
+    let error = db.put(key(10), "").unwrap_err();
+    assert!(matches!(error, Error::Full { needed: 11_584, max: 11_440 }), "{error}");
+    assert!(matches!(db.put(key(0), [1; 1001]), Err(Error::Full { .. })));
+    assert!(matches!(db.ingest(|writer| writer.put("a", "")), Err(Error::Full { .. })));
+    assert_eq!(contents(&db).len(), 10);
+    db.put(key(0), [2; 1000]).unwrap();
+    db.delete_with(key(1), WriteOptions::default().no_stall(true)).unwrap();
+    db.put_expiring(key(10), [3; 1000], SystemTime::UNIX_EPOCH).unwrap();
+    db.ingest(|writer| writer.put(key(11), [4; 1000])).unwrap();
+    assert_eq!((used(&db), db.memory_usage().unwrap().expired, db.stats().expired), (11_440, 1, 1));
+    db.delete_range(..).unwrap();
+    assert_eq!(used(&db), 0);
+
+    let cache = limited(2000, Eviction::LeastRecentlyUsed);
+    cache.put("small", "").unwrap();
+    assert!(matches!(cache.put("large", [0; 2000]), Err(Error::Full { .. })));
+    assert!(cache.contains_key("small").unwrap());
+}
+
+#[test]
+fn operands_dropped_keyspaces_and_dropped_tables_are_counted_as_they_end_up() {
+    let db = limited(50_000, Eviction::None);
+    let counters = db.create_keyspace("n", KeyspaceOptions::new().merge_operator(Arc::new(Counter))).unwrap();
+    let texts = db.create_keyspace("t", KeyspaceOptions::new().merge_operator(Arc::new(Append))).unwrap();
+    for _ in 0..100 {
+        counters.merge("k", Counter::encode(1)).and_then(|()| texts.merge("k", "more")).unwrap();
+    }
+    assert_eq!(used(&db), charge(&contents(&counters)) + charge(&contents(&texts)));
+    db.drop_keyspace("t").unwrap();
+    assert_eq!(used(&db), 138);
+
+    let fifo = KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 1 });
+    let events = db.create_keyspace("events", fifo).unwrap();
+    for name in ["a", "b"] {
+        events.put(name, noise(1, 20_000)).and_then(|()| events.flush()).unwrap();
+    }
+    while events.contains_key("a").unwrap() || db.stats().compactions == 0 {
+        db.step_background().unwrap();
+    }
+    db.put("fits now", [0; 20_000]).unwrap();
+}
+
+/// Fills a store that holds 500 pairs six times. Returns how many of 50 hot keys are left. These are read 20 times at first, and
+/// then after every `pause` writes.
+fn hot_keys_left(eviction: Eviction, pause: u64) -> usize {
+    let db = limited(500 * 244, eviction);
+    let read_hot = || db.multi_get((0..50).map(key)).into_iter().flatten().flatten().count();
+    (0..50).for_each(|i| db.put(key(i), [0; 100]).unwrap());
+    (0..20).for_each(|_| assert_eq!(read_hot(), 50));
+    for i in 1..3000 {
+        db.put(key(50 + i), [0; 100]).unwrap();
+        if i % pause == 0 {
+            (0..50).for_each(|i| drop(db.get(key(i))));
+        }
+    }
+    assert_eq!(db.memory_usage().unwrap().keys, 500);
+    read_hot()
+}
+
+#[test]
+fn hot_keys_survive() {
+    assert_eq!(hot_keys_left(Eviction::LeastRecentlyUsed, 50), 50);
+    assert_eq!(hot_keys_left(Eviction::LeastFrequentlyUsed, 50), 50);
+    // Only the count protects keys that were hot long ago.
+    assert_eq!(hot_keys_left(Eviction::LeastRecentlyUsed, 9000), 0);
+    assert_eq!(hot_keys_left(Eviction::LeastFrequentlyUsed, 9000), 50);
+}
+
+#[test]
+fn the_key_that_expires_first_goes_first_and_lasting_keys_stay() {
+    let db = limited(3 * 130, Eviction::ByExpiry);
+    let keys = || contents(&db).into_keys().flatten().collect::<Vec<u8>>();
+    db.put("a", "").unwrap();
+    db.put_expiring("b", "", 3 * HOUR).and_then(|()| db.put_expiring("c", "", 2 * HOUR)).unwrap();
+    db.put_expiring("d", "", HOUR).unwrap();
+    assert_eq!(keys(), b"abd");
+    db.put("e", "").and_then(|()| db.put("f", "")).unwrap();
+    assert!(matches!(db.put_expiring("g", "", HOUR), Err(Error::Full { .. })));
+    assert_eq!(keys(), b"aef");
+}
+
+#[test]
+fn an_eviction_is_a_delete_for_snapshots_and_transactions() {
+    let db = limited(200, Eviction::LeastRecentlyUsed);
+    db.put("a", "1").unwrap();
+    let (snapshot, tx) = (db.snapshot(), db.begin());
+    tx.put("copy", tx.get("a").unwrap().unwrap()).unwrap();
+    db.put("b", "2").unwrap();
+    assert!(matches!(tx.commit(), Err(Error::Conflict { .. })));
+    assert_eq!(snapshot.get("a").unwrap().unwrap(), "1");
+    assert_eq!(contents(&db).into_keys().collect::<Vec<_>>(), [b"b"]);
+}
+
+#[test]
+fn threads_lose_no_update_while_they_evict() {
+    let db = limited(100_000, Eviction::ByExpiry);
+    let add = |old: Option<&[u8]>| Some(Counter::encode(old.and_then(Counter::decode).unwrap_or(0) + 1));
+    std::thread::scope(|scope| {
+        for thread in 0..4 {
+            let db = &db;
+            scope.spawn(move || {
+                for i in 0..500 {
+                    db.put_expiring(key(thread * 250 + i), noise(i, 500), HOUR).unwrap();
+                    db.update("count", add).unwrap();
+                }
+            });
+        }
+    });
+    assert_eq!(db.get("count").unwrap().and_then(Counter::decode), Some(2000));
+    assert!(used(&db) <= 100_000 && used(&db) == charge(&contents(&db)));
+}
+
+#[test]
+#[ignore = "a measurement: prints the peak resident size after ten times the limit was written"]
+fn resident_size() {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let (limit, value_len) = (number("ESKER_LIMIT_MIB", 64u64) << 20, number("ESKER_VALUE_BYTES", 1000));
+    let db = Db::builder().in_memory_limited(limit, Eviction::LeastRecentlyUsed).unwrap();
+    for i in 0..10 * limit / (value_len + 144) {
+        db.put(key(i), noise(i, value_len as usize)).unwrap();
+    }
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    for line in status.lines().filter(|line| line.starts_with("VmHWM") || line.starts_with("VmRSS")) {
+        let kib: f64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
+        println!("{line}: {:.2} times the limit", kib * 1024.0 / limit as f64);
+    }
+}
