@@ -113,6 +113,13 @@ pub enum Error {
         /// The largest that is accepted.
         max: usize,
     },
+    /// A store in memory has no room for the write within its [limit](crate::Builder::in_memory_limited). Nothing was written.
+    Full {
+        /// The bytes of the write and of the keys that may not be evicted.
+        needed: u64,
+        /// The limit in bytes.
+        max: u64,
+    },
     /// There is no keyspace with this name, or it was dropped.
     NoSuchKeyspace {
         /// The name.
@@ -252,6 +259,10 @@ impl fmt::Display for Error {
             Error::BatchTooLarge { len, max } => write!(
                 f,
                 "a batch of {len} bytes is too large; with this memory budget the limit is {max} bytes: split the batch or raise the budget"
+            ),
+            Error::Full { needed, max } => write!(
+                f,
+                "the store in memory is full: with this write it needs {needed} bytes, and `max_bytes` is {max}; delete keys, raise the limit, or let it evict more keys"
             ),
             Error::NoSuchKeyspace { name } => {
                 write!(f, "there is no keyspace `{name}`; create it, or give the name of one that is there")

@@ -5,6 +5,7 @@
 //! | task | see |
 //! |---|---|
 //! | open a store and set its options | [`Db::open`], [`Builder`] |
+//! | keep a store or a cache in memory | [`Db::in_memory`], [`Builder::in_memory_limited`] |
 //! | use several keyspaces in a store | [`Db::keyspace_or_create`], [`Keyspace`] |
 //! | write, one by one or atomically | [`Keyspace::put`], [`Keyspace::delete`], [`Keyspace::delete_range`], [`WriteBatch`] |
 //! | choose the durability of a write, and wait for it | [`Durability`], [`Db::submit`], [`Db::barrier`], [`Commit`] |
@@ -55,6 +56,7 @@ pub use db::{
     Snapshot, Stats, TableInfo, TornLog, Transaction, TransactionOptions, TransactionRange, Unflushed,
     UnflushedEntry, UnreadableTable, VerifyReport, View, inspect, repair,
 };
+pub use db::{Eviction, MemoryUsage};
 pub use event::{Event, EventListener};
 pub use expiry::Expiry;
 pub use options::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, Recovery, TableIo};

@@ -6,6 +6,7 @@ mod at_once;
 mod checkpoints;
 mod drops;
 mod features;
+mod in_memory;
 mod keyspaces;
 mod kinds;
 mod old_tables;

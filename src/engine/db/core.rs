@@ -36,6 +36,8 @@ pub(crate) struct Core {
     pub(crate) locks: Locks,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) directory: Directory,
+    /// Set if the store is in memory and has a size limit.
+    pub(crate) limit: std::sync::OnceLock<Box<super::in_memory::Limit>>,
 }
 
 /// The open tables and the cached blocks.

@@ -26,6 +26,8 @@ pub struct IngestWriter<'a> {
     outputs: Outputs<'a>,
     last_key: Vec<u8>,
     entries: u64,
+    /// What the entries count against the limit of a store in memory.
+    charged: u64,
     /// The error of the first write that failed. The tables may lack entries since then.
     failed: Option<Error>,
 }
@@ -34,7 +36,7 @@ impl IngestWriter<'_> {
     /// Adds an entry.
     ///
     /// # Errors
-    /// `Invalid` if the key is not greater than the one before, `KeyTooLong`, `ValueTooLong`: this entry was not added,
+    /// `Invalid` if the key is not greater than the one before, `KeyTooLong`, `ValueTooLong`, `Full`: this entry was not added,
     /// and more can be added. `Io`, `Closed`: the ingest cannot continue. Return the error from the closure, so that
     /// nothing is added.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
@@ -57,6 +59,11 @@ impl IngestWriter<'_> {
         self.core.store.health.check_open()?;
         if let Some(error) = &self.failed {
             return Err(error.clone());
+        }
+        if let Some(limit) = self.core.limit.get() {
+            let charged = self.charged + super::in_memory::charge(key, value.len());
+            limit.check_fits(charged)?;
+            self.charged = charged;
         }
         if let Err(error) = self.outputs.entry(key, Trailer::new(0, Kind::Put), value) {
             self.failed = Some(error.clone());
@@ -104,19 +111,26 @@ pub(super) fn ingest(
     let splitter = Splitter::new(Vec::new(), table_bytes, u64::MAX);
     let mut outputs = Outputs::new(&context, 0, None, splitter, Fragments::default())?;
     outputs.mark_ingested();
-    let mut writer = IngestWriter { core, outputs, last_key: Vec::new(), entries: 0, failed: None };
+    let mut writer =
+        IngestWriter { core, outputs, last_key: Vec::new(), entries: 0, charged: 0, failed: None };
     fill(&mut writer)?;
-    let IngestWriter { outputs, entries, failed, .. } = writer;
+    let IngestWriter { outputs, entries, charged, failed, .. } = writer;
     // `fill` may have ignored this error.
     failed.map_or(Ok(()), Err)?;
-    let (added, bytes) = outputs.finish()?;
-    if !added.is_empty() {
-        add(core, keyspace, added)?;
-        core.store.metrics.write.user_bytes.add(bytes);
-        core.store.metrics.write.flush_bytes.add(bytes);
-        core.committer.workers.wake();
+    let finish = || {
+        let (added, bytes) = outputs.finish()?;
+        if !added.is_empty() {
+            add(core, keyspace, added)?;
+            core.store.metrics.write.user_bytes.add(bytes);
+            core.store.metrics.write.flush_bytes.add(bytes);
+            core.committer.workers.wake();
+        }
+        Ok(entries)
+    };
+    match core.limit.get() {
+        None => finish(),
+        Some(limit) => limit.ingest(core, keyspace, charged, finish),
     }
-    Ok(entries)
 }
 
 /// Adds tables as the newest run of level 0.

@@ -115,17 +115,19 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn get_with(&self, key: impl AsRef<[u8]>, options: &ReadOptions) -> Result<Option<Slice>> {
-        let fixed = self.fixed_seqno(options)?;
+        let (key, fixed) = (key.as_ref(), self.fixed_seqno(options)?);
+        self.core().note_lookup(&self.state, key);
         // Take the state first, then the sequence number. In the other order, a flush or compaction in between could drop the
         // entry that a read at this number needs. The state may lack later writes, but none that was done before this call.
         let state = self.state.read_state();
         let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
-        state.get(&LookupKey::new(key.as_ref(), seqno), &options.tables)
+        state.get(&LookupKey::new(key, seqno), &options.tables)
     }
 
     /// Like [`get_with`](Keyspace::get_with), with the expiry.
     pub(super) fn get_value(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Value>> {
         let (state, seqno) = self.cursor_parts(options)?;
+        self.core().note_lookup(&self.state, key);
         state.get_value(&LookupKey::new(key, seqno), &options.tables)
     }
 
@@ -154,6 +156,7 @@ impl Keyspace {
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
         match self.fixed_seqno(options) {
             Ok(fixed) => {
+                keys.iter().for_each(|key| self.core().note_lookup(&self.state, key));
                 let state = self.state.read_state();
                 let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
                 state.multi_get(&keys, seqno, &options.tables)
@@ -305,7 +308,7 @@ impl Keyspace {
     /// Sets a key to a value, with the store's default durability.
     ///
     /// # Errors
-    /// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`: nothing was written. `Corruption`: the write had to wait for a
+    /// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Full`: nothing was written. `Corruption`: the write had to wait for a
     /// compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`: the write may or may not exist
     /// after the store is opened again. `Closed`.
     ///
@@ -543,8 +546,7 @@ impl Keyspace {
         options: WriteOptions,
         until: Until,
     ) -> Result<Committed> {
-        let core = self.core();
-        core.committer.write(keyspace, ops, None, options, until, &|| core.step())
+        self.core().write(keyspace, ops, None, options, until)
     }
 
     /// Flushes the memtables of this keyspace to tables.

@@ -2,7 +2,7 @@
 
 use super::{Db, Keyspace, recorded};
 use crate::error::{Error, Result};
-use crate::manifest::{Ages, KeyspaceEdit, VersionEdit};
+use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::memtable::Memtable;
 use crate::options::KeyspaceOptions;
 use crate::sync::std_lock;
@@ -66,6 +66,7 @@ impl Db {
         check_name(name)?;
         options.check()?;
         recorded::check_formats(&core.formats, &options)?;
+        let options = if let Some(limit) = core.limit.get() { limit.fit(options) } else { options };
         let _ddl = std_lock(&core.locks.ddl);
         core.store.health.check_writable()?;
         if core.keyspace(name).is_ok() {
@@ -143,6 +144,13 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn drop_keyspace(&self, name: &str) -> Result<()> {
+        match self.core().limit.get() {
+            None => self.remove_keyspace(name).map(drop),
+            Some(limit) => limit.drop_keyspace(|| self.remove_keyspace(name)),
+        }
+    }
+
+    fn remove_keyspace(&self, name: &str) -> Result<KeyspaceId> {
         let core = self.core();
         core.store.health.check_writable()?;
         let _ddl = std_lock(&core.locks.ddl);
@@ -182,7 +190,7 @@ impl Db {
         // Writers that waited because of this keyspace now find that it is gone. Other writers may have space again.
         core.committer.backpressure.progress.signal();
         core.committer.workers.wake();
-        Ok(())
+        Ok(keyspace.id)
     }
 }
 

@@ -8,6 +8,7 @@ mod directory;
 mod expiring;
 mod expiry;
 mod flush;
+mod in_memory;
 mod ingest;
 mod inspect;
 mod keyspace;
@@ -26,6 +27,7 @@ mod verify;
 mod view;
 
 pub use builder::{Builder, MIN_MEMORY_BUDGET};
+pub use in_memory::{Eviction, MemoryUsage};
 pub use ingest::IngestWriter;
 pub use inspect::{InspectOptions, Inspected, inspect};
 pub use keyspace::Keyspace;

@@ -271,6 +271,7 @@ fn assemble(
         locks: Locks::default(),
         threads: Mutex::default(),
         directory: Directory::new(lock),
+        limit: Default::default(),
     });
     core.choose_read_mode();
     if !core.read_only {

@@ -8,6 +8,7 @@ pub(crate) mod filename;
 #[cfg(target_os = "linux")]
 mod held;
 mod holder;
+pub(crate) mod in_memory;
 mod local;
 mod lock;
 #[cfg(target_os = "linux")]

@@ -273,7 +273,7 @@ impl Transaction {
         }
         let ops = state.writes.batch.checked(core.id)?;
         let reads = Some(&mut state.reads).filter(|reads| !reads.is_empty());
-        let committed = core.committer.write(None, &ops, reads, options, Until::Visible, &|| core.step());
+        let committed = core.write(None, &ops, reads, options, Until::Visible);
         core.committer.locks.release(&mut state.locks);
         state.view.snapshot = None;
         committed.map(Some)
