@@ -31,8 +31,11 @@ impl From<SystemTime> for Expiry {
     }
 }
 
-/// The latest time that is stored: the end of the year 9999. Every system can represent it.
-const LATEST: u64 = 253_402_300_799_999;
+/// The latest time that is stored. Redis clients may set and read back any time up to this one.
+const LATEST: u64 = i64::MAX as u64;
+
+/// The end of the year 9999. Every system can represent it.
+const YEAR_9999: Duration = Duration::from_millis(253_402_300_799_999);
 
 impl Expiry {
     /// The time in milliseconds since 1970. `now` reads the clock.
@@ -48,7 +51,8 @@ impl Expiry {
 
 /// A stored time as a time of the system.
 pub(crate) fn system_time(millis: u64) -> SystemTime {
-    SystemTime::UNIX_EPOCH + Duration::from_millis(millis.min(LATEST))
+    let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis.min(LATEST)));
+    time.unwrap_or_else(|| SystemTime::UNIX_EPOCH + YEAR_9999)
 }
 
 /// The bytes that the time adds to a value.

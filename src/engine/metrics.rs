@@ -104,6 +104,8 @@ pub(crate) struct WriteMetrics {
     pub(crate) compaction_bytes: Counter,
     /// Bytes of input tables of compactions.
     pub(crate) compaction_read_bytes: Counter,
+    /// Entries with an expiry of their own that flushes and compactions removed.
+    pub(crate) expired: Counter,
 }
 
 #[cfg(test)]

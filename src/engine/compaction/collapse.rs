@@ -154,6 +154,8 @@ pub(crate) struct Fate {
     pub(crate) deletes_dropped: u64,
     /// Entries removed by the filter, the fold or the time to live.
     pub(crate) removed: u64,
+    /// The removed entries whose own expiry had passed.
+    pub(crate) expired: u64,
 }
 
 /// An entry whose fate depends on older versions of its key.
@@ -311,6 +313,7 @@ impl<'a> Collapse<'a> {
         self.stripe = Some(stripe);
         let (value, expires_at) = expiry::split(trailer, stored);
         if has_outlived || expires_at.is_some_and(|millis| millis <= self.now_millis) {
+            self.fate.expired += u64::from(!has_outlived);
             self.pending = Some(self.removed(seqno, newest));
         } else if kind == Some(Kind::Delete) || (self.fold.is_some() && kind == Some(Kind::Put)) {
             self.pending = Some(PendingEntry { trailer, value: value.to_vec(), newest });

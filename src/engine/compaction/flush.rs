@@ -54,5 +54,6 @@ pub(crate) fn flush(
         merging.advance()?;
     }
     collapse.finish(&mut outputs)?;
+    context.tables.metrics().write.expired.add(collapse.fate().expired);
     outputs.finish_unsynced()
 }

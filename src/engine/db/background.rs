@@ -280,6 +280,7 @@ impl Core {
         let took = self.store.env.monotonic().saturating_sub(began);
         let metrics = &self.store.metrics.write;
         metrics.compactions.add(1);
+        metrics.expired.add(report.fate.expired);
         metrics.compaction_bytes.add(report.bytes_written);
         metrics.compaction_read_bytes.add(report.bytes_read);
         // One sync for each new table, one for their directory and one for the MANIFEST.

@@ -29,6 +29,8 @@ pub struct Stats {
     pub flushes: u64,
     /// Compactions done, including those that only moved or dropped tables.
     pub compactions: u64,
+    /// [Expired entries](crate::Keyspace::put_expiring) that flushes and compactions have removed.
+    pub expired: u64,
     /// About how many times files and directories were synced.
     pub fsyncs: u64,
     /// Bytes written to disk for each byte written by users; 0 before anything was written.
@@ -164,6 +166,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         compaction_bytes: write.compaction_bytes.get(),
         compaction_read_bytes: write.compaction_read_bytes.get(),
         flushes: write.flushes.get(),
+        expired: write.expired.get(),
         compactions: write.compactions.get(),
         fsyncs: write.fsyncs.get(),
         write_amplification: ratio(written, write.user_bytes.get()),
