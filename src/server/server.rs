@@ -10,7 +10,7 @@ use crate::resp::{
 use crate::warnings;
 use esker::Db;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Instant, SystemTime};
 use tokio::sync::Semaphore;
@@ -38,6 +38,8 @@ pub(crate) struct Server {
     pub(crate) run_id: String,
     pub(crate) addresses: OnceLock<Addresses>,
     ready: AtomicBool,
+    /// The engine's count of expired entries at the last reset.
+    expired_at_reset: AtomicU64,
 }
 
 /// The addresses of the listeners, with the ports that the system chose.
@@ -82,11 +84,24 @@ impl Server {
             run_id: run_id(),
             addresses: OnceLock::new(),
             ready: AtomicBool::new(false),
+            expired_at_reset: AtomicU64::new(0),
             config,
             node,
             db,
             databases,
         })
+    }
+
+    /// How many keys were removed because they had expired, since the start or the last reset.
+    pub(crate) fn expired_keys(&self) -> u64 {
+        let by_engine = self.db.stats().expired;
+        self.metrics.expired.get() + by_engine.saturating_sub(self.expired_at_reset.load(Ordering::Relaxed))
+    }
+
+    /// Resets the counters, for `CONFIG RESETSTAT`.
+    pub(crate) fn reset_counters(&self) {
+        self.metrics.reset();
+        self.expired_at_reset.store(self.db.stats().expired, Ordering::Relaxed);
     }
 
     /// Warnings about the configuration, for the operator.

@@ -94,9 +94,6 @@ fn record_stage(plain: &PlainKeyspace, name: &str, stage: &[u8]) -> esker::Resul
 pub(super) fn remove(plain: &PlainKeyspace, name: &str) -> esker::Result<()> {
     let mut batch = WriteBatch::new();
     plain.data.delete_range_to(&mut batch, ..);
-    if let Some(expiry_keyspace) = plain.expiries.existing() {
-        expiry_keyspace.delete_range_to(&mut batch, ..);
-    }
     stage_keyspace(&plain.db, name)?.delete_to(&mut batch, STAGE);
     plain.db.write(batch, Durability::Synced)
 }

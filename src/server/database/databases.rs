@@ -2,7 +2,7 @@
 
 use super::adoption::{self, Adoption, AdoptionProgress, Stage};
 use super::cursors::ScanPositions;
-use super::expiry::RESERVED_SUFFIXES;
+use super::old_expiries::{self, RESERVED_SUFFIXES};
 use super::plain::PlainKeyspace;
 use super::replicated::ReplicatedKeyspace;
 use super::waiters::Waiters;
@@ -206,7 +206,11 @@ pub(super) fn open_plain(
 ) -> esker::Result<Option<PlainKeyspace>> {
     let is_plain = match db.keyspace(name) {
         Err(esker::Error::NoSuchKeyspace { .. }) => false,
-        keyspace => keyspace?.first()?.is_some(),
+        keyspace => {
+            let keyspace = keyspace?;
+            old_expiries::migrate(db, &keyspace)?;
+            keyspace.first()?.is_some()
+        }
     };
     if !is_plain {
         return Ok(None);

@@ -1,18 +1,19 @@
 //! [`PlainKeyspace`]: a keyspace with keys and values as the user wrote them, and a single copy.
 //!
+//! The engine stores the expiry of a key with its value, and hides and removes the value once it has expired.
+//!
 //! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of the connection:
 //! they take microseconds, and the number of levels limits how much they read from the device.
 
-use super::expiry::{self, Expiries};
 use super::locks::{KeyLocks, Stripes};
-use super::value::{Change, Expiry, StoredValue, now_ms};
+use super::value::{Change, Expiry, StoredValue, millis_of, time_of};
 use super::watch::Watches;
-use esker::{Commit, Db, Durability, Keyspace, ReadOptions, Slice, Snapshot, WriteBatch, WriteOptions};
+use esker::{Commit, Db, Durability, Keyspace, ReadOptions, WriteBatch, WriteOptions};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The hash that distributes keys over locks and filters. It is neither stored nor sent, so it can change.
+/// The hash that distributes keys over locks. It is neither stored nor sent, so it can change.
 pub(crate) fn hash(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
@@ -26,7 +27,6 @@ pub(crate) const ADOPTING: &str =
 pub(crate) struct PlainKeyspace {
     pub(crate) db: Db,
     pub(crate) data: Keyspace,
-    pub(crate) expiries: Expiries,
     pub(crate) locks: KeyLocks,
     pub(super) watches: Watches,
     /// Whether writes are refused. A writer checks this while it has its stripe locked. So whoever sets this, and then locks
@@ -35,28 +35,12 @@ pub(crate) struct PlainKeyspace {
     durability: Durability,
 }
 
-/// What a key holds while its stripe is locked.
-struct LockedRead {
-    stored: Option<StoredValue>,
-    /// Whether the key has a value that has expired.
-    expired: bool,
-}
-
 /// How many keys there are.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyCounts {
     pub(crate) keys: u64,
     /// The keys with an expiry.
     pub(crate) expiring: u64,
-}
-
-/// The result of [`PlainKeyspace::sweep`].
-#[derive(Debug)]
-pub(crate) struct SweepResult {
-    /// Where to continue. `None` at the end.
-    pub(crate) next: Option<Vec<u8>>,
-    /// How many expired keys were removed.
-    pub(crate) removed: usize,
 }
 
 impl PlainKeyspace {
@@ -69,7 +53,6 @@ impl PlainKeyspace {
         Ok(PlainKeyspace {
             db: db.clone(),
             data,
-            expiries: Expiries::open(db, name)?,
             locks: KeyLocks::new(),
             watches: Watches::default(),
             closed: AtomicBool::new(false),
@@ -79,11 +62,7 @@ impl PlainKeyspace {
 
     /// Reads a key.
     pub(crate) fn get(&self, key: &[u8]) -> esker::Result<Option<StoredValue>> {
-        if self.expiries.filter.is_empty() || !self.expiries.filter.may_have(hash(key)) {
-            return Ok(self.data.get(key)?.map(|value| StoredValue { value, expires_at: None }));
-        }
-        // The value and the expiry must come from the same snapshot.
-        self.get_at(&self.db.snapshot(), key, now_ms())
+        self.get_with(key, &ReadOptions::default())
     }
 
     /// Reads several keys from one state of the store.
@@ -91,84 +70,38 @@ impl PlainKeyspace {
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> esker::Result<Vec<Option<StoredValue>>> {
-        if self.expiries.filter.is_empty() {
-            return self
-                .data
-                .multi_get(keys)
-                .into_iter()
-                .map(|value| Ok(value?.map(|value| StoredValue { value, expires_at: None })))
-                .collect();
-        }
-        let (snapshot, now) = (self.db.snapshot(), now_ms());
-        keys.map(|key| self.get_at(&snapshot, key, now)).collect()
+        let options = ReadOptions::new().snapshot(&self.db.snapshot());
+        keys.map(|key| self.get_with(key, &options)).collect()
     }
 
-    fn get_at(&self, snapshot: &Snapshot, key: &[u8], now: u64) -> esker::Result<Option<StoredValue>> {
-        let options = ReadOptions::new().snapshot(snapshot);
-        let Some(value) = self.data.get_with(key, &options)? else { return Ok(None) };
-        let expires_at = self.expiry_with(key, &options)?;
-        Ok(Some(StoredValue { value, expires_at }).filter(|_| expires_at.is_none_or(|at| at > now)))
+    fn get_with(&self, key: &[u8], options: &ReadOptions) -> esker::Result<Option<StoredValue>> {
+        let found = self.data.get_expiring_with(key, options)?;
+        Ok(found.map(|(value, time)| StoredValue { value, expires_at: time.map(millis_of) }))
     }
 
-    fn expiry_with(&self, key: &[u8], options: &ReadOptions) -> esker::Result<Option<u64>> {
-        let Some(expiry_keyspace) = self.expiries.existing() else { return Ok(None) };
-        Ok(expiry_keyspace.get_with(key, options)?.and_then(|bytes| expiry::decode(&bytes)))
-    }
-
-    /// Reads a key. Its stripe must be locked exclusively.
-    fn get_locked(&self, key: &[u8], hash: u64) -> esker::Result<LockedRead> {
-        let Some(value) = self.data.get(key)? else { return Ok(LockedRead { stored: None, expired: false }) };
-        let mut expires_at = None;
-        if self.expiries.filter.may_have(hash) {
-            expires_at = self.expiry_with(key, &ReadOptions::default())?;
-        }
-        if expires_at.is_some_and(|at| at <= now_ms()) {
-            return Ok(LockedRead { stored: None, expired: true });
-        }
-        Ok(LockedRead { stored: Some(StoredValue { value, expires_at }), expired: false })
-    }
-
-    /// Adds a write to a batch.
+    /// Adds a write to a batch. `stored` is what the key holds, if the write keeps its expiry.
     pub(crate) fn put_to(
         &self,
         batch: &mut WriteBatch,
         key: &[u8],
         value: &[u8],
         expiry: Expiry,
-    ) -> esker::Result<()> {
-        self.data.put_to(batch, key, value);
-        self.expire_to(batch, key, expiry)
+        stored: Option<&StoredValue>,
+    ) {
+        let expires_at = match expiry {
+            Expiry::Never => None,
+            Expiry::Keep => stored.and_then(|stored| stored.expires_at),
+            Expiry::At(at) => Some(at),
+        };
+        match expires_at {
+            None => self.data.put_to(batch, key, value),
+            Some(at) => self.data.put_expiring_to(batch, key, value, time_of(at)),
+        };
     }
 
-    /// Adds to a batch how a blind write changes the expiry of its key, and notifies watches. The key's stripe must be locked.
-    pub(crate) fn expire_blindly(
-        &self,
-        batch: &mut WriteBatch,
-        key: &[u8],
-        expiry: Expiry,
-    ) -> esker::Result<()> {
+    /// Tells the watches of a key that it is written. Its stripe must be locked.
+    pub(crate) fn note_write(&self, key: &[u8]) {
         self.watches.touch(key);
-        self.expire_to(batch, key, expiry)
-    }
-
-    /// Adds the change of a key's expiry to a batch. The key's stripe must be locked.
-    pub(crate) fn expire_to(&self, batch: &mut WriteBatch, key: &[u8], expiry: Expiry) -> esker::Result<()> {
-        match expiry {
-            Expiry::Keep => {}
-            Expiry::At(at) => {
-                self.expiries.filter.add(hash(key));
-                self.expiries.keyspace()?.put_to(batch, key, expiry::encode(at));
-            }
-            Expiry::Never if self.expiries.filter.is_empty() => {}
-            Expiry::Never => {
-                if self.expiries.filter.may_have(hash(key))
-                    && let Some(expiry_keyspace) = self.expiries.existing()
-                {
-                    expiry_keyspace.delete_to(batch, key);
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Reads a key, decides on a change, and writes it. Nobody else writes the key in between. If `decide` returns an error,
@@ -178,12 +111,11 @@ impl PlainKeyspace {
         key: &[u8],
         decide: impl FnOnce(Option<&StoredValue>) -> Result<(Change<'a>, R), E>,
     ) -> Result<(Option<Commit>, R), E> {
-        let hash = hash(key);
-        let _held = self.locks.exclusive(Stripes::of(hash));
-        let LockedRead { stored, expired } = self.get_locked(key, hash)?;
+        let _held = self.locks.exclusive(Stripes::of(hash(key)));
+        let stored = self.get(key)?;
         let (change, result) = decide(stored.as_ref())?;
         let mut batch = WriteBatch::new();
-        self.change_to(&mut batch, key, change, expired)?;
+        self.change_to(&mut batch, key, change, stored.as_ref());
         if batch.is_empty() {
             return Ok((None, result));
         }
@@ -200,17 +132,11 @@ impl PlainKeyspace {
         let mut stripes = Stripes::default();
         keys.clone().for_each(|key| stripes.add(Stripes::of(hash(key))));
         let _held = self.locks.exclusive(stripes);
-        let mut stored_values = Vec::new();
-        let mut expired = Vec::new();
-        for key in keys.clone() {
-            let read = self.get_locked(key, hash(key))?;
-            stored_values.push(read.stored);
-            expired.push(read.expired);
-        }
+        let stored_values = keys.clone().map(|key| self.get(key)).collect::<Result<Vec<_>, _>>()?;
         let changes = decide(&stored_values)?;
         let mut batch = WriteBatch::new();
-        for ((key, change), expired) in keys.zip(changes).zip(expired) {
-            self.change_to(&mut batch, key, change, expired)?;
+        for ((key, change), stored) in keys.zip(changes).zip(&stored_values) {
+            self.change_to(&mut batch, key, change, stored.as_ref());
         }
         if batch.is_empty() {
             return Ok(None);
@@ -218,29 +144,21 @@ impl PlainKeyspace {
         Ok(Some(self.submit(&batch)?))
     }
 
-    /// Adds a change to a batch. An expired value is deleted too, even if there is no change.
+    /// Adds the change of a key that holds `stored` to a batch.
     fn change_to(
         &self,
         batch: &mut WriteBatch,
         key: &[u8],
         change: Change<'_>,
-        expired: bool,
-    ) -> esker::Result<()> {
-        // Watches do not see the removal of an expired value as a write: for them the key was already gone.
-        if !matches!(change, Change::None) {
-            self.watches.touch(key);
+        stored: Option<&StoredValue>,
+    ) {
+        match (change, stored) {
+            (Change::None, _) | (Change::Expire(_), None) => return,
+            (Change::Put(value, expiry), _) => self.put_to(batch, key, &value, expiry, stored),
+            (Change::Expire(expiry), Some(old)) => self.put_to(batch, key, &old.value, expiry, stored),
+            (Change::Delete, _) => _ = self.data.delete_to(batch, key),
         }
-        match change {
-            // Does not keep the expiry, because it belongs to the expired value.
-            Change::Put(value, Expiry::Keep) if expired => self.put_to(batch, key, &value, Expiry::Never),
-            Change::Put(value, expiry) => self.put_to(batch, key, &value, expiry),
-            Change::Expire(expiry) => self.expire_to(batch, key, expiry),
-            Change::None if !expired => Ok(()),
-            Change::None | Change::Delete => {
-                self.data.delete_to(batch, key);
-                self.expire_to(batch, key, Expiry::Never)
-            }
-        }
+        self.note_write(key);
     }
 
     /// Makes a batch visible. If the store stalls writers, this blocks, and the other tasks of the thread move to another thread
@@ -283,107 +201,32 @@ impl PlainKeyspace {
         self.watches.touch_all(|key| !matches!(self.get(key), Ok(None)));
         let mut batch = WriteBatch::new();
         self.data.delete_range_to(&mut batch, ..);
-        if let Some(expiry_keyspace) = self.expiries.existing() {
-            expiry_keyspace.delete_range_to(&mut batch, ..);
-        }
-        let commit = self.submit(&batch)?;
-        self.expiries.filter.clear();
-        Ok(commit)
+        self.submit(&batch)
     }
 
     /// Counts the keys.
     pub(crate) fn count(&self) -> esker::Result<KeyCounts> {
-        let snapshot = self.db.snapshot();
-        let options = ReadOptions::new().snapshot(&snapshot).fill_cache(false);
-        let mut keys = 0u64;
-        let mut cursor = self.data.cursor_with(&options)?;
+        let mut counts = KeyCounts { keys: 0, expiring: 0 };
+        let mut cursor = self.data.cursor_with(&ReadOptions::new().fill_cache(false))?;
         let mut more = cursor.seek_first()?;
         while more {
-            keys += 1;
+            counts.keys += 1;
+            counts.expiring += u64::from(cursor.expires_at().is_some());
             more = cursor.next()?;
         }
-        let (mut expiring, now) = (0, now_ms());
-        if let Some(expiry_keyspace) = self.expiries.existing() {
-            let mut cursor = expiry_keyspace.cursor_with(&options)?;
-            let mut more = cursor.seek_first()?;
-            while more {
-                match expiry::decode(cursor.value()) {
-                    Some(at) if at <= now => keys = keys.saturating_sub(1),
-                    _ => expiring += 1,
-                }
-                more = cursor.next()?;
-            }
-        }
-        Ok(KeyCounts { keys, expiring })
+        Ok(counts)
     }
 
-    /// Calls `visit` for each key from `from` on, in order and without expired keys, until `visit` returns `Break`.
+    /// Calls `visit` for each key from `from` on, in order, until `visit` returns `Break`.
     pub(crate) fn visit(
         &self,
         from: &[u8],
         mut visit: impl FnMut(&[u8]) -> ControlFlow<()>,
     ) -> esker::Result<()> {
-        let snapshot = self.db.snapshot();
-        let options = ReadOptions::new().snapshot(&snapshot).fill_cache(false);
-        let filter = &self.expiries.filter;
-        let (now, expire) = (now_ms(), !filter.is_empty());
-        let mut cursor = self.data.cursor_with(&options)?;
+        let mut cursor = self.data.cursor_with(&ReadOptions::new().fill_cache(false))?;
         let mut more = cursor.seek(from)?;
-        while more {
-            let key = cursor.key();
-            let expired = expire
-                && filter.may_have(hash(key))
-                && self.expiry_with(key, &options)?.is_some_and(|at| at <= now);
-            if !expired && visit(key).is_break() {
-                break;
-            }
+        while more && visit(cursor.key()).is_continue() {
             more = cursor.next()?;
-        }
-        Ok(())
-    }
-
-    /// Looks at the next `limit` keys with an expiry from `from` on, and removes those that have expired.
-    pub(crate) fn sweep(&self, from: &[u8], limit: usize) -> esker::Result<SweepResult> {
-        let Some(expiry_keyspace) = self.expiries.existing().filter(|_| !self.expiries.filter.is_empty())
-        else {
-            return Ok(SweepResult { next: None, removed: 0 });
-        };
-        let now = now_ms();
-        let mut expired: Vec<Slice> = Vec::new();
-        let mut seen = 0;
-        let mut next = None;
-        let mut cursor = expiry_keyspace.cursor_with(&ReadOptions::new().fill_cache(false))?;
-        let mut more = cursor.seek(from)?;
-        while more {
-            if seen == limit {
-                next = Some(cursor.key().to_vec());
-                break;
-            }
-            seen += 1;
-            if expiry::decode(cursor.value()).is_some_and(|at| at <= now) {
-                expired.push(Slice::copy_from(cursor.key()));
-            }
-            more = cursor.next()?;
-        }
-        drop(cursor);
-        let mut removed = 0;
-        for key in &expired {
-            // `modify` checks the expiry again under the lock, because the key may have been written in the meantime.
-            let (commit, ()) = self.modify::<_, esker::Error>(key, |_| Ok((Change::None, ())))?;
-            removed += usize::from(commit.is_some());
-        }
-        if from.is_empty() && seen == 0 {
-            self.clear_filter(expiry_keyspace)?;
-        }
-        Ok(SweepResult { next, removed })
-    }
-
-    /// Clears the filter if the expiry keyspace is empty.
-    fn clear_filter(&self, expiry_keyspace: &Keyspace) -> esker::Result<()> {
-        // Nobody can set a bit in between, because writers set bits only while they have a stripe locked.
-        let _held = self.locks.exclusive(Stripes::ALL);
-        if expiry_keyspace.first()?.is_none() {
-            self.expiries.filter.clear();
         }
         Ok(())
     }

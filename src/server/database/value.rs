@@ -3,11 +3,22 @@
 use super::list::is_list;
 use esker::Slice;
 use std::borrow::Cow;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The current time in the unit of expiries: milliseconds since 1970 by the system's clock.
 pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    millis_of(SystemTime::now())
+}
+
+/// A time in the unit of expiries.
+pub(super) fn millis_of(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// An expiry as the engine takes it.
+pub(super) fn time_of(millis: u64) -> esker::Expiry {
+    let since = Duration::from_millis(millis);
+    UNIX_EPOCH.checked_add(since).map_or(esker::Expiry::After(since), esker::Expiry::At)
 }
 
 /// The type of a stored value, as `TYPE` names it.

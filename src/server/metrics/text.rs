@@ -106,7 +106,7 @@ fn connections(page: &mut Exposition, server: &Server) {
     page.counter(
         "esker_expired_keys_total",
         "Expired keys that were removed in the background.",
-        m.expired.get(),
+        server.expired_keys(),
     );
 }
 

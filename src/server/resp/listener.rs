@@ -1,7 +1,7 @@
 //! Accepts connections, and removes expired keys in the background.
 
 use super::connection::serve;
-use crate::database::{ServedKeyspace, SweepResult};
+use crate::database::ServedKeyspace;
 use crate::server::Server;
 use crate::tls::{Port, Stream};
 use std::sync::Arc;
@@ -66,35 +66,17 @@ async fn refuse(mut stream: Stream, why: &'static [u8]) {
 /// How often expired keys are removed.
 const SWEEP_EVERY: Duration = Duration::from_millis(200);
 
-/// How many keys with an expiry are checked each time, in each plain keyspace.
-const SWEEP_KEYS: usize = 2000;
-
-/// Removes expired keys until the future is dropped.
+/// Removes the expired keys of replicated keyspaces until the future is dropped. The engine removes those of plain ones.
 pub(crate) async fn sweep(server: Arc<Server>) {
     let mut positions: Vec<Vec<u8>> = vec![Vec::new(); server.databases.count()];
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
         for (number, position) in positions.iter_mut().enumerate() {
             let Some(database) = server.databases.get(number) else { continue };
-            let keyspace = match database.keyspace() {
-                ServedKeyspace::Plain(keyspace) => keyspace,
-                ServedKeyspace::Replicated(keyspace) => {
-                    let swept = super::key_scan::sweep(keyspace, std::mem::take(position)).await;
-                    server.metrics.expired.add(swept.expired as u64);
-                    *position = swept.next.unwrap_or_default();
-                    continue;
-                }
-            };
-            let keyspace = keyspace.clone();
-            if keyspace.expiries.filter.is_empty() {
-                continue;
-            }
-            let from = std::mem::take(position);
-            let swept = tokio::task::spawn_blocking(move || keyspace.sweep(&from, SWEEP_KEYS)).await;
-            // An error is ignored. If the store refuses writes, the next client that writes gets the reason.
-            if let Ok(Ok(SweepResult { next, removed })) = swept {
-                server.metrics.expired.add(removed as u64);
-                *position = next.unwrap_or_default();
+            if let ServedKeyspace::Replicated(keyspace) = database.keyspace() {
+                let swept = super::key_scan::sweep(keyspace, std::mem::take(position)).await;
+                server.metrics.expired.add(swept.expired as u64);
+                *position = swept.next.unwrap_or_default();
             }
         }
     }

@@ -21,7 +21,6 @@ const BATCH_BYTES: usize = 128 << 10;
 struct BatchedKey {
     hash: u64,
     end: usize,
-    expiry: Expiry,
 }
 
 /// The pairs of one command. They end at `end` in [`PipelineWrites::pairs`].
@@ -72,9 +71,9 @@ impl PipelineWrites {
             self.flush();
             self.plain = Some(keyspace.clone());
         }
-        keyspace.data.put_to(&mut self.batch, key, value);
+        keyspace.put_to(&mut self.batch, key, value, expiry, None);
         self.keys.extend_from_slice(key);
-        self.batched_keys.push(BatchedKey { hash: hash(key), end: self.keys.len(), expiry });
+        self.batched_keys.push(BatchedKey { hash: hash(key), end: self.keys.len() });
     }
 
     /// Adds a blind write to a replicated keyspace of which this node has the only copy.
@@ -182,13 +181,8 @@ impl PipelineWrites {
         self.batched_keys.iter().for_each(|key| stripes.add(Stripes::of(key.hash)));
         let _held = keyspace.locks.shared(stripes);
         let mut start = 0;
-        for BatchedKey { end, expiry, .. } in &self.batched_keys {
-            // The stripe is locked, so nobody can give the key an expiry after this looked for one.
-            keyspace.expire_blindly(
-                &mut self.batch,
-                self.keys.get(start..*end).unwrap_or_default(),
-                *expiry,
-            )?;
+        for BatchedKey { end, .. } in &self.batched_keys {
+            keyspace.note_write(self.keys.get(start..*end).unwrap_or_default());
             start = *end;
         }
         keyspace.submit_deferred(&self.batch)

@@ -65,7 +65,7 @@ pub(super) fn config(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
         Some("GET") => config_get(context, args.from(2)),
         Some("RESETSTAT") => {
             check_unrestricted(context.session, "config|resetstat")?;
-            context.server.metrics.reset();
+            context.server.reset_counters();
             context.reply.ok();
         }
         Some("SET") => {
@@ -280,7 +280,7 @@ fn stats_section(server: &Server, text: &mut String) {
         m.bytes_in.get(),
         m.bytes_out.get(),
         m.connections_refused.get(),
-        m.expired.get(),
+        server.expired_keys(),
         stats.hits,
         stats.gets.saturating_sub(stats.hits),
         m.auth_failures.get(),

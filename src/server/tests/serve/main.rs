@@ -10,6 +10,7 @@ mod durability;
 mod http;
 mod life;
 mod lists;
+mod old_expiries;
 mod process;
 mod protocol;
 mod redis;
