@@ -10,8 +10,8 @@ use crate::resp::{
 use crate::warnings;
 use esker::Db;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime};
 use tokio::sync::Semaphore;
 
@@ -22,6 +22,8 @@ pub(crate) struct Server {
     pub(crate) node: NodeHandle,
     /// The engine of the node's store.
     pub(crate) db: Db,
+    /// The store in memory that has all pairs, if `maxmemory` is set.
+    pub(crate) cache: Option<Db>,
     pub(crate) databases: Databases,
     pub(crate) access: Access,
     pub(crate) clients: Clients,
@@ -38,8 +40,15 @@ pub(crate) struct Server {
     pub(crate) run_id: String,
     pub(crate) addresses: OnceLock<Addresses>,
     ready: AtomicBool,
-    /// The engine's count of expired entries at the last reset.
-    expired_at_reset: AtomicU64,
+    /// What the engine had counted at the last reset.
+    removed_at_reset: Mutex<RemovedKeys>,
+}
+
+/// How many keys were removed without a command.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RemovedKeys {
+    pub(crate) expired: u64,
+    pub(crate) evicted: u64,
 }
 
 /// The addresses of the listeners, with the ports that the system chose.
@@ -58,11 +67,11 @@ impl Server {
     }
 
     /// Opens the databases of a node, and creates the state that the connections share.
-    pub(crate) fn new(config: Config, node: NodeHandle) -> Result<Server, OpenError> {
+    pub(crate) fn new(config: Config, node: NodeHandle, cache: Option<Db>) -> Result<Server, OpenError> {
         let db = node.store().db().clone();
         node.store().set_keyspace_options(config.keyspaces.clone())?;
         let databases = Databases::open(
-            &db,
+            cache.as_ref().unwrap_or(&db),
             &node,
             &config.databases,
             config.more_databases,
@@ -84,24 +93,41 @@ impl Server {
             run_id: run_id(),
             addresses: OnceLock::new(),
             ready: AtomicBool::new(false),
-            expired_at_reset: AtomicU64::new(0),
+            removed_at_reset: Mutex::default(),
             config,
             node,
             db,
+            cache,
             databases,
         })
     }
 
-    /// How many keys were removed because they had expired, since the start or the last reset.
-    pub(crate) fn expired_keys(&self) -> u64 {
-        let by_engine = self.db.stats().expired;
-        self.metrics.expired.get() + by_engine.saturating_sub(self.expired_at_reset.load(Ordering::Relaxed))
+    /// The engine that the commands of clients use.
+    pub(crate) fn served_db(&self) -> &Db {
+        self.cache.as_ref().unwrap_or(&self.db)
+    }
+
+    /// The keys that were removed, since the start or the last reset.
+    pub(crate) fn removed_keys(&self) -> RemovedKeys {
+        let before = *self.removed_at_reset.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.removed_by_engine();
+        RemovedKeys {
+            expired: self.metrics.expired.get() + now.expired.saturating_sub(before.expired),
+            evicted: now.evicted.saturating_sub(before.evicted),
+        }
+    }
+
+    fn removed_by_engine(&self) -> RemovedKeys {
+        match self.served_db().memory_usage() {
+            Some(usage) => RemovedKeys { expired: usage.expired, evicted: usage.evicted },
+            None => RemovedKeys { expired: self.db.stats().expired, evicted: 0 },
+        }
     }
 
     /// Resets the counters, for `CONFIG RESETSTAT`.
     pub(crate) fn reset_counters(&self) {
         self.metrics.reset();
-        self.expired_at_reset.store(self.db.stats().expired, Ordering::Relaxed);
+        *self.removed_at_reset.lock().unwrap_or_else(PoisonError::into_inner) = self.removed_by_engine();
     }
 
     /// Warnings about the configuration, for the operator.
@@ -119,7 +145,7 @@ impl Server {
         if !self.ready.load(Ordering::Acquire) {
             return Err("the server is starting or stopping".to_owned());
         }
-        match self.db.stats().read_only {
+        match self.served_db().stats().read_only {
             Some(reason) => Err(format!("the store takes no writes: {reason}")),
             None => Ok(()),
         }

@@ -13,6 +13,13 @@ pub(crate) fn is_local(address: IpAddr) -> bool {
 /// A sentence for each problem. The server logs them at the start and shows them in `/status`.
 pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {
     let mut warnings = config.unknown_variables.clone();
+    if config.is_cache() {
+        let what = "`maxmemory` makes this server a cache: its pairs are only in memory and are lost when it stops, and no backup has \
+                    them; remove the option to keep them";
+        warnings.push(what.to_owned());
+    } else if config.maxmemory_policy != esker::Eviction::None {
+        warnings.push("`maxmemory-policy` has no effect without `maxmemory`: nothing is evicted".to_owned());
+    }
     if config.empty_password {
         let what = "`password` is empty, which means no password; set one, or remove the option";
         warnings.push(what.to_owned());

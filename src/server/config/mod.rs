@@ -5,6 +5,7 @@
 //! variable, the key in the file, `CONFIG GET` and `docs/configuration.md` are derived from the table.
 
 mod keyspaces;
+mod maxmemory;
 mod memory;
 mod options;
 #[cfg(test)]
@@ -13,6 +14,7 @@ mod sources;
 mod suggest;
 mod value;
 
+pub(crate) use maxmemory::show_policy;
 pub(crate) use options::OPTIONS;
 pub(crate) use sources::Sources;
 #[cfg(test)]
@@ -20,7 +22,7 @@ pub(crate) use sources::load;
 pub(crate) use value::{Siblings, conflicts as parse_conflicts, path, show_conflicts};
 
 use crate::tls::{Port, TlsFiles};
-use esker::Durability;
+use esker::{Durability, Eviction};
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::request::Level;
 use std::fmt;
@@ -51,6 +53,9 @@ pub(crate) struct Config {
     pub(crate) more_databases: bool,
     pub(crate) durability: Durability,
     pub(crate) memory_budget: u64,
+    /// The size limit of a cache in bytes. 0 if the server is no cache.
+    pub(crate) maxmemory: u64,
+    pub(crate) maxmemory_policy: Eviction,
     pub(crate) max_pair_bytes: u64,
     pub(crate) max_request_bytes: u64,
     pub(crate) max_clients: usize,
@@ -119,6 +124,8 @@ impl Default for Config {
             more_databases: true,
             durability: Durability::Synced,
             memory_budget: memory::default_budget(),
+            maxmemory: 0,
+            maxmemory_policy: Eviction::None,
             max_pair_bytes: DEFAULT_PAIR_BYTES,
             max_request_bytes: 16 << 20,
             max_clients: 20_000,
@@ -214,8 +221,25 @@ impl Config {
             ));
         }
         keyspaces::check(&self.keyspaces, &self.databases)?;
+        self.check_cache()?;
         self.check_tls()?;
         self.check_users()
+    }
+
+    /// Whether the server keeps its pairs only in memory.
+    pub(crate) fn is_cache(&self) -> bool {
+        self.maxmemory > 0
+    }
+
+    fn check_cache(&self) -> Result<(), ConfigError> {
+        let what = match self.is_cache() {
+            true if !self.join.is_empty() => {
+                "is alone; remove `join`, or use `memory-budget` to limit the memory of a node"
+            }
+            true if !self.keyspaces.is_empty() => "takes no options for tables; remove `keyspaces`",
+            _ => return Ok(()),
+        };
+        Err(ConfigError(format!("`maxmemory` makes the server a cache, which {what}")))
     }
 
     fn check_tls(&self) -> Result<(), ConfigError> {

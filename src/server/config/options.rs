@@ -1,7 +1,7 @@
 //! The table of options.
 
-use super::Config;
 use super::value::{self, InvalidValue};
+use super::{Config, maxmemory};
 use std::fmt;
 
 /// The value of an option, from one of the sources.
@@ -218,6 +218,21 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "Memory for memtables, caches and compaction.",
         |c, v| value::size(v.text()?, esker::MIN_MEMORY_BUDGET as u64, 1 << 46).map(|n| c.memory_budget = n),
         |c| value::show_size(c.memory_budget)
+    ),
+    option!(
+        "maxmemory",
+        "size as in Redis",
+        "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and is alone. `1m` is a million \
+         bytes, `1mb` is 1MiB.",
+        |c, v| maxmemory::size(v.text()?).map(|n| c.maxmemory = n),
+        |c| c.maxmemory.to_string()
+    ),
+    option!(
+        "maxmemory-policy",
+        "noeviction, allkeys-lru, allkeys-lfu or volatile-ttl",
+        "Which keys a full cache deletes: none, the least recently used, the least frequently used, or those that expire first.",
+        |c, v| maxmemory::policy(v.text()?).map(|p| c.maxmemory_policy = p),
+        |c| maxmemory::show_policy(c.maxmemory_policy)
     ),
     option!(
         "max-pair-bytes",

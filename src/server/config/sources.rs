@@ -294,7 +294,7 @@ mod tests {
             ("wieght = 2", &[][..], &[][..], &["no option `wieght`", "esker.toml", "`weight`"][..]),
             ("", &[("ESKER_PASS", "x")], &[], &["ESKER_PASS,", "everybody", "ESKER_PASSWORD?"]),
             ("", &[("ESKER_PASSWORD_FILE", "x")], &[], &["did you mean ESKER_PASSWORD?"]),
-            ("maxmemory = '1gb'", &[], &[], &["`memory-budget`"]),
+            ("memory = '1gb'", &[], &[], &["`memory-budget`"]),
             ("port = 6379", &[], &[], &["`listen-resp`"]),
             ("[server]\nweight = 1", &[], &[], &["no section `server`", "top of the file"]),
             ("weight = 1\nWeight = 2", &[], &[], &["twice"]),

@@ -4,8 +4,7 @@ use super::options::OPTIONS;
 
 /// Names that users may give an option, often from other programs, each with the option. If an unknown name contains several of
 /// them, the first one decides.
-const OTHER_NAMES: [(&str, &str); 20] = [
-    ("maxmemory", "memory-budget"),
+const OTHER_NAMES: [(&str, &str); 19] = [
     ("memory", "memory-budget"),
     ("requirepass", "password"),
     ("pass", "password"),
@@ -74,7 +73,7 @@ mod tests {
         for (written, option) in [
             ("wieght", "weight"),
             ("memory_budgte", "memory-budget"),
-            ("maxmemory", "memory-budget"),
+            ("memory-limit", "memory-budget"),
             ("port", "listen-resp"),
             ("PASS", "password"),
             ("PASSWORD_FILE", "password"),

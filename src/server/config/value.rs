@@ -22,7 +22,7 @@ pub(crate) enum Siblings {
 pub(crate) type InvalidValue = String;
 
 /// Finds a word in a list. Case does not matter, and `-` and `_` are the same.
-fn choose<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<T, InvalidValue> {
+pub(super) fn choose<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<T, InvalidValue> {
     let plain = |word: &str| word.trim().to_ascii_lowercase().replace('-', "_");
     let chosen = choices.iter().find(|(name, _)| plain(name) == plain(text));
     chosen.map(|(_, value)| *value).ok_or_else(|| {
@@ -31,7 +31,7 @@ fn choose<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<T, Inval
     })
 }
 
-fn name_of<T: PartialEq>(value: &T, choices: &[(&'static str, T)]) -> String {
+pub(super) fn name_of<T: PartialEq>(value: &T, choices: &[(&'static str, T)]) -> String {
     choices.iter().find(|(_, v)| v == value).map(|(name, _)| (*name).to_owned()).unwrap_or_default()
 }
 

@@ -89,6 +89,10 @@ impl Database {
     /// Converts the plain keyspace to a replicated one. [`adoption`](Database::adoption) tells whether that worked.
     pub(crate) async fn adopt(&self, max_pair_bytes: u64) {
         let Some(plain) = &self.plain else { return };
+        if plain.db.memory_usage().is_some() {
+            let why = "`maxmemory` makes this server a cache, whose keyspaces cannot be replicated";
+            return self.adoption.end(Err(why.to_owned()));
+        }
         let copied = self.adoption.copy(&self.name, plain, &self.replicated, max_pair_bytes).await;
         let ended = copied.and_then(|()| {
             // From here on commands use the replicated keyspace. It has all pairs, and that is recorded.
@@ -144,7 +148,7 @@ impl From<esker::Error> for OpenError {
 
 impl Databases {
     /// Opens the keyspaces of these names. A keyspace that has plain pairs, as the library and `esker load` write them, is plain.
-    /// Every other one is replicated. `more` adds databases up to the number that clients of Redis expect.
+    /// Every other one is replicated. In a store with a size limit, all are plain. `more` adds databases up to the number that clients of Redis expect.
     pub(crate) fn open(
         db: &Db,
         node: &NodeHandle,
@@ -158,9 +162,17 @@ impl Databases {
             let (adopted, adoption) = (AtomicBool::new(false), Adoption::default());
             Database { name, on_demand: false, plain, replicated, adopted, adoption }
         };
+        let is_cache = db.memory_usage().is_some();
+        let cached = |name: String| {
+            let plain = PlainKeyspace::open(db, &name, Durability::Buffered)?;
+            Ok(served(name, Some(Arc::new(plain))))
+        };
         let open = |name: &String| {
             if is_internal(name) || RESERVED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
                 return Err(OpenError::Reserved(name.clone()));
+            }
+            if is_cache {
+                return cached(name.clone());
             }
             let plain = open_plain(db, name, durability)?.map(Arc::new);
             Ok(served(name.clone(), plain))
@@ -169,9 +181,11 @@ impl Databases {
         let first = names.first().filter(|_| more);
         let numbers =
             first.into_iter().flat_map(|first| (names.len()..EXPECTED).map(move |number| (first, number)));
-        let on_demand = numbers
-            .map(|(first, number)| Database { on_demand: true, ..served(format!("{first}.{number}"), None) })
-            .collect();
+        let further = |name| {
+            if is_cache { cached(name) } else { Ok(Database { on_demand: true, ..served(name, None) }) }
+        };
+        let on_demand =
+            numbers.map(|(first, number)| further(format!("{first}.{number}"))).collect::<Result<_, _>>()?;
         Ok(Databases { list, on_demand, scan_positions: ScanPositions::default(), waiters: Arc::default() })
     }
 

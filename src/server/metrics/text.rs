@@ -103,10 +103,12 @@ fn connections(page: &mut Exposition, server: &Server) {
         m.protocol_errors.get(),
     );
     page.counter("esker_auth_failures_total", "Failed logins.", m.auth_failures.get());
+    let removed = server.removed_keys();
+    page.counter("esker_evicted_keys_total", "Keys that were evicted because of maxmemory.", removed.evicted);
     page.counter(
         "esker_expired_keys_total",
         "Expired keys that were removed in the background.",
-        server.expired_keys(),
+        removed.expired,
     );
 }
 
@@ -145,7 +147,7 @@ fn capacity(page: &mut Exposition, server: &Server) {
 }
 
 fn store(page: &mut Exposition, server: &Server) {
-    let stats = server.db.stats();
+    let stats = server.served_db().stats();
     for (name, help, value) in [
         ("writes", "Operations written to the store.", stats.writes),
         ("user_bytes", "Bytes of keys and values written, with their framing.", stats.user_bytes),

@@ -65,6 +65,9 @@ impl From<esker::Error> for ErrorReply {
             esker::Error::ReadOnly { reason } if **reason == *ADOPTING => {
                 return ErrorReply::new(format!("TRYAGAIN {ADOPTING}"));
             }
+            esker::Error::Full { .. } => {
+                return ErrorReply::fixed("OOM command not allowed when used memory > 'maxmemory'.");
+            }
             esker::Error::ReadOnly { .. } => "READONLY",
             esker::Error::Busy { .. } => "BUSY",
             esker::Error::Closed => "LOADING",

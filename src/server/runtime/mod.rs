@@ -6,6 +6,7 @@
 //!   closes. Then the store is closed, which makes everything durable. A second signal ends the process at once, without losing
 //!   acknowledged writes. While the store is opening, one signal is enough.
 
+mod cache;
 mod descriptors;
 mod listener;
 mod log;
@@ -23,7 +24,7 @@ use crate::node;
 use crate::resp;
 use crate::rpc;
 use crate::server::{Addresses, Server};
-use crate::tls::{Tls, TlsFiles};
+use crate::tls::Tls;
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{StoreConfig, StoreFailure};
 use listener::ReservedAddress;
@@ -168,7 +169,7 @@ async fn serve(
     server.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     // The server must be ready before the addresses are printed.
     server.set_ready(true);
-    let lines = lines(addresses, server.config.tls_files().as_ref());
+    let lines = lines(addresses, &server.config);
     // This does not wait, because the reader of the output may be slow, or may not read at all.
     tokio::task::spawn_blocking(move || announce(&lines));
     let why = tokio::select! {
@@ -205,13 +206,19 @@ fn split_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener
 }
 
 /// What is printed once the server is ready.
-fn lines(Addresses { resp, peer, http }: Addresses, tls: Option<&TlsFiles>) -> [String; 3] {
-    let authority = tls.map(|files| files.authority.display());
+fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String; 3] {
+    let tls = config.tls_files();
+    let authority = tls.as_ref().map(|files| files.authority.display());
     let cli = authority.as_ref().map_or_else(String::new, |file| format!(" --tls --cacert {file}"));
     let curl = authority.map_or_else(|| "http".to_owned(), |file| format!("--cacert {file} https"));
     [
         format!("resp  {resp}  redis-cli{cli}{} -p {}", host_flag(resp), resp.port()),
-        format!("peer  {peer}  esker serve --data DIR --join {peer}"),
+        match config.is_cache() {
+            true => format!(
+                "peer  {peer}  closed: with `maxmemory`, the server takes no other nodes and no gRPC clients"
+            ),
+            false => format!("peer  {peer}  esker serve --data DIR --join {peer}"),
+        },
         format!("http  {http}  curl {curl}://{http}/status"),
     ]
 }
@@ -232,12 +239,14 @@ fn open(
     addresses: Addresses,
     peer: ReservedAddress,
     tls: Option<Arc<Tls>>,
-) -> Result<(Arc<Server>, TcpListener, oneshot::Receiver<String>), ServeError> {
+) -> Result<(Arc<Server>, Option<TcpListener>, oneshot::Receiver<String>), ServeError> {
     let store = open_store(&config)?;
-    let peer_listener = peer.listen()?;
+    let cache = cache::open(&config, &store.store)?;
+    // Other nodes and gRPC clients would reach the store on disk, which a cache does not serve.
+    let peer_listener = if cache.is_some() { None } else { Some(peer.listen()?) };
     let started = node::start_with(node_config(&config, addresses), store, tls)
         .map_err(|e| ServeError::Node(e.to_string()))?;
-    let server = Server::new(config, started.handle).map_err(ServeError::Databases)?;
+    let server = Server::new(config, started.handle, cache).map_err(ServeError::Databases)?;
     let _ = server.addresses.set(addresses);
     Ok((Arc::new(server), peer_listener, started.fatal))
 }
@@ -283,7 +292,8 @@ fn node_config(config: &Config, bound: Addresses) -> NodeConfig {
 }
 
 /// Serves other nodes and gRPC clients.
-async fn serve_peers(server: Arc<Server>, listener: TcpListener, end: oneshot::Receiver<()>) {
+async fn serve_peers(server: Arc<Server>, listener: Option<TcpListener>, end: oneshot::Receiver<()>) {
+    let Some(listener) = listener else { return };
     let access = server.clone();
     let check: rpc::Check = Arc::new(move |metadata, from| {
         if from.is_some_and(|from| access.access.refuses(from.ip())) {

@@ -33,7 +33,7 @@ pub(super) fn object(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
             (Some(_), "IDLETIME") => reply.integer(0),
             (Some(_), _) => {
                 return Err(ErrorReply::fixed(
-                    "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Nothing is evicted here.",
+                    "ERR An LFU maxmemory policy is not selected, access frequency not tracked.",
                 ));
             }
         }

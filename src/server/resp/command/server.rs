@@ -3,7 +3,7 @@
 use super::arguments::{integer, is, parse_integer};
 use super::check_unrestricted;
 use super::subcommands::{Subcommands, subcommand};
-use crate::config::OPTIONS;
+use crate::config::{OPTIONS, show_policy};
 use crate::database::{Database, Glob, ServedKeyspace, now_ms};
 use crate::resp::context::{CommandContext, CommandResult, Completion};
 use crate::resp::error_reply::ErrorReply;
@@ -86,11 +86,9 @@ fn redis_settings(server: &Server) -> Vec<(&'static str, String)> {
     let synced = config.durability == esker::Durability::Synced;
     vec![
         ("appendfsync", if synced { "always" } else { "everysec" }.to_owned()),
-        ("appendonly", "yes".to_owned()),
+        ("appendonly", if config.is_cache() { "no" } else { "yes" }.to_owned()),
         ("bind", config.listen_resp.rsplit_once(':').map_or("", |(host, _)| host).to_owned()),
         ("maxclients", config.max_clients.to_string()),
-        ("maxmemory", "0".to_owned()),
-        ("maxmemory-policy", "noeviction".to_owned()),
         ("port", server.addresses.get().map_or(0, |at| at.resp.port()).to_string()),
         ("proto-max-bulk-len", config.max_request_bytes.to_string()),
         ("save", String::new()),
@@ -245,42 +243,51 @@ fn resident_bytes() -> u64 {
 }
 
 fn memory_section(server: &Server, text: &mut String) {
-    let stats = server.db.stats();
+    let stats = server.served_db().stats();
     let used = stats.memtable_bytes + stats.sealed_bytes + stats.cache_bytes + stats.open_table_bytes;
+    let used = server.served_db().memory_usage().map_or(used, |usage| usage.used_bytes);
     let _ = write!(
         text,
-        "used_memory:{used}\r\nused_memory_rss:{}\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n\
+        "used_memory:{used}\r\nused_memory_rss:{}\r\nmaxmemory:{}\r\nmaxmemory_policy:{}\r\n\
          memory_budget:{}\r\n",
         resident_bytes(),
+        server.config.maxmemory,
+        show_policy(server.config.maxmemory_policy),
         server.config.memory_budget
     );
 }
 
 fn persistence_section(server: &Server, text: &mut String) {
-    let stats = server.db.stats();
+    let stats = server.served_db().stats();
     let status = if stats.read_only.is_some() { "err" } else { "ok" };
     let _ = write!(
         text,
-        "loading:0\r\naof_enabled:1\r\naof_last_write_status:{status}\r\nwal_segments:{}\r\nwal_bytes:{}\r\n\
+        "loading:0\r\naof_enabled:{}\r\naof_last_write_status:{status}\r\nwal_segments:{}\r\nwal_bytes:{}\r\n\
          fsyncs:{}\r\nflushes:{}\r\ncompactions:{}\r\n",
-        stats.wal_segments, stats.wal_bytes, stats.fsyncs, stats.flushes, stats.compactions
+        u8::from(!server.config.is_cache()),
+        stats.wal_segments,
+        stats.wal_bytes,
+        stats.fsyncs,
+        stats.flushes,
+        stats.compactions
     );
 }
 
 fn stats_section(server: &Server, text: &mut String) {
-    let m = &server.metrics;
-    let stats = server.db.stats();
+    let (m, removed) = (&server.metrics, server.removed_keys());
+    let stats = server.served_db().stats();
     let _ = write!(
         text,
         "total_connections_received:{}\r\ntotal_commands_processed:{}\r\ntotal_net_input_bytes:{}\r\n\
-         total_net_output_bytes:{}\r\nrejected_connections:{}\r\nexpired_keys:{}\r\nkeyspace_hits:{}\r\n\
-         keyspace_misses:{}\r\nacl_access_denied_auth:{}\r\n",
+         total_net_output_bytes:{}\r\nrejected_connections:{}\r\nexpired_keys:{}\r\nevicted_keys:{}\r\n\
+         keyspace_hits:{}\r\nkeyspace_misses:{}\r\nacl_access_denied_auth:{}\r\n",
         m.connections_opened.get(),
         m.total_commands(),
         m.bytes_in.get(),
         m.bytes_out.get(),
         m.connections_refused.get(),
-        server.expired_keys(),
+        removed.expired,
+        removed.evicted,
         stats.hits,
         stats.gets.saturating_sub(stats.hits),
         m.auth_failures.get(),

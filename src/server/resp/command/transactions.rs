@@ -388,7 +388,7 @@ Ok((workspace, answers)) })?;
 
 /// Refuses a transaction whose replies or writes are too large. Nothing has been written at this point.
 fn check_size(server: &Server, workspace: &Workspace, answers: &[u8]) -> Result<(), ErrorReply> {
-    let (sent, written) = (server.config.client_output_limit, server.db.max_batch_bytes());
+    let (sent, written) = (server.config.client_output_limit, server.served_db().max_batch_bytes());
     let what = if answers.len() as u64 > sent {
         format!("its answers take more than the {sent} bytes that client-output-limit allows")
     } else if workspace.changed_bytes() > written {

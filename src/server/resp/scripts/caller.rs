@@ -77,7 +77,7 @@ impl<'c, 'a> Caller<'c, 'a> {
 
     /// Refuses further commands once the script has read and written too much.
     fn check_size(&self) -> Result<(), ErrorReply> {
-        let limit = self.context.server.db.max_batch_bytes();
+        let limit = self.context.server.served_db().max_batch_bytes();
         if self.seen_bytes + self.workspace.changed_bytes() > limit {
             return Err(ErrorReply::new(format!(
                 "ERR nothing of the script was done: it reads and writes more than the {limit} bytes that memory-budget allows"

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 /// The error with which a server fails to start.
-fn refused(dir: &str, flags: &[&str]) -> String {
+pub(crate) fn refused(dir: &str, flags: &[&str]) -> String {
     let output = command(dir, flags).output().unwrap();
     let err = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{err}");

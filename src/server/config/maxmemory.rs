@@ -1,0 +1,52 @@
+//! The values of `maxmemory` and `maxmemory-policy`, spelled as in Redis.
+
+use super::value::{self, InvalidValue};
+use crate::pairs::size::split_number;
+use esker::Eviction;
+
+const POLICIES: [(&str, Eviction); 4] = [
+    ("noeviction", Eviction::None),
+    ("allkeys-lru", Eviction::LeastRecentlyUsed),
+    ("allkeys-lfu", Eviction::LeastFrequentlyUsed),
+    ("volatile-ttl", Eviction::ByExpiry),
+];
+
+/// A limit in bytes, or 0 for none. In Redis `1m` is a million bytes and `1mb` is 1 MiB. In other options it is the other way round.
+pub(super) fn size(text: &str) -> Result<u64, InvalidValue> {
+    let (number, unit) = split_number(text);
+    let unit = match unit.to_ascii_lowercase().as_str() {
+        letter @ ("k" | "m" | "g" | "t") => format!("{letter}b"),
+        both @ ("kb" | "mb" | "gb" | "tb") => both.replace('b', "ib"),
+        other => other.to_owned(),
+    };
+    let bytes = value::size(&format!("{number}{unit}"), 0, 1 << 46).ok();
+    let bytes = bytes.filter(|&bytes| bytes == 0 || bytes >= 1_000_000);
+    bytes.ok_or_else(|| {
+        format!("`{text}` is not a size from 1m to 64tb; write one like 100mb, or 0 for no cache")
+    })
+}
+
+pub(super) fn policy(text: &str) -> Result<Eviction, InvalidValue> {
+    value::choose(text, &POLICIES)
+}
+
+pub(crate) fn show_policy(policy: Eviction) -> String {
+    value::name_of(&policy, &POLICIES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::size;
+
+    #[test]
+    fn sizes_mean_what_they_mean_in_redis() {
+        for (text, bytes) in
+            [("0", 0), ("1m", 1_000_000), ("100mb", 100 << 20), ("2GB", 2 << 30), ("3MiB", 3 << 20)]
+        {
+            assert_eq!(size(text), Ok(bytes), "{text}");
+        }
+        for bad in ["", "100", "-1", "mb", "1 parsec", "99999tb"] {
+            assert!(size(bad).is_err(), "{bad}");
+        }
+    }
+}

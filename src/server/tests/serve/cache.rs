@@ -1,0 +1,120 @@
+//! A server with `maxmemory`.
+
+use crate::client::Client;
+use crate::life::refused;
+use crate::process::Server;
+
+const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
+
+/// A cache with room for 100 of the pairs that [`set`] writes.
+fn start(dir: &tempfile::TempDir, policy: &str) -> Server {
+    Server::start(dir, &["--maxmemory", "1m", "--maxmemory-policy", policy])
+}
+
+/// Writes a pair that counts as 10,000 bytes.
+fn set(client: &mut Client, number: u32, options: &[&[u8]]) -> String {
+    let key = format!("k{number:03}");
+    client.ask(&[&[b"SET", key.as_bytes(), &[b'v'; 10_000 - 136]], options].concat())
+}
+
+fn assert_info(client: &mut Client, lines: &[&str]) {
+    let info = client.say("INFO");
+    lines.iter().for_each(|line| assert!(info.contains(&format!("\\n{line}\\r")), "no {line} in {info}"));
+}
+
+#[test]
+fn a_full_cache_refuses_writes_until_keys_are_deleted_and_keeps_nothing_over_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(&dir, "noeviction");
+    let mut client = server.client();
+    (0..100).for_each(|number| assert_eq!(set(&mut client, number, &[]), "+OK"));
+    assert_info(
+        &mut client,
+        &["used_memory:1000000", "maxmemory:1000000", "evicted_keys:0", "aof_enabled:0"],
+    );
+    client.play(&format!(
+        "
+        CONFIG GET maxmemory* => [$maxmemory, $1000000, $maxmemory-policy, $noeviction]
+        SET new v => {OOM}
+        INCR new => {OOM}
+        MULTI => +OK
+        DEL k000 => +QUEUED
+        SET new v => +QUEUED
+        EXEC => [:1, +OK]
+        SETRANGE new 20000 v => {OOM}
+        EXPIRE k001 100 => :1
+        SELECT 15 => +OK
+        SETRANGE other 20000 v => {OOM}
+        FLUSHALL => +OK
+        SETRANGE other 20000 v => :20001
+        "
+    ));
+    let mut adopt = std::process::Command::new(env!("CARGO_BIN_EXE_esker"));
+    let adopted =
+        adopt.args(["cluster", "adopt", "default", "--at", &server.http.to_string()]).output().unwrap();
+    assert!(String::from_utf8_lossy(&adopted.stderr).contains("`maxmemory`"), "{adopted:?}");
+    assert!(std::net::TcpStream::connect(server.peer).is_err());
+    let (status, log) = server.stop();
+    assert!(status.success() && log.contains("lost when it stops"), "{log}");
+    start(&dir, "noeviction").client().play("SELECT 15 => +OK\nDBSIZE => :0");
+}
+
+#[test]
+fn hot_keys_survive_and_an_eviction_breaks_a_watch() {
+    for policy in ["allkeys-lru", "allkeys-lfu"] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = start(&dir, policy);
+        let (mut client, mut watcher) = (server.client(), server.client());
+        for number in 0..500 {
+            assert_eq!(set(&mut client, number, &[]), "+OK");
+            client.play("EXISTS k000 => :1");
+        }
+        assert_info(&mut client, &["evicted_keys:400", &format!("maxmemory_policy:{policy}")]);
+        client.play("DBSIZE => :100\nCONFIG RESETSTAT => +OK");
+        assert_info(&mut client, &["evicted_keys:0"]);
+        watcher.play("WATCH k499 => +OK\nMULTI => +OK\nDEL k499 => +QUEUED");
+        client.play("SETRANGE large 995000 v => :995001");
+        watcher.play("EXEC => _");
+    }
+}
+
+#[test]
+fn volatile_ttl_evicts_only_keys_that_expire() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(&dir, "volatile-ttl");
+    let mut client = server.client();
+    assert_eq!(set(&mut client, 0, &[b"EX", b"2000"]) + &set(&mut client, 1, &[b"EX", b"1000"]), "+OK+OK");
+    (2..=100).for_each(|number| assert_eq!(set(&mut client, number, &[]), "+OK"));
+    client.play("EXISTS k000 => :1\nEXISTS k001 => :0");
+    assert_eq!(set(&mut client, 101, &[]), "+OK");
+    assert_eq!(set(&mut client, 102, &[]), OOM);
+}
+
+#[test]
+fn a_directory_with_pairs_is_refused_and_keeps_them() {
+    for start in [Server::start_plain, Server::start] {
+        let dir = tempfile::tempdir().unwrap();
+        let server = start(&dir, &[]);
+        server.client().play("SET k v => +OK");
+        let sentence = refused(&server.kill(), &["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"]);
+        assert!(sentence.contains("has durable pairs in the keyspace `default`"), "{sentence}");
+        Server::start(&dir, &[]).client().play("GET k => $v");
+    }
+}
+
+#[test]
+fn a_node_of_a_cluster_is_refused() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let first = Server::start(&dirs[0], &[]);
+    let join = ["--join", &first.peer.to_string()];
+    let sentence = refused(&first.dir, &[&join[..], &["--maxmemory", "1mb"]].concat());
+    assert!(sentence.contains("`maxmemory`") && sentence.contains("`join`"), "{sentence}");
+    let _second = Server::start(&dirs[1], &join);
+    while !first.client().say("INFO cluster").contains("cluster_enabled:1") {
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    let path = first.dir.clone();
+    assert!(first.stop().0.success());
+    let sentence = refused(&path, &["--maxmemory", "1mb"]);
+    assert!(sentence.contains("belongs to a node of a cluster"), "{sentence}");
+}
