@@ -239,18 +239,31 @@ fn threads_lose_no_update_while_they_evict() {
     assert!(used(&db) <= 100_000 && used(&db) == charge(&contents(&db)));
 }
 
+/// With `ESKER_LIMIT_MIB` and `ESKER_VALUE_BYTES`, run this test alone to measure other sizes.
 #[test]
-#[ignore = "a measurement: prints the peak resident size after ten times the limit was written"]
-fn resident_size() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let (limit, value_len) = (number("ESKER_LIMIT_MIB", 64u64) << 20, number("ESKER_VALUE_BYTES", 1000));
+#[cfg(target_os = "linux")]
+fn the_resident_size_follows_the_limit() {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let Some(limit) = number("ESKER_LIMIT_MIB").map(|mib| mib << 20) else {
+        // The size is that of the whole process, so the test needs its own.
+        let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = alone.arg("the_resident_size_follows").env("ESKER_LIMIT_MIB", "16").output().unwrap();
+        return assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+    };
+    let value_len = number("ESKER_VALUE_BYTES").unwrap_or(8000);
     let db = Db::builder().in_memory_limited(limit, Eviction::LeastRecentlyUsed).unwrap();
     for i in 0..10 * limit / (value_len + 144) {
         db.put(key(i), noise(i, value_len as usize)).unwrap();
     }
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    for line in status.lines().filter(|line| line.starts_with("VmHWM") || line.starts_with("VmRSS")) {
-        let kib: f64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
-        println!("{line}: {:.2} times the limit", kib * 1024.0 / limit as f64);
-    }
+    let ratio = |name| {
+        let kib = status.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim_end_matches("kB");
+        kib.trim().parse::<f64>().unwrap() * 1024.0 / limit as f64
+    };
+    println!(
+        "resident: {:.2} times the limit at the peak, {:.2} at the end",
+        ratio("VmHWM:"),
+        ratio("VmRSS:")
+    );
+    assert!(ratio("VmHWM:") < 5.0);
 }

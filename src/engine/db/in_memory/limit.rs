@@ -2,7 +2,7 @@
 //!
 //! Writers take turns. In its turn, a writer
 //!
-//! 1. does the compactions that are due, if the tables have outgrown the limit,
+//! 1. does the compactions that are due, if the tables are large,
 //! 2. fails if the keys that may not be evicted leave no room for its write,
 //! 3. writes, and enters the write into the ledger,
 //! 4. deletes other keys until the store is within its limit.
@@ -31,7 +31,8 @@ use std::sync::{Mutex, MutexGuard};
 /// A batch of evictions ends after this many bytes. The smallest memory budget takes such a batch.
 const BATCH_BYTES: usize = 64 << 10;
 
-const CATCHING_UP: Error = Error::Busy { what: "compactions must free memory first" };
+/// How often a writer that must not wait asks for its turn. The other writer may be waiting for background work.
+const TRIES: u32 = 100;
 
 /// See the head of this file.
 #[derive(Debug)]
@@ -155,17 +156,12 @@ impl Limit {
     }
 
     fn take_turn(&self, core: &Core, no_stall: bool) -> Result<MutexGuard<'_, Turn>> {
-        let mut turn = loop {
-            if !no_stall {
-                break std_lock(&self.turn);
-            }
-            match std_try_lock(&self.turn) {
-                Some(turn) => break turn,
-                // The other writer may be waiting for background work.
-                None if core.committer.backpressure.is_stalling() || self.is_outgrown(core) => {
-                    return Err(CATCHING_UP);
-                }
-                None => std::thread::yield_now(),
+        let mut turn = match no_stall {
+            false => std_lock(&self.turn),
+            true => {
+                let mut tries =
+                    (0..TRIES).map(|_| std_try_lock(&self.turn).ok_or_else(std::thread::yield_now));
+                tries.find_map(Result::ok).ok_or(Error::Busy { what: "another write is making room" })?
             }
         };
         let flushes = core.store.metrics.write.flushes.get();
@@ -176,18 +172,18 @@ impl Limit {
         Ok(turn)
     }
 
-    fn is_outgrown(&self, core: &Core) -> bool {
-        core.keyspaces.read().iter().map(|keyspace| keyspace.version().bytes()).sum::<u64>() > self.max_bytes
-    }
-
-    /// Compacts until the tables are within the limit, or no compaction is due. The backpressure of the engine is made for disks,
+    /// Compacts until the tables take half of the limit, or no compaction is due. The backpressure of the engine is made for disks,
     /// and lets compactions fall behind by gigabytes.
     fn catch_up(&self, core: &Core, no_stall: bool) -> Result<()> {
-        while self.is_outgrown(core) {
-            let keyspaces = core.all_keyspaces();
+        let keyspaces = core.all_keyspaces();
+        while keyspaces.iter().map(|keyspace| keyspace.version().bytes()).sum::<u64>() > self.max_bytes / 2 {
             if no_stall {
                 let is_compacting = keyspaces.iter().any(|one| std_try_lock(&one.compacting).is_none());
-                return if is_compacting { Err(CATCHING_UP) } else { Ok(()) };
+                return if is_compacting {
+                    Err(Error::Busy { what: "a compaction must free memory first" })
+                } else {
+                    Ok(())
+                };
             }
             // Waits for the compactions that are running.
             keyspaces.iter().for_each(|keyspace| drop(std_lock(&keyspace.compacting)));
