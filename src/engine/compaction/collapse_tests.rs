@@ -251,7 +251,10 @@ fn at_the_bottom_only_live_entries_remain() {
     let mut collapse = Collapse::new(Stripes::new(&[], 9), fragments.clone(), OlderTables::tables(&[]));
     assert_eq!(entries.through(&mut collapse).text(), ["a@9=new", "d@5=kept"]);
     assert!(collapse.surviving_tombstones().is_empty());
-    assert_eq!(collapse.fate(), Fate { read: 6, shadowed: 2, covered: 1, deletes_dropped: 1, removed: 0 });
+    assert_eq!(
+        collapse.fate(),
+        Fate { read: 6, shadowed: 2, covered: 1, deletes_dropped: 1, ..Fate::default() }
+    );
     // Older data exists only for the deleted key `b`.
     let mut collapse = Collapse::new(
         Stripes::new(&[], 9),
