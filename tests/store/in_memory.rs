@@ -66,7 +66,7 @@ fn write_something(db: &Db, model: &mut Map, step: u64) {
         }
         model.extend(new.map(|value| (key, value)));
     }
-    match if dice(1) % 2 == 0 { tx.commit() } else { db.write(batch, Durability::Synced) } {
+    match if dice(1).is_multiple_of(2) { tx.commit() } else { db.write(batch, Durability::Synced) } {
         Err(Error::Full { .. }) => {
             for (old, key) in undo.into_iter().rev() {
                 model.remove(&key);

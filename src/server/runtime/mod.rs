@@ -233,13 +233,16 @@ fn load_tls(config: &Config, bound: Addresses) -> Result<Option<Arc<Tls>>, Serve
     Ok(Some(tls))
 }
 
+/// The shared state, the listener for peers if the server has one, and the reason if the node ends by itself.
+type OpenServer = (Arc<Server>, Option<TcpListener>, oneshot::Receiver<String>);
+
 /// Opens the store, starts the node and creates the shared state. After a crash this replays the log first.
 fn open(
     config: Config,
     addresses: Addresses,
     peer: ReservedAddress,
     tls: Option<Arc<Tls>>,
-) -> Result<(Arc<Server>, Option<TcpListener>, oneshot::Receiver<String>), ServeError> {
+) -> Result<OpenServer, ServeError> {
     let store = open_store(&config)?;
     let cache = cache::open(&config, &store.store)?;
     // Other nodes and gRPC clients would reach the store on disk, which a cache does not serve.
