@@ -5,6 +5,7 @@
 //! | task | see |
 //! |---|---|
 //! | open a store and set its options | [`Db::open`], [`Builder`] |
+//! | keep a store or a cache in memory | [`Db::in_memory`], [`Builder::in_memory_limited`] |
 //! | use several keyspaces in a store | [`Db::keyspace_or_create`], [`Keyspace`] |
 //! | write, one by one or atomically | [`Keyspace::put`], [`Keyspace::delete`], [`Keyspace::delete_range`], [`WriteBatch`] |
 //! | read and write without losing another thread's write | [`Db::transaction`], [`Transaction`], [`Keyspace::update`], [`Keyspace::merge`] |
@@ -53,14 +54,14 @@ pub use hooks::{
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use db::{BackupCheck, BackupReport, Backups, Generation};
 pub use db::{
-    Builder, DEFAULT_KEYSPACE_NAME, DamagedLog, DamagedTable, Db, IngestWriter, InspectOptions, Inspected,
-    Keyspace, KeyspaceStats, LevelStats, MIN_MEMORY_BUDGET, RecoveryReport, RepairOptions, RepairReport,
-    Snapshot, Stats, TableInfo, TornLog, Transaction, TransactionOptions, TransactionRange, Unflushed,
-    UnflushedEntry, UnreadableTable, VerifyReport, View, inspect, repair,
+    BackupCheck, BackupReport, Backups, Builder, Change, ChangeBatch, ChangeKind, Changes,
+    DEFAULT_KEYSPACE_NAME, DamagedLog, DamagedTable, Db, Eviction, Generation, IngestWriter, InspectOptions,
+    Inspected, Keyspace, KeyspaceStats, LevelStats, MIN_MEMORY_BUDGET, MemoryUsage, RecoveryReport,
+    RepairOptions, RepairReport, Snapshot, Stats, Subscription, TableInfo, TornLog, Transaction,
+    TransactionOptions, TransactionRange, Unflushed, UnflushedEntry, UnreadableTable, VerifyReport, View,
+    inspect, repair,
 };
-pub use db::{Change, ChangeBatch, ChangeKind, Changes, Subscription};
 pub use event::{Event, EventListener};
 pub use expiry::Expiry;
 pub use options::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, Recovery, TableIo};

@@ -10,6 +10,7 @@ mod changes;
 mod checkpoints;
 mod drops;
 mod features;
+mod in_memory;
 mod keyspaces;
 mod kinds;
 mod old_tables;

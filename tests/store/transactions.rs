@@ -82,7 +82,8 @@ fn a_range_that_is_open_across_a_lock_reads_its_rest_at_the_new_snapshot() {
 fn a_long_transaction_conflicts_only_with_writes_to_what_it_read() {
     let db = open(&SimEnv::new());
     let noise = || (0..15_000u32).for_each(|n| db.put(format!("noise/{n}"), "").unwrap());
-    let changes: [(fn(&Db) -> esker::Result<()>, bool); 5] = [
+    type Change = fn(&Db) -> esker::Result<()>;
+    let changes: [(Change, bool); 5] = [
         (|db| db.put("range0", ""), false),
         (|db| db.put("key", ""), true),
         (|db| db.put("range/phantom", ""), true),

@@ -251,7 +251,10 @@ fn at_the_bottom_only_live_entries_remain() {
     let mut collapse = Collapse::new(Stripes::new(&[], 9), fragments.clone(), OlderTables::tables(&[]));
     assert_eq!(entries.through(&mut collapse).text(), ["a@9=new", "d@5=kept"]);
     assert!(collapse.surviving_tombstones().is_empty());
-    assert_eq!(collapse.fate(), Fate { read: 6, shadowed: 2, covered: 1, deletes_dropped: 1, removed: 0 });
+    assert_eq!(
+        collapse.fate(),
+        Fate { read: 6, shadowed: 2, covered: 1, deletes_dropped: 1, ..Fate::default() }
+    );
     // Older data exists only for the deleted key `b`.
     let mut collapse = Collapse::new(
         Stripes::new(&[], 9),
@@ -273,7 +276,7 @@ fn unpublished_versions_hide_nothing() {
 #[test]
 fn unknown_kinds_and_all_below_them_pass() {
     let mut entries = Entries::of(&[("a", 9, None), ("a", 5, Some("base")), ("a", 4, None), ("b", 3, None)]);
-    entries.0.insert(1, (b"a".to_vec(), Trailer::new(7, Kind::Merge), b"operand".to_vec()));
+    entries.0.insert(1, (b"a".to_vec(), Trailer::new(7, Kind::ValuePointer), b"pointer".to_vec()));
     entries.0.insert(2, (b"a".to_vec(), Trailer(6 << 8 | 77), b"from the future".to_vec()));
     let mut collapse = Collapse::new(Stripes::new(&[], 9), Arc::default(), OlderTables::tables(&[]));
     assert_eq!(entries.through(&mut collapse).text(), ["a@9-", "a@7?", "a@6?", "a@5=base", "a@4-"]);

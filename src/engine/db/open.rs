@@ -286,6 +286,7 @@ fn assemble(
         retention: Mutex::new(retention),
         threads: Mutex::default(),
         directory: Directory::new(lock),
+        limit: Default::default(),
     });
     core.choose_read_mode();
     if !core.read_only {

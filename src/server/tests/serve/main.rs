@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod access;
+mod cache;
 mod client;
 mod commands;
 mod crowds;
@@ -10,6 +11,7 @@ mod durability;
 mod http;
 mod life;
 mod lists;
+mod old_expiries;
 mod process;
 mod protocol;
 mod redis;
