@@ -1,5 +1,6 @@
 //! [`ClusterState`]: what all members of a cluster agree on.
 
+use crate::causality::ConflictMode;
 use crate::id::NodeId;
 use crate::ring::{Partition, Ring};
 use crate::store::{KeyspaceDefinition, KeyspaceId, KeyspaceLeaves, add_leaves};
@@ -20,7 +21,7 @@ pub struct MemberRecord {
     pub dc: String,
 }
 
-/// A change of the number of copies of a keyspace.
+/// A change of the number of copies of a keyspace, or of its conflict mode to or from linearizable, or of both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resize {
     /// The keyspace.
@@ -29,6 +30,15 @@ pub struct Resize {
     pub other_replicas: u8,
     /// Whether new replicas copy the keyspace, and do not count yet.
     pub is_copying: bool,
+    /// The mode that the keyspace gets at the end. If only the mode changes, both numbers of copies are equal.
+    pub next_mode: Option<ConflictMode>,
+}
+
+impl Resize {
+    /// Whether the keyspace takes no requests now, because its mode is about to change.
+    pub fn is_pause(&self) -> bool {
+        self.next_mode.is_some() && !self.is_copying
+    }
 }
 
 /// A change for which nodes that already store data may have to copy further keys. The join of a new member is not one.
@@ -67,7 +77,7 @@ pub struct ClusterState {
     /// The other ring while partitions move to a new member, or from one that leaves: the next ring while their new replicas
     /// [copy](Self::is_copying) them, and the previous one afterwards, until the move is complete.
     pub other_ring: Option<Ring>,
-    /// The keyspace whose number of copies changes.
+    /// The keyspace whose number of copies or mode changes.
     pub resize: Option<Resize>,
 }
 
@@ -150,7 +160,13 @@ impl ClusterState {
     pub(crate) fn resizing(&self, keyspace: &KeyspaceDefinition) -> Option<(u8, u8)> {
         let resize = self.resize.filter(|resize| resize.keyspace == keyspace.id)?;
         let (now, other) = (keyspace.replicas, resize.other_replicas);
-        Some(if resize.is_copying { (now, other) } else { (other, now) })
+        (now != other).then_some(if resize.is_copying { (now, other) } else { (other, now) })
+    }
+
+    /// The mode that a keyspace has, or is getting.
+    pub fn next_mode(&self, keyspace: &KeyspaceDefinition) -> ConflictMode {
+        let resize = self.resize.filter(|resize| resize.keyspace == keyspace.id);
+        resize.and_then(|resize| resize.next_mode).unwrap_or(keyspace.mode)
     }
 
     /// Whether a keyspace has this number of copies, or is getting it.
@@ -180,11 +196,14 @@ impl ClusterState {
     /// under way, the result is empty or `None`. It is empty if `before` is `None`, or if the reshaping in the state `before`
     /// was completed. `None` means that the node may still lack writes of leaves that it gained earlier.
     pub fn gained_since(&self, before: Option<&ClusterState>, node: NodeId) -> Option<KeyspaceLeaves> {
+        let copies = |keyspace: &KeyspaceDefinition| (keyspace.id, keyspace.replicas);
         let has_ended = |before: &ClusterState| {
             let holds = match before.reshaping() {
                 Some(Reshaping::Leaves(_)) => before.ring == self.ring,
                 // The ring may have fewer places now, but the first ones of each row are the same.
-                Some(Reshaping::Resizes(_)) => before.keyspaces == self.keyspaces,
+                Some(Reshaping::Resizes(_)) => {
+                    before.keyspaces.iter().map(copies).eq(self.keyspaces.iter().map(copies))
+                }
                 None => false,
             };
             holds && !before.is_copying()

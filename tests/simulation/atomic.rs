@@ -1,6 +1,9 @@
 //! [`AtomicClients`]: the requests of clients in a linearizable keyspace, and their history.
 //!
 //! Clients read, write, and compare and set: one key, or several of one hash tag. Each value begins with a number of its own.
+//!
+//! If the keyspace has another mode at first, clients get and put single keys in it. Until the first atomic request has succeeded, their
+//! answers promise nothing: reads are left out, and writes count as unknown. Every later answer must be linearizable.
 
 use crate::history::{KeyIndex, OpId};
 use crate::random::Random;
@@ -10,7 +13,7 @@ use esker_cluster::consensus::Group;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Request, Response, Version};
 use esker_cluster::store::Change;
 use esker_tests::linearizability::{self, Call};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub(crate) const LINEARIZABLE: &str = "histories are linearizable";
@@ -30,6 +33,10 @@ pub(crate) struct AtomicClients {
     calls: BTreeMap<OpId, (Vec<KeyIndex>, Call)>,
     /// A value with a time to live may disappear at any time, but must not return.
     expiries: Vec<(Vec<KeyIndex>, Call)>,
+    /// The gets and puts among the calls.
+    plain: BTreeSet<OpId>,
+    /// Whether an atomic request has succeeded.
+    has_begun: bool,
     pub(crate) rejected: u64,
 }
 
@@ -78,13 +85,29 @@ impl AtomicClients {
         Operation::Atomic { keys, losses: random.below(3) as u8 }
     }
 
+    /// A get or a put, which every mode takes.
+    pub(crate) fn plain_operation(&self, op: OpId, key: KeyIndex, writes: bool) -> Operation {
+        let (value, key) =
+            (Slice::from((op * 100 + key as u64).to_le_bytes().to_vec()), self.keys[key].clone());
+        match writes {
+            true => Operation::Write { key, change: Change::Put { value, expires_at: None }, context: None },
+            false => Operation::Get { key, context: None },
+        }
+    }
+
     /// Records a request, with an unknown outcome for now.
     pub(crate) fn on_request(&mut self, op: OpId, request: &Request, now: Duration) {
         let named = match &request.operation {
             Operation::Atomic { keys, .. } => keys.clone(),
             Operation::Get { key, .. } => vec![AtomicKey::read(key.clone())],
+            Operation::Write { key, change, context: None } => {
+                vec![AtomicKey { key: key.clone(), condition: Condition::Any, change: Some(change.clone()) }]
+            }
             other => panic!("{other:?} is not recorded"),
         };
+        if !matches!(request.operation, Operation::Atomic { .. }) {
+            self.plain.insert(op);
+        }
         let (mut keys, mut call) =
             (Vec::new(), Call { began: now, ended: None, found: Vec::new(), wrote: Vec::new() });
         for AtomicKey { key, condition, change } in named {
@@ -106,7 +129,13 @@ impl AtomicClients {
     }
 
     pub(crate) fn on_response(&mut self, op: OpId, response: &Response, now: Duration) {
+        let is_answer = !matches!(response, Response::Rejected(_) | Response::Unknown { .. });
+        self.has_begun |= is_answer && !self.plain.contains(&op);
+        if is_answer && !self.has_begun {
+            return;
+        }
         let (keys, mut call) = self.calls.remove(&op).unwrap();
+        let is_plain = self.plain.contains(&op);
         let mut found = |key: KeyIndex, versions: &[Version]| {
             let held = versions.first().map(|version| (version.dot, number_of(&version.value)));
             self.hear(key, held);
@@ -119,7 +148,7 @@ impl AtomicClients {
                     keys.iter().zip(pairs).map(|(key, (_, versions))| found(*key, versions)).collect();
                 call.wrote.clear();
             }
-            Response::Written { context, .. } if keys.len() == 1 => {
+            Response::Written { context, .. } if keys.len() == 1 && !is_plain => {
                 self.hear(keys[0], context.clock().entries().first().copied().zip(call.wrote[0].1));
             }
             Response::Written { .. } | Response::Unknown { .. } => {}

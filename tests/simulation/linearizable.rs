@@ -7,22 +7,39 @@ use crate::{is_noticed_in, print, replay};
 use esker_cluster::Protection;
 use esker_cluster::causality::ConflictMode;
 
-const CHANGES: [Focus; 5] = [Focus::Growth, Focus::Moves, Focus::Leavers, Focus::Copies, Focus::GoneForGood];
+const CHANGES: [Focus; 6] =
+    [Focus::Growth, Focus::Moves, Focus::Leavers, Focus::Copies, Focus::GoneForGood, Focus::Operators];
 
 fn plan(seed: u64, focuses: &[Focus], unprotected: Option<Protection>) -> Plan {
     let plan = Plan::with(seed, focuses[seed as usize % focuses.len()], unprotected);
     Plan { mode: ConflictMode::Linearizable, chainers: 0, ..plan }
 }
 
+/// A plan in which the keyspace becomes linearizable while clients use it.
+fn plan_of_change(seed: u64, unprotected: Option<Protection>) -> Plan {
+    let focuses = [Focus::PartialWrites, Focus::Absence, Focus::Clocks, Focus::Moves, Focus::Everything];
+    let first_mode = [ConflictMode::Causal, ConflictMode::LastWriteWins][seed as usize % 2];
+    Plan { first_mode: Some(first_mode), ..plan(seed, &focuses, unprotected) }
+}
+
 #[test]
 fn histories_are_linearizable() {
     let focuses = [FOCUSES, &CHANGES].concat();
+    are_accepted(2 * focuses.len() as u64, |seed| plan(seed, &focuses, None));
+}
+
+#[test]
+fn a_keyspace_becomes_linearizable_while_it_is_used() {
+    are_accepted(10, |seed| plan_of_change(seed, None));
+}
+
+fn are_accepted(count: u64, plan: impl Fn(u64) -> Plan + Sync) {
     if let Some(seed) = from_environment("ESKER_SIM_SEED") {
-        return replay(plan(seed, &focuses, None));
+        return replay(plan(seed));
     }
-    let count = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(2 * focuses.len() as u64);
+    let count = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(count);
     let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
-    let report = run_many(first, count, |seed| plan(seed, &focuses, None));
+    let report = run_many(first, count, plan);
     print(&report);
     assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
     assert!(report.event_counts.acknowledged > 30 * count, "too few writes succeeded");
@@ -40,4 +57,14 @@ fn without_durable_votes_the_checker_fails() {
 #[test]
 fn without_promises_the_checker_fails() {
     is_noticed(1, Protection::Promises, &[Focus::PartialWrites]);
+}
+
+#[test]
+fn with_votes_on_an_old_epoch_the_checker_fails() {
+    is_noticed(1, Protection::VoteEpochs, &[Focus::Operators]);
+}
+
+#[test]
+fn without_a_pause_before_the_new_mode_the_checker_fails() {
+    is_noticed_in(1, Protection::ModePauses, &[LINEARIZABLE], plan_of_change);
 }

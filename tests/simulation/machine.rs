@@ -206,7 +206,7 @@ impl Machine {
         config.weight = self.plan.weight;
         config.replicas = plan.replicas;
         config.partitions = 16;
-        config.mode = plan.mode;
+        config.mode = plan.first_mode.unwrap_or(plan.mode);
         config.unprotected = plan.unprotected;
         self.trusts_itself = plan.unprotected == Some(Protection::Incarnations);
         let node = Node::new(config, store.identity(), state, hints, marks, random.next(), moment)

@@ -19,6 +19,7 @@ mod history;
 mod leavers;
 mod linearizable;
 mod machine;
+mod modes;
 mod network;
 mod operators;
 mod outage;

@@ -109,7 +109,7 @@ impl World {
         let (count, reached) = (self.plan.machines.len(), self.random.index(self.plan.machines.len()));
         (0..count).filter(|other| *other != reached).for_each(|other| self.network.cut(id, other));
         for number in 0..WAITING_REQUESTS {
-            let wanted = self.clients.next(number % self.clients.len(), wall_millis);
+            let wanted = self.next_operation(number % self.clients.len(), id, wall_millis);
             self.ask(None, wanted.op, wanted.key, id, wanted.request);
         }
         self.after(Duration::from_secs(2), ScheduledEvent::FaultEnd(FaultEnd::Twin(id)));

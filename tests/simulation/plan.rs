@@ -231,6 +231,8 @@ pub(crate) struct Plan {
     pub(crate) late: usize,
     pub(crate) replicas: u8,
     pub(crate) mode: ConflictMode,
+    /// The mode at first, if an operator asks for `mode` only while clients run.
+    pub(crate) first_mode: Option<ConflictMode>,
     pub(crate) network: NetworkPlan,
     pub(crate) clients: usize,
     pub(crate) hot_keys: usize,
@@ -354,6 +356,7 @@ impl Plan {
             } else {
                 ConflictMode::Causal
             },
+            first_mode: None,
             network,
             clients: 3 + random.index(4),
             hot_keys: if few_keys { 1 + random.index(2) } else { 1 + random.index(4) },

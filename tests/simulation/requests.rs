@@ -7,7 +7,7 @@ use crate::history::{
     Acknowledged, Clear, Found, KeyIndex, MachineId, OpId, Outcome, Read, Write, value_hash,
 };
 use crate::trace::short;
-use crate::workload::KEYSPACE;
+use crate::workload::{KEYSPACE, NextOperation};
 use crate::world::{ScheduledEvent, World};
 use esker::Durability;
 use esker_cluster::request::{Level, Operation, Request, Response};
@@ -63,13 +63,26 @@ impl World {
         }
         let machine = running[self.clients.prefers(client, running.len())];
         let wall_millis = self.machines[machine].moment(self.now).wall_millis;
+        let wanted = self.next_operation(client, machine, wall_millis);
+        self.ask(Some(client), wanted.op, wanted.key, machine, wanted.request);
+    }
+
+    /// The next operation of a client. It fits the mode that the machine knows, as the commands of a server do.
+    pub(crate) fn next_operation(
+        &mut self,
+        client: usize,
+        machine: MachineId,
+        wall_millis: u64,
+    ) -> NextOperation {
         let mut wanted = self.clients.next(client, wall_millis);
         if let Some(atomic) = &self.history.atomic {
             let writes = wanted.request.operation.is_write();
-            wanted.request.operation =
-                atomic.operation(wanted.op, wanted.key, writes, wall_millis, &mut self.random);
+            wanted.request.operation = match self.knows_planned_mode(machine) {
+                true => atomic.operation(wanted.op, wanted.key, writes, wall_millis, &mut self.random),
+                false => atomic.plain_operation(wanted.op, wanted.key, writes),
+            };
         }
-        self.ask(Some(client), wanted.op, wanted.key, machine, wanted.request);
+        wanted
     }
 
     /// Sends a request to a node.

@@ -116,6 +116,9 @@ impl World {
             }
             _ => {}
         }
+        if self.plan.first_mode.is_some() {
+            self.after(Duration::from_millis(300), ScheduledEvent::ChangeMode);
+        }
         self.after(Duration::from_millis(500), ScheduledEvent::Fault);
         self.after(Duration::from_secs(1), ScheduledEvent::Compact);
         let definitions = if self.plan.focus == Focus::Leaders { 30 } else { self.random.below(5) };
@@ -197,6 +200,7 @@ impl World {
             let must_change = world.plan.late > 0 || world.plan.focus.gives_keys_up();
             (!must_change || world.has_all_members())
                 && world.has_planned_copies()
+                && world.has_planned_mode()
                 && world.machines[..count].iter().all(|machine| machine.is_ready())
                 && (world.plan.focus != Focus::Operators || world.outage.is_none() && world.departures() == 0)
         });

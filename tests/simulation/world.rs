@@ -61,6 +61,8 @@ pub(crate) enum ScheduledEvent {
     Drain(MachineId),
     /// An operator changes the number of copies of each key.
     Resize,
+    /// An operator asks for the planned conflict mode.
+    ChangeMode,
     /// A machine is gone for good, and an operator removes it from the cluster.
     Lose,
     /// One of two operators does something.
@@ -236,6 +238,7 @@ impl World {
             ScheduledEvent::Start(machine) => self.start(machine),
             ScheduledEvent::Drain(machine) => self.drain(machine),
             ScheduledEvent::Resize => self.resize(),
+            ScheduledEvent::ChangeMode => self.change_mode(),
             ScheduledEvent::Lose => self.lose_for_good(),
             ScheduledEvent::Operate => self.operate(),
         }

@@ -516,7 +516,7 @@ const MAX_ANSWER_TIME: Duration = Duration::from_secs(120);
 const MAX_HEALING: usize = 64;
 
 /// The longest timeout that a client may choose.
-const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rejects invalid requests before anything is done.
 fn check(request: &Request, node_env: &NodeEnv<'_>) -> Result<(), Rejection> {

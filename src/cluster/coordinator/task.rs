@@ -50,7 +50,7 @@ impl Requester {
     }
 
     /// Whether the request may be forwarded. Only the node that the client asked forwards a request.
-    pub(super) fn is_client(&self) -> bool {
+    pub(crate) fn is_client(&self) -> bool {
         matches!(self, Requester::Client(_))
     }
 }

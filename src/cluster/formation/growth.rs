@@ -36,6 +36,7 @@ use super::{Formation, resizing};
 use crate::id::NodeId;
 use crate::ring::{Ring, RingMember};
 use crate::state::ClusterState;
+use crate::store::KeyspaceDefinition;
 
 impl Formation {
     /// Queues the change of the ring that is possible now. Drops queued changes whose conditions may not hold any more.
@@ -45,10 +46,15 @@ impl Formation {
         let is_current = |change: &StateChange| match change {
             StateChange::Join { .. } => known.may_grow,
             // The node that the operator asked repeats the request.
-            StateChange::ChangeKeyspace { name, replicas, .. } => {
-                let keyspace = state.keyspaces.iter().find(|keyspace| keyspace.name == *name);
-                let back = keyspace.zip(*replicas).is_some_and(|(k, replicas)| state.takes_back(k, replicas));
-                known.may_resize || back
+            StateChange::ChangeKeyspace { name, mode, replicas } => {
+                let takes_back = |keyspace: &KeyspaceDefinition| {
+                    mode.is_none_or(|mode| mode == keyspace.mode)
+                        && replicas.is_none_or(|replicas| {
+                            state.takes_back(keyspace, replicas) || state.is_resized(keyspace, replicas)
+                        })
+                };
+                known.may_resize
+                    || state.keyspaces.iter().find(|keyspace| keyspace.name == *name).is_some_and(takes_back)
             }
             StateChange::RemoveMember(node) if !state.can_remove(*node) && state.leaving() != Some(*node) => {
                 known.only_absent == Some(*node)

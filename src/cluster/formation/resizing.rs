@@ -12,12 +12,18 @@
 //! With fewer copies, the change begins in the second state. This is like a member that [leaves](super::shrinking), and safe for the same
 //! reasons. Until the end, an operator can take the change back by asking for the previous number.
 //!
-//! The conflict mode changes at once. Until all members know it, concurrent writes may be resolved by either mode.
+//! Between causal and last-write-wins, the conflict mode changes at once. Until all members know it, concurrent writes may be resolved by
+//! either mode.
+//!
+//! A change to or from linearizable takes the second state too, and the keyspace *pauses* in it: nodes hold its requests back. Each node
+//! compares its data only after its earlier requests have ended. So no request of the old mode overlaps one of the new mode, and the
+//! new mode begins on replicas that have every acknowledged write. Asking for the previous mode takes the change back.
 
 use super::state_change::OtherStates;
 use crate::causality::ConflictMode;
 use crate::ring::MAX_REPLICAS;
 use crate::state::{ClusterState, Resize};
+use crate::store::KeyspaceDefinition;
 
 /// A step of a change that has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +53,11 @@ impl Step {
                 format!("the new replicas of the keyspace `{name}` have copied it, and count from now on")
             }
             Step::End => {
-                let what = format!("the keyspace `{name}` has {} copies of each key", keyspace.replicas);
+                let mut what = format!("the keyspace `{name}` has {} copies of each key", keyspace.replicas);
+                if let Some(mode) = resize.next_mode {
+                    keyspace.mode = mode;
+                    what += ", and resolves concurrent writes by another rule from now on";
+                }
                 end(&mut state)?;
                 what
             }
@@ -66,18 +76,48 @@ pub(super) fn change(
 ) -> Option<(ClusterState, String)> {
     let at = state.keyspaces.iter().position(|keyspace| keyspace.name == name)?;
     let is_blocked = |replicas| !state.can_resize(&state.keyspaces[at], replicas);
-    if replicas.is_some_and(is_blocked) {
+    let is_other_change =
+        state.is_changing() && state.resize.is_none_or(|resize| resize.keyspace != state.keyspaces[at].id);
+    if replicas.is_some_and(is_blocked)
+        || is_other_change && mode.is_some_and(|mode| needs_pause(&state, at, mode))
+    {
         return None;
     }
     let mut said = Vec::new();
-    if let Some(mode) = mode.filter(|mode| *mode != state.keyspaces[at].mode) {
-        state.keyspaces[at].mode = mode;
-        said.push(format!("the keyspace `{name}` resolves concurrent writes by another rule from now on"));
-    }
     if let Some(replicas) = replicas {
         said.extend(set_replicas(&mut state, at, replicas.clamp(1, MAX_REPLICAS as u8)));
     }
+    if let Some(mode) = mode.filter(|mode| *mode != state.next_mode(&state.keyspaces[at])) {
+        said.push(set_mode(&mut state, at, mode));
+    }
     (!said.is_empty()).then(|| (state, said.join("; ")))
+}
+
+/// Whether the keyspace at this index must pause before it gets this mode.
+fn needs_pause(state: &ClusterState, at: usize, mode: ConflictMode) -> bool {
+    let [is, will_be] = [state.keyspaces[at].mode, mode].map(|mode| mode == ConflictMode::Linearizable);
+    is != will_be && state.ring.is_some() && state.members.len() > 1
+}
+
+/// Changes the mode of the keyspace at this index, begins to change it, or takes such a change back.
+fn set_mode(state: &mut ClusterState, at: usize, mode: ConflictMode) -> String {
+    let KeyspaceDefinition { id, name, mode: before, replicas } = state.keyspaces[at].clone();
+    if needs_pause(state, at, mode) {
+        let same_copies =
+            Resize { keyspace: id, other_replicas: replicas, is_copying: false, next_mode: None };
+        state.resize.get_or_insert(same_copies).next_mode = Some(mode);
+        return format!(
+            "the keyspace `{name}` gets another conflict mode once its replicas have compared it"
+        );
+    }
+    state.keyspaces[at].mode = mode;
+    if let Some(resize) = state.resize.take_if(|resize| resize.keyspace == id) {
+        state.resize = (resize.other_replicas != replicas).then_some(Resize { next_mode: None, ..resize });
+    }
+    match mode == before {
+        true => format!("the keyspace `{name}` keeps its conflict mode"),
+        false => format!("the keyspace `{name}` resolves concurrent writes by another rule from now on"),
+    }
 }
 
 /// Begins to change the number of copies of the keyspace at this index, or takes such a change back.
@@ -107,7 +147,7 @@ fn set_replicas(state: &mut ClusterState, at: usize, replicas: u8) -> Option<Str
         keyspace.replicas = replicas;
     }
     let other_replicas = if is_copying { replicas } else { before };
-    state.resize = Some(Resize { keyspace: id, other_replicas, is_copying });
+    state.resize = Some(Resize { keyspace: id, other_replicas, is_copying, next_mode: None });
     fit_ring(state, state.replicas.max(replicas)).map(|()| what)
 }
 
@@ -135,7 +175,7 @@ mod tests {
     use super::*;
     use crate::id::NodeId;
     use crate::ring::Partition;
-    use crate::store::{KeyspaceDefinition, KeyspaceId, LEAVES};
+    use crate::store::{KeyspaceId, LEAVES};
 
     fn known() -> OtherStates {
         OtherStates { may_resize: true, has_moved: true, ..OtherStates::default() }
@@ -205,6 +245,35 @@ mod tests {
         assert_eq!((ended.replicas, ended.keyspaces[0].replicas), (2, 1), "the other one has two");
         assert_eq!(rows(&ended, 1), rows(&before, 1));
         assert!(rows(&ended, 0).iter().zip(rows(&before, 0)).all(|(now, then)| now[..] == then[..1]));
+    }
+
+    #[test]
+    fn a_keyspace_pauses_before_it_becomes_linearizable() {
+        let ask = |state: &ClusterState, mode, replicas| {
+            change(state.clone(), "default", Some(mode), replicas).map(|(state, _)| state)
+        };
+        let (before, mode) = (two_keyspaces(), ConflictMode::Linearizable);
+        let paused = ask(&before, mode, None).unwrap();
+        assert!(paused.resize.unwrap().is_pause() && paused.keyspaces == before.keyspaces);
+        assert_eq!(ask(&paused, mode, Some(3)), None, "it is asked again");
+        assert_eq!(ask(&paused, ConflictMode::Causal, None), Some(before.clone()), "it is taken back");
+        assert!(change(paused.clone(), "other", Some(mode), None).is_none(), "one change at a time");
+        let ended = end(paused);
+        assert!(ended.keyspaces[0].mode == mode && !ended.is_changing());
+        assert!(ask(&ended, ConflictMode::Causal, None).unwrap().resize.unwrap().is_pause());
+
+        // The keyspace is in use while new replicas copy it.
+        let copying = ask(&before, mode, Some(5)).unwrap();
+        assert!(!copying.resize.unwrap().is_pause());
+        let (moved, _) = Step::Move.apply(copying).unwrap();
+        assert!(moved.resize.unwrap().is_pause());
+        let ended = end(moved.clone());
+        assert_eq!((ended.keyspaces[0].mode, ended.keyspaces[0].replicas), (mode, 5));
+        assert_eq!(ended.gained_since(Some(&moved), NodeId(2)), Some(Default::default()));
+
+        for unshared in [state(1), ClusterState { ring: None, ..before }] {
+            assert_eq!(ask(&unshared, mode, None).unwrap().keyspaces[0].mode, mode);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! `formation/growth.rs` and `formation/shrinking.rs`.
 //!
 //! - A node that leaves its cluster creates no more versions, and compares its data. Then it announces that it is drained.
-//! - While partitions move or the number of copies of a keyspace changes, every member compares its data, once all members know
+//! - While partitions move or the number of copies or the mode of a keyspace changes, every member compares its data, once all members know
 //!   of the change.
 
 use super::Node;
@@ -27,7 +27,10 @@ impl Node {
     /// Begins a comparison if one is needed. Begins another one if members came, went or changed since, or could not be compared.
     pub(super) fn tick_full_comparison(&mut self, now: Moment) {
         // A comparison waits until all members know of a move. From then on, every write needs enough replicas of both rings.
-        if !self.view.is_agreed || !(self.retires || self.view.is_moving()) {
+        // Before the mode changes, it must also find the last writes that this node coordinated.
+        let is_pause = self.view.resize.is_some_and(|resize| resize.is_pause());
+        let waits = !self.view.is_agreed || is_pause && !self.coordinator.has_ended(self.last_old_task);
+        if waits || !(self.retires || self.view.is_moving()) {
             self.full_comparison = None;
             return;
         }

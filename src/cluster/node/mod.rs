@@ -46,7 +46,7 @@ use leaders::Leaders;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// A request that waits for the ring to be sealed.
+/// A request that waits for the ring to be sealed, or for the new mode of its keyspace.
 #[derive(Debug)]
 struct QueuedRequest {
     requester: Requester,

@@ -1,13 +1,18 @@
-//! How a node begins requests: it coordinates them, or queues them until the ring is sealed.
+//! How a node begins requests: it coordinates them, or queues them until the ring is sealed or their keyspace has its new mode.
 
 use super::{Node, QueuedRequest, node_env, outbox};
 use crate::causality::Context;
-use crate::coordinator::{NodeEnv, Requester};
+use crate::config::protected;
+use crate::coordinator::{MAX_TIMEOUT, NodeEnv, Requester};
 use crate::event::{Effect, Moment};
 use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::request::{Operation, Rejection, Request, Response, majority};
+use crate::store::KeyspaceId;
 use std::time::Duration;
+
+const PAUSED: &str = "the keyspace is getting another conflict mode, and takes no requests until all nodes have compared it: try \
+                      again, or see `esker cluster status`";
 
 impl Node {
     pub(super) fn request(
@@ -23,6 +28,9 @@ impl Node {
             let response = Response::Rejected(Rejection::NotReady(why.to_owned()));
             requester.answer(response, &mut outbox!(self, now, effects));
             return;
+        }
+        if self.is_paused(request.keyspace) {
+            return self.hold(now, requester, request, effects);
         }
         if self.formation.is_open() {
             let mut out = outbox!(self, now, effects);
@@ -53,6 +61,25 @@ impl Node {
         self.queued.push_back(QueuedRequest { requester, request, until, probe: self.probe });
     }
 
+    fn is_paused(&self, keyspace: KeyspaceId) -> bool {
+        self.view.resize.is_some_and(|resize| resize.keyspace == keyspace && resize.is_pause())
+            && protected!(self.config, ModePauses)
+    }
+
+    /// Queues a request until the pause of its keyspace ends. A forwarded request is rejected: its sender waits for the answer, and
+    /// the pause waits for the sender.
+    fn hold(&mut self, now: Moment, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
+        let rejection = if !requester.is_client() || request.timeout.is_zero() {
+            Rejection::NotReady(PAUSED.to_owned())
+        } else if self.queued.len() >= self.config.max_requests {
+            Rejection::Overloaded
+        } else {
+            let until = now.monotonic + request.timeout.min(MAX_TIMEOUT);
+            return self.queued.push_back(QueuedRequest { requester, request, until, probe: self.probe });
+        };
+        requester.answer(Response::Rejected(rejection), &mut outbox!(self, now, effects));
+    }
+
     /// Begins queued requests once a majority has the sealed ring. Until then, answers reads if a majority knows no sealed ring,
     /// and rejects requests whose time is over.
     pub(super) fn tick_queued(&mut self, now: Moment, effects: &mut Vec<Effect>) {
@@ -62,7 +89,12 @@ impl Node {
         if self.formation.is_open() {
             for QueuedRequest { requester, mut request, until, .. } in std::mem::take(&mut self.queued) {
                 // The client has waited already, so only the rest of its timeout is left.
-                request.timeout = until.saturating_sub(now.monotonic).max(Duration::from_millis(1));
+                request.timeout = until.saturating_sub(now.monotonic);
+                if self.is_paused(request.keyspace) {
+                    self.hold(now, requester, request, effects);
+                    continue;
+                }
+                request.timeout = request.timeout.max(Duration::from_millis(1));
                 let mut out = outbox!(self, now, effects);
                 self.coordinator.request(requester, request, &mut node_env!(self), &mut out);
             }

@@ -60,7 +60,8 @@ impl Wanted {
             self.replicas.is_none_or(|replicas| replicas == keyspace.replicas && !resizes)
         };
         self.definition(state).is_some_and(|keyspace| {
-            has_copies(keyspace) && self.mode.is_none_or(|mode| mode == keyspace.mode)
+            has_copies(keyspace)
+                && self.mode.is_none_or(|mode| mode == keyspace.mode && mode == state.next_mode(keyspace))
         })
     }
 
@@ -68,7 +69,7 @@ impl Wanted {
     fn has_begun(&self, state: &ClusterState) -> bool {
         self.definition(state).is_some_and(|keyspace| {
             self.replicas.is_none_or(|replicas| state.is_resized(keyspace, replicas))
-                && self.mode.is_none_or(|mode| mode == keyspace.mode)
+                && self.mode.is_none_or(|mode| mode == state.next_mode(keyspace))
         })
     }
 }

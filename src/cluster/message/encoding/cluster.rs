@@ -37,6 +37,8 @@ const LINEARIZABLE: u8 = 2;
 
 /// Added to the number of rings if the number of copies of a keyspace changes.
 const RESIZE: u8 = 4;
+/// Added too if the mode of that keyspace changes.
+const NEXT_MODE: u8 = 8;
 
 const DEFINE_KEYSPACE: u8 = 0;
 const FORGET: u8 = 1;
@@ -89,12 +91,14 @@ pub(super) fn put_state(w: &mut Writer<'_>, state: &ClusterState) {
         w.u8(definition.replicas);
     });
     let rings: Vec<&Ring> = state.ring.iter().chain(&state.other_ring).collect();
-    w.u8(rings.len() as u8 | if state.resize.is_some() { RESIZE } else { 0 });
+    let parts = |resize: Resize| if resize.next_mode.is_some() { RESIZE | NEXT_MODE } else { RESIZE };
+    w.u8(rings.len() as u8 | state.resize.map_or(0, parts));
     rings.into_iter().for_each(|ring| w.blob(|out| ring.encode(out)));
     if let Some(resize) = state.resize {
         put_keyspace(w, resize.keyspace);
         w.u8(resize.other_replicas);
         w.flag(resize.is_copying);
+        resize.next_mode.into_iter().for_each(|mode| put_mode(w, mode));
     }
 }
 
@@ -113,7 +117,7 @@ pub(super) fn state(r: &mut Reader<'_>) -> Read<ClusterState> {
     };
     // The first release knows one ring at most. More is sent only to nodes that know of it.
     let parts = r.u8()?;
-    match parts & !RESIZE {
+    match if parts & RESIZE == 0 { parts } else { parts & !(RESIZE | NEXT_MODE) } {
         0 => {}
         1 => state.ring = Some(ring(r)?),
         2 => (state.ring, state.other_ring) = (Some(ring(r)?), Some(ring(r)?)),
@@ -121,7 +125,8 @@ pub(super) fn state(r: &mut Reader<'_>) -> Read<ClusterState> {
     }
     if parts & RESIZE != 0 {
         let (keyspace, other_replicas, is_copying) = (keyspace(r)?, r.u8()?, r.flag()?);
-        state.resize = Some(Resize { keyspace, other_replicas, is_copying });
+        let next_mode = (parts & NEXT_MODE != 0).then(|| mode(r)).transpose()?;
+        state.resize = Some(Resize { keyspace, other_replicas, is_copying, next_mode });
     }
     if !state.members.is_sorted_by(|a, b| a.id < b.id) {
         return r.wrong("the members of a cluster are not in order");

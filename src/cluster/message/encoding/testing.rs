@@ -484,6 +484,7 @@ impl Maker {
             keyspace,
             other_replicas: self.small() as u8,
             is_copying: self.yes(),
+            next_mode: self.yes().then_some(ConflictMode::Linearizable),
         });
         ClusterState {
             cluster: self.wide(),

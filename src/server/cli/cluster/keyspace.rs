@@ -8,8 +8,10 @@ use serde_json::Value;
 
 /// Change the number of copies of a replicated keyspace, or how it resolves concurrent writes. Without options, show both.
 ///
-/// The keyspace is in use meanwhile. New copies are made while all nodes are up. To take a change back before it is done, ask for the
-/// previous number. If the command is interrupted, the change continues.
+/// The keyspace is in use meanwhile, but its requests wait for some seconds if it becomes linearizable or stops being so. A change
+/// continues only while all nodes are up. To take it back before it is done, ask for the previous number or mode.
+///
+/// If the command is interrupted, the change continues.
 #[derive(Args, Debug)]
 pub(crate) struct Keyspace {
     /// The keyspace.
