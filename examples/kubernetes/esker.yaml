@@ -83,14 +83,15 @@ spec:
             preStop:
               exec:
                 # A restart only stops the node. If the StatefulSet has fewer replicas now, the pod goes for good: the node first
-                # leaves the cluster. At 0 replicas, all nodes only stop.
+                # leaves the cluster. At 0 replicas, all nodes only stop. Kubernetes removes the pod even if the node
+                # refuses to leave, so the node must accept fewer copies.
                 command:
                   - /bin/sh
                   - -c
                   - |
                     replicas=$(kubectl get statefulset esker --subresource=scale --request-timeout=10s --output='jsonpath={.spec.replicas}') || exit 0
                     if [ "$replicas" -gt 0 ] && [ "${POD_NAME##*-}" -ge "$replicas" ]; then
-                      until esker cluster drain; do sleep 5; done
+                      until esker cluster drain --allow-fewer-copies; do sleep 5; done
                     fi
           resources:
             requests: {cpu: 500m, memory: 1Gi}

@@ -78,6 +78,9 @@ pub enum Event {
     Repair(Option<KeyspaceId>),
     /// An operator asks this node to leave the cluster. It first gives its data to the others.
     Drain,
+    /// Like [`Drain`](Self::Drain), but the node stays if its departure [would cost copies](crate::ClusterState::loses_copies_with).
+    /// It checks that again while it waits for its turn, because others may leave first.
+    DrainKeepingCopies,
     /// An operator accepts losses: data that a rebuild cannot find on other nodes, and [promises](crate::formation::Promise) of
     /// this node that only members that are down remember.
     AcceptLoss,

@@ -146,6 +146,13 @@ impl ClusterState {
         self.ring.is_none() || self.is_new(node)
     }
 
+    /// Whether keys would have fewer copies than [`replicas`](Self::replicas) without this member. A member that is leaving does
+    /// not count, and one that is joining does.
+    pub fn loses_copies_with(&self, node: NodeId) -> bool {
+        let others = self.members.iter().filter(|member| member.id != node && member.weight > 0);
+        self.is_member(node) && !self.can_remove(node) && others.count() < usize::from(self.replicas)
+    }
+
     /// Whether a further member takes partitions from others, instead of becoming a replica of every one.
     pub fn moves_partitions(&self) -> bool {
         self.ring.as_ref().is_some_and(|ring| ring.members().len() >= usize::from(self.replicas))

@@ -32,6 +32,14 @@ impl Node {
             (true, false) => self.draining && !is_member,
             (false, false) => self.draining,
         };
+        self.stay_if_needed();
+    }
+
+    /// Gives up a departure that has not begun, if it would cost copies and the operator did not allow that.
+    pub(super) fn stay_if_needed(&mut self) {
+        let me = self.identity.node;
+        let is_needed = |state: &ClusterState| state.leaving() != Some(me) && state.loses_copies_with(me);
+        self.draining &= self.may_lose_copies || !self.formation.state().is_some_and(is_needed);
     }
 
     /// Whether the release of all other members lets the number of copies of a keyspace change.

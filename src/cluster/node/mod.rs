@@ -107,6 +107,8 @@ pub struct Node {
     leaving: bool,
     /// Set if an operator wants the node to leave the cluster.
     draining: bool,
+    /// Whether the operator allows that keys have fewer copies afterwards.
+    may_lose_copies: bool,
     /// Whether the node creates no new versions, because it is leaving the cluster. The replicas that stay create them.
     retires: bool,
     /// The change of the ring, or of a number of copies, for which this node has copied all data that it gains.
@@ -220,6 +222,7 @@ impl Node {
             local: VecDeque::new(),
             leaving: false,
             draining: false,
+            may_lose_copies: false,
             retires: false,
             has_copied: None,
             last_old_task: 0,
@@ -275,8 +278,10 @@ impl Node {
     }
 
     /// Begins to leave the cluster. A member that can be taken out at once asks for that.
-    fn drain(&mut self) {
+    fn drain(&mut self, may_lose_copies: bool) {
+        self.may_lose_copies = may_lose_copies || self.draining && self.may_lose_copies;
         self.draining = true;
+        self.stay_if_needed();
         let me = self.identity.node;
         if self.formation.state().is_some_and(|state| state.can_remove(me)) {
             self.local.push_back(Message::Wanted(WantedChange::Forget(me)));
@@ -317,7 +322,8 @@ impl Node {
                 }
             }
             Event::Repair(keyspace) => self.anti_entropy.repair(keyspace),
-            Event::Drain => self.drain(),
+            Event::Drain => self.drain(true),
+            Event::DrainKeepingCopies => self.drain(false),
             Event::AcceptLoss => {
                 self.formation.accept_loss();
                 if let Some(rebuild) = &mut self.rebuild {

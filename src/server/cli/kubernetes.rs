@@ -173,7 +173,7 @@ fn only_a_pod_that_goes_for_good_leaves_the_cluster() {
         let (asked, done) = stop(pod, Some(replicas));
         assert!(asked.starts_with("get statefulset esker --subresource=scale "), "{asked}");
         let attempts: Vec<&str> = done.lines().collect();
-        assert_eq!(attempts, ["cluster drain"; 2], "{pod} of {replicas}");
+        assert_eq!(attempts, ["cluster drain --allow-fewer-copies"; 2], "{pod} of {replicas}");
         let words = "esker".split(' ').chain(attempts[0].split(' '));
         assert!(matches!(parse(words.map(OsString::from)).unwrap().command, Command::Cluster(_)));
     }

@@ -1,20 +1,28 @@
 //! `POST /drain` makes this node leave its cluster, after it has given its data to the others. `GET` returns the progress.
+//!
+//! The node stays if keys would have fewer copies than `replicas`, unless the query has `allow_fewer_copies=true`.
 
 use super::command::{Caller, Refused, check_operator, progress};
+use super::operator::parameter;
 use crate::server::Server;
 use axum::extract::State;
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 use esker_cluster::store::is_internal;
 use esker_cluster::{ClusterState, Event, NodeId};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-pub(super) async fn drain(State(server): State<Arc<Server>>, method: Method, caller: Caller) -> Response {
-    progress(answer(&server, method == Method::POST, &caller).await)
+pub(super) async fn drain(
+    State(server): State<Arc<Server>>,
+    method: Method,
+    uri: Uri,
+    caller: Caller,
+) -> Response {
+    progress(answer(&server, method == Method::POST, uri.query().unwrap_or_default(), &caller).await)
 }
 
-async fn answer(server: &Server, begins: bool, caller: &Caller) -> Result<Value, Refused> {
+async fn answer(server: &Server, begins: bool, query: &str, caller: &Caller) -> Result<Value, Refused> {
     check_operator(&server.access, caller)?;
     let conflict = |why: &str| (StatusCode::CONFLICT, why.to_owned());
     let stopped = (StatusCode::SERVICE_UNAVAILABLE, "the node is stopped".to_owned());
@@ -27,12 +35,31 @@ async fn answer(server: &Server, begins: bool, caller: &Caller) -> Result<Value,
     }
     must_stay(server, &state, id).map_or(Ok(()), |why| Err((StatusCode::CONFLICT, why)))?;
     let is_leaving = status.draining || state.leaving() == Some(id);
+    if let Some(why) = too_few_copies(&state, id, query).filter(|_| !is_leaving) {
+        return Err((StatusCode::CONFLICT, why));
+    }
     // A member without data repeats its request at each call, until the cluster has removed it.
     if begins || status.draining && state.can_remove(id) {
-        server.node.tell(Event::Drain);
+        server.node.tell(if allows_fewer_copies(query) { Event::Drain } else { Event::DrainKeepingCopies });
     }
     let state = if begins || is_leaving { "running" } else { "none" };
     Ok(json!({ "state": state, "progress": status.progress() }))
+}
+
+fn allows_fewer_copies(query: &str) -> bool {
+    parameter(query, "allow_fewer_copies") == "true"
+}
+
+/// The refusal of a departure that would cost copies, unless the query allows that.
+pub(super) fn too_few_copies(state: &ClusterState, id: NodeId, query: &str) -> Option<String> {
+    let keyspace = state.keyspaces.iter().max_by_key(|keyspace| keyspace.replicas)?;
+    (state.loses_copies_with(id) && !allows_fewer_copies(query)).then(|| {
+        format!(
+            "the node stays: without it, too few nodes are left for {} copies of each key. Add a node first, lower the number with \
+             `esker cluster keyspace {} --replicas N`, or pass --allow-fewer-copies (HTTP: allow_fewer_copies=true)",
+            state.replicas, keyspace.name
+        )
+    })
 }
 
 /// A plain keyspace with pairs. No other node has them.

@@ -1,10 +1,10 @@
 //! `GET /plan` describes a change of the cluster before it is made, and changes nothing:
-//! - `?change=drain`: this node leaves.
+//! - `?change=drain`: this node leaves. `&allow_fewer_copies=true` is as for `/drain`.
 //! - `?change=replace&node=ID`: a new node takes the place of a member that is down.
 //! - `?change=join`: a new node joins. `&weight=N`, `&zone=NAME` and `&dc=NAME` are its options.
 
 use super::command::{Refused, progress};
-use super::drain::must_stay;
+use super::drain::{must_stay, too_few_copies};
 use super::operator::{is_needed, member_of, parameter, status};
 use crate::config::Config;
 use crate::server::Server;
@@ -26,7 +26,7 @@ async fn answer(server: &Server, query: &str) -> Result<Value, Refused> {
     let (status, state) = (status(server).await?, server.node.cluster_state());
     let missing = || (StatusCode::CONFLICT, "the node is of no cluster yet".to_owned());
     let state = state.ok_or_else(missing)?;
-    if let Some(reason) = obstacle(server, &status, &state, &proposal) {
+    if let Some(reason) = obstacle(server, &status, &state, &proposal, query) {
         return Ok(json!({ "can_begin": false, "reason": reason }));
     }
     let (store, of, me) = (server.node.store().clone(), state.clone(), status.id);
@@ -65,6 +65,7 @@ fn obstacle(
     status: &NodeStatus,
     state: &ClusterState,
     proposal: &Proposal,
+    query: &str,
 ) -> Option<String> {
     if state.members.iter().all(|member| member.id != status.id) {
         return Some("this node has left the cluster: ask another one".to_owned());
@@ -73,7 +74,10 @@ fn obstacle(
         Proposal::Leave(node) => {
             let leaves = status.draining && status.ring_change.is_none();
             let is_leaving = || leaves.then(|| "this node is leaving already".to_owned());
-            must_stay(server, state, *node).or_else(is_leaving).or_else(|| status.may_change_members().err())
+            must_stay(server, state, *node)
+                .or_else(is_leaving)
+                .or_else(|| status.may_change_members().err())
+                .or_else(|| too_few_copies(state, *node, query))
         }
         Proposal::Join { .. } => status.may_change_members().err(),
         Proposal::Replace(node) => {

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 /// Make a node leave its cluster. Stop it afterwards. Without its id, the node that is asked leaves.
 ///
-/// The others first get what they lack. This continues only while all nodes are up. If fewer nodes are left than `replicas`, each key has
-/// fewer copies.
+/// The others first get what they lack. This continues only while all nodes are up. The node stays if fewer nodes would be left than
+/// `replicas`.
 ///
 /// If the command is interrupted, the node continues to leave. If the cluster has more than `replicas` nodes, it does so even after a
 /// restart, until `esker cluster forget` lets it stay. Otherwise a restart lets it stay.
@@ -24,21 +24,25 @@ pub(crate) struct Drain {
     /// Change nothing. Show what the other nodes would copy, and how long that would take.
     #[arg(long)]
     dry_run: bool,
+    /// Leave even if fewer nodes are left than `replicas`. Each key then has fewer copies.
+    #[arg(long)]
+    allow_fewer_copies: bool,
 }
 
 impl Drain {
     pub(crate) fn run(&self) -> RunResult {
         let leaver = self.node.as_ref().map(|id| self.at.of_member(id)).transpose()?;
         let at = leaver.as_ref().unwrap_or(&self.at);
+        let options = format!("allow_fewer_copies={}", self.allow_fewer_copies);
         if self.dry_run {
-            return plan::show(at, "change=drain");
+            return plan::show(at, &format!("change=drain&{options}"));
         }
         let is = |document: &Value, state: &str| document.get("state").and_then(Value::as_str) == Some(state);
         let message = |document: &Value| {
             let progress = document.get("progress").and_then(Value::as_str);
             is(document, "running").then(|| progress.unwrap_or("the others get its data").to_owned())
         };
-        let document = at.follow("/drain", &self.user, "draining", message)?;
+        let document = at.follow(&format!("/drain?{options}"), &self.user, "draining", message)?;
         if is(&document, "done") {
             print_line("the node has left the cluster: stop it, and remove its directory")?;
             let number = |name| document.get(name).and_then(Value::as_u64);

@@ -214,6 +214,11 @@ pub(super) fn drain(node: &Process) -> Output {
     drain_at(node.settings.addresses.http)
 }
 
+/// Drains a node of a cluster that has no more nodes than copies.
+pub(super) fn drain_a_copy(node: &Process) -> Output {
+    esker_cluster(node.settings.addresses.http, &["drain", "--allow-fewer-copies"])
+}
+
 pub(super) fn drain_at(http: SocketAddr) -> Output {
     esker_cluster(http, &["drain"])
 }
@@ -239,7 +244,7 @@ fn a_cluster_shrinks_to_its_first_node_while_it_is_written_to() {
     for left in (1..3).rev() {
         let leaver = cluster.nodes.pop().unwrap();
         while_writing(&cluster.nodes[0], &mut written, || {
-            let drained = drain(&leaver);
+            let drained = drain_a_copy(&leaver);
             assert!(drained.status.success(), "{drained:?}");
         });
         assert!(leaver.say("GET missed-0").unwrap().text().contains("has left the cluster"));

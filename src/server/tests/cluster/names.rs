@@ -34,7 +34,7 @@ fn shrinks(mut cluster: Cluster, host: &str) {
     for node in &cluster.nodes {
         assert!(status.contains(&format!("{host}:{}", node.settings.addresses.peer.port())), "{status}");
     }
-    let drained = esker_cluster(at, &["drain", &own_id(&cluster.nodes[0])]);
+    let drained = esker_cluster(at, &["drain", "--allow-fewer-copies", &own_id(&cluster.nodes[0])]);
     assert!(drained.status.success(), "{drained:?}");
     cluster.nodes[0].kill();
     cluster.nodes[1]

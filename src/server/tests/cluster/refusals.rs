@@ -1,7 +1,7 @@
 //! Changes of a cluster that would lose data are refused with a sentence, and do no harm.
 
 use super::cluster::{Cluster, esker_cluster, http, info};
-use super::growing::{dry_run, own_id, text};
+use super::growing::{drain_at, dry_run, own_id, text};
 use super::process::Process;
 use super::repair::own_keys;
 
@@ -61,10 +61,33 @@ fn the_only_copy_of_a_key_is_not_given_up() {
 }
 
 #[test]
-fn a_plan_says_that_it_leaves_fewer_copies_than_wanted() {
+fn a_drain_that_leaves_too_few_copies_needs_a_flag_or_fewer_replicas() {
     let mut cluster = with_keys(2, &[]);
     cluster.nodes[1].until("have a plan", |node| {
-        text(&dry_run(node, &["drain"]).stdout).contains("each key is on 1 of 3 nodes then: add 2")
+        let plan = dry_run(node, &["drain", "--allow-fewer-copies"]);
+        text(&plan.stdout).contains("each key is on 1 of 3 nodes then: add 2")
     });
+    let leaver = &cluster.nodes[1];
+    assert_eq!(dry_run(leaver, &["drain"]).status.code(), Some(1));
+    is_refused(leaver, &["drain"], "too few nodes are left for 3 copies");
     assert_eq!(info(&cluster.nodes[0], "cluster_known_nodes").as_deref(), Some("2"));
+    for command in [&["keyspace", "default", "--replicas", "1"][..], &["drain"]] {
+        let output = esker_cluster(leaver.settings.addresses.http, command);
+        assert!(output.status.success(), "{output:?}");
+    }
+    cluster.nodes[1].kill();
+    cluster.nodes[0].until("be alone", |node| info(node, "cluster_known_nodes").as_deref() == Some("1"));
+    assert_eq!(own_keys(&cluster.nodes[0], KEYS), KEYS);
+}
+
+#[test]
+fn of_two_drains_at_once_only_one_finds_enough_nodes() {
+    let cluster = with_keys(3, &["--replicas=2"]);
+    let start = |node: &Process| {
+        let http = node.settings.addresses.http;
+        std::thread::spawn(move || drain_at(http))
+    };
+    let mut outputs = [&cluster.nodes[1], &cluster.nodes[2]].map(start).map(|drain| drain.join().unwrap());
+    outputs.sort_by_key(|output| output.status.code());
+    assert!(outputs[0].status.success() && text(&outputs[1].stderr).contains("too few nodes"), "{outputs:?}");
 }

@@ -1,7 +1,7 @@
 //! Tests in which the first node is replaced after it was lost, or leaves the cluster.
 
 use super::cluster::{Cluster, esker_cluster, http, info};
-use super::growing::{drain, dry_run, joins, own_id, text, while_writing};
+use super::growing::{drain_a_copy, dry_run, joins, own_id, text, while_writing};
 use super::process::Process;
 use super::repair::own_keys;
 use std::process::Output;
@@ -58,7 +58,7 @@ fn the_first_node_leaves_while_the_cluster_is_written_to() {
     let mut cluster = Cluster::start(3);
     let mut written = 0;
     while_writing(&cluster.nodes[1], &mut written, || {
-        let drained = drain(&cluster.nodes[0]);
+        let drained = drain_a_copy(&cluster.nodes[0]);
         assert!(drained.status.success(), "{drained:?}");
     });
     cluster.nodes[0].kill();

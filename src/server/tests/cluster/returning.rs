@@ -1,7 +1,7 @@
 //! Tests of nodes that leave their cluster, and return with their old directory.
 
 use super::cluster::{Cluster, info};
-use super::growing::{drain, wait_until_grown};
+use super::growing::{drain, drain_a_copy, wait_until_grown};
 use super::process::Process;
 
 #[test]
@@ -11,7 +11,7 @@ fn a_node_that_left_joins_again() {
         assert_eq!(cluster.nodes[0].say(&format!("SET key-{n} old-value")).unwrap().text(), "OK");
     }
     let leaver = cluster.nodes.pop().unwrap();
-    let drained = drain(&leaver);
+    let drained = drain_a_copy(&leaver);
     assert!(drained.status.success(), "{drained:?}");
     let settings = leaver.settings.clone();
     drop(leaver);
