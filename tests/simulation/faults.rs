@@ -210,7 +210,7 @@ impl World {
         }
     }
 
-    fn network_fault(&mut self, kind: FaultKind, target: MachineId) {
+    pub(crate) fn network_fault(&mut self, kind: FaultKind, target: MachineId) {
         let count = self.machines.len();
         let other = (target + 1 + self.random.index(count - 1)) % count;
         let while_ = self.short_while();

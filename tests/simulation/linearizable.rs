@@ -1,7 +1,7 @@
 //! Tests of linearizable keyspaces, with all kinds of faults and changes of the ring.
 
 use crate::atomic::LINEARIZABLE;
-use crate::plan::{FOCUSES, Focus, Plan};
+use crate::plan::{FOCUSES, Focus, NetworkPlan, Plan};
 use crate::seeds::{from_environment, run_many};
 use crate::{is_noticed_in, print, replay};
 use esker_cluster::Protection;
@@ -19,7 +19,10 @@ fn plan(seed: u64, focuses: &[Focus], unprotected: Option<Protection>) -> Plan {
 fn plan_of_change(seed: u64, unprotected: Option<Protection>) -> Plan {
     let focuses = [Focus::PartialWrites, Focus::Absence, Focus::Clocks, Focus::Moves, Focus::Everything];
     let first_mode = [ConflictMode::Causal, ConflictMode::LastWriteWins][seed as usize % 2];
-    Plan { first_mode: Some(first_mode), ..plan(seed, &focuses, unprotected) }
+    let plan = plan(seed, &focuses, unprotected);
+    // The pause ends only after a time without faults and lost messages.
+    let network = NetworkPlan { lost: plan.network.lost / 20, damaged: 0, ..plan.network };
+    Plan { first_mode: Some(first_mode), network, fault_every: plan.fault_every * 4, ..plan }
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! An operator who makes the keyspace linearizable while clients use it.
 
 use crate::history::MachineId;
+use crate::plan::FaultKind;
 use crate::world::{ScheduledEvent, World};
 use esker_cluster::Event;
 use std::time::Duration;
@@ -15,6 +16,14 @@ impl World {
         let machine = self.random.index(self.plan.machines.len());
         self.command(machine, Event::ChangeKeyspace { name, mode, replicas: None });
         self.after(Duration::from_millis(300), ScheduledEvent::ChangeMode);
+    }
+
+    /// Cuts a machine off when the leader has stored the new mode, so that it may keep the old one.
+    pub(crate) fn on_new_mode(&mut self) {
+        if self.busy {
+            let machine = self.random.index(self.plan.machines.len());
+            self.network_fault(FaultKind::Isolate, machine);
+        }
     }
 
     /// Whether a machine knows the planned mode. Always true if the schedule does not change the mode.

@@ -117,7 +117,8 @@ impl World {
             _ => {}
         }
         if self.plan.first_mode.is_some() {
-            self.after(Duration::from_millis(300), ScheduledEvent::ChangeMode);
+            let delay = self.random.time(Duration::from_millis(300), self.plan.run_for / 4);
+            self.after(delay, ScheduledEvent::ChangeMode);
         }
         self.after(Duration::from_millis(500), ScheduledEvent::Fault);
         self.after(Duration::from_secs(1), ScheduledEvent::Compact);

@@ -319,6 +319,9 @@ impl World {
             }
             self.trace.note(self.now, || "the ring is sealed".to_owned());
         }
+        if self.state.as_ref().is_some_and(|before| before.keyspaces[0].mode != state.keyspaces[0].mode) {
+            self.on_new_mode();
+        }
         let resized = |before: &ClusterState| before.resize.is_some() && state.resize.is_none();
         self.history.resizes += u64::from(self.state.as_ref().is_some_and(resized));
         self.state = Some(state);
