@@ -146,6 +146,33 @@ fn three_nodes_under_load_are_restored_into_five() {
     expect(run(node, &["backup", to]), 2, "another cluster");
 }
 
+#[test]
+fn a_restored_linearizable_keyspace_goes_on_counting() {
+    let scratch = tempfile::tempdir().unwrap();
+    let to = scratch.path().to_str().unwrap();
+    let mut old = Cluster::start_with(3, &["--conflicts=linearizable", "--request-timeout=9s"]);
+    all(&old.nodes[0], ["SET hits 0"]);
+    old.heal();
+    (0..12).for_each(|n| drop(all(&old.nodes[n % 3], ["INCR hits"])));
+    all(&old.nodes[1], ["MSET {a}x 10 {a}y 20 {a}gone 1", "RENAME {a}gone {a}z", "INCRBY {a}x 5"]);
+    all(&old.nodes[2], [&format!("SET lock ada NX PXAT {FAR}"), "SET deleted 7", "DEL deleted"]);
+    all(&old.nodes[0], (0..100).map(|n| format!("SET {{many}}{n} {n}")));
+    back_up(&old.nodes[1], to);
+    drop(old);
+
+    // The new cluster is causal and has been in use, so the restore must change the mode of a sealed ring.
+    let mut new = Cluster::start_with(2, &["--request-timeout=9s"]);
+    all(&new.nodes[0], ["SET hits 99", "DEL hits"]);
+    new.heal();
+    expect(run(&new.nodes[1], &["restore", to]), 0, "105 keys; conflicts linearizable");
+    let counts = (0..4).flat_map(|n| all(&new.nodes[n % 2], ["INCR hits"]));
+    assert!(counts.eq(["13", "14", "15", "16"]));
+    let node = &new.nodes[0];
+    assert_eq!(all(node, ["MULTI", "DECR {a}x", "INCR {a}y", "INCR {a}z", "EXEC"])[4], "14 21 2");
+    assert_eq!(all(node, ["INCR deleted", "EXISTS {a}gone", "INCR {many}99"]), ["1", "0", "100"]);
+    assert_eq!(all(node, ["SET lock bob NX", "GET lock", "PEXPIRETIME lock"]), ["", "ada", FAR]);
+}
+
 fn alone(data: PathBuf, flags: &[&str]) -> Process {
     let flags = flags.iter().map(|&flag| flag.to_owned()).collect();
     let settings = Settings {
