@@ -1,9 +1,16 @@
-//! A directory of the first release becomes a cluster of three nodes.
+//! Nodes run on the directories in `tests/golden`, and understand the messages there.
 
-use super::archive::unpack;
+use super::archive::{unpack, unpack_archive};
 use super::cluster::{Cluster, esker, esker_cluster};
 use super::growing::{joins, text, wait_until_grown};
 use super::process::{Addresses, Process, Settings};
+use esker::Slice;
+use esker_cluster::NodeId;
+use esker_cluster::causality::ConflictMode;
+use esker_cluster::consensus::Ballot;
+use esker_cluster::message::encoding::{decode, encode};
+use esker_cluster::message::{Envelope, Message, QuestionId, WantedChange};
+use esker_cluster::store::{Change, KeyspaceId, Vote};
 
 fn sorted(pairs: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = pairs.lines().collect();
@@ -46,5 +53,72 @@ fn a_directory_of_the_first_release_grows_to_three_nodes() {
                 text(&scan.stderr)
             );
         }
+    }
+}
+
+#[test]
+fn a_stored_linearizable_keyspace_completes_its_transaction_and_goes_on() {
+    let scratch = tempfile::tempdir().unwrap();
+    unpack_archive("linearizable-v1.tar.zst", scratch.path());
+    let places = [(); 3].map(|()| Addresses::free());
+    let start = |number: usize| {
+        let (data, join) = (scratch.path().join(format!("n{}", number + 1)), vec![places[0].peer]);
+        let join = if number == 0 { Vec::new() } else { join };
+        Process::start(Settings {
+            data,
+            addresses: places[number],
+            join,
+            flags: Vec::new(),
+            namespace: None,
+            binary: None,
+        })
+    };
+    let mut cluster = Cluster { nodes: (0..3).map(start).collect(), scratch };
+    cluster.heal();
+    for (number, (command, answer)) in [
+        ("INCR hits", "42"),
+        ("SET lock bob NX", ""),
+        ("PEXPIRETIME lock", "4102444800123"),
+        ("EXISTS deleted", "0"),
+        ("STRLEN large", "2000"),
+        // Only the journal has the changes of the last transaction.
+        ("MGET {t}plain {t}expires {t}deleted", "new new "),
+        ("PEXPIRETIME {t}expires", "4102444800123"),
+        ("DBSIZE", "5"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(cluster.nodes[number % 3].say(command).unwrap().text(), answer, "{command}");
+    }
+}
+
+#[test]
+fn the_messages_of_linearizable_keyspaces_keep_their_bytes() {
+    let (question, keyspace, ballot) = (QuestionId(300), KeyspaceId(1), Ballot(0x0102_0304_0506_0000));
+    let vote = |vote| Message::Vote { question, keyspace, epoch: 7, vote };
+    let keys = || vec![Slice::from("{t}a"), Slice::from("{t}\0esker.journal")];
+    let put = |expires_at| Change::Put { value: Slice::from("v"), expires_at };
+    let writes = [("{t}a", put(None)), ("{t}b", put(Some(4_102_444_800_123))), ("{t}c", Change::Delete)];
+    let writes = writes.map(|(key, change)| (Slice::from(key), change)).to_vec();
+    let mode = ConflictMode::Linearizable;
+    let messages = [
+        vote(Vote::Prepare { ballot: None, keys: keys() }),
+        vote(Vote::Prepare { ballot: Some(ballot), keys: keys() }),
+        vote(Vote::Accept { ballot, writes, expected: None }),
+        Message::PromiseWanted { question },
+        Message::Promised { question, ballot },
+        Message::Wanted(WantedChange::DefineKeyspace { name: "locks".to_owned(), mode, replicas: 3 }),
+    ];
+    let frames = include_str!("../../../../tests/golden/linearizable-v1.frames");
+    let frames: Vec<&str> = frames.lines().filter(|line| !line.starts_with('#')).collect();
+    assert_eq!(frames.len(), messages.len());
+    for (frame, message) in frames.into_iter().zip(messages) {
+        let golden: Vec<u8> = frame.split(' ').map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect();
+        let envelope = Envelope { cluster: 0xc1, from: NodeId(0xb), reply_to: "host:7001".into(), message };
+        let mut encoded = Vec::new();
+        encode(&envelope, &mut encoded);
+        assert_eq!(encoded, golden, "{envelope:?}");
+        assert_eq!(decode(&golden), Ok(envelope));
     }
 }

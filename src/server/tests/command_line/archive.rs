@@ -1,10 +1,15 @@
-//! The archive with stores of the first release.
+//! The archives in `tests/golden`.
 
 use std::path::{Path, PathBuf};
 
-/// Unpacks the stores, and what `scan` printed when they were written. Returns the paths of the files.
+/// Unpacks the stores of the first release, and what `scan` printed when they were written. Returns the paths of the files.
 pub(crate) fn unpack(to: &Path) -> Vec<PathBuf> {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/esker-v1.tar.zst");
+    unpack_archive("esker-v1.tar.zst", to)
+}
+
+/// Unpacks the archive of this name. Returns the paths of the files.
+pub(crate) fn unpack_archive(name: &str, to: &Path) -> Vec<PathBuf> {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(name);
     let bytes = zstd::decode_all(std::fs::File::open(archive).unwrap()).unwrap();
     let text = |field: &[u8]| String::from_utf8(field.split(|b| *b == 0).next().unwrap().to_vec()).unwrap();
     let mut files = Vec::new();
