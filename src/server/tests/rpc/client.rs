@@ -1,6 +1,6 @@
 //! Tests of the gRPC service for clients.
 
-use super::members::{PATIENCE, channel, three, three_with};
+use super::members::{Member, PATIENCE, channel, several, three, three_with};
 use ::esker_server::rpc::ClientDefaults;
 use ::esker_server::rpc::proto::esker_client::EskerClient;
 use ::esker_server::rpc::proto::*;
@@ -188,28 +188,57 @@ async fn clients_without_a_token_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_header_carries_the_session_to_another_node() {
+async fn a_header_carries_the_session_to_a_replica_that_missed_its_write() {
     fn in_session<T>(message: T, token: &str) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         request.metadata_mut().insert("esker-session", token.parse().expect("it is ASCII"));
         request
     }
     let scratch = TempDir::new().expect("a directory");
-    let members = three(&scratch).await;
-    let (mut one, mut two) = (connect(&members[0].address).await, connect(&members[1].address).await);
-    let options = options().map(|options| Options { level: Level::One.into(), ..options });
-    let put = PutRequest { key: "key".into(), value: "value".into(), options, ..PutRequest::default() };
+    let mut members = several(&scratch, &ClientDefaults::default(), &["a", "b"]).await;
+    let written = members[0].put("key", "old").await;
+    assert!(matches!(written, esker_cluster::request::Response::Written { acks: 2, .. }), "{written:?}");
+    let places: Vec<_> =
+        members.iter().map(|member| (member.directory.clone(), member.address.clone())).collect();
+    members.remove(1).stop().await;
+
+    let mut one = connect(&places[0].1).await;
+    let at_one =
+        |timeout_ms| options().map(|options| Options { level: Level::One.into(), timeout_ms, ..options });
+    let put = PutRequest {
+        key: "key".into(),
+        value: "new".into(),
+        options: at_one(30_000),
+        ..PutRequest::default()
+    };
     let refused = one.put(in_session(put.clone(), "wrong")).await.expect("it is answered");
     assert!(rejected(refused.into_inner()).why.contains("no session token"));
     let written = one.put(in_session(put, "0")).await.expect("it is answered");
     let token = written.metadata().get("esker-session").expect("a token").to_str().expect("it is ASCII");
-    assert_ne!(token, "0");
-    let get = GetRequest { key: "key".into(), options, ..GetRequest::default() };
-    match two.get(in_session(get, token)).await.expect("it is answered").into_inner().outcome {
-        Some(get_answer::Outcome::Found(found)) => assert_eq!(values(&found), ["value"]),
-        other => panic!("{other:?}"),
-    }
-    for member in members {
-        member.stop().await;
-    }
+    drop(one);
+    members.remove(0).stop().await;
+
+    // Only the replica that missed the write runs.
+    let stale = Member::start(&places[1].0, &places[1].1, &[]).await;
+    let two = connect(&stale.address).await;
+    let read = async |token: &str| {
+        let get = GetRequest { key: "key".into(), options: at_one(300), ..GetRequest::default() };
+        match two.clone().get(in_session(get, token)).await.expect("it is answered").into_inner().outcome {
+            Some(get_answer::Outcome::Found(found)) => Some(values(&found).concat()),
+            _ => None,
+        }
+    };
+    let first_answer = async |token: &str| loop {
+        match read(token).await {
+            Some(value) => return value,
+            None => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
+        }
+    };
+    assert_eq!(tokio::time::timeout(PATIENCE, first_answer("0")).await.expect("in time"), "old");
+    assert_eq!(read(token).await, None);
+    let current = Member::start(&places[0].0, &places[0].1, &[]).await;
+    assert_eq!(tokio::time::timeout(PATIENCE, first_answer(token)).await.expect("in time"), "new");
+    drop(two);
+    stale.stop().await;
+    current.stop().await;
 }
