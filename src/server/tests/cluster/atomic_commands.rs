@@ -2,7 +2,6 @@
 
 use super::cluster::{Cluster, esker_cluster, info};
 use super::connection::Connection;
-use super::is_full;
 use std::time::{Duration, Instant};
 
 fn connections(cluster: &Cluster) -> Vec<Connection> {
@@ -95,10 +94,11 @@ fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
     }
 }
 
-/// Prints the latencies of one client that asks the nodes in turn. Only the full run measures them.
+/// Prints the latencies of one client that asks the nodes in turn.
 #[test]
+#[ignore = "a measurement: it needs a release build and an idle machine"]
 fn compare_and_set_beside_a_quorum_put() {
-    let rounds = if is_full() { 6000 } else { return };
+    let rounds = 6000;
     let clusters = [Cluster::start(3), Cluster::start_with(3, &["--conflicts=linearizable"])];
     let mut clients = clusters.each_ref().map(connections);
     let kinds =

@@ -65,8 +65,7 @@ fn writes_to_each(node: &Process) -> bool {
 fn each_data_centre_continues_while_their_connection_is_cut() {
     let (local, seconds) = if is_full() { (3, 60) } else { (2, 3) };
     let Some(network) = Network::make(2 * local) else {
-        println!("  skipped: network namespaces need root, and the programs `ip` and `iptables`");
-        return;
+        return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
     let mut cluster = Cluster::start_at(2 * local, |scratch, number| Settings {
         data: scratch.join(format!("node{number}")),

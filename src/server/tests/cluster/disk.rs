@@ -42,8 +42,7 @@ impl Drop for Small {
 fn the_disk_of_one_node_is_full() {
     let mount = tempfile::tempdir().unwrap();
     let Some(small) = Small::mount(mount.path()) else {
-        println!("  skipped: this user cannot mount a small file system");
-        return;
+        return super::skip("this user cannot mount a small file system");
     };
     let mut cluster = Cluster::start_at(3, |scratch, number| Settings {
         data: if number == 2 { small.0.join("node2") } else { scratch.join(format!("node{number}")) },

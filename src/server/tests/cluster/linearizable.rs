@@ -139,8 +139,7 @@ fn histories_with_kills_and_pauses_are_linearizable() {
 #[test]
 fn histories_with_one_way_partitions_are_linearizable() {
     let Some(network) = Network::make(3) else {
-        println!("  skipped: network namespaces need root, and the programs `ip` and `iptables`");
-        return;
+        return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
     check_under(cluster_on(&network, &FLAGS), "linearizable-cuts", |cluster, node, progress| {
         network.cut((node + 1) % 3, node);

@@ -44,7 +44,7 @@ fn shrinks(mut cluster: Cluster, host: &str) {
 #[test]
 fn a_cluster_grows_and_shrinks_over_ipv6() {
     if TcpListener::bind("[::1]:0").is_err() {
-        return println!("  skipped: this machine has no IPv6");
+        return super::skip("this machine has no IPv6");
     }
     let cluster = grown(tempfile::tempdir().unwrap(), |settings, _| {
         let Addresses { resp, peer, http } = &mut settings.addresses;
@@ -66,7 +66,7 @@ fn a_host_name_is_resolved_anew() {
     let mounts =
         Command::new("unshare").args(["--mount", "mount", "--bind", "/etc/hosts", "/etc/hosts"]).output();
     if !mounts.is_ok_and(|output| output.status.success()) {
-        return println!("  skipped: private host names need root, and the program `unshare`");
+        return super::skip("private host names need root, and the program `unshare`");
     }
     let scratch = tempfile::tempdir().unwrap();
     symlink(env!("CARGO_BIN_EXE_esker"), scratch.path().join("esker")).unwrap();

@@ -121,8 +121,7 @@ pub(super) fn cluster_on(network: &Network, flags: &[&str]) -> Cluster {
 /// Cuts connections under load, one set after the other. Nodes with a quorum continue.
 fn cut_and_heal(name: &str, nodes: usize, cuts: &[&[(usize, usize)]]) {
     let Some(network) = Network::make(nodes) else {
-        println!("  skipped: network namespaces need root, and the programs `ip` and `iptables`");
-        return;
+        return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
     let mut cluster = cluster_on(&network, &[]);
     let history = Arc::new(History::begin(cluster.scratch.path(), name));
@@ -163,11 +162,8 @@ fn cut_in_one_direction() {
 }
 
 #[test]
+#[ignore = "it takes long: run it with --include-ignored"]
 fn two_of_five_cut_off() {
-    if !is_full() {
-        println!("  skipped: only with ESKER_CLUSTER_FULL=1");
-        return;
-    }
     let mut cut = Vec::new();
     for few in [3, 4] {
         (0..3).for_each(|many| cut.extend([(few, many), (many, few)]));

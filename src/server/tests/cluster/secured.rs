@@ -1,7 +1,7 @@
 //! Clusters with TLS: they are set up by the documented commands, get new certificates under load, and a running one is secured.
 
 use super::cluster::{Cluster, esker, info};
-use super::connection::Answer;
+use super::connection::{Answer, request};
 use super::process::{Process, Settings};
 use std::path::Path;
 use std::process::Output;
@@ -124,6 +124,7 @@ fn certificates_change_under_load() {
             std::thread::sleep(Duration::from_millis(20));
         }
     });
+    println!("  {answered} requests, and none failed");
     assert!(answered > 48, "only {answered} requests");
 }
 
@@ -146,4 +147,48 @@ fn a_running_cluster_is_secured_node_by_node() {
         }
     }
     assert_eq!(info(&cluster.nodes[0], "cluster_known_nodes").as_deref(), Some("3"));
+}
+
+/// The requests a second that twelve clients get answered. Each sends `depth` requests at once.
+fn throughput(cluster: &Cluster, command: &[&[u8]], depth: usize) -> f64 {
+    let began = Instant::now();
+    let client = |number: usize| {
+        let (mut connection, mut answered) = (cluster.nodes[number % 3].connect().unwrap(), 0);
+        while began.elapsed() < Duration::from_secs(1) {
+            let encode = |n: usize| {
+                let key = format!("key-{number}-{}", n % 256);
+                request(&[&[command[0], key.as_bytes()], &command[1..]].concat())
+            };
+            connection.send(&(answered..answered + depth).flat_map(encode).collect::<Vec<u8>>()).unwrap();
+            (0..depth).for_each(|_| assert!(!matches!(connection.answer().unwrap(), Answer::Error(_))));
+            answered += depth;
+        }
+        answered
+    };
+    let answered: usize = std::thread::scope(|scope| {
+        let clients: Vec<_> = (0..12).map(|number| scope.spawn(move || client(number))).collect();
+        clients.into_iter().map(|client| client.join().unwrap()).sum()
+    });
+    answered as f64 / began.elapsed().as_secs_f64()
+}
+
+/// Prints the medians of five rounds, in which the two clusters take turns.
+#[test]
+#[ignore = "a measurement: it needs a release build and an idle machine"]
+fn throughput_with_and_without_tls() {
+    let clusters = [Cluster::start(3), secured(3)];
+    let (set, get): (&[&[u8]], &[&[u8]]) = (&[b"SET", &[b'v'; 100]], &[b"GET"]);
+    for (command, depth) in [(set, 32), (set, 1), (get, 32), (get, 1)] {
+        let rounds = [(); 5].map(|()| clusters.each_ref().map(|cluster| throughput(cluster, command, depth)));
+        let [plain, tls] = [0, 1].map(|which| {
+            let mut rates = rounds.map(|round| round[which]);
+            rates.sort_by(f64::total_cmp);
+            rates[2]
+        });
+        let name = command[0].escape_ascii();
+        println!(
+            "  {name}, {depth:2} at once: {plain:7.0} a second, with TLS {tls:7.0}: {:.2} x",
+            tls / plain
+        );
+    }
 }
