@@ -127,6 +127,9 @@ impl World {
             return;
         };
         self.trace.note(self.now, || format!("{from} -> {target} {}", short(&envelope.message)));
+        if self.keeps_in_the_dark(target, &envelope.message) {
+            return;
+        }
         let mut bytes = Vec::new();
         encode(envelope, &mut bytes);
         let is_dead = self.machines[target].process.is_none();

@@ -64,10 +64,10 @@ fn without_promises_the_checker_fails() {
 
 #[test]
 fn with_votes_on_an_old_epoch_the_checker_fails() {
-    is_noticed(1, Protection::VoteEpochs, &[Focus::Operators]);
+    is_noticed(46, Protection::VoteEpochs, &[Focus::Operators]);
 }
 
 #[test]
 fn without_a_pause_before_the_new_mode_the_checker_fails() {
-    is_noticed_in(1, Protection::ModePauses, &[LINEARIZABLE], plan_of_change);
+    is_noticed_in(8, Protection::ModePauses, &[LINEARIZABLE], plan_of_change);
 }

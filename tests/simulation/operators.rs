@@ -20,6 +20,8 @@ impl World {
                     let replicas = 3 + self.random.below(3) as u8;
                     self.ask_for_copies(machine, replicas);
                 }
+                // Only a process that wakes up can be more than one change behind, and ask for votes in a ring that is gone.
+                8..=20 if self.plan.is_linearizable() => self.begin_outage(machine),
                 _ => {}
             }
         } else if !self.has_planned_copies() {

@@ -4,7 +4,9 @@
 use crate::faults::FaultEnd;
 use crate::history::{Loss, MachineId};
 use crate::machine::Machine;
+use crate::plan::Focus;
 use crate::world::{ScheduledEvent, World};
+use esker_cluster::message::Message;
 use esker_cluster::{Event, NodeId};
 use std::time::Duration;
 
@@ -88,6 +90,15 @@ impl World {
         if self.healed && status.is_some_and(|status| status.ready && status.forgotten.is_some()) {
             self.command(machine, Event::AcceptLoss);
         }
+    }
+
+    /// Whether the network loses a message that would end an old process. A proposal needs several round trips, so the process
+    /// would else hardly finish one.
+    pub(crate) fn keeps_in_the_dark(&self, to: MachineId, message: &Message) -> bool {
+        self.plan.is_linearizable()
+            && self.plan.focus == Focus::Operators
+            && self.machines[to].is_copy
+            && matches!(message, Message::State(_) | Message::Gossip(_))
     }
 
     fn thaw(&mut self) {
