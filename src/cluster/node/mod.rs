@@ -357,13 +357,14 @@ impl Node {
         }
     }
 
-    /// Whether an event concerns only requests. Then the timers need no check.
+    /// Whether an event concerns only requests, or one of many copied records. Then the timers need no check.
     fn concerns_only_requests(&self, event: &Event) -> bool {
         match event {
             Event::Request { .. } => self.formation.is_open(),
             Event::Received(envelope) => envelope.message.is_of_a_request(),
             Event::Stored { ticket, .. } | Event::Durable { ticket, .. } => {
                 component_of(ticket.0) == Component::Replica
+                    || self.rebuild.as_ref().is_some_and(|rebuild| rebuild.is_within_page(*ticket))
             }
             _ => false,
         }

@@ -6,7 +6,7 @@ use crate::membership::CopyProgress;
 use crate::rebuild::Pace;
 use std::time::Duration;
 
-/// The time between two measurements. A node that copies checks its timers after each record, which would be too often.
+/// The time between two measurements. A node that copies checks its timers after each page, which would be too often.
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 
 /// The progress of this node.

@@ -349,6 +349,12 @@ impl Rebuild {
         self.record_done(ticket, now);
     }
 
+    /// Whether this operation stores a record of a page that waits for further ones.
+    pub(crate) fn is_within_page(&self, ticket: Ticket) -> bool {
+        let source = self.tickets.get(&ticket).and_then(|node| self.sources.get(node));
+        source.is_some_and(|source| source.records_left > 1)
+    }
+
     /// Counts a record as done.
     fn record_done(&mut self, ticket: Ticket, now: Duration) {
         let Some(node) = self.tickets.remove(&ticket) else { return };
