@@ -124,7 +124,7 @@ impl Life {
     }
 
     fn quiet(&mut self, name: &'static str) {
-        self.phase(name, |_| std::thread::sleep(Duration::from_millis(if is_full() { 20_000 } else { 500 })));
+        self.phase(name, |_| std::thread::sleep(Duration::from_millis(if is_full() { 10_000 } else { 300 })));
     }
 
     /// Adds a node. Kills the node with the number `victim` while data moves.
@@ -167,7 +167,8 @@ impl Life {
         let (end, quarter) = (Instant::now() + PATIENCE, (self.keys * VALUE / 4) as u64);
         while self.sent().copied < sent_before + quarter {
             assert!(Instant::now() < end, "no data moves");
-            std::thread::sleep(Duration::from_millis(2));
+            // Each look costs the nodes time, which the full form would count as latency.
+            std::thread::sleep(Duration::from_millis(if is_full() { 100 } else { 2 }));
         }
         self.sent_before = self.sent_before.and(Sent::by(&self.cluster.nodes[victim..=victim]));
         self.cluster.nodes[victim].kill();
@@ -256,12 +257,13 @@ fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
     let (keys, clients) = if is_full() { (200_000, 8) } else { (2000, 4) };
     let mut life = Life::begin(keys, clients);
     life.quiet("one node");
-    for name in ["second", "third"] {
+    for (name, then) in [("second", "two nodes"), ("third", "three nodes")] {
         life.grow(name, &[], None);
         life.writers.add(life.cluster.nodes.last().unwrap().settings.addresses.resp);
+        life.quiet(then);
     }
-    life.quiet("three nodes");
     life.grow("fourth, killed", &[], Some(3));
+    life.quiet("four nodes");
     life.grow("fifth, giver killed", &["--weight=2"], Some(1));
     life.quiet("five nodes");
     life.shrink("fifth leaves, killed", Some(4));
