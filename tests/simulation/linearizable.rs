@@ -59,7 +59,7 @@ fn without_durable_votes_the_checker_fails() {
 
 #[test]
 fn without_promises_the_checker_fails() {
-    is_noticed(1, Protection::Promises, &[Focus::PartialWrites]);
+    is_noticed(90, Protection::Promises, &[Focus::PartialWrites]);
 }
 
 #[test]

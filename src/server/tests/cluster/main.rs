@@ -58,5 +58,5 @@ fn skip(why: &str) {
     use std::io::Write as _;
     assert!(!is_full(), "{why}");
     let thread = std::thread::current();
-    writeln!(std::io::stderr(), "SKIPPED {}: {why}", thread.name().unwrap_or("a test")).unwrap();
+    let _ = writeln!(std::io::stderr(), "SKIPPED {}: {why}", thread.name().unwrap_or("a test"));
 }

@@ -20,7 +20,8 @@ fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> Str
         flags = vec![format!("--join={peer}")];
         cluster.nodes.push(Process::start(settings));
         if number == 0 {
-            assert_eq!(cluster.nodes[0].say("SET key value").unwrap().text(), "OK");
+            // A node listens before it has begun its cluster.
+            cluster.nodes[0].until("take a write", |node| node.say("SET key value").unwrap().text() == "OK");
         }
     }
     wait_until_grown(&mut cluster, 2);
