@@ -84,7 +84,7 @@ const CLUSTER_IMPORTS: &[(&str, &[&str])] = &[
     ("consensus", &["causality", "id", "ring"]),
     ("config", &["causality", "ring"]),
     ("store", &["consensus", "causality", "config", "id", "ring"]),
-    ("state", &["id", "ring", "store"]),
+    ("state", &["causality", "id", "ring", "store"]),
     ("request", &["causality", "id", "store"]),
     (
         "message",
