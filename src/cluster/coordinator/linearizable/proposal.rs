@@ -22,7 +22,7 @@ use crate::coordinator::task::{Progress, TaskEnv};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::{Operation, Rejection, Response};
-use crate::store::{Vote, sibling_of};
+use crate::store::{Change, Vote, sibling_of};
 use esker::Slice;
 use std::time::Duration;
 
@@ -39,6 +39,8 @@ pub(in crate::coordinator) struct ProposalTask {
     phase: Phase,
     wake_at: Duration,
     changes: Changes,
+    /// The dot of the request's value, if that expired before it was confirmed. A delete then confirms the write.
+    expired: Option<Dot>,
     /// The next prepare needs a ballot above this one.
     highest: Ballot,
     failures: u32,
@@ -86,6 +88,7 @@ impl ProposalTask {
             intent,
             phase: Phase::Idle,
             changes: Changes::Unproposed,
+            expired: None,
             highest: Ballot::default(),
             failures: 0,
             rejection: Rejection::Overloaded,
@@ -229,6 +232,10 @@ impl ProposalTask {
             Ok(NextRound::Propose(writes)) => self.accept(lead, writes, true, env),
             Ok(NextRound::Confirm(writes)) => {
                 let has_changes = matches!(&self.changes, Changes::Proposed(key, _) if *key == writes[0].0);
+                if has_changes && writes[0].1 == Change::Delete {
+                    let value = lead.held(&writes[0].0).filter(|held| !held.is_tombstone());
+                    self.expired = self.expired.or(value.map(|value| value.dot));
+                }
                 self.accept(lead, writes, has_changes, env)
             }
             Ok(NextRound::Complete(writes)) => self.accept(lead, writes, false, env),
@@ -286,7 +293,7 @@ impl ProposalTask {
     /// Answers once nothing is left to write.
     fn finish(&mut self, lead: Lead, env: &mut TaskEnv<'_, '_>) -> Progress {
         let response = match self.changes {
-            Changes::Chosen(dot) => self.intent.written(dot, self.acks),
+            Changes::Chosen(dot) => self.written(dot),
             _ => {
                 let held = self.intent.keys.iter().map(|key| lead.held(&key.key));
                 self.intent.unchanged(held, self.acks)
@@ -305,12 +312,18 @@ impl ProposalTask {
         }
     }
 
+    /// The response to changes that were chosen with this dot. Its context must not name the delete of an expired value: a
+    /// compare-and-set would succeed, as if the key still held the value.
+    fn written(&self, dot: Dot) -> Response {
+        self.intent.written(self.expired.unwrap_or(dot), self.acks)
+    }
+
     /// Answers without further rounds. The next request for the group completes what is left.
     fn give_up(&mut self, rejection: Rejection, env: &mut TaskEnv<'_, '_>) -> Progress {
         let response = match self.changes {
             Changes::Unproposed => Response::Rejected(rejection),
             // Scans and backups do not read journals. So changes that may be only there are not acknowledged.
-            Changes::Chosen(dot) if self.intent.keys.len() == 1 => self.intent.written(dot, self.acks),
+            Changes::Chosen(dot) if self.intent.keys.len() == 1 => self.written(dot),
             Changes::Proposed(..) | Changes::Chosen(_) => {
                 Response::Unknown { acks: 1, why: "no majority voted for it in time".to_owned() }
             }
