@@ -4,7 +4,9 @@
 use crate::faults::FaultEnd;
 use crate::history::{Loss, MachineId};
 use crate::machine::Machine;
+use crate::plan::Focus;
 use crate::world::{ScheduledEvent, World};
+use esker_cluster::message::Message;
 use esker_cluster::{Event, NodeId};
 use std::time::Duration;
 
@@ -90,6 +92,15 @@ impl World {
         }
     }
 
+    /// Whether the network loses a message that would end an old process. A proposal needs several round trips, so the process
+    /// would else hardly finish one.
+    pub(crate) fn keeps_in_the_dark(&self, to: MachineId, message: &Message) -> bool {
+        self.plan.is_linearizable()
+            && self.plan.focus == Focus::Operators
+            && self.machines[to].is_copy
+            && matches!(message, Message::State(_) | Message::Gossip(_))
+    }
+
     fn thaw(&mut self) {
         let frozen = self.outage.as_mut().and_then(|outage| outage.frozen.take());
         let Some(mut old) = frozen.filter(|_| self.busy) else { return };
@@ -109,7 +120,7 @@ impl World {
         let (count, reached) = (self.plan.machines.len(), self.random.index(self.plan.machines.len()));
         (0..count).filter(|other| *other != reached).for_each(|other| self.network.cut(id, other));
         for number in 0..WAITING_REQUESTS {
-            let wanted = self.clients.next(number % self.clients.len(), wall_millis);
+            let wanted = self.next_operation(number % self.clients.len(), id, wall_millis);
             self.ask(None, wanted.op, wanted.key, id, wanted.request);
         }
         self.after(Duration::from_secs(2), ScheduledEvent::FaultEnd(FaultEnd::Twin(id)));

@@ -116,6 +116,10 @@ impl World {
             }
             _ => {}
         }
+        if self.plan.first_mode.is_some() {
+            let delay = self.random.time(Duration::from_millis(300), self.plan.run_for / 4);
+            self.after(delay, ScheduledEvent::ChangeMode);
+        }
         self.after(Duration::from_millis(500), ScheduledEvent::Fault);
         self.after(Duration::from_secs(1), ScheduledEvent::Compact);
         let definitions = if self.plan.focus == Focus::Leaders { 30 } else { self.random.below(5) };
@@ -197,6 +201,7 @@ impl World {
             let must_change = world.plan.late > 0 || world.plan.focus.gives_keys_up();
             (!must_change || world.has_all_members())
                 && world.has_planned_copies()
+                && world.has_planned_mode()
                 && world.machines[..count].iter().all(|machine| machine.is_ready())
                 && (world.plan.focus != Focus::Operators || world.outage.is_none() && world.departures() == 0)
         });

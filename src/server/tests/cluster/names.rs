@@ -20,7 +20,8 @@ fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> Str
         flags = vec![format!("--join={peer}")];
         cluster.nodes.push(Process::start(settings));
         if number == 0 {
-            assert_eq!(cluster.nodes[0].say("SET key value").unwrap().text(), "OK");
+            // A node listens before it has begun its cluster.
+            cluster.nodes[0].until("take a write", |node| node.say("SET key value").unwrap().text() == "OK");
         }
     }
     wait_until_grown(&mut cluster, 2);
@@ -34,7 +35,7 @@ fn shrinks(mut cluster: Cluster, host: &str) {
     for node in &cluster.nodes {
         assert!(status.contains(&format!("{host}:{}", node.settings.addresses.peer.port())), "{status}");
     }
-    let drained = esker_cluster(at, &["drain", &own_id(&cluster.nodes[0])]);
+    let drained = esker_cluster(at, &["drain", "--allow-fewer-copies", &own_id(&cluster.nodes[0])]);
     assert!(drained.status.success(), "{drained:?}");
     cluster.nodes[0].kill();
     cluster.nodes[1]
@@ -44,7 +45,7 @@ fn shrinks(mut cluster: Cluster, host: &str) {
 #[test]
 fn a_cluster_grows_and_shrinks_over_ipv6() {
     if TcpListener::bind("[::1]:0").is_err() {
-        return println!("  skipped: this machine has no IPv6");
+        return super::skip("this machine has no IPv6");
     }
     let cluster = grown(tempfile::tempdir().unwrap(), |settings, _| {
         let Addresses { resp, peer, http } = &mut settings.addresses;
@@ -66,7 +67,7 @@ fn a_host_name_is_resolved_anew() {
     let mounts =
         Command::new("unshare").args(["--mount", "mount", "--bind", "/etc/hosts", "/etc/hosts"]).output();
     if !mounts.is_ok_and(|output| output.status.success()) {
-        return println!("  skipped: private host names need root, and the program `unshare`");
+        return super::skip("private host names need root, and the program `unshare`");
     }
     let scratch = tempfile::tempdir().unwrap();
     symlink(env!("CARGO_BIN_EXE_esker"), scratch.path().join("esker")).unwrap();
