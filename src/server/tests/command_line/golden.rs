@@ -1,6 +1,6 @@
-//! Tests that stores of the first release open without loss, and stay intact after writes.
+//! Tests that stores of earlier releases open without loss, and stay intact after writes.
 
-use crate::archive::unpack;
+use crate::archive::{unpack, unpack_archive};
 use crate::process::{Scratch, esker};
 
 #[test]
@@ -34,5 +34,33 @@ fn stores_of_the_first_release_open_whole() {
         esker(&["compact", "--db", db]).text(0);
         is_whole("written anew");
         esker(&["verify", "--db", db]).text(0);
+    }
+}
+
+#[test]
+fn operands_expiries_subscriptions_and_backups_of_their_first_version_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("operands-v1.tar.zst", scratch.dir.path());
+    let [store, backups, restored] =
+        ["store", "backups", "restored"].map(|name| scratch.dir.path().join(name));
+    esker(&["restore", "--db", restored.to_str().unwrap(), backups.to_str().unwrap()]).text(0);
+    for (path, has_subscription) in [(store, true), (restored, false)] {
+        let db = esker::Db::open(path).unwrap();
+        if has_subscription {
+            let mut feed = db.changes(db.keep_changes("reader").unwrap()).unwrap();
+            assert_eq!(std::iter::from_fn(|| feed.try_next().unwrap()).count(), 28);
+        }
+        for _ in ["as it was written", "written anew"] {
+            let value = |keyspace| db.keyspace(keyspace).unwrap().get("k").unwrap().unwrap();
+            assert_eq!(value("counter"), 21i64.to_be_bytes());
+            assert_eq!(value("append"), "123456");
+            assert_eq!(value("set"), b"\x012\x013\x014\x015\x016");
+            let year_3000 = std::time::UNIX_EPOCH + std::time::Duration::from_secs(32_503_680_000);
+            for key in ["flushed", "logged"] {
+                assert_eq!(db.get_expiring(key).unwrap(), Some(("v".into(), Some(year_3000))));
+            }
+            assert_eq!(db.range(..).count(), 2);
+            db.keyspaces().iter().for_each(|name| db.keyspace(name).unwrap().compact(..).unwrap());
+        }
     }
 }
