@@ -162,3 +162,28 @@ fn feeds_follow_several_writers_over_flushes_and_ingests() {
         }
     });
 }
+
+/// A write has its number before it is visible. A reader that begins in between must still get it from one of the two sides.
+#[test]
+fn a_snapshot_has_every_write_before_the_start_of_a_watch_or_a_subscription() {
+    let starts: [fn(&Db) -> u64; 2] =
+        [|db| db.watch("").unwrap().position(), |db| db.keep_changes("reader").unwrap()];
+    let mut batch = WriteBatch::new();
+    for i in 0..100_000u32 {
+        batch.put(i.to_le_bytes(), "");
+    }
+    let missed = starts.map(|start| {
+        let db = builder(&SimEnv::new()).memory_budget(64 << 20).open("store").unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| db.write_with(&batch, WriteOptions::default()).unwrap());
+            loop {
+                let (since, seen) = (start(&db), db.snapshot().seqno());
+                if since > 1 {
+                    return since - 1 - seen;
+                }
+                db.release_changes("reader").unwrap();
+            }
+        })
+    });
+    assert_eq!(missed, [0, 0]);
+}

@@ -4,7 +4,7 @@ use super::change::{Change, ChangeBatch, ChangeKind, touches};
 use super::frontier::{Frontier, reserve_numbers};
 use super::ledger::{Anchor, Marked};
 use super::retention::Retention;
-use super::subscriptions::{intact, lock_open};
+use super::subscriptions::{intact, lock_open, wait_for_earlier};
 use crate::db::core::Core;
 use crate::db::{Db, Keyspace};
 use crate::error::{Error, Result};
@@ -96,6 +96,8 @@ impl Keyspace {
     /// the process, such as caches. So it gives [`Buffered`](Durability::Buffered) writes without a sync. To continue after a
     /// restart, use [`Db::changes`] and [`Changes::only`].
     ///
+    /// To fill a cache, watch first and then read. The read sees every write that the feed does not give.
+    ///
     /// # Errors
     /// `Invalid` if the keyspace has no log. `NoSuchKeyspace`, `Closed`.
     ///
@@ -118,6 +120,7 @@ impl Keyspace {
             feed.log.skip_to(offset);
             feed
         };
+        wait_for_earlier(core, feed.position);
         feed.durability(Durability::Buffered).only(self, prefix)
     }
 }

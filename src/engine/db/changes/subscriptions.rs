@@ -63,14 +63,7 @@ impl Db {
             ));
         }
         let core = self.core();
-        let mut retention = lock_open(core)?;
-        if let Some(found) = retention.ledger.subscriptions.get(name) {
-            return intact(core, name, *found).map(|anchor| anchor.since);
-        }
-        core.store.health.check_writable()?;
-        let subscribed = subscribe(core, &mut retention, name);
-        core.committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
-        subscribed
+        find_or_subscribe(core, name).inspect(|&since| wait_for_earlier(core, since))
     }
 
     /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it. An earlier position
@@ -154,6 +147,24 @@ pub(super) fn intact(core: &Core, name: &str, (anchor, standing): (Anchor, Stand
     let Some(why) = standing.loss() else { return Ok(anchor) };
     let what = format!("{why}; release the subscription `{name}`, subscribe again, and read the store anew");
     Err(Error::ChangesGone { path: core.store.dir.clone(), since: anchor.since, what })
+}
+
+/// Waits until the writes before `position` are visible. A write gets its number before it is visible. Without the wait, it could
+/// be missing both from a feed that begins at `position` and from a later snapshot. The retention must not be locked, because an
+/// ingest takes that lock before it is visible.
+pub(super) fn wait_for_earlier(core: &Core, position: u64) {
+    core.committer.wait_visible(position.saturating_sub(1));
+}
+
+fn find_or_subscribe(core: &Core, name: &str) -> Result<u64> {
+    let mut retention = lock_open(core)?;
+    if let Some(found) = retention.ledger.subscriptions.get(name) {
+        return intact(core, name, *found).map(|anchor| anchor.since);
+    }
+    core.store.health.check_writable()?;
+    let subscribed = subscribe(core, &mut retention, name);
+    core.committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
+    subscribed
 }
 
 fn subscribe(core: &Core, retention: &mut Retention, name: &str) -> Result<u64> {
