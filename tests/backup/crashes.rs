@@ -118,3 +118,17 @@ fn an_interrupted_restore_is_never_opened_and_can_be_repeated() {
         };
     fail_everywhere(prepare, |backups| backups.restore(None, "restored").map(drop), check);
 }
+
+/// Such a store gets new data. If it later lost its file CURRENT, the next restore would take that data for its own leftovers.
+#[test]
+fn a_restored_store_never_keeps_the_mark_of_an_unfinished_restore() {
+    let prepare = |env: &SimEnv| {
+        back_up_days(env, 1);
+        backups(env)
+    };
+    let check = |env: &SimEnv, _| {
+        let has = |name| env.read_file(format!("restored/{name}")).is_ok();
+        assert!(!(has("CURRENT") && has("unfinished-restore")));
+    };
+    fail_everywhere(prepare, |backups| backups.restore(None, "restored").map(drop), check);
+}

@@ -1,14 +1,15 @@
 //! Makes a store from a generation.
 //!
 //! The files are copied into the directory itself, which may be a mount point. CURRENT comes last. Until then a mark keeps the
-//! directory from being opened, and tells the next restore that it may remove what is there.
+//! directory from being opened, and tells the next restore that it may remove what is there. The mark itself is renamed to
+//! CURRENT, so no crash leaves it in a complete store.
 
 use super::catalog::Catalog;
 use super::pool::Pool;
 use crate::db::directory;
 use crate::db::open::create_dir;
 use crate::error::{Error, Result};
-use crate::fs::filename::{CHANGES, CURRENT, CURRENT_TMP, FileName, LOCK};
+use crate::fs::filename::{CHANGES, CURRENT, FileName, LOCK};
 use crate::fs::{Env, LockMode};
 use std::io;
 use std::path::Path;
@@ -47,23 +48,17 @@ pub(super) fn restore(env: &dyn Env, pool: &Pool<'_>, catalog: &Catalog, to: &Pa
     let mark = to.join(UNFINISHED);
     env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
     sync(env, to)?;
-    if let Err(error) = fill(env, pool, catalog, to) {
-        // The disk may be full. The next attempt removes anything that remains.
-        let _ = clear(env, to);
-        return Err(error);
-    }
-    // The store is complete. If this file stays there, it does no harm.
-    let _ = env.remove_file(&mark);
-    sync(env, to)
+    // The disk may be full. The next attempt removes anything that remains.
+    fill(env, pool, catalog, to).inspect_err(|_| drop(clear(env, to)))
 }
 
 fn fill(env: &dyn Env, pool: &Pool<'_>, catalog: &Catalog, to: &Path) -> Result<()> {
     for file in &catalog.files {
-        pool.read(file, Some(&to.join(if file.name == CURRENT { CURRENT_TMP } else { &file.name })))?;
+        pool.read(file, Some(&to.join(if file.name == CURRENT { UNFINISHED } else { &file.name })))?;
     }
     sync(env, to)?;
     let current = to.join(CURRENT);
-    env.rename(&to.join(CURRENT_TMP), &current).map_err(|error| Error::io(&current, "create", error))?;
+    env.rename(&to.join(UNFINISHED), &current).map_err(|error| Error::io(&current, "create", error))?;
     sync(env, to)
 }
 
