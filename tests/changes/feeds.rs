@@ -187,3 +187,33 @@ fn a_snapshot_has_every_write_before_the_start_of_a_watch_or_a_subscription() {
     });
     assert_eq!(missed, [0, 0]);
 }
+
+#[test]
+fn a_feed_does_not_list_the_log_again_for_each_segment() {
+    let env = SimEnv::new();
+    let db = open(&env);
+    db.keep_changes("reader").unwrap();
+    fill(&db, 1000);
+    assert!(kept(&env).len() >= 100);
+    let mut feed = db.changes(1).unwrap();
+    env.start_trace();
+    assert_eq!(lines(&mut feed).len(), 1000);
+    let listings = env.trace().iter().filter(|call| call.op == Op::ReadDir).count();
+    assert!(listings <= 4, "{listings}");
+}
+
+#[test]
+fn a_feed_does_not_read_the_log_again_after_each_write_without_a_log() {
+    let env = SimEnv::new();
+    let db = builder(&env).segment_bytes(1 << 20).open("store").unwrap();
+    let cache = db.create_keyspace("cache", KeyspaceOptions::new().log(false)).unwrap();
+    let mut feed = db.changes(1).unwrap();
+    for _ in 0..500 {
+        cache.put("k", "").unwrap();
+        db.put("k", "").unwrap();
+    }
+    env.start_trace();
+    assert_eq!(lines(&mut feed).len(), 1000);
+    let reads = env.trace().iter().filter(|call| call.op == Op::Read).count();
+    assert!(reads <= 4, "{reads}");
+}

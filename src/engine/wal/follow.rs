@@ -26,12 +26,17 @@ pub(crate) struct Follower {
     place: Place,
     /// Reads the segment from `place` on. With it is the next segment, if the reader goes to the end of this one.
     open: Option<(LogReader, Option<u64>)>,
+    /// The record at `place`, if it was put back. `open` is then behind it.
+    returned: Option<Record>,
+    /// Later segments that a listing has shown, descending. With them, a long log is not listed again for each segment.
+    later: Vec<u64>,
 }
 
 impl Follower {
     /// A reader at the start of `segment` of the store in `dir`.
     pub(crate) fn new(env: Arc<dyn Env>, dir: &Path, segment: u64) -> Follower {
-        Follower { env, dir: dir.to_owned(), place: (segment, HEADER_LEN as u64), open: None }
+        let place = (segment, HEADER_LEN as u64);
+        Follower { env, dir: dir.to_owned(), place, open: None, returned: None, later: Vec::new() }
     }
 
     /// The oldest segment that this reader needs.
@@ -45,9 +50,14 @@ impl Follower {
     /// `Corruption`, `MissingFile`, `Unsupported`, `Io`.
     pub(crate) fn next(&mut self, end: Place) -> Result<Option<Record>> {
         while self.place < end {
+            if let Some(record) = self.returned.take() {
+                self.place.1 = record.end;
+                return Ok(Some(record));
+            }
             let (mut reader, following) = match self.open.take() {
                 Some(open) => open,
-                None => self.open_up_to(end)?,
+                // A segment that was missing may be back at the next call.
+                None => self.open_up_to(end).inspect_err(|_| self.later.clear())?,
             };
             match (reader.next()?, following) {
                 (Some(record), _) => {
@@ -67,12 +77,12 @@ impl Follower {
 
     /// Goes back to a record that [`next`](Follower::next) has just returned.
     pub(crate) fn put_back(&mut self, record: &Record) {
-        self.skip_to(record.offset);
+        (self.place.1, self.returned) = (record.offset, Some(record.clone()));
     }
 
     /// Continues at this offset of the segment, where a record begins or will begin.
     pub(crate) fn skip_to(&mut self, offset: u64) {
-        (self.place.1, self.open) = (offset, None);
+        (self.place.1, self.open, self.returned) = (offset, None, None);
     }
 
     /// The numbers of all segments from this reader's on, ascending.
@@ -91,12 +101,24 @@ impl Follower {
         Ok(numbers)
     }
 
-    fn open_up_to(&self, end: Place) -> Result<(LogReader, Option<u64>)> {
+    /// The segment after this reader's, which is before that of `end`.
+    fn following(&mut self, end: Place) -> Result<u64> {
+        let number = self.segment();
+        self.later.pop_if(|later| *later == number);
+        if self.later.is_empty() {
+            // A segment after `end` may still be in the making.
+            let is_ahead = |other: &u64| number < *other && *other <= end.0;
+            self.later = self.segments()?.into_iter().rev().filter(is_ahead).collect();
+        }
+        Ok(self.later.last().copied().unwrap_or(end.0))
+    }
+
+    fn open_up_to(&mut self, end: Place) -> Result<(LogReader, Option<u64>)> {
         let (number, offset) = self.place;
         let (len, following) = match number == end.0 {
             true => (Some(end.1), None),
             false => {
-                let following = self.segments()?.into_iter().find(|&other| other > number).unwrap_or(end.0);
+                let following = self.following(end)?;
                 (self.end_before(following, end)?, Some(following))
             }
         };
