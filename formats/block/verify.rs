@@ -8,6 +8,7 @@ use crate::reader::BlockTable;
 use crate::sections;
 use esker_table::key::{self, MAX_KEY_LEN, filter_hash};
 use esker_table::layout::gap;
+use esker_table::layout::readahead::Readahead;
 use esker_table::layout::sections::Section;
 use esker_table::layout::tail::{self, check_tiling, read_section};
 use esker_table::layout::tombstones;
@@ -83,6 +84,7 @@ fn check_partitions(table: &BlockTable) -> Result<()> {
 fn walk_blocks(table: &BlockTable, filter: Option<&LoadedFilter>, totals: &mut Totals) -> Result<()> {
     let options = ReadOptions::default().with_verify(Verify::Always).with_fill_cache(false);
     let mut walk = IndexWalk::new();
+    let mut ahead = Readahead::new(table.loader.data_end());
     let mut next = walk.first(table, &options)?;
     while let Some(handle) = next {
         let bad = |what: &str| TableError::corruption(handle.offset, what);
@@ -93,7 +95,7 @@ fn walk_blocks(table: &BlockTable, filter: Option<&LoadedFilter>, totals: &mut T
         let (separator, separator_trailer) = walk.separator()?;
         let above_last = totals.blocks == 0
             || key::compare(&totals.largest, totals.last_trailer, &separator, separator_trailer).is_lt();
-        let body = table.loader.body(handle, &options, Access::Single)?;
+        let body = table.loader.body(handle, &options, Access::Sequential(&mut ahead))?;
         let block = Block::parse(&body, handle.offset)?;
         block.check()?;
         let at_or_below_first =

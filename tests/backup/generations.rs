@@ -211,3 +211,16 @@ fn each_generation_is_one_moment_of_a_store_that_is_being_written() {
         assert_eq!((copy.range(..).count() as u64, generation.seqno), (last, 2 * last));
     }
 }
+
+/// Otherwise the check of a table that is not in the page cache waits for the device at each block.
+#[test]
+fn the_check_of_a_table_reads_many_blocks_at_a_time() {
+    let env = SimEnv::new();
+    let db = builder(&env).table_io(esker::TableIo::Pread).open("store").unwrap();
+    let noise = |i: u32| xxhash_rust::xxh3::xxh3_128(&i.to_le_bytes()).to_le_bytes();
+    db.ingest(|table| (0..100_000u32).try_for_each(|i| table.put(i.to_be_bytes(), noise(i)))).unwrap();
+    env.start_trace();
+    let pages = db.verify().unwrap().table_bytes / 4096;
+    let reads = env.trace().iter().filter(|call| call.op == Op::Read).count() as u64;
+    assert!(reads < pages / 2, "{reads} reads for {pages} pages");
+}

@@ -80,7 +80,7 @@ impl<'a> Pool<'a> {
         check: impl FnOnce() -> Result<()>,
     ) -> Result<Stored> {
         let file = Stored { name: name.to_owned(), len: content.len, digest: content.copy(self.env, tmp)? };
-        // The copy has brought the file into the page cache. Without that, the check would wait for the device at each block.
+        // The copy has brought the file into the page cache, so the check need not wait for the device.
         check()?;
         let path = self.path(&file);
         self.env.rename(tmp, &path).map_err(|error| Error::io(&path, "create", error))?;
