@@ -212,6 +212,31 @@ fn each_generation_is_one_moment_of_a_store_that_is_being_written() {
     }
 }
 
+#[test]
+fn a_read_only_store_that_is_damaged_after_its_opening_makes_no_generation() {
+    let made = [".wal", "MANIFEST"].map(|kind| {
+        let env = SimEnv::new();
+        write_day(&builder(&env).open("store").unwrap(), 1);
+        let db = builder(&env).read_only(true).open("store").unwrap();
+        env.flip(&files(&env, "/store/", kind)[0], 100, 1).unwrap();
+        db.backup("backups").map(drop).map_err(|error| error.is_corruption())
+    });
+    assert_eq!(made, [Err(true), Err(true)]);
+}
+
+#[test]
+fn a_backup_replaces_damaged_copies_of_the_log_and_the_manifest() {
+    let env = SimEnv::new();
+    write_day(&builder(&env).open("store").unwrap(), 1);
+    let db = builder(&env).read_only(true).open("store").unwrap();
+    db.backup("backups").unwrap();
+    for kind in [".wal", "MANIFEST", "CURRENT"] {
+        env.flip(&files(&env, "/backups/files/", kind)[0], 10, 1).unwrap();
+        let copied = db.backup("backups").unwrap().copied_files;
+        assert!(backups(&env).verify(None).unwrap().is_intact() && copied == 1, "{kind}");
+    }
+}
+
 /// Otherwise the check of a table that is not in the page cache waits for the device at each block.
 #[test]
 fn the_check_of_a_table_reads_many_blocks_at_a_time() {
@@ -223,4 +248,13 @@ fn the_check_of_a_table_reads_many_blocks_at_a_time() {
     let pages = db.verify().unwrap().table_bytes / 4096;
     let reads = env.trace().iter().filter(|call| call.op == Op::Read).count() as u64;
     assert!(reads < pages / 2, "{reads} reads for {pages} pages");
+}
+
+#[test]
+fn a_lost_table_is_reported_as_damage_to_the_store() {
+    let env = SimEnv::new();
+    let db = builder(&env).open("store").unwrap();
+    write_day(&db, 1);
+    env.remove_file(Path::new(&files(&env, "/store/", ".sst")[0])).unwrap();
+    assert!(matches!(db.backup("backups"), Err(Error::MissingFile { .. })));
 }

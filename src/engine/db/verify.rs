@@ -105,7 +105,7 @@ pub(super) fn verify(core: &Core) -> Result<VerifyReport> {
 }
 
 /// Returns how many records of the log were read.
-fn verify_log(core: &Core) -> Result<u64> {
+pub(super) fn verify_log(core: &Core) -> Result<u64> {
     let (env, committer) = (core.store.env.as_ref(), &core.committer);
     // A store that was opened read-only removes no segments.
     let _keep = (!core.read_only).then(|| KeepLog::new(core));

@@ -16,6 +16,7 @@ use crate::db::Db;
 use crate::db::checkpoint::{KeepLog, Moment};
 use crate::db::core::Core;
 use crate::db::open::known_log;
+use crate::db::verify::verify_log;
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs::Env;
@@ -24,9 +25,11 @@ use crate::manifest::{self, StoreState};
 use crate::options::Recovery;
 use crate::sync::std_lock;
 use crate::wal;
+use esker_table::ByteSource;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The directory for unfinished files, in the directory of the backups.
 const INCOMING: &str = "incoming";
@@ -130,6 +133,15 @@ fn backup(core: &Core, to: &Path, origin: &Path, remembers: bool) -> Result<Back
     })
 }
 
+fn open_to_copy(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
+    env.open(path).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => {
+            Error::MissingFile { path: path.to_owned(), what: "the backup needs it".to_owned() }
+        }
+        _ => Error::io(path, "open", error),
+    })
+}
+
 /// A backup in progress.
 struct Run<'a> {
     core: &'a Core,
@@ -192,8 +204,9 @@ impl<'a> Run<'a> {
         }
         // The MANIFEST of a read-only store may have fields that this version does not know. So it is copied as it is.
         let dir = if core.read_only { core.store.dir.clone() } else { self.incoming.clone() };
-        if !core.read_only {
-            manifest::write_store(self.env, &dir, &state)?;
+        match core.read_only {
+            true => core.store.versions.verify()?,
+            false => manifest::write_store(self.env, &dir, &state)?,
         }
         let current =
             manifest::read_current(self.env, &dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
@@ -216,8 +229,9 @@ impl<'a> Run<'a> {
         Ok((state, seqno))
     }
 
-    /// Copies the log of a store that was opened read-only. The opening has checked it.
+    /// Copies the log of a store that was opened read-only. Checks it again, because the opening may be long ago.
     fn copy_resting_log(&mut self) -> Result<(StoreState, u64)> {
+        verify_log(self.core)?;
         let (state, dir) = (self.core.store.versions.state(), &self.core.store.dir);
         for number in wal::list(self.env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal) {
             let name = FileName::Wal(number);
@@ -231,6 +245,16 @@ impl<'a> Run<'a> {
         self.add(name, (path, len), None, || Ok(())).map(|_| ())
     }
 
+    /// Whether the pool has an intact copy of this file. Of a table, only the length is checked: reading them all would take
+    /// as long as a full backup.
+    fn can_share(&self, file: &Stored) -> bool {
+        self.present.contains(file)
+            && match FileName::parse(&file.name) {
+                Some(FileName::Table(_)) => self.pool.open(file).is_ok(),
+                _ => self.pool.read(file, None).is_ok(),
+            }
+    }
+
     /// Adds the first `len` bytes of a file to the generation. If the pool lacks them, copies them and calls `check`. `known` is
     /// their digest, if the store remembers it.
     fn add(
@@ -241,7 +265,7 @@ impl<'a> Run<'a> {
         check: impl FnOnce() -> Result<()>,
     ) -> Result<Digest> {
         let stored = |digest| Stored { name: name.to_owned(), len, digest };
-        let open = || self.env.open(path).map_err(|error| Error::io(path, "open", error));
+        let open = || open_to_copy(self.env, path);
         let similar = self.present.range(stored(Digest::default())..).next();
         let digest = match known {
             None if similar.is_some_and(|file| file.name == name && file.len == len) => {
@@ -249,10 +273,7 @@ impl<'a> Run<'a> {
             }
             known => known,
         };
-        let file = match digest
-            .map(stored)
-            .filter(|file| self.present.contains(file) && self.pool.open(file).is_ok())
-        {
+        let file = match digest.map(stored).filter(|file| self.can_share(file)) {
             Some(shared) => shared,
             None => {
                 let file = self.pool.add(
