@@ -2,6 +2,7 @@
 
 mod crashes;
 mod feeds;
+mod neighbours;
 mod subscriptions;
 
 use esker::testing::SimEnv;
