@@ -24,7 +24,8 @@ use std::time::{Duration, Instant};
 ///
 /// As an iterator, it waits for the next batch. It ends when the store is closed, after an error, and at the last change of a
 /// store that was opened read-only. If the store is closed before the feed has read everything, the last item is
-/// [`Error::Closed`].
+/// [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed gives the writes
+/// that were never synced.
 ///
 /// A feed does not keep the store open. It keeps the log that it has not read on disk, so drop a feed that you do not read.
 pub struct Changes {

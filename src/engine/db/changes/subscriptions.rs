@@ -28,6 +28,8 @@ pub struct Subscription {
 impl Db {
     /// Makes the store keep its changes from now on, for the reader with this name. Returns the position from which they are
     /// kept. If the subscription exists, only returns its position. So a reader calls this at every start.
+    /// If it was released, a new one begins now. To notice that, a reader stores its own position and passes it to
+    /// [`changes`](Db::changes).
     ///
     /// The subscription is durable, and holds for every program that opens the store. The log grows without a limit until the
     /// reader [confirms](Db::confirm_changes) changes or somebody [releases](Db::release_changes) them. Each flush also syncs
