@@ -162,3 +162,58 @@ fn feeds_follow_several_writers_over_flushes_and_ingests() {
         }
     });
 }
+
+/// A write has its number before it is visible. A reader that begins in between must still get it from one of the two sides.
+#[test]
+fn a_snapshot_has_every_write_before_the_start_of_a_watch_or_a_subscription() {
+    let starts: [fn(&Db) -> u64; 2] =
+        [|db| db.watch("").unwrap().position(), |db| db.keep_changes("reader").unwrap()];
+    let mut batch = WriteBatch::new();
+    for i in 0..100_000u32 {
+        batch.put(i.to_le_bytes(), "");
+    }
+    let missed = starts.map(|start| {
+        let db = builder(&SimEnv::new()).memory_budget(64 << 20).open("store").unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| db.write_with(&batch, WriteOptions::default()).unwrap());
+            loop {
+                let (since, seen) = (start(&db), db.snapshot().seqno());
+                if since > 1 {
+                    return since - 1 - seen;
+                }
+                db.release_changes("reader").unwrap();
+            }
+        })
+    });
+    assert_eq!(missed, [0, 0]);
+}
+
+#[test]
+fn a_feed_does_not_list_the_log_again_for_each_segment() {
+    let env = SimEnv::new();
+    let db = open(&env);
+    db.keep_changes("reader").unwrap();
+    fill(&db, 1000);
+    assert!(kept(&env).len() >= 100);
+    let mut feed = db.changes(1).unwrap();
+    env.start_trace();
+    assert_eq!(lines(&mut feed).len(), 1000);
+    let listings = env.trace().iter().filter(|call| call.op == Op::ReadDir).count();
+    assert!(listings <= 4, "{listings}");
+}
+
+#[test]
+fn a_feed_does_not_read_the_log_again_after_each_write_without_a_log() {
+    let env = SimEnv::new();
+    let db = builder(&env).segment_bytes(1 << 20).open("store").unwrap();
+    let cache = db.create_keyspace("cache", KeyspaceOptions::new().log(false)).unwrap();
+    let mut feed = db.changes(1).unwrap();
+    for _ in 0..500 {
+        cache.put("k", "").unwrap();
+        db.put("k", "").unwrap();
+    }
+    env.start_trace();
+    assert_eq!(lines(&mut feed).len(), 1000);
+    let reads = env.trace().iter().filter(|call| call.op == Op::Read).count();
+    assert!(reads <= 4, "{reads}");
+}

@@ -4,7 +4,7 @@ use super::change::{Change, ChangeBatch, ChangeKind, touches};
 use super::frontier::{Frontier, reserve_numbers};
 use super::ledger::{Anchor, Marked};
 use super::retention::Retention;
-use super::subscriptions::{intact, lock_open};
+use super::subscriptions::{intact, lock_open, wait_for_earlier};
 use crate::db::core::Core;
 use crate::db::{Db, Keyspace};
 use crate::error::{Error, Result};
@@ -24,7 +24,8 @@ use std::time::{Duration, Instant};
 ///
 /// As an iterator, it waits for the next batch. It ends when the store is closed, after an error, and at the last change of a
 /// store that was opened read-only. If the store is closed before the feed has read everything, the last item is
-/// [`Error::Closed`].
+/// [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed gives the writes
+/// that were never synced.
 ///
 /// A feed does not keep the store open. It keeps the log that it has not read on disk, so drop a feed that you do not read.
 pub struct Changes {
@@ -96,6 +97,8 @@ impl Keyspace {
     /// the process, such as caches. So it gives [`Buffered`](Durability::Buffered) writes without a sync. To continue after a
     /// restart, use [`Db::changes`] and [`Changes::only`].
     ///
+    /// To fill a cache, watch first and then read. The read sees every write that the feed does not give.
+    ///
     /// # Errors
     /// `Invalid` if the keyspace has no log. `NoSuchKeyspace`, `Closed`.
     ///
@@ -118,6 +121,7 @@ impl Keyspace {
             feed.log.skip_to(offset);
             feed
         };
+        wait_for_earlier(core, feed.position);
         feed.durability(Durability::Buffered).only(self, prefix)
     }
 }

@@ -28,6 +28,8 @@ pub struct Subscription {
 impl Db {
     /// Makes the store keep its changes from now on, for the reader with this name. Returns the position from which they are
     /// kept. If the subscription exists, only returns its position. So a reader calls this at every start.
+    /// If it was released, a new one begins now. To notice that, a reader stores its own position and passes it to
+    /// [`changes`](Db::changes).
     ///
     /// The subscription is durable, and holds for every program that opens the store. The log grows without a limit until the
     /// reader [confirms](Db::confirm_changes) changes or somebody [releases](Db::release_changes) them. Each flush also syncs
@@ -63,14 +65,7 @@ impl Db {
             ));
         }
         let core = self.core();
-        let mut retention = lock_open(core)?;
-        if let Some(found) = retention.ledger.subscriptions.get(name) {
-            return intact(core, name, *found).map(|anchor| anchor.since);
-        }
-        core.store.health.check_writable()?;
-        let subscribed = subscribe(core, &mut retention, name);
-        core.committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
-        subscribed
+        find_or_subscribe(core, name).inspect(|&since| wait_for_earlier(core, since))
     }
 
     /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it. An earlier position
@@ -154,6 +149,24 @@ pub(super) fn intact(core: &Core, name: &str, (anchor, standing): (Anchor, Stand
     let Some(why) = standing.loss() else { return Ok(anchor) };
     let what = format!("{why}; release the subscription `{name}`, subscribe again, and read the store anew");
     Err(Error::ChangesGone { path: core.store.dir.clone(), since: anchor.since, what })
+}
+
+/// Waits until the writes before `position` are visible. A write gets its number before it is visible. Without the wait, it could
+/// be missing both from a feed that begins at `position` and from a later snapshot. The retention must not be locked, because an
+/// ingest takes that lock before it is visible.
+pub(super) fn wait_for_earlier(core: &Core, position: u64) {
+    core.committer.wait_visible(position.saturating_sub(1));
+}
+
+fn find_or_subscribe(core: &Core, name: &str) -> Result<u64> {
+    let mut retention = lock_open(core)?;
+    if let Some(found) = retention.ledger.subscriptions.get(name) {
+        return intact(core, name, *found).map(|anchor| anchor.since);
+    }
+    core.store.health.check_writable()?;
+    let subscribed = subscribe(core, &mut retention, name);
+    core.committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
+    subscribed
 }
 
 fn subscribe(core: &Core, retention: &mut Retention, name: &str) -> Result<u64> {
