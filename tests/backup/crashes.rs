@@ -128,6 +128,10 @@ fn a_restored_store_never_keeps_the_mark_of_an_unfinished_restore() {
     };
     let check = |env: &SimEnv, _| {
         let has = |name| env.read_file(format!("restored/{name}")).is_ok();
+        if has("unfinished-restore") {
+            let options = esker::RepairOptions::new().env(std::sync::Arc::new(env.clone()));
+            assert!(esker::repair("restored", options).is_err(), "half of a store was repaired");
+        }
         assert!(!(has("CURRENT") && has("unfinished-restore")));
     };
     fail_everywhere(prepare, |backups| backups.restore(None, "restored").map(drop), check);

@@ -110,7 +110,11 @@ fn a_bank_keeps_its_sum() {
             }
             // A third of the transfers take locks, in any order. So they meet deadlocks, and writers without locks.
             let read = |(bank, account)| {
-                if n % 3 == 0 { tx.get_for_update_in(bank, account) } else { tx.get_in(bank, account) }
+                if n.is_multiple_of(3) {
+                    tx.get_for_update_in(bank, account)
+                } else {
+                    tx.get_in(bank, account)
+                }
             };
             let balance = amount(read(from)?);
             let moved = balance.min(1 + random.below(60) as i64);
@@ -201,7 +205,8 @@ fn is_serializable(history: &HashMap<u64, Record>) -> bool {
 
 #[test]
 fn the_checker_refuses_lost_updates_write_skew_and_reads_of_uncommitted_values() {
-    let history = |records: [(&[(u8, u64)], &[u8]); 2]| {
+    type Reads<'a> = &'a [(u8, u64)];
+    let history = |records: [(Reads<'_>, &[u8]); 2]| {
         let records =
             records.map(|(reads, writes)| Record { reads: reads.to_vec(), writes: writes.to_vec() });
         is_serializable(&(1..).zip(records).collect())
@@ -230,7 +235,7 @@ fn histories_are_serializable() {
                 (first..first + 3).map(|key| (key, writer(found.get(&[key][..]).map(|value| &value[..])))),
             );
             dawdle(random);
-            let value = if id % 4 == 0 { tx.get_for_update([other]) } else { tx.get([other]) };
+            let value = if id.is_multiple_of(4) { tx.get_for_update([other]) } else { tx.get([other]) };
             record.reads.push((other, writer(value?.as_deref())));
             record.writes.extend([first, other].into_iter().filter(|_| random.below(2) == 0));
             record.writes.iter().try_for_each(|&key| tx.put([key], id.to_be_bytes()))?;

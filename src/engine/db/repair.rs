@@ -23,7 +23,7 @@ mod writer;
 
 pub use report::{DamagedLog, DamagedTable, RepairReport};
 
-use super::{directory, open};
+use super::{backup, directory, open};
 use crate::fs::filename::{FileName, LOST};
 use crate::fs::{Env, LockMode, refuses_links};
 use crate::manifest::{self, FileMeta, KeyspaceId, StoreState, VersionEdit, VersionSet};
@@ -107,6 +107,10 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     }
     let env = directory::hold(&options.env, dir)?;
     let _lock = directory::lock(&*env, dir, LockMode::Exclusive)?;
+    if backup::is_half_restored(&env.read_dir(dir).map_err(|error| Error::io(dir, "list", error))?) {
+        let what = "a restore into it has not finished; run the restore again".to_owned();
+        return Err(Error::NotEmpty { path: dir.to_owned(), what });
+    }
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
     let mut repair = Repair::survey(&env, dir, list(&*env, dir)?, &formats)?;

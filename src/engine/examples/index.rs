@@ -1,34 +1,32 @@
 //! Keeps a secondary index, from cities to users, with the change feed. The index catches up after a restart.
-//!
-//! `cargo run -p esker --example index`
 
-use esker::{ChangeKind, Db, Durability, Keyspace, KeyspaceOptions, Result, WriteBatch};
+use esker::{Change, ChangeKind, Db, Keyspace, KeyspaceOptions, Result, Transaction};
 
-/// Applies the changes of `users` that the index does not have yet. The index has the keys `city/CITY/USER`. It also has
-/// `user/USER`, which names the user's current key, and `position`, which says how far it has come.
+/// The index has the keys `city/CITY/USER`. It also has `user/USER`, which names the user's current key.
+fn apply(tx: &Transaction, index: &Keyspace, change: &Change) -> Result<()> {
+    let (ChangeKind::Put { key: user, .. } | ChangeKind::Delete { key: user }) = &change.kind else {
+        panic!("this index knows only puts and deletes, not {change:?}")
+    };
+    let back = [b"user/", &user[..]].concat();
+    tx.get_in(index, &back)?.map_or(Ok(()), |old| tx.delete_in(index, old))?;
+    let ChangeKind::Put { value: city, .. } = &change.kind else { return tx.delete_in(index, back) };
+    let entry = [b"city/", &city[..], b"/", user].concat();
+    tx.put_in(index, &entry, user).and_then(|()| tx.put_in(index, back, entry))
+}
+
+/// Applies each new change of `users` exactly once: the position is written atomically with the index.
 fn catch_up(db: &Db, users: &Keyspace, index: &Keyspace) -> Result<()> {
     let kept = db.keep_changes("index")?;
     let saved = index.get("position")?.and_then(|bytes| bytes.first_chunk().copied());
-    let mut feed = db.changes(saved.map_or(kept, u64::from_be_bytes).max(kept))?.only(users, "")?;
+    let mut feed = db.changes(saved.map_or(kept, u64::from_be_bytes))?.only(users, "")?;
     // `for batch in feed` would wait for further writes until the store is closed.
     while let Some(batch) = feed.try_next()? {
-        for change in &batch.changes {
-            let Some(user) = change.kind.key() else { panic!("build the index anew after {change:?}") };
-            let (mut update, back) = (WriteBatch::new(), [b"user/", user].concat());
-            if let Some(old) = index.get(&back)? {
-                index.delete_to(&mut update, old);
-                index.delete_to(&mut update, &back);
-            }
-            if let ChangeKind::Put { value: city, .. } = &change.kind {
-                let entry = [b"city/", &city[..], b"/", user].concat();
-                index.put_to(&mut update, &entry, user);
-                index.put_to(&mut update, &back, &entry);
-            }
-            // The position is written atomically with the index. After a crash, a batch is applied again from its start.
-            index.put_to(&mut update, "position", (change.seqno + 1).to_be_bytes());
-            db.write(update, Durability::Buffered)?;
-        }
+        let tx = db.begin();
+        batch.changes.iter().try_for_each(|change| apply(&tx, index, change))?;
+        tx.put_in(index, "position", batch.next.to_be_bytes()).and_then(|()| tx.commit())?;
     }
+    // The store may drop only the changes before a position that is on the device.
+    index.put("position", feed.position().to_be_bytes()).and_then(|()| db.sync())?;
     db.confirm_changes("index", feed.position())
 }
 
@@ -46,8 +44,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The index misses these writes for now. The store keeps them, also over a flush and a restart.
     users.put("grace", "London")?;
     users.delete("alan")?;
-    db.flush()?;
-    db.close()?;
+    db.flush().and_then(|()| db.close())?;
 
     let db = Db::open(dir.path())?;
     let (users, index) = (db.keyspace("users")?, db.keyspace("index")?);
@@ -55,6 +52,5 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let londoners = index.prefix("city/London/").map(|pair| Ok(pair?.1)).collect::<Result<Vec<_>>>()?;
     assert_eq!(londoners, ["ada", "grace"]);
     assert_eq!(index.prefix("city/New York/").count(), 0);
-    println!("in London: {londoners:?}");
     Ok(())
 }
