@@ -220,7 +220,7 @@ fn a_slow_update_gets_its_turn_among_quick_ones() {
         let quick = scope.spawn(|| {
             (0..2_000_000)
                 .take_while(|_| !is_done.load(SeqCst))
-                .map(|_| db.update("k", |_| Some("quick")).unwrap())
+                .filter_map(|_| db.update("k", |_| Some("quick")).unwrap())
                 .count()
         });
         while !db.contains_key("k").unwrap() {}

@@ -88,7 +88,8 @@ impl RepairOptions {
 /// # Errors
 /// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is from a newer
 /// version or uses a table format that was not given. `Invalid` if two table formats have the same name or number.
-/// `Corruption` if a file changes during the repair. `Io`. After an error the store is either as it was or repaired.
+/// `NotEmpty` if a restore into the directory has not finished. `Corruption` if a file changes during the repair. `Io`. After an
+/// error the store is either as it was or repaired.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
