@@ -211,7 +211,7 @@ fn an_edit_as_text() {
     for expected in [
         "next file 301, last sequence number 30009, oldest WAL 9, newest WAL 11, next keyspace 4",
         "obsolete tables 1 128 16384",
-        "keyspace 1: record name \"Schlüssel\", no log, filter \"expiry\", fold \"sum\", collector \"\", kind \"replicated\"",
+        "keyspace 1: record name \"Schlüssel\", no log, filter \"expiry\", fold \"sum\", collector \"\", merge operator \"esker.set\", kind \"replicated\"",
         "keyspace 1: flushed up to sequence number 55",
         "keyspace 1: written up to sequence number 20 by 2048, 55 by 4096",
         "keyspace 2: dropped",
