@@ -37,7 +37,7 @@ pub enum Kind {
     PutExpiry = 3,
     /// Reserved: a pointer to a value that is kept elsewhere.
     ValuePointer = 4,
-    /// An operand in place of several, followed by the sequence number of the oldest of them as a little-endian `u64`. Only
+    /// One operand that replaces several. The sequence number of the oldest one follows it, as a little-endian `u64`. Only
     /// tables have such entries.
     Combined = 5,
     /// Every key from the entry's key (inclusive) to its value (exclusive) is deleted. Only logs and

@@ -468,7 +468,7 @@ fn nothing_is_left_undone() {
             continue;
         }
         for (number, line) in text.lines().enumerate() {
-            if ["todo!(", "unimplemented!(", "dbg!(", "FIXME", "XXX", "#[ignore]"]
+            if ["todo!(", "unimplemented!(", "dbg!(", "FIXME", "XXX", "#[ignore"]
                 .iter()
                 .any(|mark| line.contains(mark))
             {

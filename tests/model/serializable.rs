@@ -134,8 +134,8 @@ fn a_bank_keeps_its_sum() {
     });
 }
 
-/// Write skew: each of two transactions sees that the other doctor is on call, and deletes another key than the other does.
-/// A phantom: each sees that there is room, and inserts a key that the other has not read.
+/// Write skew would leave no doctor: two transactions both see two doctors on call, and each removes a different one.
+/// A phantom would leave three: two transactions both see one doctor, and each adds a different one.
 #[test]
 fn one_or_two_doctors_are_always_on_call() {
     let start = |db: &Db| (0..3u8).for_each(|ward| db.put([ward, 0], "").unwrap());

@@ -6,8 +6,8 @@ use crate::write::{WriteBatch, WriteOptions};
 use esker_table::Kind;
 
 impl Keyspace {
-    /// Changes the value of a key without reading it, with the store's default durability. This costs as much as a put, and no
-    /// change is lost if threads merge at the same time. The keyspace's [operator](crate::operator) applies the operand later,
+    /// Changes the value of a key without reading it, with the store's default durability. It costs as much as a put.
+    /// Concurrent merges lose no change. The keyspace's [operator](crate::operator) applies the operand later,
     /// but every read shows the result.
     ///
     /// Each operand is an entry. So with a [time to live](crate::KeyspaceOptions::ttl) or

@@ -30,7 +30,7 @@ pub(crate) const KEPT_LOG: &str = "kept-log";
 /// The file with the checksums of tables that a backup has read.
 pub(crate) const CHECKSUMS: &str = "CHECKSUMS";
 
-/// Whether Esker gives this name to something in a store's directory that the MANIFEST does not govern.
+/// Whether this is the name of a file or folder that belongs to the store, but that the MANIFEST does not list.
 pub(crate) fn is_side_file(name: &str) -> bool {
     [LOST, KEPT_LOG].contains(&name)
         || [CHANGES, CHECKSUMS].contains(&name.strip_suffix(".tmp").unwrap_or(name))

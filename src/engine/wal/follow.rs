@@ -1,8 +1,8 @@
 //! [`Follower`]: reads the commits of the log in order, while the log grows and its old segments are set aside.
 //!
 //! The caller says up to which place the log is written. Nothing before that place changes any more, so all damage is
-//! corruption. A segment is in the store's directory, or in [`KEPT_LOG`] below it. It moves only in that direction. So a reader
-//! that looks in this order cannot miss it.
+//! corruption. A segment may move from the store's directory to [`KEPT_LOG`], but never back. So a reader that looks in the
+//! directory first, and then in [`KEPT_LOG`], cannot miss it.
 
 use super::replay::Front;
 use crate::fs::Env;

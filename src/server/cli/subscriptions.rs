@@ -16,7 +16,7 @@ pub(crate) struct Subscriptions {
     /// End this subscription and free its log. Its reader must then read the store anew. Exit status 1 if there is none.
     #[arg(long, value_name = "NAME")]
     release: Option<String>,
-    /// Print a JSON array of objects with `name`, `since`, `bytes` and `lost`.
+    /// Print JSON: one object for each subscription, with the fields `name`, `since`, `bytes` and `lost`.
     #[arg(long, conflicts_with = "release")]
     json: bool,
 }

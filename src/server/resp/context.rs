@@ -175,7 +175,7 @@ impl<'a> CommandContext<'a> {
         refuse_list(value)
     }
 
-    /// Writes strings without a read, and replies OK. On a single copy all of them become visible atomically.
+    /// Sets keys to strings without reading the old values, and replies OK. Without replicas, all keys change atomically.
     pub(crate) fn put<'k>(
         &mut self,
         pairs: impl Iterator<Item = (&'k [u8], &'k [u8])> + Clone,

@@ -49,7 +49,7 @@ impl World {
         open.base.get_or_insert_with(|| (self.state().clone(), self.log.len())).0.with(&open.writes)
     }
 
-    /// Notes a read. An answer does not depend on keys that the transaction has replaced.
+    /// Records a read. Keys that the transaction has overwritten or deleted do not count, because their stored values are not seen.
     fn note(&self, open: &mut Open, read: Footprint) {
         let replaces = |write: &Write, key: &Footprint| {
             !matches!(write, Write::Merge(..)) && write.footprint().meets(key)

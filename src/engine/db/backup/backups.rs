@@ -162,8 +162,8 @@ impl Backups {
     /// of the restored store have [lost their changes](crate::Db::keep_changes).
     ///
     /// # Errors
-    /// `Invalid` if there is no such generation. `NotEmpty` if `to` has other files than an unfinished restore. `Locked` if another
-    /// restore writes there. `Corruption` if the generation is damaged: no older one is tried. `Unsupported`, `Io`.
+    /// `Invalid` if there is no such generation. `NotEmpty` if `to` has files, unless an interrupted restore left them.
+    /// `Locked` if another restore writes there. `Corruption` if the generation is damaged: no older one is tried. `Unsupported`, `Io`.
     pub fn restore(&self, generation: Option<u64>, to: impl AsRef<Path>) -> Result<Generation> {
         let _lock = self.lock(LockMode::Shared)?;
         let catalog = self.catalog(generation.map_or_else(|| self.newest(), Ok)?)?;

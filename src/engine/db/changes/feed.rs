@@ -143,7 +143,7 @@ impl Changes {
         }
     }
 
-    /// Sets how durable a write must be before the feed gives it. The default is `Synced`.
+    /// Sets how durable a write must be before the feed returns it. The default is `Synced`.
     ///
     /// With `Buffered`, the feed never waits for the device. But a crash may take back writes that the reader has seen, and the
     /// store then uses their sequence numbers again. That is safe only if the reader's state is lost with them: if it is in

@@ -30,8 +30,8 @@ impl Frontier {
         )
     }
 
-    /// Gives all writes so far this durability, and returns the frontier after them. If the store accepts no writes, returns
-    /// how far it has come, provided that this is beyond `known`.
+    /// Writes or syncs the log as `durability` asks, and returns the frontier after the last write. If the store accepts no
+    /// writes, returns the frontier that the log has already reached, provided that it is beyond `known`.
     ///
     /// # Errors
     /// `Io`, `ReadOnly`, `Closed`.

@@ -223,7 +223,7 @@ impl Retention {
         (Anchor { since: last + 1, segment }, offset)
     }
 
-    /// Finds the segment in which a reader of the changes from `since` on begins.
+    /// Finds the first segment that a feed must read to get the changes from `since` on.
     ///
     /// # Errors
     /// `ChangesGone`. `Corruption`, `MissingFile`, `Io`.

@@ -96,8 +96,10 @@ fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
 
 /// Prints the latencies of one client that asks the nodes in turn.
 #[test]
-#[ignore = "a measurement: it needs a release build and an idle machine"]
 fn compare_and_set_beside_a_quorum_put() {
+    if !super::is_full() {
+        return super::skip("it runs only with ESKER_CLUSTER_FULL=1");
+    }
     let rounds = 6000;
     let clusters = [Cluster::start(3), Cluster::start_with(3, &["--conflicts=linearizable"])];
     let mut clients = clusters.each_ref().map(connections);

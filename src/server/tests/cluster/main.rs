@@ -2,7 +2,7 @@
 //!
 //! Most tests start nodes, let clients write under load and record the results, cause a fault, heal the cluster, and read
 //! everything back at QUORUM. By default each fault happens once and briefly. With `ESKER_CLUSTER_FULL=1` tests run longer, with
-//! more nodes and repetitions. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories. Measurements run only with `--ignored`.
+//! more nodes and repetitions. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories. Measurements run only in the full form.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -52,7 +52,7 @@ fn is_full() -> bool {
     std::env::var_os("ESKER_CLUSTER_FULL").is_some()
 }
 
-/// Reports that this machine cannot run a test. The test counts as passed, so the line bypasses the capture of its output. In the
+/// Reports that a test does not run. The test counts as passed, so the line bypasses the capture of its output. In the
 /// full form the test fails instead.
 fn skip(why: &str) {
     use std::io::Write as _;

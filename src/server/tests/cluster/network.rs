@@ -162,8 +162,10 @@ fn cut_in_one_direction() {
 }
 
 #[test]
-#[ignore = "it takes long: run it with --include-ignored"]
 fn two_of_five_cut_off() {
+    if !is_full() {
+        return super::skip("it runs only with ESKER_CLUSTER_FULL=1");
+    }
     let mut cut = Vec::new();
     for few in [3, 4] {
         (0..3).for_each(|many| cut.extend([(few, many), (many, few)]));

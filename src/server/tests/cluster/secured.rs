@@ -174,8 +174,10 @@ fn throughput(cluster: &Cluster, command: &[&[u8]], depth: usize) -> f64 {
 
 /// Prints the medians of five rounds, in which the two clusters take turns.
 #[test]
-#[ignore = "a measurement: it needs a release build and an idle machine"]
 fn throughput_with_and_without_tls() {
+    if !super::is_full() {
+        return super::skip("it runs only with ESKER_CLUSTER_FULL=1");
+    }
     let clusters = [Cluster::start(3), secured(3)];
     let (set, get): (&[&[u8]], &[&[u8]]) = (&[b"SET", &[b'v'; 100]], &[b"GET"]);
     for (command, depth) in [(set, 32), (set, 1), (get, 32), (get, 1)] {

@@ -8,9 +8,11 @@ use super::repair::{own_keys, repair};
 const KEYS: usize = 500;
 
 #[test]
-#[ignore = "it needs the binary of the first release: run tests/upgrade/run"]
 fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
-    let old = std::env::var_os("ESKER_FIRST_RELEASE").expect("ESKER_FIRST_RELEASE names the old binary");
+    let Some(old) = std::env::var_os("ESKER_FIRST_RELEASE") else {
+        println!("skipped: tests/upgrade/run builds the first release, which this test needs");
+        return;
+    };
     let mut cluster = Cluster::start_at(3, |scratch, number| Settings {
         data: scratch.join(format!("node{number}")),
         addresses: Addresses::free(),

@@ -1,5 +1,5 @@
 //! Measures how many requests three nodes in one process answer. Run it by hand:
-//! `ESKER_MEASURE_SECONDS=5 cargo test --release -p esker-server --test rpc -- --ignored --nocapture measure`.
+//! `ESKER_MEASURE_SECONDS=5 cargo test --release -p esker-server --test rpc -- --nocapture measure`.
 
 use super::members::{Member, request, three};
 use esker::{Durability, Slice};
@@ -57,9 +57,11 @@ async fn run(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement: it needs a release build and an idle machine"]
 async fn measure() {
-    let seconds = std::env::var("ESKER_MEASURE_SECONDS").map_or(5, |text| text.parse().expect("a number"));
+    // Runs only if a time is given.
+    let Some(seconds) = std::env::var("ESKER_MEASURE_SECONDS").ok().and_then(|s| s.parse().ok()) else {
+        return;
+    };
     let scratch = TempDir::new().expect("a directory");
     let members = three(&scratch).await;
     for durability in [Durability::Buffered, Durability::Synced] {
