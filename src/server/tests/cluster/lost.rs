@@ -32,9 +32,10 @@ fn the_others_go_on_without_a_lost_member_and_copy_what_it_had() {
         let status: serde_json::Value = serde_json::from_str(&http(node, "/status").1).unwrap_or_default();
         status.pointer("/node/ring_change").is_some_and(serde_json::Value::is_null)
     });
-    // The lost node returns, and is told to stop.
-    lost = Process::start(lost.settings.clone());
-    lost.until("learn that it is no member", |node| node.log().contains("an operator took it out"));
+    // The lost node returns, and is told to stop. It may end before a client can connect.
+    lost = Process::spawn(lost.settings.clone());
+    assert_ne!(lost.ends(), Some(0));
+    assert!(lost.last_words().contains("an operator took it out"), "{}", lost.log());
     // Any other node can be lost now.
     cluster.nodes[3].kill();
     cluster.nodes[0].until("read all", |node| {

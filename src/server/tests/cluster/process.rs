@@ -110,7 +110,7 @@ impl Process {
         Process { child, settings, log }
     }
 
-    /// Starts a node, and waits until it listens.
+    /// Starts a node, and waits until it listens. For a node that is to end by itself, use `spawn` and `ends`.
     pub(crate) fn start(settings: Settings) -> Process {
         let mut process = Process::spawn(settings);
         process.until("listen", |process| process.connect().is_ok());
@@ -142,7 +142,10 @@ impl Process {
         while !is_so(self) {
             let ended = self.child.try_wait().unwrap();
             let name = self.settings.data.display().to_string();
-            assert!(ended.is_none(), "{name} ended before it came to {what}: {}", self.log());
+            if ended.is_some() {
+                // The condition may have become true just before the end.
+                return assert!(is_so(self), "{name} ended before it came to {what}: {}", self.log());
+            }
             assert!(Instant::now() < end, "{name} does not come to {what}: {}", self.log());
             std::thread::sleep(Duration::from_millis(50));
         }
