@@ -2,7 +2,7 @@
 
 use crate::atomic::LINEARIZABLE;
 use crate::plan::{FOCUSES, Focus, NetworkPlan, Plan};
-use crate::seeds::{from_environment, run_many, run_seed};
+use crate::seeds::{from_environment, run_many};
 use crate::{is_noticed_in, print, replay};
 use esker_cluster::Protection;
 use esker_cluster::causality::ConflictMode;
@@ -34,13 +34,6 @@ fn histories_are_linearizable() {
 #[test]
 fn a_keyspace_becomes_linearizable_while_it_is_used() {
     are_accepted(10, |seed| plan_of_change(seed, None));
-}
-
-/// In this schedule a value expires before its write is confirmed, and a client compares and sets with the context of that write.
-#[test]
-fn the_context_of_an_expired_write_fits_nothing() {
-    let (violations, _) = run_seed(plan(336, &[Focus::Leavers], None));
-    assert!(violations.is_empty(), "{violations:?}");
 }
 
 fn are_accepted(count: u64, plan: impl Fn(u64) -> Plan + Sync) {

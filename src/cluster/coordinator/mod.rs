@@ -45,7 +45,7 @@ use clear::ClearTask;
 use forward::ForwardTask;
 use heal::HealTask;
 use latency::Latencies;
-use linearizable::{ProposalTask, Proposer, VoteReadTask};
+use linearizable::{EarlyPromiseTask, EarlyPromises, ProposalTask, Proposer, VoteReadTask};
 use read::ReadTask;
 use scan::ScanTask;
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,6 +84,7 @@ enum Task {
     Heal(HealTask),
     Clear(ClearTask),
     VoteRead(VoteReadTask),
+    EarlyPromise(EarlyPromiseTask),
     Proposal(ProposalTask),
 }
 
@@ -98,6 +99,7 @@ impl Task {
             Task::Heal(task) => task.next_timer(),
             Task::Clear(task) => task.next_timer(),
             Task::VoteRead(task) => task.next_timer(),
+            Task::EarlyPromise(task) => task.next_timer(),
             Task::Proposal(task) => task.next_timer(),
         }
     }
@@ -196,6 +198,10 @@ impl Coordinator {
     /// The counters since the node started.
     pub(crate) fn counters(&self) -> Counters {
         self.shared.counters
+    }
+
+    pub(crate) fn early_promises(&mut self) -> &mut EarlyPromises {
+        &mut self.shared.proposer.early
     }
 
     /// The number of requests without an answer.
@@ -313,6 +319,7 @@ impl Coordinator {
             Task::Heal(task) => task.on_reply(node, reply, env),
             Task::Clear(task) => task.on_reply(node, reply, env),
             Task::VoteRead(task) => task.on_reply(node, reply, env),
+            Task::EarlyPromise(task) => task.on_reply(reply, env),
             Task::Proposal(task) => task.on_reply(node, reply, env),
         });
     }
@@ -497,6 +504,7 @@ impl Coordinator {
                 Task::Heal(task) => task.on_timer(env),
                 Task::Clear(task) => task.on_timer(env),
                 Task::VoteRead(task) => task.on_timer(env),
+                Task::EarlyPromise(task) => task.on_timer(env),
                 Task::Proposal(task) => task.on_timer(env),
             });
         }

@@ -12,26 +12,26 @@ use crate::store::{Change, Copy, KeyspaceDefinition, KeyspaceId, StoreOperation,
 use esker::{Durability, Slice};
 use std::collections::VecDeque;
 
-const KEYSPACE: KeyspaceId = KeyspaceId(1);
-const ME: NodeId = NodeId(1);
+pub(super) const KEYSPACE: KeyspaceId = KeyspaceId(1);
+pub(super) const ME: NodeId = NodeId(1);
 
 /// A coordinator with the other parts of its node. It collects all effects.
-struct Bench {
-    coordinator: Coordinator,
+pub(super) struct Bench {
+    pub(super) coordinator: Coordinator,
     config: NodeConfig,
-    view: ClusterView,
+    pub(super) view: ClusterView,
     replica: Replica,
     handoff: Handoff,
     sender: Sender,
     effects: Vec<Effect>,
-    local: VecDeque<Message>,
+    pub(super) local: VecDeque<Message>,
     last_number: u64,
     now: Duration,
 }
 
 impl Bench {
     /// Node 1 of this many nodes, with three replicas of each key.
-    fn new(nodes: u64) -> Bench {
+    pub(super) fn new(nodes: u64) -> Bench {
         let address = |node: u64| Address::from(format!("host-{node}:7000").as_str());
         let entry = |node: u64| MemberView {
             periods: Some(crate::causality::PeriodReport::default()),
@@ -86,7 +86,10 @@ impl Bench {
     }
 
     /// Runs `step` and returns its effects.
-    fn run(&mut self, step: impl FnOnce(&mut Coordinator, &mut NodeEnv<'_>, &mut Outbox<'_>)) -> Vec<Effect> {
+    pub(super) fn run(
+        &mut self,
+        step: impl FnOnce(&mut Coordinator, &mut NodeEnv<'_>, &mut Outbox<'_>),
+    ) -> Vec<Effect> {
         let mut node_env = NodeEnv {
             config: &self.config,
             view: &self.view,
@@ -105,7 +108,7 @@ impl Bench {
         std::mem::take(&mut self.effects)
     }
 
-    fn request(&mut self, level: Level, operation: Operation) -> Vec<Effect> {
+    pub(super) fn request(&mut self, level: Level, operation: Operation) -> Vec<Effect> {
         let request = Request {
             keyspace: KEYSPACE,
             operation,
@@ -119,7 +122,7 @@ impl Bench {
         })
     }
 
-    fn put(&mut self, level: Level, key: &Slice, context: Option<Context>) -> Vec<Effect> {
+    pub(super) fn put(&mut self, level: Level, key: &Slice, context: Option<Context>) -> Vec<Effect> {
         let change = Change::Put { value: "v".into(), expires_at: None };
         self.request(level, Operation::Write { key: key.clone(), change, context })
     }
@@ -147,7 +150,7 @@ impl Bench {
 }
 
 /// The messages among `effects`, each with the number of its recipient.
-fn sent(effects: &[Effect]) -> Vec<(u64, &Message)> {
+pub(super) fn sent(effects: &[Effect]) -> Vec<(u64, &Message)> {
     let node = |to: &Address| to.trim_start_matches("host-").trim_end_matches(":7000").parse().unwrap();
     let mut sent = Vec::new();
     for effect in effects {
@@ -158,7 +161,7 @@ fn sent(effects: &[Effect]) -> Vec<(u64, &Message)> {
     sent
 }
 
-fn response(effects: &[Effect]) -> Option<&Response> {
+pub(super) fn response(effects: &[Effect]) -> Option<&Response> {
     effects.iter().find_map(|effect| match effect {
         Effect::Respond { response, .. } => Some(response),
         _ => None,

@@ -10,7 +10,7 @@ use crate::membership::{Gossip, MemberInfo};
 use crate::request::{Request, Response};
 use crate::ring::Token;
 use crate::state::ClusterState;
-use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, StoreFailure, Vote};
+use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, Record, StoreFailure, Vote};
 use esker::{Durability, Slice};
 
 /// Identifies a question to another node. The sender chooses the number, and the answer repeats it.
@@ -137,6 +137,8 @@ pub enum Message {
         /// What the sender asks for.
         vote: Vote,
     },
+    /// A promise that the sender made without being asked, for the write that it forwards next. It has no answer.
+    EarlyPromise(EarlyPromise),
     /// Asks for the receiver's highest promise, for a store that may have lost its own.
     PromiseWanted {
         /// The sender's number for the question.
@@ -282,6 +284,7 @@ impl Message {
             | Message::Write { .. }
             | Message::Forward { .. }
             | Message::Vote { .. }
+            | Message::EarlyPromise(_)
             | Message::Page { .. }
             | Message::CopyLeaves { .. }
             | Message::Known { .. }
@@ -294,6 +297,21 @@ impl Message {
         };
         component_of(question.0) == Component::Coordinator
     }
+}
+
+/// What a replica would answer to a [`Vote::Prepare`] with a ballot that it has chosen itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EarlyPromise {
+    /// The newest question for a vote that the sender got from the receiver. It shows how old the promise can be.
+    pub quoted: QuestionId,
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The epoch of the sender's cluster state.
+    pub epoch: u64,
+    /// The ballot that the sender has promised.
+    pub ballot: Ballot,
+    /// The sender's records of the keys of the write, and of their journal.
+    pub records: Vec<Record>,
 }
 
 /// A change of the cluster that any member can ask for.

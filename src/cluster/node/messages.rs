@@ -148,10 +148,14 @@ impl Node {
             }
             Message::Vote { question, keyspace, epoch, vote } => {
                 let refusal = self.vote_refusal(self.is_fenced(from, &reply_to), keyspace, epoch, &vote);
+                self.coordinator.early_promises().on_vote_wanted(from, question);
                 let mut out = outbox!(self, now, effects);
                 self.replica.vote(&reply_to, question, keyspace, vote, refusal, &mut out);
             }
+            Message::EarlyPromise(_) if self.is_fenced(from, &reply_to) => {}
+            Message::EarlyPromise(promise) => self.coordinator.early_promises().receive(from, promise),
             Message::PromiseWanted { question } => {
+                self.coordinator.early_promises().on_rebuild();
                 self.replica.highest_promise(&reply_to, question, &mut outbox!(self, now, effects));
             }
             Message::Promised { question, ballot } => {

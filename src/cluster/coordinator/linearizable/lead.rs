@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long later proposals may use a lead. Its ballots fall behind the wall clock, and a replica that restarts refuses them.
-const LIFETIME: Duration = Duration::from_secs(1);
+pub(super) const LIFETIME: Duration = Duration::from_secs(1);
 
 /// The writes of one ballot.
 pub(super) type Writes = Vec<(Slice, Change)>;

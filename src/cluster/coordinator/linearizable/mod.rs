@@ -2,17 +2,21 @@
 //!
 //! A read first counts the votes of the replicas (`read`). Writes, and reads that find no majority, go to the first available
 //! replica of their group. It runs one proposal of the group at a time (`proposer`). Any replica could propose safely, but two at
-//! once would interrupt each other.
+//! once would interrupt each other. A replica that forwards a write sends its promise along (`early`).
 //!
 //! A proposal (`proposal`) is a series of rounds (`round`). From what it knows of the keys (`lead`), it derives the next one.
 
+mod early;
 mod intent;
 mod lead;
 mod proposal;
 mod proposer;
 mod read;
 mod round;
+#[cfg(test)]
+mod tests;
 
+pub(super) use early::{EarlyPromiseTask, EarlyPromises};
 pub(super) use intent::pair_len;
 pub(super) use proposal::ProposalTask;
 pub(super) use proposer::Proposer;
@@ -21,6 +25,7 @@ pub(super) use read::VoteReadTask;
 use super::Task;
 use super::forward::ForwardTask;
 use super::task::{Requester, TaskEnv};
+use crate::id::NodeId;
 use crate::request::{Rejection, Request, Response};
 use intent::Intent;
 use round::Round;
@@ -51,15 +56,20 @@ fn propose(intent: Intent, env: &mut TaskEnv<'_, '_>) -> Option<Task> {
     });
     match candidates.first() {
         Some(&first) if first == me => Some(Task::Proposal(ProposalTask::begin(intent, env))),
-        Some(_) => {
-            let Intent { requester, request, deadline, .. } = intent;
-            ForwardTask::in_order(requester, request, candidates, deadline, env).map(Task::Forward)
-        }
+        Some(_) => match EarlyPromiseTask::begin(&intent, &candidates, env) {
+            Some(task) => Some(Task::EarlyPromise(task)),
+            None => forward(intent, candidates, env),
+        },
         None => {
             env.respond(&intent.requester, Response::Rejected(cannot_propose()));
             None
         }
     }
+}
+
+fn forward(intent: Intent, candidates: Vec<NodeId>, env: &mut TaskEnv<'_, '_>) -> Option<Task> {
+    let Intent { requester, request, deadline, .. } = intent;
+    ForwardTask::in_order(requester, request, candidates, deadline, env).map(Task::Forward)
 }
 
 fn cannot_propose() -> Rejection {

@@ -101,7 +101,17 @@ impl ProposalTask {
     }
 
     pub(in crate::coordinator) fn on_turn(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        match env.proposer.take_lead(&self.intent, env.now()) {
+        let lead = env.proposer.take_lead(&self.intent, env.now());
+        if let Some((from, promise)) = env.proposer.early.take(&self.intent)
+            && let ballot = promise.ballot
+            && lead.as_ref().is_none_or(|lead| lead.ballot < ballot)
+            && let Some(round) =
+                self.new_round(env).ok().and_then(|round| round.prepare_early(from, promise, env))
+        {
+            self.phase = Phase::Preparing(Box::new(round), ballot);
+            return self.wait_for_round(env);
+        }
+        match lead {
             Some(lead) => self.advance(lead, env),
             None => self.prepare(self.intent.keys_to_read(), env),
         }
@@ -194,8 +204,13 @@ impl ProposalTask {
         round.close(env);
         self.highest = self.highest.max(lead.ballot).max(round.outvoted);
         if round.has_majority() && round.granted.contains(&env.me()) {
-            self.acks = round.quota.have(&round.granted) as u32;
+            if !round.is_early {
+                self.acks = round.quota.have(&round.granted) as u32;
+            }
             return self.advance(lead, env);
+        }
+        if round.is_early {
+            return self.prepare(self.intent.keys_to_read(), env);
         }
         (self.rejection, self.failures) = (round.rejection(), self.failures + 1);
         if matches!(self.rejection, Rejection::Invalid(_)) {
@@ -239,7 +254,7 @@ impl ProposalTask {
                 self.accept(lead, writes, has_changes, env)
             }
             Ok(NextRound::Complete(writes)) => self.accept(lead, writes, false, env),
-            // The lead is from an earlier request, and another replica may have written since.
+            // The lead may be older than the request, and another replica may have written since.
             Ok(NextRound::None) if self.acks == 0 => self.prepare(self.intent.keys_to_read(), env),
             Ok(NextRound::None) => self.finish(lead, env),
         }

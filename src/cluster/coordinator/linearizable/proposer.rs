@@ -1,5 +1,6 @@
 //! [`Proposer`]: lets the proposals of a group take turns, and passes the lead from one to the next.
 
+use super::early::EarlyPromises;
 use super::intent::Intent;
 use super::lead::Lead;
 use crate::consensus::Group;
@@ -10,8 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The most leads that are kept, and the most bytes in each.
-const KEPT_LEADS: usize = 1024;
-const KEPT_BYTES: usize = 32 << 10;
+pub(super) const KEPT_LEADS: usize = 1024;
+pub(super) const KEPT_BYTES: usize = 32 << 10;
 
 /// What the proposals of a node share.
 #[derive(Debug, Default)]
@@ -20,6 +21,7 @@ pub(in crate::coordinator) struct Proposer {
     /// Tasks that have got their turn, and do not know it yet.
     woken: Vec<TaskId>,
     leads: BTreeMap<(KeyspaceId, Group), Lead>,
+    pub(in crate::coordinator) early: EarlyPromises,
 }
 
 /// The proposals of a group.
@@ -45,7 +47,7 @@ fn origin_of(intent: &Intent) -> Origin {
     }
 }
 
-fn group_of(intent: &Intent) -> (KeyspaceId, Group) {
+pub(super) fn group_of(intent: &Intent) -> (KeyspaceId, Group) {
     (intent.keyspace(), intent.group.clone())
 }
 

@@ -6,7 +6,7 @@ use crate::coordinator::Reply;
 use crate::coordinator::read::refusal_text;
 use crate::coordinator::task::TaskEnv;
 use crate::id::NodeId;
-use crate::message::{Message, QuestionId, Refusal};
+use crate::message::{EarlyPromise, Message, QuestionId, Refusal};
 use crate::request::{Level, Quota, Rejection};
 use crate::store::{KeyspaceId, StoreFailure, Vote};
 use esker::Slice;
@@ -34,6 +34,8 @@ pub(super) struct Round {
     /// The highest ballot in a refusal.
     pub(super) outvoted: Ballot,
     pub(super) refusal: Option<Refusal>,
+    /// Whether an answer is an early promise.
+    pub(super) is_early: bool,
 }
 
 impl Round {
@@ -62,6 +64,7 @@ impl Round {
             tally: Tally::new(0),
             outvoted: Ballot::default(),
             refusal: None,
+            is_early: false,
         })
     }
 
@@ -73,11 +76,36 @@ impl Round {
         (self.tally, self.keys) = (Tally::new(keys.len()), keys);
     }
 
+    /// Counts an early promise as an answer, and asks only this node's store. Returns `None` if the two are no majority.
+    pub(super) fn prepare_early(
+        mut self,
+        from: NodeId,
+        promise: EarlyPromise,
+        env: &mut TaskEnv<'_, '_>,
+    ) -> Option<Round> {
+        if promise.epoch != self.epoch
+            || !self.voters.contains(&from)
+            || !self.quota.is_met(&[env.me(), from])
+        {
+            return None;
+        }
+        let (keys, sets): (Vec<_>, _) =
+            promise.records.into_iter().map(|record| (record.key, record.set)).unzip();
+        self.ask(env.me(), Vote::Prepare { ballot: Some(promise.ballot), keys: keys.clone() }, env);
+        (self.tally, self.keys, self.is_early) = (Tally::new(keys.len()), keys, true);
+        self.tally.add(from, sets);
+        self.granted = self.tally.nodes();
+        Some(self)
+    }
+
     pub(super) fn ask(&mut self, node: NodeId, vote: Vote, env: &mut TaskEnv<'_, '_>) {
         env.ask(node, |question| {
             self.waiting.push((node, question));
             Message::Vote { question, keyspace: self.keyspace, epoch: self.epoch, vote }
         });
+        if let Some((_, question)) = self.waiting.first() {
+            env.proposer.early.on_asked(*question);
+        }
     }
 
     /// Records the final answer of a replica.

@@ -17,7 +17,7 @@ use super::writer::Writer;
 use crate::causality::{Period, SiblingSet};
 use crate::consensus::Ballot;
 use crate::membership::encoding as gossip;
-use crate::message::{Message, QuestionId};
+use crate::message::{EarlyPromise, Message, QuestionId};
 use crate::request::{Operation, Response};
 use crate::ring::Token;
 use crate::store::{Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, KeyspaceId, Page, Parts, Record};
@@ -52,6 +52,7 @@ const COPY_LEAVES: u8 = 30;
 const VOTE: u8 = 31;
 const PROMISE_WANTED: u8 = 32;
 const PROMISED: u8 = 33;
+const EARLY_PROMISE: u8 = 34;
 
 /// The smallest size of a record: an empty key and an empty set.
 const RECORD_LEAST: usize = 1 + SET_LEAST;
@@ -94,6 +95,7 @@ pub(super) fn kind(message: &Message) -> u8 {
         Message::Vote { .. } => VOTE,
         Message::PromiseWanted { .. } => PROMISE_WANTED,
         Message::Promised { .. } => PROMISED,
+        Message::EarlyPromise(_) => EARLY_PROMISE,
     }
 }
 
@@ -151,6 +153,13 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             put_state(w, state);
         }
         Message::Wanted(change) => put_wanted(w, change),
+        Message::EarlyPromise(EarlyPromise { quoted, keyspace, epoch, ballot, records }) => {
+            put_question(w, *quoted);
+            put_keyspace(w, *keyspace);
+            w.varint(*epoch);
+            w.u64(ballot.0);
+            put_records(w, records);
+        }
         Message::Vote { question, keyspace, epoch, vote } => {
             put_question(w, *question);
             put_keyspace(w, *keyspace);
@@ -217,10 +226,7 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             put_question(w, *question);
             w.flag(*ready);
             put_outcome(w, result, |w, page| {
-                w.list(&page.records, |w, record| {
-                    w.bytes(&record.key);
-                    put_set(w, &record.set);
-                });
+                put_records(w, &page.records);
                 w.list(&page.unreadable, |w, key| w.bytes(key));
                 w.flag(page.gap);
                 w.option(page.next.as_deref(), Writer::bytes);
@@ -299,6 +305,13 @@ pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Read<Message> {
             epoch: r.varint()?,
             vote: vote(r)?,
         },
+        EARLY_PROMISE => Message::EarlyPromise(EarlyPromise {
+            quoted: question(r)?,
+            keyspace: keyspace(r)?,
+            epoch: r.varint()?,
+            ballot: Ballot(r.u64()?),
+            records: records(r)?,
+        }),
         PROMISE_WANTED => Message::PromiseWanted { question: question(r)? },
         PROMISED => Message::Promised { question: question(r)?, ballot: Ballot(r.u64()?) },
         READ => {
@@ -383,9 +396,20 @@ fn key_list(r: &mut Reader<'_>) -> Read<KeyList> {
     Ok(KeyList { keys: r.list(RECORDS_MAX, 32, key)?, next: r.option(|r| r.u64().map(Token))? })
 }
 
+fn put_records(w: &mut Writer<'_>, records: &[Record]) {
+    w.list(records, |w, record| {
+        w.bytes(&record.key);
+        put_set(w, &record.set);
+    });
+}
+
+fn records(r: &mut Reader<'_>) -> Read<Vec<Record>> {
+    r.list(RECORDS_MAX, RECORD_LEAST, |r| Ok(Record { key: r.key()?, set: set(r)? }))
+}
+
 fn page(r: &mut Reader<'_>) -> Read<Page> {
     Ok(Page {
-        records: r.list(RECORDS_MAX, RECORD_LEAST, |r| Ok(Record { key: r.key()?, set: set(r)? }))?,
+        records: records(r)?,
         unreadable: r.list(RECORDS_MAX, 1, Reader::key)?,
         gap: r.flag()?,
         next: r.option(Reader::position)?,

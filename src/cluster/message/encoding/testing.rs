@@ -10,7 +10,7 @@ use crate::causality::{
 use crate::consensus::Ballot;
 use crate::id::NodeId;
 use crate::membership::{Entry, Gossip, MemberInfo, Status, Suspicion};
-use crate::message::{Envelope, JoinAnswer, Message, QuestionId, Refusal, WantedChange};
+use crate::message::{EarlyPromise, Envelope, JoinAnswer, Message, QuestionId, Refusal, WantedChange};
 use crate::request::{AtomicKey, Condition, Level, Operation, Rejection, Request, Response, Version};
 use crate::ring::{Ring, RingMember, Token};
 use crate::state::{ClusterState, MemberRecord, Resize};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The number of kinds of messages.
-pub const KINDS: u64 = 30;
+pub const KINDS: u64 = 31;
 
 /// The body of the fuzz target. Calls [`hold`] with the input as it is, and again with a correct checksum, which a fuzzer
 /// would not find.
@@ -277,6 +277,13 @@ impl Maker {
             }
             28 => Message::PromiseWanted { question },
             29 => Message::Promised { question, ballot: Ballot(self.number()) },
+            30 => Message::EarlyPromise(EarlyPromise {
+                quoted: question,
+                keyspace: self.keyspace(),
+                epoch: self.number(),
+                ballot: Ballot(self.number()),
+                records: self.page().records,
+            }),
             22 => Message::KeyList { question, result: self.outcome(Maker::key_list) },
             _ => Message::PageAnswer { question, ready: self.yes(), result: self.outcome(Maker::page) },
         }

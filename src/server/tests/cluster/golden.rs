@@ -6,11 +6,11 @@ use super::growing::{joins, text, wait_until_grown};
 use super::process::{Addresses, Process, Settings};
 use esker::Slice;
 use esker_cluster::NodeId;
-use esker_cluster::causality::ConflictMode;
+use esker_cluster::causality::{ConflictMode, SiblingSet};
 use esker_cluster::consensus::Ballot;
 use esker_cluster::message::encoding::{decode, encode};
-use esker_cluster::message::{Envelope, Message, QuestionId, WantedChange};
-use esker_cluster::store::{Change, KeyspaceId, Vote};
+use esker_cluster::message::{EarlyPromise, Envelope, Message, QuestionId, WantedChange};
+use esker_cluster::store::{Change, KeyspaceId, Record, Vote};
 
 fn sorted(pairs: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = pairs.lines().collect();
@@ -102,6 +102,7 @@ fn the_messages_of_linearizable_keyspaces_keep_their_bytes() {
     let writes = [("{t}a", put(None)), ("{t}b", put(Some(4_102_444_800_123))), ("{t}c", Change::Delete)];
     let writes = writes.map(|(key, change)| (Slice::from(key), change)).to_vec();
     let mode = ConflictMode::Linearizable;
+    let records = vec![Record { key: Slice::from("{t}a"), set: SiblingSet::new() }];
     let messages = [
         vote(Vote::Prepare { ballot: None, keys: keys() }),
         vote(Vote::Prepare { ballot: Some(ballot), keys: keys() }),
@@ -109,6 +110,7 @@ fn the_messages_of_linearizable_keyspaces_keep_their_bytes() {
         Message::PromiseWanted { question },
         Message::Promised { question, ballot },
         Message::Wanted(WantedChange::DefineKeyspace { name: "locks".to_owned(), mode, replicas: 3 }),
+        Message::EarlyPromise(EarlyPromise { quoted: question, keyspace, epoch: 7, ballot, records }),
     ];
     let frames = include_str!("../../../../tests/golden/linearizable-v1.frames");
     let frames: Vec<&str> = frames.lines().filter(|line| !line.starts_with('#')).collect();

@@ -1,0 +1,148 @@
+//! Early promises: a replica that forwards a write sends its promise along, so the proposer needs no round trip to prepare.
+//!
+//! ```text
+//!   client ──► replica: promises B ── early promise, request ──► proposer: promises B ── accept B ──► all replicas
+//! ```
+//! This works where the two nodes are a majority. To Paxos, an early promise is the answer to a prepare. It goes to one proposer,
+//! whose own store promises the ballot only once.
+//!
+//! The promise may be older than the request that uses it. So its lead counts as one that an earlier request has left: it can
+//! write, but cannot answer a read.
+//!
+//! A store that lost its promises gets them back from the other replicas. The proposer cannot return a promise that is still on
+//! its way, so it must not use that promise afterwards. An early promise therefore quotes a question that its sender got from the
+//! proposer. The proposer ignores the promise if that question is older than its own start, or than the last rebuild that it served.
+
+use super::intent::Intent;
+use super::lead::LIFETIME;
+use super::proposer::{KEPT_BYTES, KEPT_LEADS, group_of};
+use super::round::{GRACE, Round};
+use crate::causality::Sibling;
+use crate::consensus::{Ballot, Group};
+use crate::coordinator::Reply;
+use crate::coordinator::task::{Progress, TaskEnv};
+use crate::id::NodeId;
+use crate::message::{EarlyPromise, Message, QuestionId};
+use crate::store::{KeyspaceId, Record, Vote};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// What a node knows to send early promises, and those that it has received.
+#[derive(Debug, Default)]
+pub(crate) struct EarlyPromises {
+    /// The newest question for a vote from each node.
+    questions: BTreeMap<NodeId, QuestionId>,
+    /// When this node last forwarded a write of each group.
+    forwarded: BTreeMap<(KeyspaceId, Group), Duration>,
+    /// The oldest question of this node that a promise may quote.
+    oldest_question: Option<QuestionId>,
+    received: BTreeMap<(KeyspaceId, Group), (NodeId, EarlyPromise)>,
+}
+
+impl EarlyPromises {
+    /// Records that a node has asked this one for a vote.
+    pub(crate) fn on_vote_wanted(&mut self, from: NodeId, question: QuestionId) {
+        let newest = self.questions.entry(from).or_insert(question);
+        *newest = question.max(*newest);
+    }
+
+    /// Records that this node asks for a vote.
+    pub(super) fn on_asked(&mut self, question: QuestionId) {
+        self.oldest_question.get_or_insert(question);
+    }
+
+    /// Drops all promises that were sent so far, because a store is being rebuilt and may have forgotten them.
+    pub(crate) fn on_rebuild(&mut self) {
+        self.oldest_question = None;
+        self.received.clear();
+    }
+
+    /// Keeps a promise for the request that follows it.
+    pub(crate) fn receive(&mut self, from: NodeId, promise: EarlyPromise) {
+        let is_current = self.oldest_question.is_some_and(|oldest| promise.quoted >= oldest);
+        let group = Group::of_all(promise.records.iter().map(|record| &record.key[..]));
+        let Some(group) = group.filter(|_| is_current) else { return };
+        if self.received.len() >= KEPT_LEADS {
+            self.received.clear();
+        }
+        self.received.insert((promise.keyspace, group), (from, promise));
+    }
+
+    /// Takes the promise for the group of a request, if it has the records that the request needs.
+    pub(super) fn take(&mut self, intent: &Intent) -> Option<(NodeId, EarlyPromise)> {
+        let (from, promise) = self.received.remove(&group_of(intent))?;
+        promise.records.iter().map(|record| &record.key).eq(&intent.keys_to_read()).then_some((from, promise))
+    }
+
+    /// Records that this node forwards a write. Returns whether the proposer may still have the lead of the previous one. A
+    /// promise would then save nothing, and could interrupt other writes.
+    fn on_forward(&mut self, intent: &Intent, now: Duration) -> bool {
+        if self.forwarded.len() >= KEPT_LEADS {
+            self.forwarded.clear();
+        }
+        self.forwarded.insert(group_of(intent), now).is_some_and(|before| now < before + LIFETIME)
+    }
+}
+
+/// A write that waits for the promise of this node's store, and is then forwarded.
+#[derive(Debug)]
+pub(in crate::coordinator) struct EarlyPromiseTask {
+    intent: Intent,
+    /// The replicas that may propose, best first.
+    candidates: Vec<NodeId>,
+    round: Round,
+    ballot: Ballot,
+    quoted: QuestionId,
+    forward_at: Duration,
+}
+
+impl EarlyPromiseTask {
+    /// Asks this node's store for a promise. Returns `None` if the first of the candidates would have no use for it.
+    pub(super) fn begin(
+        intent: &Intent,
+        candidates: &[NodeId],
+        env: &mut TaskEnv<'_, '_>,
+    ) -> Option<EarlyPromiseTask> {
+        let (me, proposer, now) = (env.me(), *candidates.first()?, env.now());
+        if !intent.is_write() || !candidates.contains(&me) || env.proposer.early.on_forward(intent, now) {
+            return None;
+        }
+        let quoted = *env.proposer.early.questions.get(&proposer)?;
+        let mut round = Round::new(intent, env).ok().filter(|round| round.quota.is_met(&[me, proposer]))?;
+        let ballot = Ballot::at(env.out.now.wall_millis);
+        round.ask(me, Vote::Prepare { ballot: Some(ballot), keys: intent.keys_to_read() }, env);
+        let (intent, candidates) = (intent.clone(), candidates.to_vec());
+        Some(EarlyPromiseTask { intent, candidates, round, ballot, quoted, forward_at: now + GRACE })
+    }
+
+    pub(in crate::coordinator) fn next_timer(&self) -> Duration {
+        self.forward_at
+    }
+
+    pub(in crate::coordinator) fn on_reply(&mut self, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let bytes = |record: &Record| {
+            record.key.len() + record.set.newest().and_then(Sibling::bytes).map_or(0, |value| value.len())
+        };
+        if let Reply::Page(Ok(page)) = reply
+            && page.is_whole()
+            && page.records.iter().map(bytes).sum::<usize>() <= KEPT_BYTES
+            && let Some(address) = env.view.address(self.candidates[0])
+        {
+            let promise = EarlyPromise {
+                quoted: self.quoted,
+                keyspace: self.intent.keyspace(),
+                epoch: self.round.epoch,
+                ballot: self.ballot,
+                records: page.records,
+            };
+            env.out.send(address, Message::EarlyPromise(promise));
+        }
+        self.on_timer(env)
+    }
+
+    pub(in crate::coordinator) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        self.round.close(env);
+        let task = super::forward(self.intent.clone(), std::mem::take(&mut self.candidates), env);
+        task.map_or(Progress::Done, |task| Progress::ReplacedBy(Box::new(task)))
+    }
+}

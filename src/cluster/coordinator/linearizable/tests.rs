@@ -1,0 +1,158 @@
+//! Tests of single proposals. The test answers for all stores, including that of this node.
+
+use crate::causality::{ConflictMode, Context, SiblingSet, VectorClock};
+use crate::consensus::{Ballot, Group, vote_for};
+use crate::coordinator::tests::{Bench, KEYSPACE, ME, response, sent};
+use crate::event::Effect;
+use crate::id::NodeId;
+use crate::message::{EarlyPromise, Message, QuestionId, Refusal};
+use crate::replica::VersionResult;
+use crate::request::{Level, Operation, Response};
+use crate::store::{Change, Page, Record, Vote, sibling_of};
+use esker::Slice;
+
+const OTHER: NodeId = NodeId(2);
+
+/// Three nodes with a linearizable keyspace, and a key that this node proposes.
+fn proposing() -> (Bench, Slice) {
+    with_key_of(ME)
+}
+
+fn with_key_of(proposer: NodeId) -> (Bench, Slice) {
+    let mut bench = Bench::new(3);
+    bench.view.keyspaces[0].mode = ConflictMode::Linearizable;
+    let mut keys = (0..).map(|n| Slice::from(format!("key {n}").into_bytes()));
+    let key = keys.find(|key| bench.view.replicas(KEYSPACE, key).ring[0] == proposer).unwrap();
+    (bench, key)
+}
+
+/// The questions for votes among `effects`.
+fn asked(effects: &[Effect]) -> Vec<(QuestionId, Vote)> {
+    let vote = |(_, message): (u64, &Message)| match message {
+        Message::Vote { question, vote, .. } => Some((*question, vote.clone())),
+        _ => None,
+    };
+    sent(effects).into_iter().filter_map(vote).collect()
+}
+
+/// The last question for a vote of this node's own store.
+fn asked_here(bench: &mut Bench) -> (QuestionId, Vote) {
+    match bench.local.pop_back() {
+        Some(Message::Vote { question, vote, .. }) => (question, vote),
+        other => panic!("{other:?} asks for no vote"),
+    }
+}
+
+fn records(key: &Slice, set: SiblingSet) -> Vec<Record> {
+    vec![Record { key: key.clone(), set }]
+}
+
+fn promise(bench: &mut Bench, question: QuestionId, key: &Slice, set: SiblingSet) -> Vec<Effect> {
+    let page = Page { records: records(key, set), ..Page::default() };
+    bench.run(|coordinator, env, out| coordinator.page_answer(question, Ok(page), env, out))
+}
+
+/// Lets this node's store accept what it was asked last. The other replicas answer with `result`.
+fn accept(bench: &mut Bench, result: Result<(), Refusal>) -> (Ballot, Vec<Effect>) {
+    let (question, Vote::Accept { ballot, .. }) = asked_here(bench) else { panic!("no accept") };
+    let asking = bench.run(|coordinator, env, out| {
+        coordinator.on_version_result(VersionResult::Accepted { question }, env, out);
+        coordinator.write_answer(question, Ok(()), env, out);
+    });
+    let effects = bench.run(|coordinator, env, out| {
+        for (question, _) in asked(&asking) {
+            coordinator.write_answer(question, result.clone(), env, out);
+        }
+    });
+    (ballot, effects)
+}
+
+/// Begins a read, and returns its question to another node.
+fn ask_once(bench: &mut Bench, key: &Slice) -> QuestionId {
+    asked(&bench.request(Level::Quorum, Operation::Get { key: key.clone(), context: None }))[0].0
+}
+
+fn receive_early(bench: &mut Bench, key: &Slice, quoted: QuestionId) {
+    let (ballot, records) = (Ballot::at(5), records(key, SiblingSet::new()));
+    let promise = EarlyPromise { quoted, keyspace: KEYSPACE, epoch: bench.view.epoch, ballot, records };
+    bench.coordinator.early_promises().receive(OTHER, promise);
+}
+
+#[test]
+fn a_replica_sends_its_promise_before_the_first_write_of_a_series() {
+    let (mut bench, key) = with_key_of(OTHER);
+    bench.coordinator.early_promises().on_vote_wanted(OTHER, QuestionId(9));
+    assert!(bench.put(Level::Quorum, &key, None).is_empty());
+    let (question, Vote::Prepare { ballot, .. }) = asked_here(&mut bench) else { panic!("no prepare") };
+    let first = promise(&mut bench, question, &key, SiblingSet::new());
+    let [(2, Message::EarlyPromise(early)), (2, Message::Forward { .. })] = sent(&first)[..] else {
+        panic!("{first:?}")
+    };
+    assert_eq!((early.quoted, Some(early.ballot)), (QuestionId(9), ballot));
+    let second = bench.put(Level::Quorum, &key, None);
+    assert!(matches!(sent(&second)[..], [(2, Message::Forward { .. })]), "{second:?}");
+}
+
+#[test]
+fn an_early_promise_saves_the_round_trip_of_a_prepare() {
+    let (mut bench, key) = proposing();
+    let quoted = ask_once(&mut bench, &key);
+    receive_early(&mut bench, &key, quoted);
+    assert!(bench.put(Level::Quorum, &key, None).is_empty());
+    let (question, _) = asked_here(&mut bench);
+    assert!(promise(&mut bench, question, &key, SiblingSet::new()).is_empty());
+    let (ballot, effects) = accept(&mut bench, Ok(()));
+    assert_eq!(ballot, Ballot::at(5));
+    assert!(matches!(response(&effects), Some(Response::Written { .. })), "{effects:?}");
+}
+
+#[test]
+fn an_early_promise_from_before_a_rebuild_is_ignored() {
+    for arrives_first in [true, false] {
+        let (mut bench, key) = proposing();
+        let quoted = ask_once(&mut bench, &key);
+        if arrives_first {
+            receive_early(&mut bench, &key, quoted);
+        }
+        bench.coordinator.early_promises().on_rebuild();
+        ask_once(&mut bench, &key);
+        if !arrives_first {
+            receive_early(&mut bench, &key, quoted);
+        }
+        let prepares = asked(&bench.put(Level::Quorum, &key, None));
+        assert!(matches!(prepares[..], [(_, Vote::Prepare { .. }), _]), "{prepares:?}");
+    }
+}
+
+#[test]
+fn an_early_promise_does_not_decide_that_a_condition_fails() {
+    let (mut bench, key) = proposing();
+    let quoted = ask_once(&mut bench, &key);
+    receive_early(&mut bench, &key, quoted);
+    let unknown_here = Ballot::at(7).dot(0, 0, &key);
+    bench.put(Level::Quorum, &key, Some(Context::from(VectorClock::from_iter([unknown_here]))));
+    let (question, _) = asked_here(&mut bench);
+    let effects = promise(&mut bench, question, &key, SiblingSet::new());
+    assert!(matches!(asked(&effects)[..], [(_, Vote::Prepare { .. }), _]), "{effects:?}");
+}
+
+/// If the context named the delete, a compare-and-set with it would succeed, as if the key still held the value.
+#[test]
+fn the_context_of_a_write_that_expires_before_it_is_confirmed_names_the_value() {
+    let (mut bench, key) = proposing();
+    let change = Change::Put { value: "v".into(), expires_at: Some(1) };
+    let write = Operation::Write { key: key.clone(), change: change.clone(), context: None };
+    let prepare = |bench: &mut Bench, asking: &[Effect], own: SiblingSet| {
+        let (question, _) = asked_here(bench);
+        promise(bench, question, &key, own);
+        promise(bench, asked(asking)[0].0, &key, SiblingSet::new());
+    };
+    let asking = bench.request(Level::Quorum, write);
+    prepare(&mut bench, &asking, SiblingSet::new());
+    let (ballot, asking) = accept(&mut bench, Err(Refusal::Overloaded));
+    let dot = ballot.dot(Group::of(&key).hash(), 0, &key);
+    prepare(&mut bench, &asking, vote_for(sibling_of(change, dot)));
+    let (_, effects) = accept(&mut bench, Ok(()));
+    let Some(Response::Written { context, .. }) = response(&effects) else { panic!("{effects:?}") };
+    assert_eq!(context.clock().entries(), [dot]);
+}
