@@ -99,11 +99,11 @@ pub enum Protection {
     Promises,
     /// Only proposers and replicas with the same epoch work together.
     VoteEpochs,
-    /// A keyspace takes no requests while its mode changes to or from linearizable.
+    /// A keyspace runs no requests while its mode changes to or from linearizable.
     ModePauses,
     /// While keys move, reads and writes need enough of their previous and of their next replicas.
     BothRings,
-    /// Replicas refuse a node that was removed or replaced, and does not know that yet.
+    /// Replicas reject requests from a node that does not know yet that it was removed or replaced.
     Fencing,
 }
 

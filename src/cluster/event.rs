@@ -79,7 +79,7 @@ pub enum Event {
     /// An operator asks this node to leave the cluster. It first gives its data to the others.
     Drain,
     /// Like [`Drain`](Self::Drain), but the node stays if its departure [would cost copies](crate::ClusterState::loses_copies_with).
-    /// It checks that again while it waits for its turn, because others may leave first.
+    /// The node repeats this check while it waits for its turn, because other members may leave first.
     DrainKeepingCopies,
     /// An operator accepts losses: data that a rebuild cannot find on other nodes, and [promises](crate::formation::Promise) of
     /// this node that only members that are down remember.

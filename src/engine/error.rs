@@ -79,7 +79,7 @@ pub enum Error {
         /// The reason.
         reason: String,
     },
-    /// The store cannot give all changes from this position on. Read the store anew: see [`Db::keep_changes`].
+    /// The store cannot return all changes from this position on. Read the whole store again: see [`Db::keep_changes`].
     ///
     /// [`Db::keep_changes`]: crate::Db::keep_changes
     ChangesGone {
@@ -143,7 +143,7 @@ pub enum Error {
     },
     /// A key has operands that cannot be applied: the program lacks the keyspace's
     /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. A range ends at that key, and
-    /// [`Range::after`](crate::Range::after) goes on behind it.
+    /// [`Range::after`](crate::Range::after) continues after the key.
     Unmergeable {
         /// The key.
         key: Vec<u8>,

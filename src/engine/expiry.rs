@@ -111,8 +111,8 @@ impl ExpiryTally {
         }
     }
 
-    /// When half of the bytes have expired, at most an eighth of their life late. `u64::MAX` if most of them never expire, and
-    /// `None` if no entry does.
+    /// The time at which half of the bytes have expired. It is late by at most an eighth of their remaining life. `u64::MAX` if
+    /// most bytes never expire, and `None` if no entry expires.
     pub(crate) fn half_expired_at(&self) -> Option<u64> {
         let mut expired = 0;
         let half = self.expiring.iter().find(|(_, bytes)| {

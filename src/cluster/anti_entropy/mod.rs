@@ -1,15 +1,15 @@
 //! Anti-entropy: finds the keys in which this store differs from other replicas, and exchanges them.
 //!
 //! A *round* compares each keyspace with each other replica. A comparison covers the leaves (small ranges of keys) that both
-//! replicas store. It begins with the digests of 16 large ranges, and divides only those that differ, down to single leaves. If
-//! nothing differs, it reads no records and sends a few bytes.
+//! replicas store. It begins with the digests of 16 large ranges, and subdivides only the ranges that differ, down to single
+//! leaves. If nothing differs, it reads no records and sends a few bytes.
 //!
 //! A write reaches the replicas at slightly different times, so digests also differ when nothing is missing. But a digest is
 //! a sum over writes. So if a replica lacks a write, the two digests differ by the same number in each round, whatever else
-//! is written. A leaf is examined if it differs by the same number in two rounds in a row, unless the other node examined it in
-//! between. It is also examined if it differs in `MOST_ROUNDS` rounds in a row. In a repair that an operator requested, every
-//! leaf that differs is examined. Both sides then list the keys of the leaf. Keys that differ are sent, fetched, or both, and
-//! each side joins what it gets.
+//! is written. A leaf is examined if it differs by the same number in two consecutive rounds, unless the other node examined it
+//! in between. It is also examined if it differs in `MOST_ROUNDS` consecutive rounds. In a repair that an operator requested,
+//! every leaf that differs is examined. To examine a leaf, both sides list its keys. Keys that differ are sent, fetched, or both,
+//! and each side joins what it gets.
 //!
 //! If the lists are equal, one of the digests may be wrong, for example after damage. This node then computes its digest
 //! from the records again. The other node does the same when it examines the leaf itself.

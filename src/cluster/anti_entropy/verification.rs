@@ -1,8 +1,8 @@
 //! [`Verification`]: verifies that this store has all writes of the other replicas from before a period.
 //!
 //! It uses the comparisons of anti-entropy. A leaf (a small range of keys) is verified once both replicas had the same digest for
-//! it. A leaf that is written all the time may always differ. It is verified if a list of its keys shows that only later writes
-//! differ.
+//! it. A leaf that is written all the time may always differ. Such a leaf is verified if a list of its keys shows that only later
+//! writes differ.
 
 use crate::causality::Period;
 use crate::cluster_view::ClusterView;

@@ -8,14 +8,14 @@
 //! └───────────┴─────────┴────────┴────────────┴───────────────────────────────┴─────────────────────────────────┘
 //! ```
 //! Numbers are little-endian. The checksum covers the bytes after it, and then the four bytes of the [`ContextKey`],
-//! which are not sent. This binds a context to its key: all keys of a store share one counter, so the context of one
-//! key would cover writes of another key that the client has never seen. Clients treat the bytes as opaque. In text
-//! they are hexadecimal digits.
+//! which are not sent. This binds a context to its key. All keys of a store share one counter, so the context of one key could
+//! otherwise cover writes of another key that the client has never seen. Clients treat the bytes as opaque. In text they are
+//! hexadecimal digits.
 //!
-//! A version vector alone cannot describe what a client has seen if the client writes without reading first. The dot of
-//! its write is above the dots of writes that the same store took for other clients, so a vector that covers the write
-//! would cover those too. The context therefore lists exceptions: the dots of the siblings that the client's write did
-//! not replace. A key has few siblings, so the list is short.
+//! A version vector alone cannot describe what a client has seen if the client writes without reading first. The dot of the
+//! client's write is above the dots of writes that the same store accepted from other clients. So a vector that covers the
+//! client's write would cover those writes too. The context therefore lists exceptions: the dots of the siblings that the
+//! client's write did not replace. A key has few siblings, so the list is short.
 
 use super::dot::{Actor, Dot};
 use super::sibling_set::SiblingSet;
@@ -112,8 +112,8 @@ impl Context {
         self.clock.is_empty()
     }
 
-    /// Whether it names a write of its key. Once a period is settled, even the context of a key that was never written has a
-    /// watermark, and is not [empty](Context::is_empty).
+    /// Whether the context covers any write of its key. Once a period is settled, even the context of a key that was never
+    /// written has a watermark, and is not [empty](Context::is_empty).
     pub fn names_a_write(&self) -> bool {
         self.clock.len() > usize::from(self.clock.watermark() > 0)
     }

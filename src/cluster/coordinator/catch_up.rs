@@ -1,9 +1,9 @@
 //! [`CatchUp`]: fetches the exceptions of a context that this node's store does not know.
 //!
 //! An *exception* is a write that the context's clock covers, although the client has not seen it. This store may never have
-//! received that write. If the store took a new write with that context, the key's clock would cover the missing write, and every
-//! replica would drop the missing write's value as replaced. So before the new version is created, the coordinator reads the key
-//! from the other replicas until their answers cover all exceptions, and joins the result into this node's store.
+//! received that write. If the store accepted a new write with that context, the key's clock would cover the missing write, and
+//! every replica would drop the missing write's value as replaced. So before the new version is created, the coordinator reads
+//! the key from the other replicas until their answers cover all exceptions, and joins the result into this node's store.
 
 use super::Reply;
 use super::task::TaskEnv;

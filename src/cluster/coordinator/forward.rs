@@ -1,8 +1,8 @@
 //! [`ForwardTask`]: a write that is forwarded to a replica of its key, because this node cannot create the new version.
 //! Requests for linearizable keyspaces are forwarded to their proposer in the same way.
 //!
-//! Only the node that the client asked forwards a write. It tries the next replica only after the previous one answered
-//! that it did nothing. If two replicas took the same write, it would become two versions.
+//! Only the node that the client asked forwards a write. That node tries the next replica only after the previous one
+//! has answered that it did nothing. If two replicas accepted the same write, they would create two versions.
 
 use super::Reply;
 use super::task::{Progress, Requester, TaskEnv};
@@ -40,7 +40,7 @@ impl ForwardTask {
         ForwardTask::in_order(requester, request, candidates, deadline, env)
     }
 
-    /// Forwards the request to the first of these nodes that takes it. This node may be one of them.
+    /// Forwards the request to the first of these nodes that accepts it. This node may be one of them.
     pub(super) fn in_order(
         requester: Requester,
         request: Request,

@@ -1,9 +1,9 @@
 //! [`HealTask`]: replaces a record that a replica cannot read.
 //!
-//! A quorum that acknowledged a write may include the damaged replica. So the task reads enough others to find every such write:
-//! N − Q + 1 of the N replicas, where Q is a quorum. Because LOCAL levels count only one data centre, the same rule must hold
-//! among the replicas in the damaged replica's data centre, if there are others. Other reachable replicas are read too. The
-//! joined result replaces the record.
+//! A quorum that acknowledged a write may include the damaged replica. So the task reads enough other replicas to find every
+//! acknowledged write: N − Q + 1 of the N replicas, where Q is a quorum. Because LOCAL levels count only one data centre, the
+//! same rule must hold among the replicas in the damaged replica's data centre, if that data centre has other replicas. Other
+//! reachable replicas are read too. The joined result replaces the record.
 
 use super::Reply;
 use super::task::{Progress, TaskEnv};

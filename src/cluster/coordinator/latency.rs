@@ -1,5 +1,5 @@
 //! [`Latencies`]: estimates how long each node takes to answer. Coordinators use it to choose replicas, and to decide
-//! when to hedge.
+//! when to hedge: to ask a further replica because one is slow.
 
 use crate::id::NodeId;
 use std::collections::BTreeMap;

@@ -8,7 +8,8 @@
 //!   replicas are current (`read`).
 //! - A write is coordinated by a replica of the key: this node, or one that the request is forwarded to (`forward`).
 //!   That replica creates the new version and sends it to all others. Replicas that do not acknowledge it get a hint
-//!   (`write`). If no replica takes writes, a fallback may coordinate the write instead.
+//!   (`write`). If no replica accepts writes, a fallback (a node that is no replica of the key) may coordinate the write
+//!   instead.
 //! - A scan asks all readable nodes for a page of their records and joins the pages (`scan`).
 //! - Clearing a keyspace asks all readable nodes what they have, and then tells the nodes to delete it (`clear`).
 //! - Reads and writes of linearizable keyspaces use consensus instead (`linearizable`).
@@ -118,7 +119,7 @@ enum Reply {
     ConnectionLost,
     /// This node's store created the new version. It is visible, but not durable yet.
     VersionCreated(SiblingSet, Context),
-    /// This node's store has the writes of its proposal. They are not durable yet.
+    /// This node has stored the writes of its own proposal. They are not durable yet.
     Accepted,
     /// This node's store did not create the new version.
     VersionFailed(StoreFailure),

@@ -137,7 +137,8 @@ impl ReadTask {
     pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         match reply {
             Reply::Read(Ok(set)) => {
-                // The keyspace may have been linearizable, and a repair cannot copy a vote.
+                // The record may hold a vote from a time when the keyspace was linearizable. Read repair cannot copy
+                // votes.
                 self.merged.join(&without_vote(&set), self.mode);
                 self.fetching.retain(|asked| *asked != node);
                 match self.answers.iter_mut().find(|(id, _)| *id == node) {

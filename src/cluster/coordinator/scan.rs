@@ -1,9 +1,9 @@
 //! [`ScanTask`]: one page of a scan.
 //!
-//! Each readable node returns a page of its records, all from the same storage key on. The pages are joined by key, up
-//! to the smallest end of any page: beyond it a page may lack records. The scan waits until enough replicas of every
-//! partition have answered. A node that could not read some of its records does not count, and those records are
-//! healed.
+//! Each readable node returns a page of its records, and all pages start at the same storage key. The pages are joined by
+//! key, up to the end of the page that ends first. Beyond that key, the result could lack records. The scan waits until
+//! enough replicas of every partition have answered. A node that could not read some of its records does not count, and
+//! those records are healed.
 
 use super::Reply;
 use super::coverage::Coverage;

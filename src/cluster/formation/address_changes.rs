@@ -1,8 +1,8 @@
 //! [`AddressChanges`]: members that returned at another address and ask the cluster to record it.
 //!
-//! A node that uses a member's id at another address is either that member, or runs on a copy of its data directory. It
-//! counts as the member if it has all its data, keeps asking, and nothing arrives from the old address meanwhile. The nodes that
-//! it asks send messages to the old address, so that a node there would answer.
+//! A node that uses a member's id at another address is either that member, or runs on a copy of its data directory. The cluster
+//! accepts the node as the member if the node has all its data, keeps asking to join, and no message arrives from the old address
+//! meanwhile. The nodes that it asks probe the old address, so a node that still runs there would answer.
 //!
 //! A copied directory lacks recent writes, so its node must rebuild first and reports that it is not ready. Such a node
 //! replaces the member only if an operator [allows](AddressChanges::allow) it, or if most members ask at the same time.

@@ -1,8 +1,8 @@
 //! [`Bootstrap`]: starts a cluster from nodes that all have the same `join` list.
 //!
 //! If every node has the same list and is in it itself, no node is the obvious founder. Then the node with the smallest
-//! address starts the cluster, once all others have asked it to join. A node that asks belongs to no cluster, so no
-//! existing cluster is overlooked.
+//! address starts the cluster, once all others have asked it to join. Only a node without a cluster asks to join. So no
+//! node of the list already belongs to a cluster.
 
 use crate::config::NodeConfig;
 use crate::id::Address;

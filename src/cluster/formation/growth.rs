@@ -1,6 +1,6 @@
-//! How members join and leave a cluster with data. One change of the ring runs at a time, and the leader takes its steps.
-//! Before each step, all members of the ring must be up and know the current state, except one that is removed because it is
-//! gone for good. So at most two successive states are in use at a time.
+//! How members join and leave a cluster with data. One change of the ring runs at a time, and the leader performs each step of the
+//! change. Before each step, all members of the ring must be up and know the current state, except one that is removed because it
+//! is gone for good. So at most two successive states are in use at a time.
 //!
 //! ```text
 //!   asks to join ──► member, not in the ring ──► in the ring ──► drained ─────────────► no member
@@ -13,8 +13,9 @@
 //! then differ by one replica. So every quorum of the old ring shares a replica with every quorum of the new one, and quorum
 //! reads miss nothing.
 //!
-//! **A further member** takes partitions from others. In each of them it replaces one replica, so two quorums may have no replica in
-//! common: of `a b c` before and `a b d` after the move, these are `a c` and `b d`. So there is a state in between:
+//! **Each member beyond that number** takes partitions from others. In each of these partitions it replaces one replica, so an old
+//! and a new quorum may have no replica in common. For example, if the row `a b c` becomes `a b d`, the quorums `a c` and `b d` do
+//! not overlap. So there is an intermediate state:
 //!
 //! ```text
 //!   state               reads and writes need quorums of    the next step waits until
@@ -22,13 +23,13 @@
 //!   partitions move     both rings                          all members know this, have compared their data, and keep no hints
 //!   the move ended      the new ring
 //! ```
-//! After that, a replica that gave a partition up removes its keys.
+//! After that, a replica that gave a partition up removes the keys of that partition.
 //!
 //! "Quorum" stands here for the replicas that any level needs. For example, reads at ONE see all writes at ALL, because these
 //! writes also wait for the node that is joining.
 //!
-//! A member leaves like this only if every member stores every key. Otherwise it gives its partitions to others; see
-//! [`shrinking`](super::shrinking).
+//! A member leaves by draining, as in the first diagram, only if every member stores every key. Otherwise it gives its partitions
+//! to others; see [`shrinking`](super::shrinking).
 
 use super::shrinking::Step;
 use super::state_change::{OtherStates, StateChange, ring_member};

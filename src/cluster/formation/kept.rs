@@ -1,4 +1,5 @@
-//! The encoding of the cluster state in the store, together with the node's promises and what a majority has stored.
+//! The encoding of the cluster state in the store, together with the node's promises (see `leadership`) and which parts of
+//! the state a majority has stored.
 //!
 //! ```text
 //!   ┌───────┬──────────────────┬──────────────────┬─────────────────────────────────┐

@@ -1,7 +1,8 @@
 //! Which member creates the cluster states.
 //!
-//! One member *leads*: it creates one state after the other. At first this is the founder. If a change is wanted that the leader
-//! cannot make, for example because it is down or has lost its directory, another member takes the lead:
+//! One member *leads*: it creates one state after the other. At first this is the founder. The leader may be unable to make a
+//! requested change, for example because it is down or has lost its directory. Then another member, the *candidate*, claims the
+//! lead:
 //!
 //! ```text
 //!   candidate ── claim of epoch E ────────────► all members: promise to accept no state from before E
@@ -13,20 +14,20 @@
 //! each one is a value of its own. With Raft, each partition would need a log beside that of the engine, and every write would go
 //! to both.
 //!
-//! **No state that counts is lost.** A state counts once a majority has stored it, and the leader creates the next one only then. This
-//! majority and that of a later claim share a member. That member stored the state before it promised: after the promise, it
-//! would have rejected the state. So the candidate has learned the state. Voters change by one member at a time, so the
-//! majorities of successive states overlap too.
+//! **No committed state is lost.** A state is committed once a majority has stored it, and the leader creates the next one only
+//! then. This majority shares a member with the majority that promises a later claim. That member stored the state before it
+//! promised: after the promise, it would have rejected the state. So the candidate has learned the state. Voters change by one
+//! member at a time, so the majorities of successive states overlap too.
 //!
-//! **No epoch has two states.** E is the first epoch of a *term*, and a member promises it to one candidate only. So one member creates
-//! all epochs of a term. A member that may have lost its last epochs needs a new term.
+//! **No epoch has two states.** A *term* is a range of epochs, and E is the first epoch of one. A member promises E to one
+//! candidate only. So one member creates all epochs of a term. A member that may have lost its last epochs needs a new term.
 //!
 //! **A member with a lost or restored directory** may have forgotten promises. It makes no new ones until all other members have
 //! sent it their promises and states, or an operator accepts the loss. The promises of all others include every claim, because
 //! each candidate promises its own claim to itself.
 //!
-//! Before the ring is sealed there is no data yet, and only the founder leads. Members of earlier releases know no claims and make no
-//! promises. So a claim needs a majority without them.
+//! Before the ring is sealed there is no data yet, and only the founder leads. Members that run earlier releases do not understand
+//! claims and make no promises. So a claim needs a majority without them.
 
 use super::kept::Decisions;
 use super::state_change::{OtherStates, StateChange};
@@ -354,7 +355,8 @@ impl Formation {
                 self.leadership.claim = None;
                 self.on_state(newest);
             } else if claim.is_won(known, now) && claim.epoch >= self.leadership.promise.epoch {
-                // If this node has promised a later claim meanwhile, its own cannot lead, and is given up below.
+                // If this node has promised a later claim meanwhile, its own claim must not win. The next branch abandons that
+                // claim once it times out.
                 let state = ClusterState { founder: me, epoch: claim.epoch, ..claim.newest.clone() };
                 if !self.is_pending(|change| matches!(change, StateChange::Lead(_))) {
                     self.queue.push_front(StateChange::Lead(Box::new(state)));

@@ -11,12 +11,13 @@
 //!               └─ ask to join ── the founder accepts ──►┘                                                     │
 //!                                                              a majority has stored it: requests are taken ◄──┘
 //! ```
-//! The first write *seals* the ring: the founder assigns the partitions to the current members. Requests begin when a
-//! majority of them has stored this state, so that it survives the loss of any minority. A node that joins a sealed ring copies
-//! the data first; see `growth`.
+//! The first write *seals* the ring: the founder assigns the partitions to the current members. Nodes accept requests once a
+//! majority of the members has stored this state, so that the state survives the loss of any minority. A node that joins a sealed
+//! ring copies the data first; see `growth`.
 //!
 //! Once the ring is sealed, a node that lost its data directory and returns at its old address gets its old identity back. Before
-//! that, only the founder does. A node that returns with its directory at another address asks the leader to record this address.
+//! the ring is sealed, only the founder gets its identity back. A node that returns with its directory at another address asks the
+//! leader to record this address.
 
 mod address_changes;
 mod bootstrap;

@@ -1,4 +1,4 @@
-//! What a change of the members would do: which nodes copy how much, and on how many nodes each key is then. Nothing changes.
+//! A dry run of a membership change: which nodes would copy how much data, and how many copies each key would have afterwards.
 //!
 //! The rings come from the functions that make the real change; see [`growth`](super::growth) and [`shrinking`](super::shrinking).
 

@@ -1,7 +1,7 @@
-//! How a keyspace gets another number of copies, or another conflict mode.
+//! How the number of copies or the conflict mode of a keyspace changes.
 //!
-//! The replicas of a keyspace are the first nodes of each row of the ring. So another number of copies moves nothing but the copies that
-//! are added or removed:
+//! The replicas of a keyspace are the first nodes of each row of the ring. So changing the number only adds or removes copies. All
+//! other copies stay where they are:
 //!
 //! ```text
 //!   state                   reads and writes need quorums of    the next step waits until
@@ -9,15 +9,16 @@
 //!   both numbers count      the old and the new copies          all members know this, have compared their data, and keep no hints
 //!   the change has ended    the new copies
 //! ```
-//! With fewer copies, the change begins in the second state. This is like a member that [leaves](super::shrinking), and safe for the same
-//! reasons. Until the end, an operator can take the change back by asking for the previous number.
+//! A change to fewer copies begins in the second state. This is like a member that [leaves](super::shrinking), and safe for the
+//! same reasons. Until the end, an operator can cancel the change by asking for the previous number.
 //!
-//! Between causal and last-write-wins, the conflict mode changes at once. Until all members know it, concurrent writes may be resolved by
-//! either mode.
+//! Between causal and last-write-wins, the conflict mode changes at once. Until all members know the new mode, concurrent writes
+//! may be resolved by either mode.
 //!
-//! A change to or from linearizable takes the second state too, and the keyspace *pauses* in it: nodes hold its requests back. Each node
-//! compares its data only after its earlier requests have ended. So no request of the old mode overlaps one of the new mode, and the
-//! new mode begins on replicas that have every acknowledged write. Asking for the previous mode takes the change back.
+//! A change to or from linearizable also goes through the second state. In that state the keyspace *pauses*: nodes queue the
+//! requests for it. Each node compares its data only after its earlier requests have ended. So no request of the old mode overlaps
+//! one of the new mode, and the new mode begins on replicas that have every acknowledged write. Asking for the previous mode
+//! cancels the change.
 
 use super::state_change::OtherStates;
 use crate::causality::ConflictMode;
@@ -99,7 +100,8 @@ fn needs_pause(state: &ClusterState, at: usize, mode: ConflictMode) -> bool {
     is != will_be && state.ring.is_some() && state.members.len() > 1
 }
 
-/// Changes the mode of the keyspace at this index, begins to change it, or takes such a change back.
+/// Changes the mode of the keyspace at this index: at once, or by starting a pause. Asking for the current mode cancels a pending
+/// change.
 fn set_mode(state: &mut ClusterState, at: usize, mode: ConflictMode) -> String {
     let KeyspaceDefinition { id, name, mode: before, replicas } = state.keyspaces[at].clone();
     if needs_pause(state, at, mode) {
@@ -262,7 +264,7 @@ mod tests {
         assert!(ended.keyspaces[0].mode == mode && !ended.is_changing());
         assert!(ask(&ended, ConflictMode::Causal, None).unwrap().resize.unwrap().is_pause());
 
-        // The keyspace is in use while new replicas copy it.
+        // The keyspace serves requests while new replicas copy it.
         let copying = ask(&before, mode, Some(5)).unwrap();
         assert!(!copying.resize.unwrap().is_pause());
         let (moved, _) = Step::Move.apply(copying).unwrap();

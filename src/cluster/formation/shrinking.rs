@@ -7,20 +7,21 @@
 //!   partitions move       both rings                          all members know this, have compared their data, and keep no hints
 //!   the member has left   the new ring
 //! ```
-//! This is like a [further member](super::growth) that joins, with one difference: the nodes that gain partitions are in use. While they
-//! copy, they get every write of these partitions, but do not count, and no client's request asks them for these keys. Nothing is lost:
+//! This is like [adding a member](super::growth) to such a cluster, with one difference: the nodes that gain partitions already
+//! serve requests. While they copy, they get every write of these partitions. But they do not count towards the quorums of these
+//! partitions, and no client's request asks them for these keys. Nothing is lost:
 //!
 //! - An acknowledged write is on a quorum of the old ring until all replicas of the new ring have been compared with all of the old one.
-//! - Until then, a store does not treat a write that it lacks in a gained partition as replaced; see `store/gained.rs`. The
-//!   old replicas know what was replaced.
-//! - The member that leaves answers until the end. If it is lost meanwhile, each of its keys has one copy less.
+//! - Until then, if a store lacks a write in a gained partition, it does not assume that the write was replaced; see
+//!   `store/gained.rs`. The old replicas know what was replaced.
+//! - The member that leaves answers requests until the change ends. If it is lost meanwhile, each of its keys has one copy less.
 //!
-//! **A member that is gone for good** leaves in the same steps, but is no member from the first one on. So the others refuse its requests
-//! if it runs after all. They copy its partitions from each other.
+//! **A member that is gone for good** leaves in the same steps, but loses its membership in the first step. So the others refuse
+//! its requests if it turns out to be running. They copy its partitions from each other.
 //!
-//! The cluster state marks the member that leaves by the weight 0, so the change continues after any restart. Until its end, the
-//! change can be taken back: then only the old ring counts again, which has every write. A member that is gone for good cannot
-//! come back like this.
+//! The cluster state marks the member that leaves by the weight 0, so the change continues after any restart. The change can be
+//! cancelled until it ends. Requests then use only the old ring again, whose replicas have every write. A member that is gone for
+//! good cannot come back like this.
 
 use super::growth::without;
 use super::state_change::OtherStates;

@@ -1,7 +1,8 @@
 //! Hinted handoff: records which writes an absent replica missed, and delivers them when it returns.
 //!
-//! A node that has the key itself keeps only a marker: the target and the key. It sends its current record later, so
-//! the target receives only the latest state. A node that is a fallback keeps the whole sibling set.
+//! A node that is itself a replica of the key keeps only a marker: the key, and the absent replica (the *target*). It sends its
+//! current record later, so the target receives only the latest state. A fallback, which is no replica of the key, keeps the
+//! whole sibling set.
 //!
 //! Hints are stored in the engine, and their number is bounded. A fallback's copy counts as an acknowledgement only at level ANY,
 //! and at level ONE if the request is sloppy. Hints are sent in batches. The next batch follows when the last one is

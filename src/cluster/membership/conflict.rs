@@ -6,7 +6,7 @@
 //! - one generation has two incarnations (actors of its store) or two addresses;
 //! - an old generation still sends messages after a newer one is known.
 //!
-//! This module only reports a conflict and keeps both infos. The node decides what to do.
+//! This module only reports a conflict and keeps the `MemberInfo` of both nodes. The node decides what to do.
 //!
 //! Two nodes with one id do not gossip with each other. Members that receive messages from both tell each of them about
 //! the other.

@@ -1,7 +1,8 @@
 //! [`Member`]: what this node knows of a member.
 //!
 //! Invariants:
-//! - `observers` belong to the current version: the generation with the heartbeat. Each new version empties them.
+//! - `observers` lists the nodes that suspect the member at its current version, which is its generation and heartbeat.
+//!   Each new version clears the list.
 //! - A member that is down stays down until fresh news of it arrives.
 
 use super::gossip::Entry;

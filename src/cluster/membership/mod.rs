@@ -2,9 +2,9 @@
 //! detector.
 //!
 //! Each node keeps a list of members, each with a heartbeat counter and the time at which it last advanced. In each
-//! round it sends the list to a few random members. Of two entries of a member the newer one wins, by generation and
-//! then heartbeat. There are no pings: a member is alive as long as its heartbeat advances, by whatever route the news
-//! arrives.
+//! round it sends the list to a few random members. If two entries describe the same member, the one with the higher
+//! generation wins, and then the one with the higher heartbeat. There are no pings: a member is alive as long as its
+//! heartbeat advances, by whatever route the news arrives.
 //!
 //! ```text
 //!   tick ────► observe ──► declare down ──► remove silent members ──► gossip to random members, once a round

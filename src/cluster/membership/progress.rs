@@ -1,22 +1,22 @@
-//! [`CopyProgress`]: how far a member is with the data that it copies from others.
+//! [`CopyProgress`]: the progress of a member that copies data from others.
 
 use std::fmt;
 
-/// How far a member is with the data that it copies from others.
+/// The progress of a member that copies data from others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyProgress {
-    /// The share that it has copied, in thousandths.
+    /// The share of the data that the member has copied, in thousandths.
     pub per_mille: u16,
-    /// How long the rest takes at the recent speed. `None` if the copy has just begun, or stands still.
+    /// How long the rest takes at the recent speed. `None` if the copy has just begun, or has stalled.
     pub seconds_left: Option<u32>,
 }
 
-/// Set in every number, so that none is 0.
+/// This bit is always set, so that an encoded progress is never 0.
 const COPIES: u64 = 1 << 16;
 const HAS_TIME: u64 = 1 << 17;
 
 impl CopyProgress {
-    /// The number of its mark in a [`Note`](super::Note).
+    /// Encodes the progress as the number of a mark in a [`Note`](super::Note).
     pub(super) fn to_number(self) -> u64 {
         let time = self.seconds_left.map_or(0, |seconds| HAS_TIME | u64::from(seconds) << 32);
         COPIES | u64::from(self.per_mille) | time

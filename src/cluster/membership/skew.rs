@@ -1,7 +1,7 @@
 //! [`Skew`]: estimates how far another node's wall clock differs from this one's.
 //!
-//! A message carries its sender's time. The difference between that and the arrival time is the skew minus the transit
-//! time, which is unknown. Slow messages must not make equal clocks look different. So the estimate is the one
+//! A message carries its sender's time. The difference between that time and the arrival time is the skew minus the
+//! transit time, which is unknown. Slow messages must not make equal clocks look different. So the estimate is the one
 //! closest to zero among the last few differences.
 
 const SAMPLES: usize = 8;

@@ -47,7 +47,8 @@ impl Node {
     /// Whether this node refuses the questions of the node at this address. A node that was removed or replaced, and does not know
     /// that yet, counts its own store toward quorums. Such a quorum may share no replica with those of the members.
     pub(super) fn is_fenced(&self, from: NodeId, at: &Address) -> bool {
-        // A node that knows this epoch also knows that it runs at another address, and does not count itself.
+        // If the sender knows this epoch, it knows that the cluster records another address for it. It then does not count its own
+        // store.
         let knows = |info: &MemberInfo| *info.peer == **at && info.status.ring_epoch == self.view.epoch;
         let knows_epoch = || self.membership.as_ref().and_then(|m| m.info(from)).is_some_and(knows);
         let is_member = self.view.address(from).is_some_and(|recorded| recorded == at || knows_epoch());

@@ -1,9 +1,9 @@
-//! Comparisons of all data with all other members, until nothing differs. Changes of the ring wait for them; see
-//! `formation/growth.rs` and `formation/shrinking.rs`.
+//! Full comparisons: a node compares all its data with all other members, until nothing differs. Changes of the ring wait for these
+//! comparisons; see `formation/growth.rs` and `formation/shrinking.rs`.
 //!
 //! - A node that leaves its cluster creates no more versions, and compares its data. Then it announces that it is drained.
-//! - While partitions move or the number of copies or the mode of a keyspace changes, every member compares its data, once all members know
-//!   of the change.
+//! - Every member compares its data when partitions move, or when the number of copies or the mode of a keyspace changes. It begins
+//!   once all members know of the change.
 
 use super::Node;
 use crate::event::Moment;
@@ -27,7 +27,8 @@ impl Node {
     /// Begins a comparison if one is needed. Begins another one if members came, went or changed since, or could not be compared.
     pub(super) fn tick_full_comparison(&mut self, now: Moment) {
         // A comparison waits until all members know of a move. From then on, every write needs enough replicas of both rings.
-        // Before the mode changes, it must also find the last writes that this node coordinated.
+        // Before a change of the conflict mode, the comparison also waits for this node's earlier requests, so that it sees their
+        // writes.
         let is_pause = self.view.resize.is_some_and(|resize| resize.is_pause());
         let waits = !self.view.is_agreed || is_pause && !self.coordinator.has_ended(self.last_old_task);
         if waits || !(self.retires || self.view.is_moving()) {

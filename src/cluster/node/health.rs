@@ -1,4 +1,4 @@
-//! Whether a node can take requests, and whether a node of the cluster may be taken down.
+//! Whether a node can serve requests, and whether a node of the cluster may be taken down.
 
 use super::status::{MemberStatus, NodeStatus};
 use crate::membership::Liveness;

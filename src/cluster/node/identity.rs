@@ -1,9 +1,10 @@
 //! How a node verifies its own identity after a start.
 //!
 //! The data directory may be an older copy of itself that was restored in the same place. Other members can tell: they remember
-//! this node's generation and the mark of its store, a number that grows with each write. Until they have reported them, the
-//! node's own replica answers no reads and creates no versions. If they remember more than the store has, the store is rebuilt.
-//! Whenever the store may have lost writes, it takes a new *actor*: the id of a store in the ids of its writes.
+//! this node's generation and the mark of its store, a number that grows with each write. Until the members have reported both
+//! numbers, the node's own replica answers no reads and creates no versions. If the members remember higher numbers than the
+//! store has, the store is rebuilt. Whenever the store may have lost writes, it takes a new *actor*: the id of a store in the
+//! ids of its writes.
 //!
 //! | heard from | the node continues |
 //! |---|---|
@@ -44,7 +45,8 @@ pub(super) struct IdentityCheck {
     /// A mark that is being made durable.
     pending_mark: Option<(Ticket, u64)>,
     mark_at: Duration,
-    /// A conflict with a node that knows a later state. Only that state tells which of the two is the member.
+    /// A conflict with a node that uses the same id and knows a later cluster state. Only that state tells which of the two
+    /// nodes is the member.
     pub(super) open_conflict: Option<Conflict>,
 }
 
@@ -72,7 +74,8 @@ impl Node {
             return;
         }
         if !is_my_past && conflict.other.status.ring_epoch > self.view.epoch {
-            // The other node may have replaced this one. A higher generation would then hide it from all members.
+            // The other node may have replaced this one. If this node raised its generation, all members would ignore the
+            // replacement.
             self.identity_check.open_conflict = Some(conflict.clone());
             return;
         }

@@ -2,7 +2,7 @@
 //! `formation/shrinking.rs` and `formation/resizing.rs`.
 //!
 //! - The member that leaves tells the leader so. It remains a replica until it is no member any more.
-//! - The others copy what they gain. Then all members compare their data; see `full_comparison.rs`.
+//! - The other members copy the partitions that they gain. Then all members compare their data; see `full_comparison.rs`.
 
 use super::{Node, outbox};
 use crate::event::{Effect, Moment, Notice};
@@ -35,7 +35,8 @@ impl Node {
         self.stay_if_needed();
     }
 
-    /// Gives up a departure that has not begun, if it would cost copies and the operator did not allow that.
+    /// Cancels this node's departure if keys would have too few copies afterwards. Does nothing if the departure has begun, or
+    /// if the operator allowed fewer copies.
     pub(super) fn stay_if_needed(&mut self) {
         let me = self.identity.node;
         let is_needed = |state: &ClusterState| state.leaving() != Some(me) && state.loses_copies_with(me);

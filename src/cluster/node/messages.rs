@@ -44,7 +44,8 @@ impl Node {
         }
         if matches!(message, Message::Join(_)) && cluster != 0 && cluster != mine {
             if mine == 0 {
-                // A member took this empty node for the leader, and passed a request on. A refusal would stop the node that asks.
+                // A member mistook this empty node for the leader, and forwarded a join request. A refusal would stop the joining
+                // node.
                 return;
             }
             let why = format!("the node belongs to cluster {cluster:032x}, and this one is {mine:032x}");
@@ -170,7 +171,7 @@ impl Node {
         }
     }
 
-    /// Why this node takes no part in a vote, if it does not.
+    /// The reason why this node refuses to vote. `None` if it can vote.
     fn vote_refusal(
         &self,
         is_fenced: bool,

@@ -107,7 +107,7 @@ pub struct Node {
     leaving: bool,
     /// Set if an operator wants the node to leave the cluster.
     draining: bool,
-    /// Whether the operator allows that keys have fewer copies afterwards.
+    /// Whether the operator allows this node to leave even if keys then have fewer copies.
     may_lose_copies: bool,
     /// Whether the node creates no new versions, because it is leaving the cluster. The replicas that stay create them.
     retires: bool,
@@ -296,7 +296,7 @@ impl Node {
                 let response = Response::Rejected(Rejection::NotReady(why.clone()));
                 effects.push(Effect::Respond { id, response });
             }
-            // The process of a node that has left runs on. Its open requests end at their deadlines.
+            // The process of a node that has left keeps running. Its open requests end at their deadlines.
             self.coordinator.tick(&mut node_env!(self), &mut outbox!(self, now, effects));
             return;
         }
@@ -357,7 +357,8 @@ impl Node {
         }
     }
 
-    /// Whether an event concerns only requests, or one of many copied records. Then the timers need no check.
+    /// Whether an event concerns only requests, or a record in the middle of a page that a rebuild copies. Then the timers need
+    /// no check.
     fn concerns_only_requests(&self, event: &Event) -> bool {
         match event {
             Event::Request { .. } => self.formation.is_open(),

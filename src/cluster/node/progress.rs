@@ -6,7 +6,8 @@ use crate::membership::CopyProgress;
 use crate::rebuild::Pace;
 use std::time::Duration;
 
-/// The time between two measurements. A node that copies checks its timers after each page, which would be too often.
+/// The time between two measurements. A node that copies data checks its timers after each page. Measuring each time
+/// would be too often.
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 
 /// The progress of this node.
@@ -32,7 +33,7 @@ impl Node {
         }
     }
 
-    /// How far a member is, if it is up and copies data.
+    /// The progress of a member, if it is up and copies data.
     pub(super) fn progress_of(&self, node: NodeId) -> Option<CopyProgress> {
         if node == self.identity.node {
             return self.meter.progress;

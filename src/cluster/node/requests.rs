@@ -66,8 +66,8 @@ impl Node {
             && protected!(self.config, ModePauses)
     }
 
-    /// Queues a request until the pause of its keyspace ends. A forwarded request is rejected: its sender waits for the answer, and
-    /// the pause waits for the sender.
+    /// Queues a request until the pause of its keyspace ends. Rejects a forwarded request, because queuing it would deadlock: its
+    /// sender waits for the answer, and the pause waits for the sender.
     fn hold(&mut self, now: Moment, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
         let rejection = if !requester.is_client() || request.timeout.is_zero() {
             Rejection::NotReady(PAUSED.to_owned())

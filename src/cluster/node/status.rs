@@ -47,7 +47,7 @@ pub struct MemberStatus {
     pub hints_kept: u64,
     /// Its wall clock minus that of the reporting node, in milliseconds. `None` if unknown.
     pub skew_millis: Option<i64>,
-    /// How far it is, if it copies data from others.
+    /// The member's progress, if it copies data from others.
     pub copying: Option<CopyProgress>,
 }
 

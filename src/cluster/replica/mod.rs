@@ -4,7 +4,7 @@
 //! - A write is acknowledged only when it is as durable as requested.
 //! - A read is answered only when every write that it shows is as durable as requested. So a power loss never removes a
 //!   synced write that a reader has seen.
-//! - A key that shows a write which failed to become durable is not read until the store accepts writes again.
+//! - If a visible write failed to become durable, reads of its key are refused until the store accepts writes again.
 //! - A record that cannot be read never counts as missing. A read of its key is refused, and a page reports it.
 
 mod clear;

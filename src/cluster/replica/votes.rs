@@ -47,7 +47,7 @@ impl Replica {
         );
     }
 
-    /// Tells a store that is being rebuilt the highest promise of this one.
+    /// Sends this store's highest promise to a node that is rebuilding its store.
     pub(crate) fn highest_promise(&mut self, reply_to: &Address, question: QuestionId, out: &mut Outbox<'_>) {
         let operation = StoreOperation::PromiseAll(Ballot::default());
         self.begin_read(reply_to, question, OperationKind::Promised, operation, out);

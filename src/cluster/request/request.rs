@@ -48,7 +48,7 @@ pub enum Operation {
         /// Distinct keys: at least one, and at most [`MAX_KEYS`](crate::consensus::MAX_KEYS).
         keys: Vec<AtomicKey>,
         /// How often the conditions of this client's earlier attempts failed. If they fail again, other nodes' requests wait
-        /// a moment for the next attempt, so that no client loses for ever.
+        /// a moment for the next attempt, so that no client starves.
         losses: u8,
     },
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A token with this many writes takes no further keys. Its text then has 3 KiB.
+/// A token with this many writes accepts no new keys. Its text then has 3 KiB.
 const FULL: usize = 64;
 
 /// The size limit of a token. It is generous, because the clocks in a full token can still grow.
@@ -45,7 +45,7 @@ pub struct PendingToken {
 }
 
 impl SessionToken {
-    /// Changes a get or a write so that it keeps the guarantees. Other requests stay as they are.
+    /// Changes a get or a write so that it keeps the guarantees of the session. Other requests stay as they are.
     pub fn apply(self, request: &mut Request) -> PendingToken {
         let (Operation::Get { key, .. } | Operation::Write { key, .. }) = &request.operation else {
             return self.unused();
@@ -54,7 +54,7 @@ impl SessionToken {
         if !self.has_room_for(key) {
             request.level = with_majority(request.level);
         }
-        // Reads do not ask fallbacks, so a replica must have each write.
+        // Reads do not ask fallbacks, so each write must reach a replica.
         request.sloppy = false;
         if request.level == Level::Any {
             request.level = Level::One;
@@ -78,7 +78,8 @@ impl SessionToken {
         PendingToken { token: self, key: None }
     }
 
-    /// After an overflow, a key that is missing may have been used already. So it cannot be added.
+    /// Whether the token can record the writes of this key. After an overflow it accepts no new key, because the session may
+    /// already have used that key without recording it.
     fn has_room_for(&self, key: u64) -> bool {
         let writes = || self.seen.values().map(VectorClock::len).sum::<usize>();
         self.seen.contains_key(&key) || self.quorum_until == 0 && writes() < FULL
@@ -110,7 +111,7 @@ impl PendingToken {
     }
 }
 
-/// A level that needs a majority, and no fewer replicas than this one.
+/// Raises `level` so that it needs at least a majority of the replicas.
 fn with_majority(level: Level) -> Level {
     match level {
         Level::All | Level::Three | Level::Count(3..) => Level::All,

@@ -2,11 +2,11 @@
 //!
 //! A *place* is one position in a partition's preference list, which is called its *row*. A *trade* takes a place of
 //! one row from a member and gives it to a member that is not in the row. The row must still satisfy the [`Spread`].
-//! The *cost* of a trade is the number of replicas that it puts on nodes where they were not before: 1, 0, or -1 if it
-//! undoes an earlier move.
+//! A replica has *moved* if the previous ring did not have it on that node. The *cost* of a trade is the change in the
+//! number of moved replicas: 1, 0, or -1 if the trade undoes an earlier move.
 //!
-//! The members are the nodes of a graph. It has an edge from v to w if any row allows v to give a place to w, and the
-//! edge costs as much as the cheapest such trade. A path from a member with too many places to one with too few
+//! The members are the vertices of a graph. The graph has an edge from v to w if any row allows v to give a place to w,
+//! and the edge costs as much as the cheapest such trade. A path from a member with too many places to one with too few
 //! corrects both by one place:
 //!
 //! ```text
@@ -14,11 +14,12 @@
 //!   row 40:  a e f         So the path is  a ──(row 40: a gives to b)──► b ──(row 17: b gives to d)──► d
 //! ```
 //!
-//! Initially the rows cost as little as possible. The *price* of a path is its cost minus the growth of the shares of
-//! members that gain: the replicas that it moves without need. The algorithm takes the cheapest paths first, and the
-//! shortest among equals (successive shortest paths). Single trades suffice, because the valid rows are the bases of a
-//! matroid. Paths with a price above 0 are taken only if a member would otherwise miss its share by more than the
-//! promised tolerance, or while there are few of them.
+//! Initially the rows have as few moved replicas as possible. Some moves are unavoidable: one for each place that a
+//! member gains over the previous ring. The *price* of a path counts the other moves: it is the path's cost minus the
+//! places that members gain in this way. The algorithm takes the cheapest paths first, and the shortest among equals
+//! (successive shortest paths). Single trades suffice, because the valid rows are the bases of a matroid. The algorithm
+//! takes a path with a price above 0 only if a member would otherwise miss its share by more than the promised tolerance,
+//! or while it has taken few such paths.
 //!
 //! Invariant: every row satisfies the [`Spread`] at all times.
 

@@ -2,31 +2,33 @@
 //!
 //! The [`Token`] of a key determines its partition. The [`Ring`] has a row for each partition: its preference list, the
 //! nodes that store it. A *place* is one position in a row. [`Ring::place`] makes a ring from a list of members. It
-//! promises, in this order:
+//! guarantees these rules, in order of priority:
 //!
 //! 1. **Distinct nodes.** The replicas of a partition are on different nodes. There are as many as requested, or as
 //!    many as there are members.
 //! 2. **Data centres, then zones.** The replicas of a row are spread over the data centres as evenly as their numbers
-//!    of nodes allow: no data centre has two more than another one that still has a free node. Within a data centre
-//!    they are spread over its zones by the same rule. So a row uses all data centres if it has enough replicas, and
-//!    all its replicas are in different zones if each data centre has enough zones. Balance never overrides this rule:
-//!    a small node that is alone in its zone can be in every row.
+//!    of nodes allow: no data centre has two more replicas than another one that still has a node outside the row.
+//!    Within a data centre they are spread over its zones by the same rule. So a row uses all data centres if it has
+//!    enough replicas, and all its replicas are in different zones if each data centre has enough zones. Balance never
+//!    overrides this rule: a small node that is alone in its zone can be in every row.
 //! 3. **Balance.** Every member has the best share of the places that rules 1 and 2 allow, within 5 %, or within one
-//!    place if that is more. The best shares minimise the sum of `places² / weight`. Without limits they are
-//!    proportional to the weights. If rules 1 and 2 limit a member, zone or data centre, the others share the rest in
-//!    proportion. The first places, which reads prefer, follow the weights within 10 %.
-//! 4. **Little movement.** If there is a previous ring, few replicas move when members join, leave or change their
-//!    weight. No placement can move fewer replicas than the number of places that members gain. This one moves at most
-//!    1.05 times that number. If the previous rows and rules 1 to 3 force more moves, it moves at most 1.05 times the
-//!    forced minimum. Nothing moves if nothing has changed, or if partitions are only split.
+//!    place if that is more. The best shares minimise the sum of `places² / weight`. The best shares are normally
+//!    proportional to the weights. But if rules 1 and 2 limit a member, zone or data centre, the others share the rest
+//!    in proportion. Reads prefer the first place of a row. Each member's number of first places is proportional to its
+//!    weight, within 10 %.
+//! 4. **Little movement.** Few replicas move when members join, leave or change their weight, provided that the caller
+//!    passes the previous ring. No placement can move fewer replicas than the number of places that members gain. This
+//!    placement moves at most 1.05 times that number. If the previous rows and rules 1 to 3 force more moves, it moves
+//!    at most 1.05 times the forced minimum. Nothing moves if nothing has changed, or if partitions are only split.
 //!
 //! More moves are forced if a zone or a node is in nearly every row. Such a zone or node can grow only in the few rows
-//! that it is not in. If the member that left was not in those rows either, another member must make room there. This
+//! that it is not in. If a member leaves that was not in those rows either, another member must make room there. This
 //! happens only with few zones of different weights. It does not happen if zones have similar weights and at least
-//! three nodes each. If a member changes its zone or data centre, rule 2 comes first and moves what it must.
+//! three nodes each. If a member changes its zone or data centre, rule 2 has priority, and as many replicas move as
+//! that rule needs.
 //!
 //! Shares are whole places, so rules 3 and 4 are meaningful only for members with at least about twenty places. With
-//! [`Ring::DEFAULT_PARTITIONS`] they have more.
+//! [`Ring::DEFAULT_PARTITIONS`], members have more places than that.
 //!
 //! | file | holds |
 //! |---|---|

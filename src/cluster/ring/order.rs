@@ -1,10 +1,12 @@
 //! The order of the replicas within a row.
 //!
-//! Reads prefer the first replica, so the first places follow the weights too. A new order moves no data, but it makes
-//! caches cold. So after a previous ring, members keep their positions unless the first places would be unbalanced.
+//! Reads prefer the first replica of a row. So each member should be first in a number of rows that is proportional to
+//! its weight. Reordering a row moves no data, but sends reads to a replica with a cold cache. So when the ring
+//! changes, members keep their positions in a row unless that would unbalance the first places.
 //!
-//! First places are balanced like places (see `balancer`). Here each step of a path exchanges the first replica of a
-//! row with another one of the same row.
+//! To balance the first places, this module searches for a *path*: a chain of members that leads from one with too many
+//! first places to one with too few. Each member of the chain swaps positions with the next one, in a row where it is
+//! first. So only the two ends of the path lose or gain a first place. `balancer` balances all places in a similar way.
 
 use super::placement::{GONE, PreviousRows};
 use super::{RingMember, scatter, shares};

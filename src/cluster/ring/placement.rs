@@ -1,13 +1,13 @@
 //! Placement: creates a ring from members, and optionally a previous ring.
 //!
 //! 1. [`shares`] computes the number of places of each member.
-//! 2. Each row keeps as many previous replicas as its [`Spread`] allows. The rest is filled so that all along the ring,
-//!    each member has about its share of the places filled so far, with some variation.
+//! 2. Each row keeps as many previous replicas as its [`Spread`] allows. The free places are then filled row by row. At
+//!    every point, each member has about its share of the places filled so far, with some variation.
 //! 3. [`Balancer`] trades places until all members have their shares, and moves as few replicas as possible.
 //! 4. [`order`] sorts the replicas within each row.
 //!
 //! The variation comes from a fixed hash of partition and id. It is necessary: if two nodes shared more rows than they
-//! must, later changes would have to move more replicas than the shares grow by.
+//! must, later changes would have to move more replicas than the number of places that members gain.
 
 use super::balancer::Balancer;
 use super::spread::{Spread, Tally};

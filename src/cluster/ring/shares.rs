@@ -5,9 +5,9 @@
 //! has more than one place in each row, each zone and data centre stays within its bounds, and the others share the
 //! difference in proportion to their weights.
 //!
-//! The algorithm gives out places one by one, each to the member for which the sum grows least, by (2·places + 1) /
-//! weight. Greedy selection is exact because the rows are bases of a matroid. For the same reason a member that cannot
-//! take a place can never take one later.
+//! The algorithm gives out places one by one, each to the member for which the sum grows least. One more place adds
+//! (2·places + 1) / weight to the sum. Greedy selection is exact because the rows are bases of a matroid. For the same
+//! reason a member that cannot take a place can never take one later.
 
 use super::spread::{Spread, Tally};
 use std::cmp::Ordering;

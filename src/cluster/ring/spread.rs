@@ -1,11 +1,11 @@
 //! [`Spread`]: how many replicas of a partition each data centre and each zone takes. [`Tally`]: gives out places
 //! within these bounds.
 //!
-//! The n places of a row are distributed like water over vessels, where the height of a vessel is the number of nodes.
-//! Every data centre takes L places, or one for each node if it has fewer than L. L is the greatest number for which
-//! these places sum up to at most n. The remaining places go to data centres with more than L nodes, one to each.
+//! The n places of a row are distributed by water-filling: as evenly as possible, with at most one place for each node.
+//! Every data centre takes L places, or one for each node if it has fewer than L nodes. L is the greatest number for
+//! which these places sum up to at most n. The remaining places go to data centres with more than L nodes, one to each.
 //! Within a data centre the places are distributed over its zones in the same way. So each data centre and each zone
-//! takes one of at most two numbers, `least` and `most`. They do not depend on the partition:
+//! takes one of at most two numbers, `least` and `most`. These bounds do not depend on the partition:
 //!
 //! ```text
 //!   n = 5           east: zones a (9 nodes), b (1), c (4)     west: zone d (3)
@@ -13,11 +13,11 @@
 //!   zones           a 0..=1   b 0..=1   c 0..=1               d 2..=3
 //! ```
 //!
-//! Rows within these bounds are the bases of a matroid, because the sets are nested. The rest of this module depends on
-//! two consequences:
+//! Rows within these bounds are the bases of a matroid, because the bounded sets (data centres, zones, nodes) are
+//! nested. The rest of this module depends on two consequences:
 //! - Greedy filling finds the best row. A node that cannot take a place can never take one later.
-//! - The shares can be computed before the rows. If they satisfy the bounds, multiplied by the number of rows, then
-//!   there are rows that give every member its share.
+//! - The shares can be computed before the rows. Multiply the bounds by the number of rows. If the shares satisfy these
+//!   totals, then there are rows that give every member its share.
 
 use super::RingMember;
 use std::collections::BTreeMap;

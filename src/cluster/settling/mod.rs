@@ -1,14 +1,14 @@
-//! Settling: finds out up to which period all members have all writes. Tombstones from before it can then be removed.
+//! Settling: finds out up to which period all members have all writes. Tombstones from before that period can then be removed.
 //!
 //! 1. Each member *prepares* the current period: it creates no more writes from before that period, and delivers all hints that
 //!    its store keeps.
-//! 2. When all members have prepared a period, each one *verifies* it. Anti-entropy compares every range of keys with each other
-//!    replica. Once a range was equal, this store has all writes from before the period that the other one has, because no new
-//!    ones can appear.
+//! 2. When all members have prepared a period, each member *verifies* the period. Anti-entropy compares every range of keys with
+//!    each other replica. No new writes from before the period can appear. So once a range was equal, this store has all such
+//!    writes that the other replica has in that range.
 //! 3. When all members have verified a period, it is *settled*.
 //!
-//! In its gossip, each member reports its last period of each kind. There is no leader. While a member is absent, no further
-//! period is settled.
+//! In its gossip, each member reports its last prepared, verified and settled period. There is no leader. While a member is
+//! absent, no further period is settled.
 //!
 //! [`crate::store::Settlement`] says what the store does with a settled period.
 

@@ -1,9 +1,9 @@
 //! Clearing a keyspace without a write for each key.
 //!
-//! A clear deletes all writes that a clock covers. The store keeps this clock, at the same cost for many keys as for few, and
-//! adds it to the clock of every key, with or without a record. So the covered writes count as replaced: readers do not see them.
-//! If an absent replica, a hint or a repair brings a covered write back, the store drops it. The records are removed later, some
-//! at a time.
+//! A clear deletes all writes that a clock covers. The store saves only this clock, so the cost does not depend on the number of
+//! keys. It joins the clock into that of every key, even of a key without a record. So the covered writes count as replaced:
+//! readers do not see them. If an absent replica, a hint or a repair brings a covered write back, the store drops it. The records
+//! are removed later, in batches.
 
 use super::digests::DigestChange;
 use super::head_record::{self, HeadRecord, RecordError, ReplacedDot};

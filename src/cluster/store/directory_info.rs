@@ -1,8 +1,8 @@
 //! [`DirectoryInfo`]: facts about the data directory. The store compares them at the next opening, to detect whether
 //! data was lost.
 //!
-//! They are not part of the stored identity, because programs of the first release would reject an identity with more
-//! fields. They ignore this entry.
+//! These facts are not part of the stored identity, because programs of the first release would reject an identity with
+//! more fields. Those programs ignore this separate entry.
 //!
 //! ```text
 //! ┌───────────┬────────┬────────────┬─────────┐

@@ -1,5 +1,5 @@
-//! [`PrevFold`]: merges two records of a key when the engine drops the older one, and drops records that have ended. The merged
-//! record keeps the older `prev`: the list of the siblings that were replaced.
+//! [`PrevFold`]: merges two records of a key when the engine drops the older one, and drops records whose tombstones and expired
+//! values are no longer needed. The merged record keeps the older `prev`: the list of the siblings that were replaced.
 
 use super::head_record::{self, HeadRecord};
 use super::newest::{self, Remains};

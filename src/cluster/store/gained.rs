@@ -1,12 +1,13 @@
 //! Leaves (ranges of keys) that this store gains because another member leaves the cluster, or because a keyspace gets more
 //! copies.
 //!
-//! The store lacks their earlier writes until it has copied them. So the [watermark](super::settlement) does not hold for them:
-//! an absent write may be missing instead of replaced. The cluster state decides which leaves these are, and the store keeps the
-//! list together with it. When the store begins to gain leaves, it removes what it had there before.
+//! The store lacks their earlier writes until it has copied them. So the [watermark](super::settlement) does not apply to these
+//! leaves: if the store lacks a write, that does not prove that the write was replaced. The cluster state decides which leaves
+//! these are, and the store keeps the list together with that state. When the store begins to gain leaves, it removes the records
+//! that it had in them before.
 //!
-//! If the change of the cluster is taken back, other nodes may still ask for these leaves for a moment. So the watermark still
-//! does not hold for them, until the store is opened again or gains others.
+//! If the change of the cluster is cancelled, other nodes may still ask for these leaves for a moment. So the watermark still
+//! does not apply to them, until the store is opened again or gains other leaves.
 
 use super::digests::{DigestRange, FANOUT, LEAVES};
 use super::keyspace::KeyspaceId;

@@ -4,12 +4,13 @@
 //! record when the other replica returns.
 //!
 //! A store that is not a replica of the key, a fallback, stores a *copy* of the sibling set for the absent replica. It deletes
-//! the copy once it is delivered. A store that forgot its writes of a key must not write the key again under the same actor,
-//! because the clocks of its new versions would cover the forgotten ones. So each copy has its own actor, which is a hash of the
-//! first dot that the store assigned in it. If the store itself takes a new actor, the copy also gets a new one.
+//! the copy once it is delivered. The store then no longer knows its own writes of the key. It must not write the key again
+//! under the same actor, because the clocks of its new versions would cover the forgotten ones. So each copy has its own actor,
+//! which is a hash of the first dot that the store assigned in that copy. If the store itself takes a new actor, the copy also
+//! gets a new one.
 //!
-//! The number of hints for each target is limited. For hints that do not fit, the store records only the part of the
-//! ring that they belong to, as a dirty bucket.
+//! The number of hints for each target is limited. For hints that do not fit, the store records only the part of the ring that
+//! they belong to. Such a part is a *dirty bucket*.
 
 use super::hint_record::{CopyWriter, HintRecord};
 use super::keyspace::KeyspaceId;

@@ -6,8 +6,8 @@
 //! More are lost if a copy or a backup replaces the data directory. In all these cases the store continues under a new actor.
 //!
 //! A backup that was restored in place looks like the original directory. The store recognises it by its *mark*, a
-//! high-water mark that grows with every write. The node announces the mark to the other members once everything up to
-//! it is durable, and they remember it. The mark of a store at its opening is its *claim*. If other members remember a
+//! high-water mark that grows with every write. The node announces the mark to the other members once all writes up to the mark
+//! are durable, and the members remember it. The mark of a store at its opening is its *claim*. If other members remember a
 //! higher mark than the claim, the store is an older copy. A [repair](esker::repair) leaves its own trace, see
 //! `directory_info.rs`.
 //!

@@ -59,8 +59,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(Slice, Change)>> {
     (reader.left() == 0).then_some(changes)
 }
 
-/// Whether the change in a journal replaces what its key holds. Single nodes and other conflict modes do not read journals, so
-/// their later writes stay.
+/// Whether the change in a journal replaces the sibling that its key holds. A single node and the other conflict modes write
+/// without reading journals. The journal must not replace such a write if that write is newer.
 pub(crate) fn replaces(journal: Dot, held: Option<&Sibling>) -> bool {
     held.is_none_or(|held| is_of_ballot(held.dot) || held.dot.counter < journal.counter)
 }

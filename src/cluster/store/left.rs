@@ -1,4 +1,5 @@
-//! A store whose node has left its cluster. The other members have all its replicated data, so it can join again as a new node.
+//! A store whose node has left its cluster. The other members have all its replicated data, so the node can join again as a new
+//! node.
 
 use super::operation::StoreFailure;
 use super::store::Store;

@@ -1,12 +1,14 @@
 //! Mending: replaces damaged tables of the engine after the data that they lost came back from other replicas.
 //!
-//! A compaction that meets a damaged table leaves it out. Reads of its damaged blocks fail.
+//! A compaction that meets a damaged table skips that table. Reads of its damaged blocks fail. The store *gives a table up*,
+//! which lets the engine replace it, once the lost data is back:
 //!
-//! - **Tables of records.** The store recomputes the digests of the table's range, without the damaged records. So they differ
-//!   from those of other replicas, and anti-entropy finds the keys and heals them. Then the store verifies a period that begins
-//!   after all writes in the table. Now the store has every write of the table that another replica has, and gives the table up.
-//! - **Tables of separate values.** The store reads the values of all records in the table's range. If one is damaged, other
-//!   replicas heal its record. Once all can be read, the store gives the table up.
+//! - **Tables of records.** The store recomputes the digests of the table's range, without the damaged records. So the digests
+//!   differ from those of other replicas, and anti-entropy finds the keys and heals them. Then the store verifies a period that
+//!   begins after all writes in the table. Now the store has every write of the table that another replica has, and gives the
+//!   table up.
+//! - **Tables of separate values.** The store reads the values of all records in the table's range. If a value is damaged,
+//!   other replicas heal its record. Once all values can be read, the store gives the table up.
 //!
 //! The engine replaces a table that was given up with a new one that has the intact entries. Then the store recomputes the
 //! digests of the range once more. Until that is done, a read that asks only this replica may return an older value of a lost

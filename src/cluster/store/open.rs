@@ -1,7 +1,7 @@
 //! Opening a store: [`StoreConfig`], [`OpenError`] and [`Store::open`].
 //!
-//! The new identity is durable before the store can be used. So whatever happens later, the next opening knows of this
-//! one.
+//! The new identity is durable before the store can be used. So whatever happens later, the next opening can tell that the store
+//! was opened before.
 
 use super::directory_info::{CONDITION_KEY, DirectoryInfo};
 use super::gained::Gained;

@@ -38,8 +38,8 @@ impl Store {
         self.page_of(keyspace, &[all], from, (records, bytes), bodies)
     }
 
-    /// Like [`page`](Self::page), with only the records of these leaves, which are in ascending order. Ranges of leaves whose
-    /// digest equals the given one are left out, unless that is 0.
+    /// Like [`page`](Self::page), with only the records of these leaves, which are in ascending order. Skips a range of leaves
+    /// if the digest given with it is not 0 and equals this store's digest.
     ///
     /// # Errors
     /// Those of [`page`](Self::page).

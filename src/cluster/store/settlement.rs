@@ -1,11 +1,11 @@
 //! [`Settlement`]: up to which time the replicas have all writes, so that tombstones can be removed.
 //!
 //! Time is divided into periods of some minutes. A period is *settled* when every replica has verified that it has all writes
-//! from before it, or later writes that replaced them. From then on, a replica lacks such a write only if a later one replaced
-//! it. So the store need not record for each key which writes were replaced. Instead it adds a *watermark* to the clock of each
-//! key, which covers all writes from before the last settled period that this store has verified. An old hint, a restored
-//! backup or a replica that was absent may bring such a write back. The store drops it like any replaced value. So tombstones
-//! and expired values from before the watermark are not needed any more:
+//! from before the period, or later writes that replaced them. From then on, a replica lacks such a write only if a later one
+//! replaced it. So the store need not record for each key which writes were replaced. Instead it adds a *watermark* to the clock
+//! of each key. The watermark covers all writes from before the last settled period that this store has verified. An old hint, a
+//! restored backup or a replica that was absent may bring such a write back. The store drops it like any replaced value. So
+//! tombstones and expired values from before the watermark are not needed any more:
 //!
 //! - Reads do not show them.
 //! - Compaction drops their records once nothing older of the key remains; see [`PrevFold`](super::fold::PrevFold).

@@ -26,9 +26,9 @@
 //! - An entry that has outlived the time to live, and all older versions of its key, are gone for every reader, including
 //!   snapshots. A delete replaces them if older versions may exist below.
 //! - An entry whose own expiry has passed becomes a delete.
-//! - The operands of a stripe are applied to the value below them in the same stripe, or to none if the key has no older
+//! - The operands of a stripe are applied to the value below them in the same stripe, or to no value if the key has no older
 //!   version. The result is a put with the sequence number of the newest operand. If the value is elsewhere or will expire, the
-//!   operands are combined. If the operator cannot do either, they stay, and so does the value.
+//!   operands are combined. If the operator can neither apply nor combine them, the operands and the value stay.
 //! - An entry of an unknown kind is passed on unchanged, and so are all older versions of its key.
 //!
 //! Surviving entries keep their sequence numbers, because a repair without a MANIFEST orders the tables by them.
@@ -168,12 +168,12 @@ struct PendingEntry {
     newest: bool,
 }
 
-/// What lies below the operands of a stripe.
+/// The value that the operands of a stripe apply to.
 #[derive(Clone, Copy, Debug)]
 enum Base<'a> {
-    /// This value, or none.
+    /// The operands apply to this value, or to no value.
     Known(Option<&'a [u8]>),
-    /// Something that the operands must stay apart from.
+    /// The operands cannot be applied here: the value is in another stripe or table, or it will expire.
     Apart,
 }
 
@@ -333,7 +333,8 @@ impl<'a> Collapse<'a> {
         Ok(())
     }
 
-    /// Handles the entry after some operands. Returns whether it became a part of them, or of their result.
+    /// Handles the next older entry of a key with collected operands. Returns whether the entry was consumed, as another
+    /// operand or as the value that the operands were applied to.
     fn add_below_operands(
         &mut self,
         trailer: Trailer,
@@ -359,7 +360,7 @@ impl<'a> Collapse<'a> {
         self.end_operands(base, sink)
     }
 
-    /// Turns the operands into a pending put if possible, and returns `true`. Otherwise writes them.
+    /// Turns the operands into a pending put if possible, and returns `true`. Otherwise writes the operands to the sink.
     fn end_operands(&mut self, base: Base<'_>, sink: &mut impl Sink) -> Result<bool> {
         if self.operands.is_empty() {
             return Ok(false);

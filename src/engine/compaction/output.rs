@@ -136,7 +136,8 @@ impl<'a> Outputs<'a> {
         })
     }
 
-    /// Writes `block` tables instead, if the chosen format cannot hold the entries. `expire` says whether any has an expiry.
+    /// Writes `block` tables instead, if the chosen format cannot hold the entries. `expire` says whether any entry has an
+    /// expiry.
     pub(crate) fn for_entries_that(mut self, expire: impl FnOnce() -> bool) -> Result<Outputs<'a>> {
         if !self.format.capabilities().all_kinds && (self.context.record.merge_operator.is_some() || expire())
         {

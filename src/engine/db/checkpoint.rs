@@ -113,7 +113,7 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     manifest::write_store(env, tmp, &moment.state)
 }
 
-/// An open store at one moment, as a copy of it must be.
+/// The state of an open store at one moment, which a copy of the store must reproduce.
 pub(super) struct Moment {
     /// The state for the MANIFEST of the copy. It pins its tables.
     pub(super) state: StoreState,

@@ -255,7 +255,7 @@ impl Core {
             // A compaction may run a flush of another keyspace, so compactions end first.
             let _compacting: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.compacting)).collect();
             let _flushing: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.flushing)).collect();
-            // A change of the subscriptions finishes too.
+            // Also wait for a running change of the subscriptions.
             let _retention = std_lock(&self.retention);
             if !self.read_only {
                 self.store.versions.close();

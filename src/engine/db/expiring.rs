@@ -13,10 +13,10 @@ impl Keyspace {
     /// Sets a key to a value that expires after a [`Duration`](std::time::Duration) or at a [`SystemTime`], with the store's
     /// default durability. A later put replaces the expiry together with the value.
     ///
-    /// From that millisecond on, the key has no value for any reader, snapshots included, and no older value comes back. Only
-    /// a scan that is under way keeps the time at which it began. The
-    /// next flush or compaction that reads the entry removes it. Background work also rewrites tables of which half has expired,
-    /// except with [`Fifo`](crate::CompactionStrategy::Fifo). The system clock decides, also while the store is closed. If it goes
+    /// From that millisecond on, the key has no value for any reader, snapshots included, and no older value comes back. The one
+    /// exception is a running scan, which keeps using the time at which it began. The next flush or compaction that reads the
+    /// entry removes it. Background work also rewrites tables of which half has expired, except with
+    /// [`Fifo`](crate::CompactionStrategy::Fifo). The system clock decides, also while the store is closed. If the clock goes
     /// back, an entry that was not removed yet may be seen again.
     ///
     /// # Errors
@@ -94,7 +94,7 @@ impl Keyspace {
         Ok(value.map(|value| (value.bytes, value.expires_at.map(expiry::system_time))))
     }
 
-    /// The value as it is stored, if the keyspace takes it.
+    /// Encodes the value with its expiry. Fails if the keyspace rejects such a value.
     fn expiring_value(&self, value: &[u8], expiry: Expiry) -> Result<Vec<u8>> {
         let refused = |why: &str| {
             Err(Error::invalid("expiry", format!("keyspace `{}` {why}; use another keyspace", self.name())))

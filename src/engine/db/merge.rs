@@ -12,10 +12,11 @@ impl Keyspace {
     ///
     /// Each operand is an entry. So with a [time to live](crate::KeyspaceOptions::ttl) or
     /// [`Fifo`](crate::CompactionStrategy::Fifo), old operands may vanish while newer ones stay. A
-    /// [compaction filter](crate::CompactionFilter) sees only values. It may remove or replace one that newer operands then apply to.
+    /// [compaction filter](crate::CompactionFilter) sees only values. It may remove or replace a value, and newer operands then
+    /// apply to the result.
     ///
-    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). It can still be read, but not put, and its
-    /// operands are kept apart.
+    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). Such a value can still be read, but not
+    /// written with `put`. Flushes and compactions then keep its operands instead of applying them.
     ///
     /// # Errors
     /// Those of [`put`](Keyspace::put). `Invalid` if the keyspace has no operator, or if the operator refuses the operand.

@@ -194,7 +194,7 @@ fn in_force(record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions
     options
 }
 
-/// Refuses another merge operator than the recorded one, which would misread the stored operands.
+/// Rejects a merge operator that differs from the recorded one, because it would misread the stored operands.
 fn check_operator(record: &KeyspaceRecord, given: &KeyspaceOptions) -> Result<()> {
     let Some(recorded) = &record.merge_operator else { return Ok(()) };
     let other = match &given.merge_operator {

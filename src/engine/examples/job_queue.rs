@@ -1,5 +1,5 @@
 //! A job queue with four workers. A transaction moves a job from `waiting/` to `running/`, so no two workers take the same job.
-//! After a crash, the jobs that were running wait again. So each job is done at least once.
+//! After a crash, the jobs that were running move back to `waiting/`. So each job is done at least once.
 
 use esker::operator::Counter;
 use esker::{Db, Result, Slice};

@@ -241,7 +241,8 @@ impl Env for HeldEnv {
     }
 
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
-        // A lock includes the directory of its file. That may be another one than the store's, such as that of its backups.
+        // A lock also covers the directory of the locked file. That directory may differ from the store's, for example for
+        // backups.
         match self.0.name_of(path).is_some_and(|name| name.components().count() == 1) {
             true => lock::take(self.0.clone(), path, mode),
             false => LocalEnv.lock(path, mode),

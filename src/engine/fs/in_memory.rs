@@ -28,7 +28,7 @@ pub(crate) struct MemoryEnv {
 struct MemoryFile(Mutex<Content>);
 
 enum Content {
-    /// The first bytes of a map that nobody reads.
+    /// A map that no reader shares, and the number of bytes that are written.
     Growing(MmapMut, usize),
     /// Bytes that readers may share. An append copies them.
     Shared(Slice),

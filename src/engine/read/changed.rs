@@ -1,7 +1,7 @@
 //! Finds entries that are newer than a sequence number. A transaction uses this to check that what it read is unchanged.
 //!
 //! The caller must hold a snapshot at or below that number. Compactions then drop a newer entry only if the key has no value
-//! both with and without it.
+//! either way.
 
 use super::bounds::Bounds;
 use super::get::table_for;
@@ -12,7 +12,8 @@ use esker_table::key::MAX_SEQNO;
 use esker_table::{LookupKey, ReadOptions, SeqNo, Trailer};
 
 impl ReadState {
-    /// Whether a write after `since` named or covered the key. Searches only memtables and tables with such writes.
+    /// Whether the key was written, or covered by a range delete, after `since`. Searches only memtables and tables with such
+    /// writes.
     ///
     /// # Errors
     /// Those of [`get`](ReadState::get).
@@ -39,8 +40,8 @@ impl ReadState {
         Ok(false)
     }
 
-    /// A key within `bounds` that a write after `since` named, or the start of a range delete that reaches into them. Scans the
-    /// bounds in all memtables and runs with such writes.
+    /// Finds a change after `since`: a written key within `bounds`, or the start of a range delete that overlaps the bounds.
+    /// Scans the bounds in all memtables and runs with such writes.
     ///
     /// # Errors
     /// Those of [`get`](ReadState::get).

@@ -16,7 +16,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::sync::Mutex;
 
-/// A result is kept if it took this many operands.
+/// A result is kept if the lookup applied at least this many operands.
 const WORTH_KEEPING: usize = 8;
 
 /// The most bytes that the results of one read state take. When there are more, all are dropped.
@@ -51,8 +51,8 @@ impl MergedValues {
         let mut results = kept.values.remove(key).unwrap_or_default();
         kept.bytes -= bytes_of(&results);
         results.insert(results.partition_point(|(older, _)| *older < seqno), (seqno, value.clone()));
-        // A result goes if its neighbours are no further from each other than from the newest. So a logarithmic number stays, and
-        // the work of a reader grows only with how far it is behind.
+        // Drop a result if its two neighbours are no further apart, in sequence numbers, than the newer neighbour is from the
+        // newest result. So the number of results stays logarithmic, and a reader's work grows only with the age of its snapshot.
         let newest = results[results.len() - 1].0;
         for at in (1..results.len() - 1).rev() {
             if results[at + 1].0 - results[at - 1].0 <= newest - results[at + 1].0 {
@@ -83,7 +83,7 @@ struct Descent<'a> {
     expires: bool,
 }
 
-/// `Break` has the value that the operands apply to.
+/// `Break` carries the value that the operands apply to.
 type Step = ControlFlow<Option<Slice>>;
 
 impl Descent<'_> {

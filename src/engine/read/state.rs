@@ -71,7 +71,8 @@ impl ReadState {
         ReadState { flushed: seqno, ..self }
     }
 
-    /// Whether no write after `seqno` has left the memtables. A reader at that number is then like one without a snapshot.
+    /// Whether no write after `seqno` has left the memtables. A reader at that number can then use the same gaps as a reader
+    /// without a snapshot.
     pub(crate) fn has_memtables_since(&self, seqno: SeqNo) -> bool {
         self.flushed.max(self.ingested) <= seqno
     }

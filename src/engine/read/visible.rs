@@ -54,7 +54,7 @@ enum Position {
     Backward,
     /// On the saved key and value. The merge goes backwards and has moved on to the key before.
     Copied,
-    /// On the saved key and value, which was made from the merge's current entry. The merge goes forwards.
+    /// On the saved key and value, which were derived from the merge's current entry. The merge goes forwards.
     Resolved,
     BeforeFirst,
     AfterLast,
@@ -76,7 +76,7 @@ pub(crate) struct VisibleCursor {
     shared_value: Option<Slice>,
     longest_copy: Option<usize>,
     scratch: Vec<u8>,
-    /// What the saved value still needs, or its expiry.
+    /// Whether the saved value is final, expires, or must still be looked up.
     saved: Saved,
     now_millis: Option<u64>,
     options: ReadOptions,
@@ -95,7 +95,7 @@ enum Saved {
 /// What the merge's current entry means for the snapshot.
 enum EntryStatus {
     Value,
-    /// The key has a value, but not the stored one.
+    /// The key has a value, but the stored bytes are not that value: they are an operand, or include an expiry.
     Unresolved,
     Deleted,
     /// Covered by a range tombstone. The merge has already moved on.

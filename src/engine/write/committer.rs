@@ -70,7 +70,7 @@ pub(crate) struct Committer {
     pub(crate) requests: SyncRequests,
     /// The locks of transactions.
     pub(crate) locks: KeyLocks,
-    /// The locks by which changes of single keys take turns, if one of them keeps losing.
+    /// The locks that make atomic changes of a single key take turns, if one of the changes keeps conflicting.
     pub(crate) turns: KeyLocks,
 }
 

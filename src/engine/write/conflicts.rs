@@ -12,7 +12,8 @@
 //!
 //! A value that expires before the commit counts as changed, because later transactions no longer see it.
 //!
-//! If many writes come during each of [`FREE_ROUNDS`] such rounds, the next one keeps the lock. So every check ends.
+//! Many writes may arrive during each search of the memtables and tables. After [`FREE_ROUNDS`] such searches, the next one holds
+//! the commit lock. So every check ends.
 
 use super::batch::Op;
 use super::committer::{CommitState, Committer};
@@ -42,7 +43,7 @@ pub(crate) struct ReadSet {
     keyspaces: Vec<KeyspaceReads>,
     /// How often the current check has searched the memtables and tables.
     rounds: u32,
-    /// The first time at which a value that was read expires, and the conflict from then on.
+    /// The first time at which a value that was read expires, and the conflict to report from then on.
     first_expiry: Option<(u64, Error)>,
 }
 
@@ -213,8 +214,8 @@ impl ReadSet {
 }
 
 impl Committer {
-    /// Checks the reads up to the last assigned sequence number. May release the lock in between, so that there are newer writes
-    /// when this returns. Writers must not be paused.
+    /// Checks the reads up to the last assigned sequence number. May release the lock temporarily, so newer, unchecked writes may
+    /// exist when this returns. Writers must not be paused.
     ///
     /// # Errors
     /// `Conflict`, once the conflicting write is visible: a new transaction then reads it. Errors of reading tables.
@@ -241,7 +242,7 @@ impl Committer {
             }
             None => {
                 reads.rounds += 1;
-                // Writers insert and publish without the commit lock, so they can finish even if it is kept.
+                // Writers insert and publish without the commit lock, so they can finish even while this thread holds the lock.
                 let kept = if reads.rounds > FREE_ROUNDS {
                     Some(state)
                 } else {

@@ -142,7 +142,7 @@ impl KeyspaceState {
     /// Changes the options. Work that has already begun keeps the old ones.
     pub(crate) fn change_options(&self, record: KeyspaceRecord, options: KeyspaceOptions) {
         if self.options.merge_operator.is_none() && options.merge_operator.is_some() {
-            // Readers get the operator before writers do.
+            // Give readers the operator first, so that they can apply every operand that a writer stores.
             let mut layers = lock(&self.layers);
             layers.operator.clone_from(&options.merge_operator);
             self.show(&layers);

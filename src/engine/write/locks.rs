@@ -1,7 +1,8 @@
 //! [`KeyLocks`]: exclusive locks on keys, for transactions that would rather wait than be run again.
 //!
 //! A lock passes to its waiters in the order of their arrival. Each owner waits for at most one lock, and each lock has one holder.
-//! So a deadlock is a cycle on the path from holder to holder, and the owner that would close the cycle gets an error instead.
+//! So the waits form chains: an owner waits for a holder, which may wait for another holder. A deadlock is a cycle in such a chain.
+//! The owner that would close the cycle gets an error instead of waiting.
 
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;

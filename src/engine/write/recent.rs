@@ -1,6 +1,7 @@
 //! [`RecentWrites`]: the keys of the last few thousand operations, against which transactions check their reads.
 //!
-//! The list exists only while transactions overlap with other writes. So other programs do not pay for it.
+//! The list exists only while transactions overlap with other writes. So programs without such transactions do not pay for
+//! it.
 
 use super::batch::{Op, Ops};
 use crate::manifest::KeyspaceId;
@@ -34,7 +35,7 @@ struct RecentOp {
     kind: Kind,
     keyspace: KeyspaceId,
     key: Range<u32>,
-    /// Where the end of a range delete ends. It follows the key.
+    /// The offset after the end key of a range delete. The end key follows `key` in the bytes.
     end: u32,
 }
 

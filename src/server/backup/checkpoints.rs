@@ -1,7 +1,7 @@
 //! [`Checkpoints`]: the checkpoints that a node keeps while backups copy them.
 //!
-//! A checkpoint keeps the space of old tables, and the command that asked for it may be killed. So each has a lease, which every read
-//! renews. Leases are only in memory: a node that starts removes all of these checkpoints.
+//! A checkpoint keeps old tables on disk, and the command that asked for it may be killed. So each checkpoint has a lease, which
+//! every read renews. Leases are only in memory: a node that starts removes all of these checkpoints.
 
 use super::ensure_directory;
 use crate::database::now_ms;
@@ -20,7 +20,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(5);
 /// Larger memtables are flushed before a checkpoint.
 const UNFLUSHED_BYTES: u64 = 16 << 20;
 
-/// How the names of these checkpoints begin. Those of an operator cannot begin with a dot.
+/// The prefix of the names of these checkpoints. A name that an operator chooses cannot begin with a dot.
 const PREFIX: &str = ".backup-";
 
 /// The length of each file, by name.
@@ -105,8 +105,8 @@ impl Checkpoints {
     }
 }
 
-/// Flushes a store with a long log: a checkpoint copies the log, and a restore keeps its unflushed writes in memory. A short log stays.
-/// Otherwise frequent backups would cause compactions, and then have to copy their tables.
+/// Flushes the store if its log is long, because a checkpoint copies the log, and a restore keeps the unflushed writes in memory.
+/// Does not flush if the log is short: frequent backups would then cause compactions, and have to copy the new tables.
 fn shorten_log(db: &Db) {
     let stats = db.stats();
     if (stats.memtable_bytes > UNFLUSHED_BYTES || stats.wal_segments > 2)

@@ -1,7 +1,8 @@
 //! What a node does for `esker cluster backup` and `esker cluster restore`. These commands do the rest, on any machine.
 //!
 //! For a backup, each node keeps a [checkpoint](Checkpoints) while the command copies its files. For a restore, the command joins
-//! the copies, and sends the pairs to one node. That node [prepares](target) its cluster, and [writes](writing) them like a client.
+//! the copies, and sends the pairs to one node. That node [prepares](target) its cluster, and [writes](writing) the pairs like a
+//! client.
 
 mod checkpoints;
 pub(crate) mod protocol;

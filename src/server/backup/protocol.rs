@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// The most bytes of a file that one request reads.
 pub(crate) const PIECE_BYTES: u64 = 4 << 20;
 
-/// A [`Batch`] takes no further key once it has this many bytes.
+/// A [`Batch`] accepts no more keys once it has this many bytes.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
 /// A checkpoint that a node keeps for a backup.

@@ -1,7 +1,7 @@
 //! Prepares a cluster for a restore: checks that it is empty, and creates its keyspaces.
 //!
-//! Until the restore is complete, the file `RESTORING` in the node's data directory names the backup. Only that backup may be
-//! restored although the cluster has keys.
+//! Until the restore is complete, the file `RESTORING` in the node's data directory names the backup. A cluster that has keys
+//! accepts only that backup, so that an interrupted restore can continue.
 
 use super::protocol::Announcement;
 use super::replace_file;
@@ -42,7 +42,7 @@ pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<b
     if std::fs::read_to_string(data.join(MARKER)).is_ok_and(|found| found == marker) {
         return Ok(true);
     }
-    // The first write would leave such a node out of the ring.
+    // All members must be up: the first write seals the ring, and would leave out a member that is down.
     if let Some(absent) = status.members.iter().find(|member| member.liveness != Liveness::Alive) {
         return Err(format!(
             "all nodes must be up, and {} at {} is not: start it",

@@ -77,7 +77,7 @@ impl Writer {
     }
 }
 
-/// The values that are still to be written. None if a client has written the key in the meantime.
+/// The values that are still to be written. Empty if a client has written the key in the meantime.
 fn missing(mut wanted: Vec<Value>, found: &[Version]) -> Vec<Value> {
     let is_same = |value: &Value, version: &Version| {
         value.bytes == *version.value && value.expires_at == version.expires_at

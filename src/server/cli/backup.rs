@@ -175,7 +175,7 @@ impl Backup {
     }
 }
 
-/// The failure for an error about backups. Damage gets no advice about the repair of a store.
+/// Converts an error about backups. For corruption, leaves out the usual advice to repair the store.
 pub(super) fn plain(error: Error) -> Failure {
     if error.is_corruption() { Failure::new(error.to_string()) } else { error.into() }
 }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// Where a server puts its checkpoints, in its data directory.
 const DIRECTORY: &str = "checkpoints";
 
-/// How the names of borrowed checkpoints begin. The time in milliseconds and the process follow.
+/// The prefix of the names of borrowed checkpoints. The time in milliseconds and the process id follow.
 const PREFIX: &str = "borrowed-";
 
 /// A borrowed checkpoint that is this many milliseconds old and not open was left by a killed command.
@@ -35,7 +35,7 @@ pub(super) struct Server {
     user: Option<String>,
 }
 
-/// A checkpoint that is removed when this is dropped. It must be closed by then.
+/// A checkpoint that is removed when this value is dropped. Close the checkpoint's store before that.
 #[derive(Debug)]
 pub(super) struct Borrowed {
     pub(super) location: Location,

@@ -50,7 +50,7 @@ fn allows_fewer_copies(query: &str) -> bool {
     parameter(query, "allow_fewer_copies") == "true"
 }
 
-/// The refusal of a departure that would cost copies, unless the query allows that.
+/// The error message if the departure would leave keys with too few copies, and the query does not allow that.
 pub(super) fn too_few_copies(state: &ClusterState, id: NodeId, query: &str) -> Option<String> {
     let keyspace = state.keyspaces.iter().max_by_key(|keyspace| keyspace.replicas)?;
     (state.loses_copies_with(id) && !allows_fewer_copies(query)).then(|| {

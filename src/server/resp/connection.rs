@@ -251,8 +251,8 @@ impl Connection {
         None
     }
 
-    /// Waits until a blocked command is to run again. Receives in the meantime, so that no element is popped for a client that has
-    /// left.
+    /// Waits until a blocked command is to run again. Keeps reading from the socket, so that no element is popped for a client
+    /// that has disconnected.
     async fn wait_while_blocked(&mut self, pipeline: &mut Pipeline) -> Option<End> {
         let (client, limit) = (self.session.client.clone(), self.server.limits.request);
         let why = loop {

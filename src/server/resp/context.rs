@@ -3,9 +3,9 @@
 //!
 //! There are three kinds of access: [`read`](CommandContext::read); the blind write [`put`](CommandContext::put); and
 //! read-modify-writes, such as [`modify`](CommandContext::modify) and [`delete`](CommandContext::delete). On a single copy nobody
-//! else writes the key between the read and the write. On several copies, commands that need this are refused. For the others, a
-//! concurrent write is kept as a sibling, unless the keyspace has the mode `last_write_wins`. On linearizable keyspaces, such
-//! commands run on a workspace; see [`super::linearizable`].
+//! else writes the key between the read and the write. On several copies, commands that need this guarantee are refused. For
+//! other commands, a concurrent write is kept as a sibling, unless the keyspace has the mode `last_write_wins`. On linearizable
+//! keyspaces, commands that need the guarantee run on a workspace; see [`super::linearizable`].
 
 use super::command::Command;
 use super::error_reply::ErrorReply;
@@ -61,7 +61,7 @@ pub(crate) enum Completion {
     SentToNode,
     /// It has done nothing, and must run again once all earlier commands are answered.
     RunAgain,
-    /// It has found no element, and must run again after the wait that the session holds.
+    /// It has found no element, and must run again once the wait that is registered in the session ends.
     Blocked,
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    /// The write whose value a key holds.
+    /// The dot of the write that produced the key's value.
     pub(super) fn dot_of(&self, key: &[u8]) -> Option<Dot> {
         Some(self.values.get(key)?.as_ref()?.dot)
     }
@@ -72,7 +72,8 @@ impl Linearizable {
         keyspace.by_consensus().map(|id| Linearizable { keyspace: keyspace.clone(), id })
     }
 
-    /// Runs `work` atomically on these keys. It may run several times. It returns the changed workspace and the encoded reply.
+    /// Runs `work` atomically on these keys. The command, and so `work`, may run several times. `work` returns the changed
+    /// workspace and the encoded reply.
     pub(super) fn run<'k>(
         self,
         context: &mut CommandContext<'_>,
@@ -100,7 +101,7 @@ impl Linearizable {
         Ok(Completion::ReadPending(Box::pin(self.compare_and_set(attempt, workspace, reply, acks))))
     }
 
-    /// Waits for the turn of this client, and guesses the values.
+    /// Waits for the turn of this client, and takes the values in this node's store as a first guess.
     async fn begin(self, keys: BTreeSet<Slice>, may_write: bool) -> Result<Resume, ErrorReply> {
         let (count, deadline) = (keys.len(), Instant::now() + self.keyspace.timeout);
         let lock = match Group::of_all(keys.iter().map(|key| &key[..])) {

@@ -38,7 +38,7 @@ pub(crate) enum Pause {
     ReadPending(PendingRead),
     /// The last command must run again once all commands before it are answered.
     RunAgain,
-    /// The last command must run again after the wait that the session holds.
+    /// The last command must run again once the wait that is registered in the session ends.
     Blocked,
     /// The connection ends after these replies.
     Close,
@@ -192,7 +192,7 @@ impl Pipeline {
             self.replace_with_error(before, session, &error);
             Completion::Done
         });
-        // What a command has waited for must not reach the next one.
+        // The next command must not see the result that this command has waited for.
         session.resume = Resume::Again;
         self.last_command = index.unwrap_or(COMMANDS.len());
         // A command that must run again is counted when it does.
@@ -232,7 +232,7 @@ impl Pipeline {
         self.writes.forget_replies(before);
     }
 
-    /// Takes what the next command has waited for. An error is the reply to that command.
+    /// Receives the result that the suspended command has waited for. An error becomes the reply to that command.
     pub(crate) fn resume(
         &mut self,
         resume: Result<Resume, ErrorReply>,

@@ -135,7 +135,7 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
-    /// Whether the output from this length on is a null in place of an array.
+    /// Whether the output after the first `len` bytes is exactly one null array.
     pub(crate) fn is_null_array_from(&self, len: usize) -> bool {
         matches!(self.out.get(len..), Some(b"_\r\n" | b"*-1\r\n"))
     }

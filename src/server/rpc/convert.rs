@@ -24,12 +24,12 @@ fn bytes(slice: Slice) -> Bytes {
     Bytes::from_owner(slice)
 }
 
-/// Converts a value to write. It must not be read as a Redis list later.
+/// Converts a value to write. Rejects a value that would later be read as a Redis list.
 pub(super) fn value(bytes: Bytes) -> Result<Slice, Rejection> {
     if is_list(&bytes) { Err(Rejection::Invalid(STRING_LIKE_LIST.to_owned())) } else { Ok(slice(bytes)) }
 }
 
-/// Replaces a response that has a Redis list by a rejection. A client would take the list for a string.
+/// Replaces a response that has a Redis list by a rejection. A client would mistake the list for a string.
 pub(super) fn without_lists(response: Response) -> Response {
     let has_list = |versions: &[Version]| versions.iter().any(|version| is_list(&version.value));
     let why = match &response {

@@ -1,7 +1,7 @@
 //! A server with `maxmemory` is a cache: it serves a store in memory, and its data directory holds only the node's identity.
 //!
-//! So nothing durable is ever evicted. A directory with pairs is refused, because its clients would miss them and would take new
-//! writes for durable.
+//! So nothing durable is ever evicted. The server refuses a directory that has pairs: its clients would not see these pairs, and
+//! would wrongly assume that new writes are durable.
 
 use super::ServeError;
 use crate::config::Config;

@@ -1,4 +1,4 @@
-//! Whole clusters of memberships in virtual time, on an unreliable network that follows from a seed.
+//! Simulates the gossip of whole clusters in virtual time, on an unreliable network whose faults a seed determines.
 
 mod conflicts;
 mod convergence;

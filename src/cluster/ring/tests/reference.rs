@@ -1,8 +1,9 @@
 //! The best shares, computed in another way than the ring does it: in real numbers, by Lagrange multipliers.
 //!
-//! At the minimum of the sum of `places² / weight`, each member has a level, `places / weight`. Levels differ only
-//! where a bound separates them. So there is one level for the whole cluster, one for each data centre and one for each
-//! zone. Groups at a bound have a level of their own; all others have that of the group around them.
+//! At the minimum of the sum of `places² / weight`, each member has a level, `places / weight`. The levels of two
+//! members differ only if a bound limits one of them, or its zone or data centre. So there is one level for the whole
+//! cluster, one for each data centre and one for each zone. Groups at a bound have a level of their own; all others
+//! have that of the group around them.
 
 use crate::ring::RingMember;
 use std::collections::BTreeMap;

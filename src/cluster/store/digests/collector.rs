@@ -14,11 +14,12 @@
 //! ```
 //!
 //! An item has the sum for one leaf and one period: the hashes of the dots that the records hold, minus those of the dots in
-//! their `prev`. The period is the first one after the dots have ended, or 0 if they do not end. Items are in ascending order,
-//! and there are none for sums of 0.
+//! their `prev` (the siblings that a record replaced). A dot *ends* when its value expires, or at once if it is a tombstone. The
+//! period is the first one after the dots have ended, or 0 if they do not end. Items are in ascending order, and there are none
+//! for sums of 0.
 //!
-//! An end has a period, and the number of records that compaction can drop from then on, because all their siblings have ended
-//! and the watermark covers their clocks.
+//! An `end` field has a period, and the number of records that compaction can drop from then on, because all their siblings have
+//! ended and the watermark covers their clocks.
 //!
 //! The period length is stored as the binary logarithm of its milliseconds. Flag 1 says that some entries are not included,
 //! because they could not be read or are deletes of the engine.

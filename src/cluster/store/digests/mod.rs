@@ -4,13 +4,14 @@
 //! that its records hold. Two leaves with equal digests hold the same writes. The digest of a larger range is the sum
 //! of its leaves. So the ranges are compared like the nodes of a Merkle tree, but only the leaves need storage.
 //!
-//! Each replica removes tombstones and expired values at its own time. So the digests stop counting them once they ended before
-//! a settled period; see [`Settlement`](super::Settlement). Until then there are separate sums for each period.
+//! Each replica removes tombstones and expired values at its own time. So the digests stop counting them once the delete or the
+//! expiry lies before a settled period; see [`Settlement`](super::Settlement). Until then there are separate sums for each
+//! period.
 //!
 //! A write adds the dots that its record holds, and subtracts those of the record that it replaces. Records name both (see
 //! `RECORD.md`), so each table carries the same sums for its own entries; see `collector`. All tables and memtables together give
-//! the digests of the store, whatever was compacted. A store that opens adds them up. It reads records from its tables only if
-//! their sums are missing or may be wrong.
+//! the digests of the store, whatever was compacted. A store adds up these sums when it opens. It reads the records of a table
+//! only if the table's sums are missing or may be wrong.
 //!
 //! | file | holds |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! `prev` through flushes and compactions. Add the siblings of all entries of a key, and subtract those in their
-//! `prev`: the result is always what the newest entry has.
+//! Tests that flushes and compactions keep `prev`, the list of replaced siblings, correct. Add the siblings of all
+//! entries of a key, and subtract those in their `prev`: the result is always what the newest entry has.
 
 use super::super::head_record::HeadRecord;
 use super::*;

@@ -1,4 +1,4 @@
-//! Settled periods: deletes leave nothing, and nothing that they deleted returns.
+//! Settled periods: tombstones are removed, and deleted values never return.
 
 use super::*;
 use crate::causality::{Period, Periods, millis_of};

@@ -1,12 +1,13 @@
 //! Rewrites tables in which half of the bytes belong to entries with an expiry that has passed.
 //!
-//! Other merges drop such entries too. But they may never come to a table, for example if keys only ascend. A rewrite frees at
-//! least as many bytes as it writes. It leaves deletes where older tables may hold the keys, and other pickers bring those down.
+//! Other merges drop such entries too. But some tables may never be merged, for example if keys are written in ascending order.
+//! A rewrite frees at least as many bytes as it writes. It leaves deletes where older tables may hold the keys, and other
+//! pickers move those deletes to deeper levels.
 
 use super::{Choice, Pick, PickContext, Reason};
 use crate::manifest::Version;
 
-/// The deepest such table, so that fewer deletes must be left in the tables above it.
+/// Picks the deepest half-expired table first. Later rewrites of the tables above it then need to keep fewer deletes.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let lapsed = version.tables().filter(|table| {
         table.half_expired_at.is_some_and(|millis| millis <= context.now_millis)

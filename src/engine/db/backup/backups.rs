@@ -11,14 +11,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The file that marks a directory of backups. It is also its lock.
+/// The file that marks a directory of backups. It is also the directory's lock file.
 const MARK: &str = "ESKER-BACKUPS";
 
-/// A directory with generations that [`Db::backup`](crate::Db::backup) has made. They share equal files, and each can be restored
-/// or removed without the others. Several stores may use one directory.
+/// A directory with generations that [`Db::backup`](crate::Db::backup) has made. A generation is one complete backup. Generations
+/// share identical files, and each can be restored or removed without the others. Several stores may use one directory.
 ///
-/// A backup or a removal needs the directory for itself. Restores and verifications can run together. A call that finds the
-/// directory in use fails with [`Error::Io`] of the kind `WouldBlock`. Listing is always possible.
+/// A backup or a removal needs exclusive access to the directory. Restores and verifications can run together. A call that finds
+/// the directory in use fails with [`Error::Io`] of the kind `WouldBlock`. Listing is always possible.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -102,7 +102,7 @@ impl Backups {
         let backups = Backups { env, root: root.to_owned() };
         let lock = backups.lock(LockMode::Exclusive)?;
         let sync = || backups.env.sync_dir(root).map_err(|error| Error::io(root, "sync", error));
-        // The mark is durable first. Otherwise a crash could leave a directory that looks like somebody else's.
+        // Make the marker file durable first. Otherwise a crash could leave a directory that looks like somebody else's.
         sync()?;
         [FILES, GENERATIONS].iter().try_for_each(|name| create_dir(&*backups.env, &root.join(name)))?;
         Ok((backups, lock))
@@ -158,8 +158,8 @@ impl Backups {
     /// Makes a store in `to` from a generation, or from the newest if `generation` is `None`. `to` must be missing or empty. Every
     /// byte is checked. The store is durable when the call returns.
     ///
-    /// After a crash, `to` is complete, or still empty, or cannot be opened. The same call then begins again. The subscriptions
-    /// of the restored store have [lost their changes](crate::Db::keep_changes).
+    /// After a crash, `to` is complete, or still empty, or cannot be opened. Repeat the call to start an unfinished restore again.
+    /// The subscriptions of the restored store have [lost their changes](crate::Db::keep_changes).
     ///
     /// # Errors
     /// `Invalid` if there is no such generation. `NotEmpty` if `to` has files, unless an interrupted restore left them.
@@ -206,7 +206,7 @@ impl Backups {
     ///
     /// # Errors
     /// `Invalid` if there is no such generation. `Corruption` or `Unsupported` if the catalog of another generation cannot be
-    /// read: this one is removed then, but its files stay. `Io`.
+    /// read: the given generation is still removed, but its files stay. `Io`.
     pub fn remove(&self, generation: u64) -> Result<()> {
         let _lock = self.lock(LockMode::Exclusive)?;
         if !self.numbers()?.contains(&generation) {
@@ -242,7 +242,7 @@ impl Backups {
     }
 
     fn remove_all(&self, numbers: &[u64]) -> Result<()> {
-        // A killed backup may have left a catalog whose name is not durable. It must be, before older ones go.
+        // A killed backup may have left a catalog whose name is not durable. Sync that name before older catalogs are removed.
         catalog::sync(&*self.env, &self.root)?;
         for &number in numbers {
             let path = catalog::path(&self.root, number);

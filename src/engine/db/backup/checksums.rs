@@ -1,6 +1,6 @@
 //! [`Checksums`]: the digests of a store's tables, which the store remembers between backups.
 //!
-//! They are kept with the store and not with its backups, because only within one store does a number mean one table.
+//! They are kept with the store and not with its backups, because a table number is unique only within one store.
 
 use super::digest::Digest;
 use crate::error::Result;

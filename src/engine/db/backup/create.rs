@@ -1,11 +1,11 @@
 //! Adds a generation to a directory of backups.
 //!
-//! 1. The store is noted at one [`Moment`], as for a checkpoint.
+//! 1. The state of the store is captured at one [`Moment`], as for a checkpoint.
 //! 2. The log is checked and copied. From then on the store may remove its segments again.
 //! 3. The tables that the pool lacks are copied and checked. A MANIFEST for the moment is added.
 //! 4. The catalog is written.
 //!
-//! An interrupted backup leaves complete files in the pool. The next one uses them, and removes those that it does not need.
+//! An interrupted backup leaves complete files in the pool. The next backup reuses them, and removes those that it does not need.
 
 use super::backups::Backups;
 use super::catalog::{self, Catalog, Generation};
@@ -59,7 +59,8 @@ impl Db {
     ///
     /// # Errors
     /// `NotEmpty` if `to` has other files than backups. `Corruption` or `MissingFile` if a file to be copied is damaged.
-    /// `ReadOnly` after a failure of the store: open it read-only then. `Closed`. `Io`, also if another call uses the directory.
+    /// `ReadOnly` after a failure of the store: reopen the store read-only to back it up. `Closed`. `Io`, also if another call uses
+    /// the directory.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -81,8 +82,8 @@ impl Db {
     }
 
     /// Like [`backup`](Db::backup), on behalf of the store in `origin`. This store must be opened read-only. It must be `origin`
-    /// itself, or a checkpoint of it that was never opened for writing. So a program can back up a store that another one has
-    /// open, if that one makes the checkpoint.
+    /// itself, or a checkpoint of it that was never opened for writing. So a program can back up a store that another program has
+    /// open, if the other program makes the checkpoint.
     ///
     /// The generation names `origin` as its store, and the checksums are remembered there, in the file `CHECKSUMS`.
     ///
@@ -229,7 +230,8 @@ impl<'a> Run<'a> {
         Ok((state, seqno))
     }
 
-    /// Copies the log of a store that was opened read-only. Checks it again, because the opening may be long ago.
+    /// Copies the log of a store that was opened read-only. Verifies the log again, because the store may have been opened long
+    /// ago.
     fn copy_resting_log(&mut self) -> Result<(StoreState, u64)> {
         verify_log(self.core)?;
         let (state, dir) = (self.core.store.versions.state(), &self.core.store.dir);

@@ -27,7 +27,7 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    /// `None` unless a backup can have a file with this name.
+    /// Returns `None` if the name is not valid for a file in a backup.
     pub(super) fn new(name: &str, len: u64, digest: &str) -> Option<Stored> {
         let is_known = matches!(
             FileName::parse(name),
@@ -64,7 +64,7 @@ impl<'a> Pool<'a> {
         self.dir.join(file.file_name())
     }
 
-    /// All files. Names that Esker does not give are left out.
+    /// All files. Skips files whose names Esker would not generate.
     pub(super) fn list(&self) -> Result<BTreeSet<Stored>> {
         let names = self.env.read_dir(&self.dir).map_err(|error| Error::io(&self.dir, "list", error))?;
         Ok(names.iter().filter_map(|name| Stored::from_file_name(name)).collect())

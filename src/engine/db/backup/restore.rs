@@ -1,8 +1,8 @@
 //! Makes a store from a generation.
 //!
-//! The files are copied into the directory itself, which may be a mount point. CURRENT comes last. Until then a mark keeps the
-//! directory from being opened, and tells the next restore that it may remove what is there. The mark itself is renamed to
-//! CURRENT, so no crash leaves it in a complete store.
+//! The files are copied into the directory itself, which may be a mount point. CURRENT comes last. Until then a marker file
+//! keeps the directory from being opened, and tells the next restore that it may remove the files there. The marker itself is
+//! renamed to CURRENT, so no crash leaves a marker in a complete store.
 
 use super::catalog::Catalog;
 use super::pool::Pool;
@@ -22,11 +22,12 @@ pub(crate) fn is_half_restored(names: &[String]) -> bool {
     names.iter().any(|name| name == UNFINISHED) && names.iter().all(|name| name != CURRENT)
 }
 
-/// The names in a directory, without the one that a new file system has. Creates the directory if it is missing.
+/// The names in a directory, except `lost+found`, which a new file system has. Creates the directory if it is missing.
 pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     match env.read_dir(dir) {
         Ok(names) => {
-            // A process may have been killed after it created the directory. If the parent is not readable, somebody else did.
+            // Sync the parent: a process may have been killed just after it created the directory. Errors are ignored, because
+            // an unreadable parent means that somebody else created the directory.
             let _ = dir.parent().map(|parent| env.sync_dir(parent));
             Ok(names.into_iter().filter(|name| name != "lost+found").collect())
         }
@@ -41,7 +42,7 @@ pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
 /// See [`Backups::restore`](super::Backups::restore).
 pub(super) fn restore(env: &dyn Env, pool: &Pool<'_>, catalog: &Catalog, to: &Path) -> Result<()> {
     let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
-    // The first check keeps the lock's file out of somebody else's directory.
+    // Check before locking, so that no lock file is created in somebody else's directory.
     leftovers(env, to)?;
     let _lock = directory::lock(env, to, LockMode::Exclusive)?;
     clear(env, to)?;

@@ -1,4 +1,4 @@
-//! [`ChangeBatch`], [`Change`] and [`ChangeKind`]: what a feed gives.
+//! [`ChangeBatch`], [`Change`] and [`ChangeKind`]: what a feed returns.
 
 use crate::write::batch::Op;
 use esker_table::{Kind, Slice};
@@ -67,15 +67,15 @@ pub enum ChangeKind {
         /// Its end, exclusive.
         end: Slice,
     },
-    /// Entries were [ingested](crate::Keyspace::ingest). The log does not have them, so read the keyspace anew. After
+    /// Entries were [ingested](crate::Keyspace::ingest). The log does not have them, so read the whole keyspace again. After
     /// failures of the disk, an ingest that returned an error may be reported too.
     Ingested,
     /// The keyspace was dropped. A later one may have the same name.
     KeyspaceDropped,
-    /// The log has nothing for some sequence numbers. They went to writes to keyspaces without a log, or to an ingest or a drop
-    /// that failed. No keyspace with a log has changed.
+    /// The log has nothing for some sequence numbers. These numbers belong to writes in keyspaces without a log, or to a failed
+    /// ingest or drop. No keyspace with a log has changed.
     Unlogged {
-        /// How many numbers, from that of this change on.
+        /// How many sequence numbers have no record, starting with that of this change.
         count: u64,
     },
 }

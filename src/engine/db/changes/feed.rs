@@ -1,4 +1,4 @@
-//! [`Changes`]: a feed, which turns the records of the log and the numbers between them into changes.
+//! [`Changes`]: a feed, which turns the records of the log, and the sequence numbers that have no record, into changes.
 
 use super::change::{Change, ChangeBatch, ChangeKind, touches};
 use super::frontier::{Frontier, reserve_numbers};
@@ -24,16 +24,17 @@ use std::time::{Duration, Instant};
 ///
 /// As an iterator, it waits for the next batch. It ends when the store is closed, after an error, and at the last change of a
 /// store that was opened read-only. If the store is closed before the feed has read everything, the last item is
-/// [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed gives the writes
-/// that were never synced.
+/// [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed returns the
+/// writes that were never synced.
 ///
-/// A feed does not keep the store open. It keeps the log that it has not read on disk, so drop a feed that you do not read.
+/// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so drop a feed that you do
+/// not read.
 pub struct Changes {
     core: Arc<Core>,
     /// The id under which the store keeps the log for this feed.
     id: u64,
     log: Follower,
-    /// The segment from which the store keeps it.
+    /// The oldest segment that the store keeps for this feed.
     held: u64,
     frontier: Frontier,
     /// The first sequence number that is not accounted for.
@@ -51,8 +52,8 @@ impl Db {
     /// A feed of all writes with the sequence number `since` or a higher one, in order, including those that are yet to come.
     /// If `since` is within a batch, the feed begins with the whole batch. 0 and 1 both mean the first write of the store.
     ///
-    /// The feed gives a write only when it is visible and on the device, and syncs the log for that. So no crash takes back what
-    /// a reader has seen. See [`Changes::durability`].
+    /// The feed returns a write only when the write is visible and on the device, and syncs the log if necessary. So no crash
+    /// undoes what a reader has seen. See [`Changes::durability`].
     ///
     /// Without a [subscription](Db::keep_changes), the store has only changes since it was opened, and only until they are
     /// flushed.
@@ -94,10 +95,10 @@ impl Db {
 
 impl Keyspace {
     /// A feed of the changes from now on to keys of this keyspace that begin with `prefix`. It is meant for readers that end with
-    /// the process, such as caches. So it gives [`Buffered`](Durability::Buffered) writes without a sync. To continue after a
+    /// the process, such as caches. So it returns [`Buffered`](Durability::Buffered) writes without a sync. To continue after a
     /// restart, use [`Db::changes`] and [`Changes::only`].
     ///
-    /// To fill a cache, watch first and then read. The read sees every write that the feed does not give.
+    /// To fill a cache, watch first and then read. The read sees every write that the feed does not return.
     ///
     /// # Errors
     /// `Invalid` if the keyspace has no log. `NoSuchKeyspace`, `Closed`.
@@ -145,9 +146,9 @@ impl Changes {
 
     /// Sets how durable a write must be before the feed returns it. The default is `Synced`.
     ///
-    /// With `Buffered`, the feed never waits for the device. But a crash may take back writes that the reader has seen, and the
-    /// store then uses their sequence numbers again. That is safe only if the reader's state is lost with them: if it is in
-    /// memory, or in logged keyspaces of the same store.
+    /// With `Buffered`, the feed never waits for the device. But a crash may undo writes that the reader has seen, and the store
+    /// then uses their sequence numbers again. That is safe only if the reader's state is lost together with the writes: if that
+    /// state is in memory, or in logged keyspaces of the same store.
     #[must_use]
     pub fn durability(mut self, durability: Durability) -> Changes {
         (self.durability, self.frontier) = (durability, Frontier::default());
@@ -155,7 +156,8 @@ impl Changes {
     }
 
     /// Leaves out all changes that cannot concern a key of `keyspace` with this prefix. A batch keeps its other changes together.
-    /// Range deletes are not cut to the prefix. An ingest and the drop of the keyspace always count. Replaces an earlier filter.
+    /// Range deletes are not cut to the prefix. An ingest and the drop of the keyspace always pass the filter. Replaces an earlier
+    /// filter.
     ///
     /// # Errors
     /// `Invalid` if the keyspace has no log or belongs to another store. `NoSuchKeyspace`, `Closed`.
@@ -172,13 +174,14 @@ impl Changes {
         Ok(self)
     }
 
-    /// The position after all that the feed has given or left out. Pass it to [`Db::confirm_changes`], or to [`Db::changes`] to
-    /// continue here.
+    /// The position after all that the feed has returned or filtered out. Pass it to [`Db::confirm_changes`], or to
+    /// [`Db::changes`] to continue here.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// The next batch, or `None` if the feed has given all writes so far. Does not wait for writes, but may wait for the device.
+    /// The next batch, or `None` if the feed has returned all writes so far. Does not wait for writes, but may wait for the
+    /// device.
     ///
     /// # Errors
     /// `Closed`. `Corruption` or `MissingFile` if the log is damaged. `ReadOnly` or `Io` if the next write cannot be made durable.
@@ -238,7 +241,8 @@ impl Changes {
         }
     }
 
-    /// Turns a record into a batch. If numbers before the record are not accounted for, passes some of them instead.
+    /// Turns a record into a batch. If sequence numbers before the record are not accounted for, puts the record back and calls
+    /// `pass_gap` instead.
     fn take(&mut self, record: &Record) -> Result<Option<ChangeBatch>> {
         let Some((first, ops)) = decode_payload(&record.payload) else { return Err(self.no_batch(record)) };
         if self.next < first {
@@ -276,7 +280,7 @@ impl Changes {
         if let Some(name) = self.names.get(&id) {
             return Some(name.clone());
         }
-        // A drop is marked before the keyspace is gone, so one of the two has the name.
+        // The ledger records a drop before the keyspace is removed. So the MANIFEST or the ledger has the name.
         let live = self
             .core
             .store
@@ -297,8 +301,9 @@ impl Changes {
         }
     }
 
-    /// Accounts for the next of the numbers up to `last`, which have no records: for one mark, or for all numbers before the next
-    /// mark. `has_successor` says that a record follows them, so that the store cannot use them again.
+    /// Advances over sequence numbers up to `last`, which have no records in the log. One call covers either one mark (an ingest
+    /// or a drop), or all numbers before the next mark. `has_successor` says that a record follows `last`, so the store cannot
+    /// reuse these numbers.
     fn pass_gap(&mut self, last: SeqNo, has_successor: bool) -> Result<Option<ChangeBatch>> {
         let seqno = self.next;
         let mark = std_lock(&self.core.retention).first_mark(seqno..=last);
@@ -335,13 +340,14 @@ impl Changes {
         Ok(change.map(|change| ChangeBatch { changes: vec![change], next }))
     }
 
-    /// Lets the store remove the segments that this feed has left.
+    /// Lets the store remove the segments that this feed has finished reading.
     fn release_log(&mut self) {
         if self.log.segment() == self.held {
             return;
         }
         let mut retention = std_lock(&self.core.retention);
-        // A mark from an earlier segment may still be ahead. It comes before the first record of this one.
+        // The feed may not have returned a mark of an earlier segment yet. Such a mark comes before the first record of the
+        // current segment.
         let ahead =
             retention.ledger.marks.range(self.next..).next().map_or(u64::MAX, |(_, mark)| mark.segment);
         self.held = self.log.segment().min(ahead);

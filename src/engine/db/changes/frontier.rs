@@ -1,5 +1,5 @@
-//! [`Frontier`]: how far a feed may read. A store uses the sequence numbers of lost writes again, so this file also decides when
-//! a number is safe from that.
+//! [`Frontier`]: how far a feed may read. A store reuses the sequence numbers of lost writes, so this file also decides when a
+//! number can no longer be reused.
 
 use crate::db::core::Core;
 use crate::error::Result;

@@ -1,4 +1,4 @@
-//! [`Ledger`]: the subscriptions of a store, and the changes that pass by the log. `FORMAT.md` specifies its file.
+//! [`Ledger`]: the subscriptions of a store, and the changes that bypass the log. `FORMAT.md` specifies its file.
 
 use crate::error::{Error, Result};
 use crate::fs::Env;
@@ -24,7 +24,7 @@ pub(super) struct Anchor {
     pub(super) segment: u64,
 }
 
-/// Whether a subscription has its changes.
+/// Whether the store still has the changes that a subscription needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Kept,
@@ -62,7 +62,8 @@ pub(crate) enum Marked {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) kind: Marked,
-    /// The segment in which the log was. Readers that begin in a later one do not need the mark.
+    /// The current segment of the log at the time of the change. Readers that begin in a later one do not need the
+    /// mark.
     pub(super) segment: u64,
     pub(super) keyspace: KeyspaceId,
     pub(super) name: Arc<str>,
@@ -142,7 +143,7 @@ impl Ledger {
 
     /// Adapts the ledger to what recovery has found. `last` is the last sequence number of the store.
     pub(super) fn reconcile(&mut self, state: &StoreState, last: SeqNo) {
-        // A crash came between these marks and their edits of the MANIFEST.
+        // Remove marks whose change never happened, because a crash came between the mark and its edit of the MANIFEST.
         let has_happened =
             |mark: &Mark| mark.kind != Marked::Drop || !state.keyspaces.contains_key(&mark.keyspace);
         self.marks.retain(|&seqno, mark| seqno <= last && has_happened(mark));
@@ -159,14 +160,14 @@ impl Ledger {
         self.subscriptions.insert(name.to_owned(), (anchor, Standing::Kept));
     }
 
-    /// Gives this standing to all subscriptions that have their changes.
+    /// Sets the standing `lost` on all subscriptions that have not lost their changes yet.
     pub(super) fn lose_changes(&mut self, lost: Standing) {
         let standings = self.subscriptions.values_mut().map(|(_, standing)| standing);
         standings.filter(|standing| **standing == Standing::Kept).for_each(|standing| *standing = lost);
         self.marks.clear();
     }
 
-    /// The positions of the subscriptions that have their changes.
+    /// The positions of the subscriptions that have not lost their changes.
     pub(super) fn anchors(&self) -> impl Iterator<Item = Anchor> {
         self.subscriptions
             .values()

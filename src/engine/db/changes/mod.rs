@@ -6,11 +6,12 @@
 //!        ▲ subscription `index`          ▲ a feed                            ▲ writers
 //! ```
 //!
-//! Writers do nothing for the feed. A [feed](feed) reads the files of the log, and sleeps where writers wait for each other.
-//! [`Retention`] decides which segments stay. The [ledger] is the part of it that survives a restart.
+//! Writers do nothing for the feed. A [feed](feed) reads the files of the log, and waits for new writes in the publish queue,
+//! where writers also wait for each other. [`Retention`] decides which segments stay. The [ledger] is the part of the retention
+//! that survives a restart.
 //!
 //! Each sequence number belongs to a record of the log, to a [mark](ledger::Mark) for an ingest or a drop, or to a write without
-//! a log. A feed accounts for each of them, so it cannot skip a write in silence.
+//! a log. A feed accounts for each of them, so it cannot silently skip a write.
 #![doc = include_str!("FORMAT.md")]
 
 mod change;

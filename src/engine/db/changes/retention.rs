@@ -1,7 +1,7 @@
 //! [`Retention`]: which segments of the log the readers of changes need, and in which segment a position is.
 //!
-//! Without a subscription, a power loss can take writes from the log that tables still have. So segments from before the
-//! opening count only if a subscription has kept them.
+//! Without a subscription, the log can lose writes in a power loss although the tables keep them. So feeds read segments from
+//! before the store was opened only if a subscription has kept them.
 
 use super::frontier::Frontier;
 use super::ledger::{Anchor, Ledger, Mark, Marked, Standing};
@@ -28,13 +28,13 @@ pub(crate) struct Retention {
     pub(super) ledger: Ledger,
     /// Whether the file may differ from `ledger` in a way that a later opening could misread.
     is_stale: bool,
-    /// The marks whose edits of the MANIFEST have failed. Feeds do not give them. They stay in the ledger as long as the next
-    /// opening may find the edit.
+    /// The marks whose edits of the MANIFEST have failed. Feeds do not return them. They stay in the ledger as long as the
+    /// next opening may find the edit.
     in_doubt: BTreeSet<SeqNo>,
     /// The positions of the open feeds, by their ids.
     pub(super) feeds: BTreeMap<u64, Anchor>,
     next_feed: u64,
-    /// The first position of this opening.
+    /// The position at which the store was opened.
     opening: Anchor,
     /// From this segment on, the log has all logged writes.
     oldest: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Retention {
     set_aside: BTreeSet<u64>,
     /// The end of the log as recovery found it.
     pub(super) recovered: Frontier,
-    /// The part of that which is known to be on the device.
+    /// The end of the part of the recovered log that is known to be on the device.
     pub(super) recovered_durably: Frontier,
 }
 
@@ -97,13 +97,13 @@ impl Retention {
         env.sync_dir(&kept).map_err(|error| Error::io(&kept, "sync", error))
     }
 
-    /// Whether a subscription has changes kept.
+    /// Whether the store keeps changes for any subscription.
     pub(crate) fn keeps_changes(&self) -> bool {
         self.ledger.anchors().next().is_some()
     }
 
-    /// The ledger for a copy of the store. The copy has another future than the store, and the same sequence numbers for it.
-    /// So its subscriptions only tell their readers that they must begin again.
+    /// The ledger for a copy of the store. The copy and the store will use the same sequence numbers for different writes. So
+    /// the subscriptions of the copy only tell their readers that they must begin again.
     pub(crate) fn for_a_copy(&self) -> Ledger {
         let mut ledger = self.ledger.clone();
         ledger.lose_changes(Standing::Copied);
@@ -119,7 +119,8 @@ impl Retention {
         matches!(name, FileName::Wal(number) if self.holds().any(|anchor| anchor.segment <= number))
     }
 
-    /// Takes a segment that recovery does not need any more. Returns whether it is kept. If not, the caller removes it.
+    /// Sets a segment aside for readers of changes, once recovery no longer needs it. Returns whether the segment is kept. If
+    /// not, the caller removes it.
     pub(crate) fn retire(&mut self, store: &StoreContext, number: u64) -> bool {
         let name = FileName::Wal(number);
         if !self.needs(name) {
@@ -165,7 +166,7 @@ impl Retention {
         }
     }
 
-    /// Changes the ledger durably. After an error, it is unchanged in memory.
+    /// Changes the ledger durably. After an error, the ledger in memory is unchanged.
     pub(super) fn amend(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
         let mut ledger = self.ledger.clone();
         change(&mut ledger);
@@ -275,7 +276,7 @@ fn report(store: &StoreContext, error: &Error) {
 }
 
 impl Core {
-    /// Runs `apply`, which makes a change that passes by the log, and marks the change for feeds. Writers must be paused, the
+    /// Runs `apply`, which makes a change that bypasses the log, and marks the change for feeds. Writers must be paused, the
     /// log must be synced, and `seqno` must not be visible yet.
     pub(crate) fn mark_change(
         &self,
@@ -294,7 +295,8 @@ impl Core {
         }
         apply().inspect_err(|_| {
             retention.in_doubt.insert(seqno);
-            // If this fails too, a reader may later be told of an ingest that did not happen. It then only reads more.
+            // If this fails too, a reader may later be told of an ingest that did not happen. The reader then only reads the
+            // keyspace again without need.
             let _ = retention.amend(&self.store, |_| ());
         })
     }

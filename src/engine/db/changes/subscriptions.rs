@@ -28,7 +28,7 @@ pub struct Subscription {
 impl Db {
     /// Makes the store keep its changes from now on, for the reader with this name. Returns the position from which they are
     /// kept. If the subscription exists, only returns its position. So a reader calls this at every start.
-    /// If it was released, a new one begins now. To notice that, a reader stores its own position and passes it to
+    /// If the subscription was released, a new one begins now. To notice that, a reader stores its own position and passes it to
     /// [`changes`](Db::changes).
     ///
     /// The subscription is durable, and holds for every program that opens the store. The log grows without a limit until the
@@ -87,7 +87,7 @@ impl Db {
             core.store.health.check_writable()?;
         }
         let position = position.max(before.since);
-        // The same position may be in a later segment by now, because each opening begins one.
+        // The same position may be in a later segment by now, because each opening of the store begins a new segment.
         let mut anchor = retention.locate(core, position)?;
         if anchor == before {
             return retention.amend(&core.store, |_| ());
@@ -151,9 +151,9 @@ pub(super) fn intact(core: &Core, name: &str, (anchor, standing): (Anchor, Stand
     Err(Error::ChangesGone { path: core.store.dir.clone(), since: anchor.since, what })
 }
 
-/// Waits until the writes before `position` are visible. A write gets its number before it is visible. Without the wait, it could
-/// be missing both from a feed that begins at `position` and from a later snapshot. The retention must not be locked, because an
-/// ingest takes that lock before it is visible.
+/// Waits until the writes before `position` are visible. A write gets its number before it is visible. Without the wait, a write
+/// could be missing both from a feed that begins at `position` and from a later snapshot. The retention must not be locked,
+/// because an ingest takes that lock before it is visible.
 pub(super) fn wait_for_earlier(core: &Core, position: u64) {
     core.committer.wait_visible(position.saturating_sub(1));
 }

@@ -205,7 +205,8 @@ impl Candidate {
                 reader.get(&LookupKey::new(key, snapshot), &ReadOptions::default().with_fill_cache(false));
             Ok(found.map_err(failed)?.filter(|found| counts_as(found.trailer.seqno()) >= seqno))
         };
-        // An operand hides nothing, so older versions may count. Look for the entry itself first, because there may be many.
+        // An operand does not hide older versions, so those may count too. The key may have many versions, so look for the
+        // exact sequence number first.
         let mut next = at(seqno)?.map_or_else(|| at(MAX_SEQNO), |itself| Ok::<_, Error>(Some(itself)))?;
         while let Some(found) = next {
             if counts(oldest_seqno(found.trailer, &found.value)) {

@@ -213,8 +213,8 @@ impl Stream {
     }
 }
 
-/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind. An
-/// operand gives way to an entry with the same key and sequence number that contains more writes.
+/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind.
+/// Drops an operand if another entry with the same key and sequence number contains more writes.
 pub(super) struct Merge {
     pub(super) streams: Vec<Stream>,
     heads: BinaryHeap<Head>,

@@ -430,7 +430,8 @@ impl Repair<'_> {
         }
         let nothing_rescued = rescued.0.is_empty() && rescued.1.is_empty();
         metas.retain(|meta| meta.entries > 0 || meta.range_tombstones > 0);
-        // An obsolete table may hold operands that a newer one contains. In one run, a compaction always sees both.
+        // With a merge operator, all tables are merged into one run. An obsolete table may hold operands that an entry of a
+        // newer table already contains. In one run, a compaction always sees both entries.
         if !damaged
             && nothing_rescued
             && record.merge_operator.is_none()

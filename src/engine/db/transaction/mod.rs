@@ -83,8 +83,8 @@ impl TransactionOptions {
 /// - What a compaction filter, a keyspace's time to live or `Fifo` removes causes no conflict.
 ///
 /// Methods that end in `_in` take a keyspace, and the others use the default one. A transaction holds a
-/// [snapshot](crate::Snapshot) and remembers every key that it read, so keep it short. Its writes may have
-/// [`Db::max_batch_bytes`] together.
+/// [snapshot](crate::Snapshot) and remembers every key that it read, so keep it short. The total size of its writes is limited to
+/// [`Db::max_batch_bytes`].
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -169,8 +169,8 @@ impl Transaction {
     /// Locks a key, which need not exist, until the transaction ends. Waits while another transaction holds the lock. Later reads
     /// see all that was committed before the lock was granted.
     ///
-    /// Transactions that lock each key before they read it take turns instead of conflicting. Locks hold up only other calls for
-    /// locks. A write without the lock goes ahead, and makes the holder conflict if that has read the key.
+    /// Transactions that lock each key before they read it take turns instead of conflicting. A lock blocks only other attempts to
+    /// lock the key. A write without the lock proceeds, and causes a conflict for the holder if the holder has read the key.
     ///
     /// # Errors
     /// `Deadlock`. `LockTimeout`. `Conflict` if something that the transaction read earlier has changed. `Invalid` if the keyspace
@@ -181,7 +181,7 @@ impl Transaction {
         let locked =
             core.committer.locks.acquire(&mut state.locks, keyspace.state.id, key, self.options.timeout);
         let renewed = locked.and_then(|()| {
-            // The snapshot moves forwards only if all earlier reads hold there too. So all reads still fit together.
+            // The snapshot moves forwards only if all earlier reads are still valid at the new one. So all reads stay consistent.
             let snapshot = core.snapshots.acquire(|| core.committer.visible());
             core.committer.advance_reads(&mut state.reads, snapshot.seqno())?;
             state.view.snapshot = Some(snapshot);
@@ -191,7 +191,7 @@ impl Transaction {
         renewed
     }
 
-    /// Marks the writes so far. Savepoints nest.
+    /// Sets a savepoint after the writes so far. Savepoints nest.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -210,8 +210,8 @@ impl Transaction {
         state.savepoints.push(state.writes.batch.end());
     }
 
-    /// Undoes the writes since the newest savepoint, and removes it. Locks stay. Reads since then still count for conflicts,
-    /// because the program may have acted on them.
+    /// Undoes the writes since the newest savepoint, and removes that savepoint. Locks stay. Reads since the savepoint still count
+    /// for conflicts, because the program may have acted on them.
     ///
     /// # Errors
     /// `Invalid` if there is no savepoint.

@@ -11,7 +11,7 @@ use std::iter::FusedIterator;
 use std::ops::Bound::{Excluded, Included};
 
 /// Keys and values in order, from both ends, as a [`Transaction`] sees them. The transaction may write meanwhile. The range shows
-/// only the writes that were made before it.
+/// only the writes that were made before the range was created.
 ///
 /// Only the part that was iterated counts as read. So a transaction that takes the first entry of a queue does not conflict with
 /// writes behind that entry. After an error, the range returns nothing more. [`Transaction::get_expiring`] has the expiry of an entry.
@@ -100,8 +100,9 @@ impl<'a> TransactionRange<'a> {
             Some((_, cursor)) => cursor,
             none => {
                 let (layers, _) = self.keyspace.cursor_parts(&state.view)?;
-                // A snapshot has gaps of its own, which begin empty. With those, each transaction that takes the first entry of a
-                // queue would step over all earlier deletes.
+                // Use the shared gaps (known series of deletes that scans jump over) if possible. A snapshot's own list of gaps
+                // begins empty. With that list, each transaction that takes the first entry of a queue would step over all earlier
+                // deletes.
                 let own_gaps = state.view.snapshot.clone().filter(|_| !layers.has_memtables_since(seqno));
                 let cursor = Cursor::new(layers, seqno, self.rest.bounds(), &state.view, own_gaps);
                 &mut none.insert((seqno, Box::new(cursor))).1

@@ -1,7 +1,7 @@
 //! Atomic changes of one key. Each is a transaction that is run until it commits, so it returns no conflict.
 //!
-//! A slow change could lose against quick ones forever. So after some conflicts it takes a [`Turn`], and the others wait until it
-//! is done. Turns only make the order fair: the transactions alone make the changes atomic.
+//! Quick changes could starve a slow one. So after some conflicts, a change takes a lock on its key, a [`Turn`]. Other changes of
+//! the key wait until it is done. Turns only make the order fair: the transactions alone make the changes atomic.
 
 use super::{Transaction, TransactionOptions, retry};
 use crate::Slice;
@@ -13,10 +13,11 @@ use std::time::{Duration, SystemTime};
 /// A change takes a turn after this many attempts.
 const FREE_ATTEMPTS: u32 = 4;
 
-/// A change goes on without its turn after this long, because the holder's closure may be waiting for it.
+/// A change waits at most this long for its turn, and then proceeds without it. The holder's closure may be waiting for this
+/// change.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
-/// The lock on a key among the changes of single keys, if it is taken. Dropping this releases it.
+/// A lock on a key, which only the changes of single keys use. Dropping this releases the lock if it is held.
 struct Turn<'a>(&'a KeyLocks, LockOwner);
 
 impl Drop for Turn<'_> {
@@ -25,7 +26,8 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// Writes the new value of a key whose old value, if any, expired at `expires_at`.
+/// Writes the new value of a key and keeps its expiry. `expires_at` is `None` if the key had no value, and `Some(None)` if the
+/// value had no expiry.
 fn replace(
     tx: &Transaction,
     key: &[u8],
@@ -91,8 +93,9 @@ impl Keyspace {
     }
 
     /// Replaces the value of a key by what `change` makes of it, atomically, and returns the new value. `None` stands for no value.
-    /// `change` is called again if another thread writes the key meanwhile, and must not write the key itself. Changes of single keys
-    /// take turns if one keeps losing. Other writes do not wait, so a steady stream of them can hold up a slow `change`.
+    /// `change` is called again if another thread writes the key meanwhile, and must not write the key itself. If one call keeps
+    /// conflicting, other atomic changes of the key wait for it. Other writes do not wait, so a steady stream of them can hold up a
+    /// slow `change`.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).
@@ -130,7 +133,8 @@ impl Keyspace {
             if attempts > FREE_ATTEMPTS || turns.is_in_use() {
                 let _ = turns.acquire(owner, self.state.id, key, LONGEST_WAIT);
             }
-            // A change that has not lost yet only waits. If it kept the turn, the queue would never end while the key is busy.
+            // During its first attempts, a change waits for the turn but releases it at once. If it kept the turn, the queue would
+            // never end while the key is busy.
             if attempts <= FREE_ATTEMPTS {
                 turns.release(owner);
             }

@@ -49,7 +49,8 @@ impl Transaction {
         self.merge_in(&self.default, key, operand)
     }
 
-    /// Merges an operand into a key. This is no read, so transactions that only merge into the same key do not conflict.
+    /// Merges an operand into a key. This does not count as a read, so transactions that only merge into the same key do not
+    /// conflict.
     pub fn merge_in(
         &self,
         keyspace: &Keyspace,

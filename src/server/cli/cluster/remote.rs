@@ -28,7 +28,7 @@ impl From<Refusal> for Failure {
 }
 
 impl Remote {
-    /// The node at `address`, or else at `at`. It is asked with the scheme and the authority of `at`.
+    /// The node at `address`, or else at `at`. Requests use the URL scheme and the certificate authority of `at`.
     pub(super) fn new(at: &At, user: &User, address: Option<&str>) -> Result<Remote, Failure> {
         let (scheme, given) = scheme_and_address(&at.at);
         let address = address.unwrap_or(given).to_owned();
@@ -57,7 +57,7 @@ impl Remote {
     }
 }
 
-/// Puts the sentence of a failure into a longer one.
+/// Embeds the error message of a failure in a longer message.
 pub(super) fn reworded(failure: Failure, longer: impl FnOnce(String) -> String) -> Failure {
     match failure {
         Failure::Said(why) => Failure::Said(longer(why)),

@@ -17,7 +17,7 @@ pub(super) fn keyspace_for(context: &CommandContext<'_>, args: Args<'_>) -> Opti
     let is_one_group = || Group::of_all(command.keys_of(args)).is_some();
     match command.name {
         "set" => keyspace().filter(|_| !strings::is_blind_set(args)),
-        // Libraries send these for any keys. Across hash tags, each key is a request of its own.
+        // Client libraries send these commands with arbitrary keys. If the hash tags differ, each key gets its own request.
         "del" | "unlink" => keyspace().filter(|_| is_one_group()),
         "exists" | "mget" | "mset" | "touch" => {
             keyspace().filter(|_| command.keys_of(args).nth(1).is_some() && is_one_group())

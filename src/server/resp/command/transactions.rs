@@ -122,7 +122,7 @@ pub(crate) fn abort_on_error(
 }
 
 /// Checks that the selected database supports transactions: it is plain or linearizable, or this is the only node of its cluster.
-/// `instead` is what the client may do otherwise.
+/// `instead` is the alternative that the error message suggests.
 pub(crate) fn check_atomic(
     context: &CommandContext<'_>,
     what: &str,

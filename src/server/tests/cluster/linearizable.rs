@@ -29,7 +29,8 @@ struct Client {
 }
 
 impl Client {
-    /// Sends a command, and records it. `effect` returns what it found and wrote, from its answer if that is known.
+    /// Sends a command, and records it. `effect` gets the answer, if one is known, and returns the pairs that the command read and
+    /// wrote.
     fn call(
         &mut self,
         tag: usize,

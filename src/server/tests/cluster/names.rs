@@ -77,7 +77,7 @@ fn a_host_name_is_resolved_anew() {
         settings.binary = Some(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/with-hosts"));
         format!("node{number}.test")
     });
-    // The second node keeps its name, and gets another IP address. The first one runs on.
+    // The second node keeps its name, and gets another IP address. The first node keeps running.
     hosts.write_all_at(b"127.0.0.2", 0).unwrap();
     cluster.nodes[1].settings.addresses.peer.set_ip([127, 0, 0, 2].into());
     cluster.restart(1);

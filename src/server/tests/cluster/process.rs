@@ -143,7 +143,7 @@ impl Process {
             let ended = self.child.try_wait().unwrap();
             let name = self.settings.data.display().to_string();
             if ended.is_some() {
-                // The condition may have become true just before the end.
+                // The condition may have become true just before the process ended.
                 return assert!(is_so(self), "{name} ended before it came to {what}: {}", self.log());
             }
             assert!(Instant::now() < end, "{name} does not come to {what}: {}", self.log());

@@ -1,4 +1,4 @@
-//! Changes of a cluster that would lose data are refused with a sentence, and do no harm.
+//! Changes of a cluster that would lose data are refused with an error message, and do no harm.
 
 use super::cluster::{Cluster, esker_cluster, http, info};
 use super::growing::{drain_at, dry_run, own_id, text};

@@ -149,7 +149,7 @@ fn a_running_cluster_is_secured_node_by_node() {
     assert_eq!(info(&cluster.nodes[0], "cluster_known_nodes").as_deref(), Some("3"));
 }
 
-/// The requests a second that twelve clients get answered. Each sends `depth` requests at once.
+/// The answered requests per second, with twelve clients. Each sends `depth` requests at once.
 fn throughput(cluster: &Cluster, command: &[&[u8]], depth: usize) -> f64 {
     let began = Instant::now();
     let client = |number: usize| {

@@ -257,7 +257,7 @@ fn expired_keys_are_removed(dir: &tempfile::TempDir, server: Server) {
         if client.say("INFO stats").contains("expired_keys:100\\r\\n") {
             break;
         }
-        // In a plain keyspace, flushes and compactions remove them.
+        // In a plain keyspace, only flushes and compactions remove expired keys. Large writes cause these.
         assert_eq!(client.ask(&[b"SET", b"plain", &[b'v'; 200_000]]), "+OK");
         std::thread::sleep(std::time::Duration::from_millis(20));
     }

@@ -28,7 +28,7 @@ fn until_blocked(server: &Server, clients: usize) {
     until(server, "INFO clients", &format!("blocked_clients:{clients}\\r"));
 }
 
-/// A client that has sent a command, and is the last of `place` that wait.
+/// Sends a blocking command from a new client, and waits until `place` clients are blocked, including the new one.
 #[track_caller]
 fn blocked(server: &Server, command: &str, place: usize) -> Client {
     let mut client = server.client();

@@ -128,7 +128,8 @@ pub(super) fn make(
     Ok((state, checkpoints))
 }
 
-/// The state of the cluster, if all checkpoints agree on where the keys are. Keys that move could be in none of them.
+/// The state of the cluster, if all checkpoints agree on where the keys are. Keys that are moving between nodes could
+/// be missing from all checkpoints.
 fn common_state(checkpoints: &[Checkpoint], asked: &[NodeId]) -> Result<ClusterState, Failure> {
     let states: Option<Vec<_>> =
         checkpoints.iter().map(|checkpoint| state_from_text(&checkpoint.listing.state)).collect();

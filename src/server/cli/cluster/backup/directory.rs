@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 const LOCK: &str = "BACKUP.lock";
 const GENERATION: &str = "generation-";
 
-/// The memory budget for the store of one node. What its log has is in memory too.
+/// The memory budget for the store of one node. The writes in the store's log take additional memory.
 const STORE_MEMORY: usize = 16 << 20;
 
 /// The locked directory of a backup.
@@ -86,7 +86,8 @@ impl Directory {
             .collect())
     }
 
-    /// Creates the next generation. Only the complete one and the last attempt stay, so that failures do not fill the disk.
+    /// Creates the next generation. Removes all earlier generations except the complete one and the last attempt, so that
+    /// failures do not fill the disk.
     pub(super) fn begin_generation(&self, complete: Option<u64>) -> Result<u64, Failure> {
         let last = self.generations()?.into_iter().chain(complete).max().unwrap_or(0);
         self.keep_only(&[last, complete.unwrap_or(last)])?;

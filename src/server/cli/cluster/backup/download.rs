@@ -1,9 +1,9 @@
 //! Copies the files of a checkpoint, except for what earlier backups have.
 //!
 //! The name and the length of a file prove nothing: a node that lost its disk uses the same numbers again, and an earlier copy may be
-//! damaged. So an earlier file of the same name is compared with that of the node, by the checksums of its pieces. If they are equal,
-//! it is linked. Otherwise only the equal beginning is used, as that of a log that has grown, or of an interrupted download. Earlier
-//! files never change.
+//! damaged. So an earlier file of the same name is compared with that of the node, by the checksums of its pieces. If all pieces
+//! are equal, the earlier file is hard-linked. Otherwise only the common prefix is reused, for example of a log that has grown or
+//! of an interrupted download. Earlier files never change.
 
 use super::catalog::{FileSummary, Files};
 use super::directory::sync;

@@ -88,7 +88,7 @@ impl Backup {
     }
 }
 
-/// Downloads and verifies the checkpoints. All are read at the same time, which keeps their leases.
+/// Downloads and verifies the checkpoints. All are read at the same time, which keeps renewing their leases.
 fn copy_all(
     directory: &Directory,
     generation: u64,

@@ -54,7 +54,8 @@ impl Contents {
         Ok(contents)
     }
 
-    /// The keyspaces to restore. Those that only share a name are never mixed: the plain ones among them become `NAME-NODE`.
+    /// The keyspaces to restore. Different keyspaces with the same name are never merged: the plain ones among them are
+    /// renamed to `NAME-NODE`.
     pub(super) fn parts(&self) -> Result<Vec<Part>, Failure> {
         let replicated = |keyspace: &KeyspaceDefinition| Part {
             name: keyspace.name.clone(),

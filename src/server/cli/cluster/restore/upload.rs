@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// The most keys in a batch.
 const BATCH_KEYS: usize = 2048;
 
-/// For how long a batch is repeated if the cluster cannot take it, and the pause after each failure.
+/// For how long a batch is retried if the cluster cannot accept it, and the pause after each failure.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -26,7 +26,7 @@ pub(super) struct Upload {
     /// Whether an interrupted restore may have written some of the pairs.
     continues: bool,
     max_siblings: usize,
-    /// The number of values that no cluster takes.
+    /// The number of values that were left out because they exceed a fixed limit.
     left_out: usize,
 }
 
@@ -82,7 +82,8 @@ impl Upload {
         }
     }
 
-    /// Reports and removes what exceeds a limit that no option raises. It must not keep all other keys from being restored.
+    /// Reports and removes the values that exceed a limit that no option can raise. Such values must not stop the restore
+    /// of all other keys.
     fn within_limits(&mut self, keyspace: &str, mut pair: Pair) -> Option<Pair> {
         let (excess, what) = match pair.values.len() {
             all if pair.key.len() > MAX_USER_KEY_LEN => {
