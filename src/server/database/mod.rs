@@ -7,6 +7,7 @@
 mod adoption;
 mod cursors;
 mod databases;
+mod expired;
 mod glob;
 mod group_locks;
 mod list;

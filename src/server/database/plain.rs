@@ -1,6 +1,6 @@
 //! [`PlainKeyspace`]: a keyspace with keys and values as the user wrote them, and a single copy.
 //!
-//! The engine stores the expiry of a key with its value, and hides and removes the value once it has expired.
+//! The engine stores the expiry of a key with its value, and hides the value once it has expired. [`super::expired`] removes it.
 //!
 //! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of the connection:
 //! they take microseconds, and the number of levels limits how much they read from the device.
@@ -10,7 +10,7 @@ use super::value::{Change, Expiry, StoredValue, millis_of, time_of};
 use super::watch::Watches;
 use esker::{Commit, Db, Durability, Keyspace, ReadOptions, WriteBatch, WriteOptions};
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The hash that distributes keys over locks. It is neither stored nor sent, so it can change.
@@ -29,6 +29,8 @@ pub(crate) struct PlainKeyspace {
     pub(crate) data: Keyspace,
     pub(crate) locks: KeyLocks,
     pub(super) watches: Watches,
+    /// The earliest known expiry of a key that is not removed yet. `u64::MAX` if there is none.
+    pub(super) next_expiry: AtomicU64,
     /// Whether writes are refused. A writer checks this while it has its stripe locked. So whoever sets this, and then locks
     /// every stripe once, knows that no write is under way.
     closed: AtomicBool,
@@ -55,6 +57,7 @@ impl PlainKeyspace {
             data,
             locks: KeyLocks::new(),
             watches: Watches::default(),
+            next_expiry: AtomicU64::new(u64::MAX),
             closed: AtomicBool::new(false),
             durability,
         })
@@ -79,7 +82,7 @@ impl PlainKeyspace {
         Ok(found.map(|(value, time)| StoredValue { value, expires_at: time.map(millis_of) }))
     }
 
-    /// Adds a write to a batch. `stored` is what the key holds, if the write keeps its expiry.
+    /// Adds a write to a batch. `stored` is what the key holds, if the write keeps its expiry. Returns when the key expires.
     pub(crate) fn put_to(
         &self,
         batch: &mut WriteBatch,
@@ -87,7 +90,7 @@ impl PlainKeyspace {
         value: &[u8],
         expiry: Expiry,
         stored: Option<&StoredValue>,
-    ) {
+    ) -> Option<u64> {
         let expires_at = match expiry {
             Expiry::Never => None,
             Expiry::Keep => stored.and_then(|stored| stored.expires_at),
@@ -97,11 +100,13 @@ impl PlainKeyspace {
             None => self.data.put_to(batch, key, value),
             Some(at) => self.data.put_expiring_to(batch, key, value, time_of(at)),
         };
+        expires_at
     }
 
-    /// Tells the watches of a key that it is written. Its stripe must be locked.
-    pub(crate) fn note_write(&self, key: &[u8]) {
+    /// Tells the watches of a key that it is written, and notes its expiry. Its stripe must be locked.
+    pub(crate) fn note_write(&self, key: &[u8], expires_at: Option<u64>) {
         self.watches.touch(key);
+        self.note_expiry(expires_at);
     }
 
     /// Reads a key, decides on a change, and writes it. Nobody else writes the key in between. If `decide` returns an error,
@@ -152,13 +157,16 @@ impl PlainKeyspace {
         change: Change<'_>,
         stored: Option<&StoredValue>,
     ) {
-        match (change, stored) {
+        let expires_at = match (change, stored) {
             (Change::None, _) | (Change::Expire(_), None) => return,
             (Change::Put(value, expiry), _) => self.put_to(batch, key, &value, expiry, stored),
             (Change::Expire(expiry), Some(old)) => self.put_to(batch, key, &old.value, expiry, stored),
-            (Change::Delete, _) => _ = self.data.delete_to(batch, key),
-        }
-        self.note_write(key);
+            (Change::Delete, _) => {
+                self.data.delete_to(batch, key);
+                None
+            }
+        };
+        self.note_write(key, expires_at);
     }
 
     /// Makes a batch visible. If the store stalls writers, this blocks, and the other tasks of the thread move to another thread

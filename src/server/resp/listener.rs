@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 /// How long to wait after an error of `accept`, for example because the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -63,11 +64,18 @@ async fn refuse(mut stream: Stream, why: &'static [u8]) {
     let _ = tokio::time::timeout(REFUSAL_TIMEOUT, told).await;
 }
 
-/// How often expired keys are removed.
+/// How often the expired keys of replicated keyspaces are removed.
 const SWEEP_EVERY: Duration = Duration::from_millis(200);
 
-/// Removes the expired keys of replicated keyspaces until the future is dropped. The engine removes those of plain ones.
+/// Removes expired keys until the future is dropped.
 pub(crate) async fn sweep(server: Arc<Server>) {
+    // These tasks end when the set is dropped.
+    let mut of_plain = JoinSet::new();
+    for database in server.databases.iter() {
+        if let ServedKeyspace::Plain(keyspace) = database.keyspace() {
+            of_plain.spawn(keyspace.clone().remove_expired_keys());
+        }
+    }
     let mut positions: Vec<Vec<u8>> = vec![Vec::new(); server.databases.count()];
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;

@@ -20,6 +20,7 @@ const BATCH_BYTES: usize = 128 << 10;
 #[derive(Debug)]
 struct BatchedKey {
     hash: u64,
+    expires_at: Option<u64>,
     end: usize,
 }
 
@@ -71,9 +72,9 @@ impl PipelineWrites {
             self.flush();
             self.plain = Some(keyspace.clone());
         }
-        keyspace.put_to(&mut self.batch, key, value, expiry, None);
+        let expires_at = keyspace.put_to(&mut self.batch, key, value, expiry, None);
         self.keys.extend_from_slice(key);
-        self.batched_keys.push(BatchedKey { hash: hash(key), end: self.keys.len() });
+        self.batched_keys.push(BatchedKey { hash: hash(key), expires_at, end: self.keys.len() });
     }
 
     /// Adds a blind write to a replicated keyspace of which this node has the only copy.
@@ -181,8 +182,8 @@ impl PipelineWrites {
         self.batched_keys.iter().for_each(|key| stripes.add(Stripes::of(key.hash)));
         let _held = keyspace.locks.shared(stripes);
         let mut start = 0;
-        for BatchedKey { end, .. } in &self.batched_keys {
-            keyspace.note_write(self.keys.get(start..*end).unwrap_or_default());
+        for BatchedKey { expires_at, end, .. } in &self.batched_keys {
+            keyspace.note_write(self.keys.get(start..*end).unwrap_or_default(), *expires_at);
             start = *end;
         }
         keyspace.submit_deferred(&self.batch)

@@ -243,7 +243,7 @@ fn expired_keys_are_gone(server: &Server) {
 fn expired_keys_are_removed_in_the_background_and_expiries_survive_a_restart() {
     for start in [Server::start_plain, Server::start] {
         let dir = tempfile::tempdir().unwrap();
-        expired_keys_are_removed(&dir, start(&dir, &["--memory-budget", "1MiB", "--durability", "buffered"]));
+        expired_keys_are_removed(&dir, start(&dir, &[]));
     }
 }
 
@@ -257,8 +257,6 @@ fn expired_keys_are_removed(dir: &tempfile::TempDir, server: Server) {
         if client.say("INFO stats").contains("expired_keys:100\\r\\n") {
             break;
         }
-        // In a plain keyspace, flushes and compactions remove them.
-        assert_eq!(client.ask(&[b"SET", b"plain", &[b'v'; 200_000]]), "+OK");
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
     let (status, _) = server.stop();
