@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::store::{KeyspaceName, Location, open_for_reading};
 use crate::database::{ExpiryLookup, now_ms};
-use esker::{Db, Keyspace, Slice};
+use esker::{Cursor, Db, Keyspace, Slice};
 use esker_cluster::causality::Sibling;
 use esker_cluster::store::{Offline, OpenError, StoreFailure, is_internal};
 use std::ops::{Bound, RangeBounds as _};
@@ -17,7 +17,11 @@ pub(super) enum PairSource {
 }
 
 /// A key and one of its values.
-pub(super) type Pair = (Slice, Slice);
+pub(super) struct Pair {
+    pub(super) key: Slice,
+    pub(super) value: Slice,
+    pub(super) expires: bool,
+}
 
 /// A result, or why the keyspace cannot be read.
 pub(super) type SourceResult<T> = Result<T, Failure>;
@@ -65,7 +69,9 @@ impl PairSource {
                 let expired = value.is_some() && expiries.is_expired(key, now_ms())?;
                 Ok(value.filter(|_| !expired).into_iter().collect())
             }
-            PairSource::Replicated(offline, name) => Ok(values(offline.get(name, key)?.siblings())),
+            PairSource::Replicated(offline, name) => {
+                Ok(values(offline.get(name, key)?.siblings()).into_iter().map(|(value, _)| value).collect())
+            }
         }
     }
 
@@ -77,18 +83,15 @@ impl PairSource {
     ) -> Box<dyn Iterator<Item = SourceResult<Pair>> + '_> {
         match self {
             PairSource::Plain(keyspace, expiries) => {
-                let (range, now) = (keyspace.range(bounds), now_ms());
-                let pairs = directed(range, reverse);
-                Box::new(pairs.filter_map(move |pair| {
-                    let pair = match pair {
-                        Ok(pair) => pair,
-                        Err(error) => return Some(Err(error.into())),
-                    };
-                    match expiries.is_expired(&pair.0, now) {
-                        Ok(expired) => (!expired).then_some(Ok(pair)),
-                        Err(error) => Some(Err(error.into())),
-                    }
-                }))
+                let (mut cursor, now) = (keyspace.cursor().ok(), now_ms());
+                let pair = move |stored: esker::Result<(Slice, Slice)>| {
+                    let (key, value) = stored?;
+                    let old = expiries.old_expiry(&key)?;
+                    let expires =
+                        cursor.as_mut().is_some_and(|cursor| expires(cursor, &key, reverse)) || old.is_some();
+                    Ok(old.is_none_or(|at| at > now).then_some(Pair { key, value, expires }))
+                };
+                Box::new(directed(keyspace.range(bounds), reverse).map(pair).filter_map(Result::transpose))
             }
             PairSource::Replicated(offline, name) => {
                 let records = directed(offline.records(name), reverse);
@@ -96,7 +99,7 @@ impl PairSource {
                     match record {
                         Ok(record) if bounds.contains(&record.key.to_vec()) => values(record.set.siblings())
                             .into_iter()
-                            .map(|value| Ok((record.key.clone(), value)))
+                            .map(|(value, expires)| Ok(Pair { key: record.key.clone(), value, expires }))
                             .collect(),
                         Ok(_) => Vec::new(),
                         Err(failure) => vec![Err(failure.into())],
@@ -107,6 +110,18 @@ impl PairSource {
     }
 }
 
+/// Whether the next key of a range expires. Only a cursor knows that, so it follows the range. It cannot replace the range, because it
+/// has no bounds and could meet damage outside of them. The range reports the errors within them.
+fn expires(cursor: &mut Cursor, key: &[u8], reverse: bool) -> bool {
+    if cursor.valid() {
+        let _ = if reverse { cursor.prev() } else { cursor.next() };
+    }
+    if !cursor.valid() || cursor.key() != key {
+        let _ = cursor.seek(key);
+    }
+    cursor.key() == key && cursor.expires_at().is_some()
+}
+
 fn directed<'a, I: DoubleEndedIterator + 'a>(
     items: I,
     reverse: bool,
@@ -114,12 +129,15 @@ fn directed<'a, I: DoubleEndedIterator + 'a>(
     if reverse { Box::new(items.rev()) } else { Box::new(items) }
 }
 
-/// The values that are neither deleted nor expired, the newest last.
-fn values(siblings: &[Sibling]) -> Vec<Slice> {
+/// The values that are neither deleted nor expired, the newest last. Each comes with whether it expires.
+fn values(siblings: &[Sibling]) -> Vec<(Slice, bool)> {
     let now = now_ms();
     let mut visible: Vec<&Sibling> = siblings.iter().filter(|sibling| sibling.is_visible(now)).collect();
     visible.sort_by_key(|sibling| sibling.dot.age());
-    visible.iter().filter_map(|sibling| sibling.bytes().cloned()).collect()
+    visible
+        .iter()
+        .filter_map(|sibling| Some((sibling.bytes()?.clone(), sibling.expires_at.is_some())))
+        .collect()
 }
 
 /// The keyspaces of a store, without those that a node or server uses internally. A replicated keyspace counts as one.

@@ -1,8 +1,8 @@
 //! `esker scan`: prints the pairs of a range, in a format that `esker load` reads.
 
 use super::failure::{Outcome, RunResult};
-use super::output::Output;
-use super::pair_source::PairSource;
+use super::output::{Output, say};
+use super::pair_source::{Pair, PairSource};
 use super::store::{KeyspaceName, Location, Text};
 use crate::pairs::PairFormat;
 use crate::pairs::size::parse_count;
@@ -11,7 +11,8 @@ use std::ops::Bound;
 
 /// Print the pairs of a range, in a format that `load` reads.
 ///
-/// Pairs are sorted by key, or by token if the keyspace is replicated. Each sibling is a pair, and the newest is last.
+/// Pairs are sorted by key, or by token if the keyspace is replicated. Each sibling is a pair, and the newest is last. Expiry
+/// times are left out, with a warning.
 #[derive(Args, Debug)]
 pub(crate) struct Scan {
     #[command(flatten)]
@@ -77,9 +78,9 @@ impl Scan {
         let format = if self.json { PairFormat::Jsonl } else { self.format };
         let limit = self.limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let mut out = Output::new();
-        let mut line = Vec::new();
+        let (mut line, mut expiring) = (Vec::new(), 0u64);
         for pair in source.pairs(range, self.reverse).take(limit) {
-            let (key, value) = match pair {
+            let Pair { key, value, expires } = match pair {
                 Ok(pair) => pair,
                 Err(e) => {
                     // The pairs before the damage are valid, so they are printed.
@@ -87,11 +88,18 @@ impl Scan {
                     return Err(e);
                 }
             };
+            expiring += u64::from(expires);
             line.clear();
             format.write(&key, &value, &mut line);
             out.bytes(&line)?;
         }
         out.finish()?;
+        if expiring > 0 {
+            say(format_args!(
+                "esker: warning: the output lacks the expiry times of {expiring} of its pairs, so copies of them never expire; \
+                 `esker backup` and `esker cluster backup` keep the times"
+            ));
+        }
         Ok(Outcome::Done)
     }
 }

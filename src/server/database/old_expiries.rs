@@ -86,7 +86,8 @@ impl ExpiryLookup {
         Ok(self.old_expiry(key)?.or(own.map(millis_of)))
     }
 
-    fn old_expiry(&self, key: &[u8]) -> esker::Result<Option<u64>> {
+    /// The expiry of a key in the old form. It overrides that of the entry.
+    pub(crate) fn old_expiry(&self, key: &[u8]) -> esker::Result<Option<u64>> {
         let Some(old) = &self.old else { return Ok(None) };
         Ok(old.get(key)?.and_then(|bytes| decode(&bytes)))
     }

@@ -10,6 +10,7 @@ pub(crate) mod read;
 pub(crate) mod size;
 pub(crate) mod tsv;
 
+use crate::database::List;
 use std::fmt;
 
 /// A format in which pairs are written.
@@ -21,7 +22,7 @@ pub(crate) enum PairFormat {
     /// One object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
     #[value(alias = "json", alias = "ndjson")]
     Jsonl,
-    /// `SET` commands for `redis-cli --pipe`.
+    /// `SET` commands for `redis-cli --pipe`; `DEL` and `RPUSH` for a list.
     Resp,
 }
 
@@ -31,15 +32,24 @@ impl PairFormat {
         match self {
             PairFormat::Tsv => tsv::write(key, value, out),
             PairFormat::Jsonl => jsonl::write(key, value, out),
-            PairFormat::Resp => {
-                out.extend_from_slice(b"*3\r\n$3\r\nSET\r\n");
-                for part in [key, value] {
-                    out.extend_from_slice(format!("${}\r\n", part.len()).as_bytes());
-                    out.extend_from_slice(part);
-                    out.extend_from_slice(b"\r\n");
+            PairFormat::Resp => match List::of(value) {
+                None => write_command(&[b"SET", key, value], out),
+                // A server refuses the stored form of a list as a string.
+                Some(list) => {
+                    write_command(&[b"DEL", key], out);
+                    write_command(&[b"RPUSH", key].into_iter().chain(list.elements).collect::<Vec<_>>(), out);
                 }
-            }
+            },
         }
+    }
+}
+
+fn write_command(parts: &[&[u8]], out: &mut Vec<u8>) {
+    out.extend_from_slice(format!("*{}\r\n", parts.len()).as_bytes());
+    for part in parts {
+        out.extend_from_slice(format!("${}\r\n", part.len()).as_bytes());
+        out.extend_from_slice(part);
+        out.extend_from_slice(b"\r\n");
     }
 }
 

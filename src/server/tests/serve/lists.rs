@@ -175,6 +175,11 @@ fn a_list_stays_one_through_export_adoption_and_backup() {
     let third = Server::start(&dirs[2], &BUFFERED);
     esker(&["cluster", "restore", &path(1, "backup"), "--at", &third.http.to_string()]);
     has_list(&third);
+
+    let mut client = third.client();
+    client.send(&esker(&["scan", "--db", &path(0, "db"), "--format", "resp"]));
+    assert_eq!([client.answer(), client.answer()], [":1", ":2"]);
+    has_list(&third);
 }
 
 #[test]

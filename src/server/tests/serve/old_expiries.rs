@@ -11,6 +11,22 @@ const ANSWERS: &str = "
     DBSIZE => :2
 ";
 
+/// Checks that `esker scan` counts the printed pairs that expire, in both directions.
+#[track_caller]
+fn assert_scan_warns(dir: &tempfile::TempDir) {
+    let scan = |flag| {
+        let mut esker = Command::new(env!("CARGO_BIN_EXE_esker"));
+        let output = esker.args(["scan", flag, "--db"]).arg(dir.path().join("db")).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
+    };
+    for [out, err] in [scan("--limit=9"), scan("--reverse")] {
+        assert!(out.lines().count() == 2 && out.contains("later\tlater\n"), "{out}");
+        assert!(err.contains("expiry times of 1 of its pairs") && err.contains("`esker backup`"), "{err}");
+    }
+    assert_eq!(scan("--prefix=lasting"), ["lasting\tlasting\n", ""]);
+}
+
 #[test]
 fn old_expiries_survive_the_upgrade_a_kill_and_an_adoption() {
     let dir = tempfile::tempdir().unwrap();
@@ -21,12 +37,15 @@ fn old_expiries_survive_the_upgrade_a_kill_and_an_adoption() {
     old.put("gone", 1u64.to_le_bytes()).unwrap();
     db.close().unwrap();
 
+    assert_scan_warns(&dir);
+
     let server = Server::start(&dir, &[]);
     server.client().play(ANSWERS);
     let path = server.kill();
     let db = Db::builder().read_only(true).open(&path).unwrap();
     assert!(db.keyspace("default.expiry").is_err() && db.get_expiring("later").unwrap().unwrap().1.is_some());
     db.close().unwrap();
+    assert_scan_warns(&dir);
 
     let server = Server::start(&dir, &[]);
     server.client().play(ANSWERS);
@@ -36,4 +55,6 @@ fn old_expiries_survive_the_upgrade_a_kill_and_an_adoption() {
     assert!(adopted.status.success(), "{adopted:?}");
     server.client().play(ANSWERS);
     server.client().play("EK.GET later => [...");
+    server.kill();
+    assert_scan_warns(&dir);
 }
