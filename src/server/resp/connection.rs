@@ -15,6 +15,7 @@
 //!   durability or sends.
 
 use super::clients::Client;
+use super::context::Resume;
 use super::error_reply::ErrorReply;
 use super::parse::ProtocolError;
 use super::pipeline::{OUTPUT_CHUNK, Pause, Pipeline};
@@ -219,6 +220,9 @@ impl Connection {
                         keys = read => keys,
                         () = wait_until_killed(&self.session.client) => Err(ErrorReply::STOPPING),
                     };
+                    if matches!(keys, Ok(Resume::WithAttempt(_))) && self.has_left_blocked(&mut pipeline) {
+                        return Some(End::Closed);
+                    }
                     pipeline.resume(keys, &self.server, &mut self.session);
                 }
                 Pause::Blocked => {
@@ -286,6 +290,22 @@ impl Connection {
         let error = ErrorReply::new(format!("UNBLOCKED nothing was popped: {why}"));
         pipeline.resume(Err(error), &self.server, &mut self.session);
         None
+    }
+
+    /// Whether a client in a blocked command has closed its connection. On several nodes an attempt waits for the others, and may
+    /// find an element that was pushed after the client had left.
+    fn has_left_blocked(&mut self, pipeline: &mut Pipeline) -> bool {
+        if !self.session.blocking.wait.as_ref().is_some_and(|wait| wait.has_blocked) {
+            return false;
+        }
+        RECEIVED.with_borrow_mut(|received| match self.stream.try_read(received) {
+            Ok(len) => {
+                self.server.metrics.bytes_in.add(len as u64);
+                pipeline.input.extend_from_slice(received.get(..len).unwrap_or_default());
+                len == 0
+            }
+            Err(error) => error.kind() != io::ErrorKind::WouldBlock,
+        })
     }
 
     /// Whether the server has disconnected the client by itself. Sends the reason, so call this only between replies.

@@ -4,10 +4,11 @@ use super::connection::serve;
 use crate::database::ServedKeyspace;
 use crate::server::Server;
 use crate::tls::{Port, Stream};
+use rustix::net::sockopt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -31,6 +32,7 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
         };
         // Replies are complete when they are sent, so a delay to collect more bytes has no use.
         let _ = stream.set_nodelay(true);
+        let _ = probe_when_silent(&stream);
         let local = stream.local_addr().unwrap_or(address);
         let stream = Stream::accepted(stream, address, Port::Resp, server.node.tls());
         if server.clients.count() >= server.config.max_clients {
@@ -47,6 +49,15 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
         let client = server.clients.add(address, local);
         tokio::spawn(serve(server.clone(), stream, client));
     }
+}
+
+/// Makes the system end a connection whose other machine has vanished, after at most ten minutes, as in Redis. Otherwise a client
+/// in `BLPOP` would stay first in its queue for ever, and the next element would be lost.
+fn probe_when_silent(stream: &TcpStream) -> rustix::io::Result<()> {
+    sockopt::set_socket_keepalive(stream, true)?;
+    sockopt::set_tcp_keepidle(stream, Duration::from_secs(300))?;
+    sockopt::set_tcp_keepintvl(stream, Duration::from_secs(100))?;
+    sockopt::set_tcp_keepcnt(stream, 3)
 }
 
 /// How many refused clients are told the reason at the same time. They do not count as clients, and each takes a file descriptor.

@@ -201,6 +201,43 @@ fn pushes_through_one_node_reach_clients_of_both_nodes_once() {
 }
 
 #[test]
+fn no_element_goes_to_a_client_that_leaves_during_an_attempt_on_several_nodes() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let flags = ["--conflicts", "linearizable", "--threads", "1", "--request-timeout", "60s"];
+    let servers = two(&dirs, &[&BUFFERED[..], &flags].concat());
+    until(&servers[1], "SET ready 1", "+OK");
+    until(&servers[0], "GET ready", "$1");
+    // The attempts for keys of one hash tag take turns. So most of these clients are in an attempt when they leave.
+    let keys: Vec<String> = (0..30).map(|number| format!("{{tag}}{number}")).collect();
+    let wait = |(key, place)| blocked(&servers[0], &format!("BLPOP {key} 0"), place);
+    let waiters: Vec<Client> = keys.iter().zip(1..).map(wait).collect();
+    // With one thread, this has its turn after the first attempt of each client.
+    servers[0].client().play("LPOP {tag} => _");
+    let mut client = servers[1].client();
+    client.play("MULTI => +OK");
+    keys.iter().for_each(|key| client.play(&format!("RPUSH {key} x => +QUEUED")));
+    drop(waiters);
+    assert!(client.say("EXEC").starts_with("[:1"));
+    until_blocked(&servers[0], 0);
+    assert_eq!(client.say(&format!("EXISTS {}", keys.join(" "))), ":30");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_system_probes_the_connection_of_a_waiting_client() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir, &BUFFERED);
+    let _waiter = blocked(&server, "BLPOP q 0", 1);
+    // The fields of a socket are its local address, its state (1: connected), and its timer (2: keep-alive).
+    let port = format!(":{:04X}", server.resp.port());
+    let is_probed = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        fields[1].ends_with(&port) && fields[3] == "01" && fields[5].starts_with("02:")
+    };
+    assert!(std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(is_probed));
+}
+
+#[test]
 fn several_causal_copies_refuse_to_change_a_list() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let servers = two(&dirs, &BUFFERED);
