@@ -36,6 +36,9 @@ pub(super) fn keyspace(server: &Server, name: &str) -> ReplicatedKeyspace {
 
 /// Begins a restore. Returns whether it continues one that was interrupted.
 pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<bool, String> {
+    if server.config.is_cache() {
+        return Err("`maxmemory` makes this server a cache, which takes no backup; restore into a server without that option".into());
+    }
     let status = server.node.status().await.filter(|status| !status.members.is_empty()).ok_or(NO_CLUSTER)?;
     let (data, marker) =
         (&server.config.data, format!("{} into {:032x}\n", announced.backup, status.cluster));

@@ -231,6 +231,11 @@ impl Config {
         self.maxmemory > 0
     }
 
+    /// The options that limit the size of an atomic write, with the verb for an error message.
+    pub(crate) fn batch_limit_source(&self) -> &'static str {
+        if self.is_cache() { "maxmemory and memory-budget allow" } else { "memory-budget allows" }
+    }
+
     fn check_cache(&self) -> Result<(), ConfigError> {
         let what = match self.is_cache() {
             true if !self.join.is_empty() => {

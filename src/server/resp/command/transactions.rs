@@ -392,7 +392,7 @@ fn check_size(server: &Server, workspace: &Workspace, answers: &[u8]) -> Result<
     let what = if answers.len() as u64 > sent {
         format!("its answers take more than the {sent} bytes that client-output-limit allows")
     } else if workspace.changed_bytes() > written {
-        format!("it writes more than the {written} bytes that memory-budget allows")
+        format!("it writes more than the {written} bytes that {}", server.config.batch_limit_source())
     } else {
         return Ok(());
     };

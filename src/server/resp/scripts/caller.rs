@@ -80,7 +80,8 @@ impl<'c, 'a> Caller<'c, 'a> {
         let limit = self.context.server.served_db().max_batch_bytes();
         if self.seen_bytes + self.workspace.changed_bytes() > limit {
             return Err(ErrorReply::new(format!(
-                "ERR nothing of the script was done: it reads and writes more than the {limit} bytes that memory-budget allows"
+                "ERR nothing of the script was done: it reads and writes more than the {limit} bytes that {}",
+                self.context.server.config.batch_limit_source()
             )));
         }
         Ok(())

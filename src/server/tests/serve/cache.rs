@@ -91,6 +91,29 @@ fn volatile_ttl_evicts_only_keys_that_expire() {
 }
 
 #[test]
+fn a_restore_and_a_large_transaction_are_refused_with_the_option_as_the_reason() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let backup = dirs[0].path().join("backup");
+    let cluster = |command, server: &Server| {
+        let mut esker = std::process::Command::new(env!("CARGO_BIN_EXE_esker"));
+        esker.args(["cluster", command, "--at", &server.http.to_string()]).arg(&backup).output().unwrap()
+    };
+    let source = Server::start(&dirs[0], &["--durability", "buffered"]);
+    source.client().play("SET k v => +OK");
+    assert!(cluster("backup", &source).status.success());
+    // The cache does not serve the keyspace of the backup, so the pairs would go to its disk.
+    let cache = Server::start(&dirs[1], &["--maxmemory", "16mb", "--databases", "other"]);
+    let restored = cluster("restore", &cache);
+    assert!(String::from_utf8_lossy(&restored.stderr).contains("`maxmemory`"), "{restored:?}");
+
+    let mut client = cache.client();
+    client.play("MULTI => +OK");
+    ["a", "b", "c"].iter().for_each(|key| client.play(&format!("SETRANGE {key} 900000 v => +QUEUED")));
+    let answer = client.say("EXEC");
+    assert!(answer.contains("2097152 bytes that maxmemory and memory-budget allow"), "{answer}");
+}
+
+#[test]
 fn a_directory_with_pairs_is_refused_and_keeps_them() {
     for start in [Server::start_plain, Server::start] {
         let dir = tempfile::tempdir().unwrap();
