@@ -4,11 +4,13 @@ use super::connection::serve;
 use crate::database::ServedKeyspace;
 use crate::server::Server;
 use crate::tls::{Port, Stream};
+use rustix::net::sockopt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 /// How long to wait after an error of `accept`, for example because the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -30,6 +32,7 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
         };
         // Replies are complete when they are sent, so a delay to collect more bytes has no use.
         let _ = stream.set_nodelay(true);
+        let _ = probe_when_silent(&stream);
         let local = stream.local_addr().unwrap_or(address);
         let stream = Stream::accepted(stream, address, Port::Resp, server.node.tls());
         if server.clients.count() >= server.config.max_clients {
@@ -48,6 +51,15 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
     }
 }
 
+/// Makes the system end a connection whose other machine has vanished, after at most ten minutes, as in Redis. Otherwise a client
+/// in `BLPOP` would stay first in its queue for ever, and the next element would be lost.
+fn probe_when_silent(stream: &TcpStream) -> rustix::io::Result<()> {
+    sockopt::set_socket_keepalive(stream, true)?;
+    sockopt::set_tcp_keepidle(stream, Duration::from_secs(300))?;
+    sockopt::set_tcp_keepintvl(stream, Duration::from_secs(100))?;
+    sockopt::set_tcp_keepcnt(stream, 3)
+}
+
 /// How many refused clients are told the reason at the same time. They do not count as clients, and each takes a file descriptor.
 static REFUSALS: Semaphore = Semaphore::const_new(64);
 
@@ -63,11 +75,18 @@ async fn refuse(mut stream: Stream, why: &'static [u8]) {
     let _ = tokio::time::timeout(REFUSAL_TIMEOUT, told).await;
 }
 
-/// How often expired keys are removed.
+/// How often the expired keys of replicated keyspaces are removed.
 const SWEEP_EVERY: Duration = Duration::from_millis(200);
 
-/// Removes the expired keys of replicated keyspaces until the future is dropped. The engine removes those of plain ones.
+/// Removes expired keys until the future is dropped.
 pub(crate) async fn sweep(server: Arc<Server>) {
+    // These tasks end when the set is dropped.
+    let mut of_plain = JoinSet::new();
+    for database in server.databases.iter() {
+        if let ServedKeyspace::Plain(keyspace) = database.keyspace() {
+            of_plain.spawn(keyspace.clone().remove_expired_keys());
+        }
+    }
     let mut positions: Vec<Vec<u8>> = vec![Vec::new(); server.databases.count()];
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
