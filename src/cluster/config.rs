@@ -48,6 +48,10 @@ pub struct NodeConfig {
     /// How long the remaining replicas may take to acknowledge a write after the client has its answer. A replica that takes
     /// longer gets a hint. Default 1 s.
     pub hint_after: Duration,
+    /// How much this node slows down copying data from other nodes while it serves clients. After each page of records, it pauses
+    /// this many times as long as the page took. If several copies share a node, each pauses that much longer. With 0, it copies at
+    /// full speed. Default 2.
+    pub copy_pause: u32,
     /// A safety mechanism to switch off. Tests use it to show that the mechanism is needed.
     #[cfg(feature = "testing")]
     pub unprotected: Option<Protection>,
@@ -128,6 +132,7 @@ impl NodeConfig {
             suspect_after: Duration::from_secs(2),
             settle_after: Duration::from_secs(2),
             hint_after: Duration::from_secs(1),
+            copy_pause: 2,
             #[cfg(feature = "testing")]
             unprotected: None,
         }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 /// The pause between two steps, so that other work continues.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(5);
 
 /// The removal of the keys that this node gave up, in small steps.
 #[derive(Debug, Default)]

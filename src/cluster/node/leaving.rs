@@ -71,7 +71,7 @@ impl Node {
             let gained = self.formation.state().map(|state| state.gained_by_source(self.view.me));
             Rebuild::of_gained(gained.unwrap_or_default())
         });
-        rebuild.tick(self.replica.served, &self.view, &mut out);
+        rebuild.tick(self.replica.served, self.config.copy_pause, &self.view, &mut out);
         if rebuild.has_read_all() {
             let records = rebuild.records();
             let why = match change {

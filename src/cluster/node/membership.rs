@@ -305,7 +305,7 @@ impl Node {
                 None => Rebuild::begin(&self.view),
             }
         });
-        rebuild.tick(self.replica.served, &self.view, &mut out);
+        rebuild.tick(self.replica.served, self.config.copy_pause, &self.view, &mut out);
         let is_copied = joins && !protected!(self.config, CopyBeforeJoin);
         if (is_copied || rebuild.is_done(&self.view)) && !self.formation.has_unstored_loss() {
             let what = format!("the rebuild is done, {} records were pulled", rebuild.records());

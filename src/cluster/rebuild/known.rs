@@ -1,70 +1,75 @@
-//! [`Known`]: digests of what a store had when it began to copy leaves, which are small ranges of keys. Other nodes send only
-//! leaves that differ. So after a restart, a store does not copy the same data again.
+//! [`Known`]: digests of what this store has in the leaves of the next page. The source sends only leaves whose digests differ. So a
+//! store does not copy the same data again, after a restart or from a second member.
+//!
+//! The digests are read anew for each page. With older ones, every range that clients have written to since would be copied again.
 
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::Ticket;
 use crate::outbox::Outbox;
 use crate::store::{
-    CopiedLeaves, DigestRange, FANOUT, KeyspaceId, KeyspaceLeaves, LAST_DEPTH, LEAVES, Parts, StoreOperation,
+    CopiedLeaves, DigestRange, FANOUT, KeyspaceId, KeyspaceLeaves, LAST_DEPTH, LEAVES, StoreOperation,
     StoreOutcome, first_key,
 };
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The number of leaves with a common digest in a question.
 const WIDTH: u32 = FANOUT as u32;
 
-/// The digests of what the store had, and the questions that it has not answered yet.
-#[derive(Debug, Default)]
+/// The leaves of the next page, with the digests that this store has for them.
+#[derive(Debug)]
 pub(super) struct Known {
-    /// The digests of all leaves, by keyspace. Empty if they are not known.
-    digests: BTreeMap<KeyspaceId, Vec<Parts>>,
-    tickets: BTreeMap<Ticket, KeyspaceId>,
+    /// A digest is 0 if it is not known.
+    pub(super) leaves: Vec<CopiedLeaves>,
+    /// The store operation that reads the digests. `None` once it has ended.
+    ticket: Option<Ticket>,
 }
 
 impl Known {
-    /// Asks the store for the digests of a keyspace, unless that was done. Returns whether it has answered.
-    pub(super) fn has(&mut self, keyspace: KeyspaceId, view: &ClusterView, out: &mut Outbox<'_>) -> bool {
-        if self.digests.contains_key(&keyspace) {
-            return true;
-        }
-        if self.tickets.values().all(|asked| *asked != keyspace) {
-            let range = |index| DigestRange { depth: LAST_DEPTH, index: index as u16 };
-            let ranges = (0..LEAVES / WIDTH).map(range).collect();
-            let (shared, settled) = (std::iter::once(0..LEAVES).collect(), view.settled);
-            let operation = StoreOperation::Digests { keyspace, ranges, shared, settled };
-            self.tickets.insert(out.store(Component::Rebuild, operation), keyspace);
-        }
-        false
+    /// Asks the store for the digests of these leaves, which are in ascending order.
+    pub(super) fn ask(
+        keyspace: KeyspaceId,
+        leaves: impl Iterator<Item = Range<u32>>,
+        view: &ClusterView,
+        out: &mut Outbox<'_>,
+    ) -> Known {
+        let leaves: Vec<CopiedLeaves> = leaves.map(|leaves| CopiedLeaves { leaves, digest: 0 }).collect();
+        let range = |index| DigestRange { depth: LAST_DEPTH, index: index as u16 };
+        let ranges = digest_ranges(&leaves).into_iter().map(range).collect();
+        let (shared, settled) = (std::iter::once(0..LEAVES).collect(), view.settled);
+        let ticket =
+            out.store(Component::Rebuild, StoreOperation::Digests { keyspace, ranges, shared, settled });
+        Known { leaves, ticket: Some(ticket) }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.ticket.is_none()
     }
 
     /// Handles the answer of the store. Returns `false` if it belongs to another question.
     pub(super) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome) -> bool {
-        let Some(keyspace) = self.tickets.remove(&ticket) else { return false };
-        let digests = match outcome {
-            StoreOutcome::Digests(Some(parts)) => parts.clone(),
-            _ => Vec::new(),
-        };
-        self.digests.insert(keyspace, digests);
+        if self.ticket.take_if(|asked| *asked == ticket).is_none() {
+            return false;
+        }
+        if let StoreOutcome::Digests(Some(parts)) = outcome {
+            let ranges = digest_ranges(&self.leaves);
+            let of = |leaf: u32| {
+                Some(parts.get(ranges.binary_search(&(leaf / WIDTH)).ok()?)?[(leaf % WIDTH) as usize])
+            };
+            for CopiedLeaves { leaves, digest } in &mut self.leaves {
+                *digest = leaves.clone().filter_map(of).fold(0, u64::wrapping_add);
+            }
+        }
         true
     }
+}
 
-    /// The gained leaves from a storage key on, with their digests.
-    pub(super) fn leaves(
-        &self,
-        gained: &KeyspaceLeaves,
-        keyspace: KeyspaceId,
-        from: &[u8],
-    ) -> impl Iterator<Item = CopiedLeaves> {
-        let digests = self.digests.get(&keyspace);
-        let digest = move |leaves: &Range<u32>| {
-            let of = |leaf: u32| Some(digests?.get((leaf / WIDTH) as usize)?[(leaf % WIDTH) as usize]);
-            leaves.clone().filter_map(of).fold(0, u64::wrapping_add)
-        };
-        next_leaves(gained, keyspace, from)
-            .map(move |leaves| CopiedLeaves { digest: digest(&leaves), leaves })
-    }
+/// The indexes of the smallest [`DigestRange`]s that contain these leaves. Each range of leaves touches one or two.
+fn digest_ranges(leaves: &[CopiedLeaves]) -> Vec<u32> {
+    let ends = leaves.iter().flat_map(|copied| [copied.leaves.start, copied.leaves.end - 1]);
+    let mut indexes: Vec<u32> = ends.map(|leaf| leaf / WIDTH).collect();
+    indexes.dedup();
+    indexes
 }
 
 /// The gained leaves from a storage key on, in small ranges.
@@ -80,4 +85,22 @@ pub(super) fn next_leaves(
     // No leaf follows the last one, so there is no first key to compare with.
     let is_next = |leaves: &Range<u32>| leaves.end == LEAVES || first_key(leaves.end)[..] > *from;
     gained.get(&keyspace).into_iter().flatten().flat_map(small).filter(is_next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_range_gets_the_sum_of_its_leaves() {
+        let leaves = [8..24, 24..26, 160..176].map(|leaves| CopiedLeaves { leaves, digest: 0 }).to_vec();
+        let of_range = |index: u32| std::array::from_fn(|part| u64::from(index * WIDTH) + part as u64);
+        let outcome = StoreOutcome::Digests(Some(digest_ranges(&leaves).into_iter().map(of_range).collect()));
+        let mut known = Known { leaves, ticket: Some(Ticket(3)) };
+        assert!(!known.on_store_outcome(Ticket(4), &outcome) && !known.is_ready());
+        assert!(known.on_store_outcome(Ticket(3), &outcome) && known.is_ready());
+        for CopiedLeaves { leaves, digest } in known.leaves {
+            assert_eq!(digest, leaves.map(u64::from).sum());
+        }
+    }
 }

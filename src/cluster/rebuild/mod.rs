@@ -35,6 +35,7 @@ use crate::event::Ticket;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
+use crate::state::Reshaping;
 use crate::store::{
     COPIED_RECORDS, Copy, KeyspaceId, KeyspaceLeaves, LEAVES, Page, Record, StoreFailure, StoreOperation,
     StoreOutcome, first_key,
@@ -48,11 +49,10 @@ use std::time::Duration;
 /// The largest number of ranges of leaves (small ranges of keys) in a question. With little data, a page has the records of many
 /// ranges.
 const RANGES: usize = 256;
-/// The number of records in a page for a store that also serves clients. Each one is written to a device, and clients' writes wait
-/// for the same device.
-const RECORDS_IN_USE: u32 = 100;
-/// The pause after a page, as a multiple of the time that the page took. Only while this node serves clients.
-const REST: u32 = 2;
+/// The number of records in a page while this node serves clients. Requests wait while the node stores a page.
+const RECORDS_IN_USE: u32 = 64;
+/// The longest pause after a page. A page may have been slow for other reasons than load.
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a source refused a page, its connection was lost, or a record could not be stored.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for a page.
@@ -81,6 +81,10 @@ struct SourceProgress {
     next_try: Duration,
     /// When the current page was requested, and [`Rebuild::served`] at that time.
     requested: (Duration, u64),
+    /// The pause after the current page, as a multiple of the time that the page takes.
+    pause: u32,
+    /// The leaves of the next page, while their digests are read.
+    known: Option<Known>,
     done: bool,
     /// The leaves to copy. `None` for all data.
     gained: Option<KeyspaceLeaves>,
@@ -113,7 +117,6 @@ pub(crate) struct Rebuild {
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
     /// Whether all data was copied once, and the sources are those of `rest` now.
     reads_rest: bool,
-    known: Known,
     tickets: BTreeMap<Ticket, NodeId>,
     records: u64,
     /// How many reads and writes of single keys this node has done. If the number grows, the node serves clients.
@@ -132,7 +135,6 @@ impl Rebuild {
             sources: others.map(|node| (*node, SourceProgress::default())).collect(),
             rest: BTreeMap::new(),
             reads_rest: false,
-            known: Known::default(),
             tickets: BTreeMap::new(),
             records: 0,
             served: 0,
@@ -150,7 +152,6 @@ impl Rebuild {
             sources: sources_of(gained),
             rest: BTreeMap::new(),
             reads_rest: false,
-            known: Known::default(),
             tickets: BTreeMap::new(),
             records: 0,
             served: 0,
@@ -205,8 +206,8 @@ impl Rebuild {
     }
 
     /// Requests the next page from every idle source. `served` is the number of reads and writes of single keys that this node
-    /// has done. If it grows, the node serves clients.
-    pub(crate) fn tick(&mut self, served: u64, view: &ClusterView, out: &mut Outbox<'_>) {
+    /// has done. If it grows, the node serves clients, and pauses as [`copy_pause`](crate::NodeConfig::copy_pause) says.
+    pub(crate) fn tick(&mut self, served: u64, copy_pause: u32, view: &ClusterView, out: &mut Outbox<'_>) {
         let now = out.now.monotonic;
         self.served = served;
         if !self.is_of_gained && self.keyspaces.len() < view.keyspaces.len() {
@@ -217,9 +218,9 @@ impl Rebuild {
         self.add_new_members(view);
         if !self.rest.is_empty() && self.sources.values().all(|source| source.done) {
             self.sources = sources_of(std::mem::take(&mut self.rest));
-            self.known = Known::default();
             self.reads_rest = true;
         }
+        let unread = self.sources.values().filter(|source| !source.done).count();
         for (&node, source) in &mut self.sources {
             if source.asked.is_some() && now >= source.next_try {
                 source.asked = None;
@@ -237,30 +238,19 @@ impl Rebuild {
                 source.done = true;
                 continue;
             };
-            if source.gained.is_some() && !self.known.has(keyspace, view, out) {
-                continue;
+            // The rebuild of a whole store hurries, because its keys lack a copy meanwhile.
+            let is_urgent = source.gained.is_none();
+            let is_in_use = source.requested.1 != served && copy_pause > 0 && !is_urgent;
+            let records = if is_in_use { RECORDS_IN_USE } else { COPIED_RECORDS };
+            if let Some(message) = source.next_question(keyspace, records, view, out) {
+                out.send(address, message);
+                source.next_try = now + ANSWER_TIMEOUT;
+                source.requested = (now, served);
+                // All other members copy from one that leaves.
+                let is_leaver = self.is_of_gained && view.copied_change() == Some(Reshaping::Leaves(node));
+                let copies = if is_leaver { view.members.len() - 1 } else { unread };
+                source.pause = copy_pause.saturating_mul(if is_urgent { 1 } else { copies as u32 });
             }
-            let question = out.question(Component::Rebuild);
-            source.asked = Some(question);
-            source.next_try = now + ANSWER_TIMEOUT;
-            let is_in_use = self.is_of_gained && source.requested.1 != served;
-            source.requested = (now, served);
-            let from = source.from.clone();
-            out.send(
-                address,
-                match &source.gained {
-                    Some(gained) => {
-                        let records = if is_in_use { RECORDS_IN_USE } else { COPIED_RECORDS };
-                        let ranges = RANGES.min(records as usize);
-                        let leaves = self.known.leaves(gained, keyspace, &from).take(ranges).collect();
-                        Message::CopyLeaves { question, keyspace, leaves, from, records }
-                    }
-                    None => {
-                        let (records, replica) = (COPIED_RECORDS, Some(view.me));
-                        Message::Page { question, keyspace, from, records, bodies: true, replica }
-                    }
-                },
-            );
         }
     }
 
@@ -330,8 +320,10 @@ impl Rebuild {
     /// Handles the outcome of storing a record. After a failure the page is requested again, unless this store's own
     /// record is damaged.
     pub(crate) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome, now: Duration) {
+        let mut known = self.sources.values_mut().filter_map(|source| source.known.as_mut());
+        let is_of_digests = known.any(|known| known.on_store_outcome(ticket, outcome));
         match outcome {
-            _ if self.known.on_store_outcome(ticket, outcome) => {}
+            _ if is_of_digests => {}
             StoreOutcome::Promised(_) => self.on_promise_stored(ticket, now),
             StoreOutcome::Failed(StoreFailure::Unreadable(_)) => self.record_done(ticket, now),
             StoreOutcome::Failed(_) => self.record_failed(ticket, now),
@@ -434,6 +426,28 @@ fn sources_of(gained: BTreeMap<NodeId, KeyspaceLeaves>) -> BTreeMap<NodeId, Sour
 }
 
 impl SourceProgress {
+    /// The request for the next page. `None` until the store has read the digests for it.
+    fn next_question(
+        &mut self,
+        keyspace: KeyspaceId,
+        records: u32,
+        view: &ClusterView,
+        out: &mut Outbox<'_>,
+    ) -> Option<Message> {
+        let known = self.known.take_if(|known| known.is_ready());
+        if let Some(gained) = self.gained.as_ref().filter(|_| known.is_none()) {
+            let leaves = next_leaves(gained, keyspace, &self.from).take(RANGES.min(records as usize));
+            self.known.get_or_insert_with(|| Known::ask(keyspace, leaves, view, out));
+            return None;
+        }
+        let (question, from) = (out.question(Component::Rebuild), self.from.clone());
+        self.asked = Some(question);
+        Some(match known {
+            Some(Known { leaves, .. }) => Message::CopyLeaves { question, keyspace, leaves, from, records },
+            None => Message::Page { question, keyspace, from, records, bodies: true, replica: Some(view.me) },
+        })
+    }
+
     /// Moves to the next storage key in gained leaves.
     fn skip_others(&mut self, keyspaces: &[KeyspaceId]) {
         let Some(gained) = &self.gained else { return };
@@ -458,7 +472,8 @@ fn advance(source: &mut SourceProgress, served: u64, now: Duration) {
     }
     let (requested_at, served_before) = source.requested;
     if source.after_page.is_some() && served != served_before {
-        source.next_try = now + now.saturating_sub(requested_at) * REST;
+        source.next_try =
+            now + now.saturating_sub(requested_at).saturating_mul(source.pause).min(LONGEST_PAUSE);
     }
     match source.after_page.take() {
         Some(AfterPage::NextPage(next)) => source.from = next,

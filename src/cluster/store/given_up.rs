@@ -13,8 +13,8 @@ use super::store::{Store, locked};
 use esker::{Durability, Keyspace, Slice, WriteBatch, WriteOptions};
 use std::ops::{Bound, Range};
 
-/// How many records one step removes.
-const RECORDS: usize = 1000;
+/// How many records one step removes. Requests wait meanwhile.
+const RECORDS: usize = 250;
 
 impl Store {
     /// Removes the next records of these leaves, from the storage key `from` on, and in the end their separate values. Call this

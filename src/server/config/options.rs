@@ -107,21 +107,21 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     option!(
         "advertise-resp",
         "address",
-        "Where clients reach `listen-resp`, if at another address.",
+        "The address that clients are told to use, if it differs from `listen-resp`.",
         |c, v| value::address(v.text()?).map(|a| c.advertise_resp = Some(a)),
         |c| optional(&c.advertise_resp)
     ),
     option!(
         "advertise-peer",
         "address",
-        "Where other nodes reach `listen-peer`, if at another address. Required if that is `0.0.0.0`.",
+        "The address that other nodes use, if it differs from `listen-peer`. Required if `listen-peer` is `0.0.0.0`.",
         |c, v| value::address(v.text()?).map(|a| c.advertise_peer = Some(a)),
         |c| optional(&c.advertise_peer)
     ),
     option!(
         "advertise-http",
         "address",
-        "Where other nodes reach `listen-http`, if at another address.",
+        "The HTTP address that other nodes use, if it differs from `listen-http`.",
         |c, v| value::address(v.text()?).map(|a| c.advertise_http = Some(a)),
         |c| optional(&c.advertise_http)
     ),
@@ -138,7 +138,7 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     option!(
         "zone",
         "name",
-        "What fails together with the node: a rack, a power line. Replicas of a key go to different zones if possible.",
+        "The failure domain of the node, such as its rack. Replicas of a key go to different zones if possible.",
         |c, v| {
             c.zone = v.text()?.to_owned();
             Ok(())
@@ -161,6 +161,14 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "How much data the node takes, relative to others.",
         |c, v| value::number(v.text()?, 1, 1000).map(|n| c.weight = n as u32),
         |c| c.weight.to_string()
+    ),
+    option!(
+        "copy-pause",
+        "number",
+        "While the node copies data from other nodes and serves clients, it pauses this many times as long as it copies. A higher \
+         value disturbs clients less; 0 copies at full speed.",
+        |c, v| value::number(v.text()?, 0, 100).map(|n| c.copy_pause = n as u32),
+        |c| c.copy_pause.to_string()
     ),
     option!(
         "replicas",
@@ -222,7 +230,7 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     option!(
         "maxmemory",
         "size as in Redis",
-        "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and is alone. `1m` is a million \
+        "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and joins no cluster. `1m` is a million \
          bytes, `1mb` is 1MiB.",
         |c, v| maxmemory::size(v.text()?).map(|n| c.maxmemory = n),
         |c| c.maxmemory.to_string()
@@ -345,7 +353,7 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     option!(
         "tls-key",
         "file",
-        "Its key.",
+        "The private key of `tls-cert`.",
         |c, v| {
             c.tls.key = v.text()?.into();
             Ok(())

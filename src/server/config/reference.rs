@@ -48,7 +48,8 @@ fn reference() -> String {
         let default = match (option.name, (option.show)(&defaults)) {
             ("threads", _) => "one less than processors".to_owned(),
             ("memory-budget", _) => {
-                "a sixteenth of the memory, 256MiB to 1GiB; a quarter of less than 1GiB".to_owned()
+                "a sixteenth of the memory, from 256MiB to 1GiB; a quarter if the memory is below 1GiB"
+                    .to_owned()
             }
             ("client-memory", _) => "an eighth of the memory, at least 32MiB".to_owned(),
             (_, shown) if shown.is_empty() => String::new(),

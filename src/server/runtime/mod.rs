@@ -288,6 +288,7 @@ fn node_config(config: &Config, bound: Addresses) -> NodeConfig {
     node.zone.clone_from(&config.zone);
     node.dc.clone_from(&config.dc);
     node.weight = config.weight;
+    node.copy_pause = config.copy_pause;
     node.replicas = u8::try_from(config.replicas).unwrap_or(u8::MAX);
     node.mode = config.conflicts;
     node.max_pair_bytes = usize::try_from(config.max_pair_bytes).unwrap_or(usize::MAX);

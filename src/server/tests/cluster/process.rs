@@ -138,7 +138,7 @@ impl Process {
     /// Waits for a condition. Panics if the process ends first.
     #[track_caller]
     pub(crate) fn until(&mut self, what: &str, mut is_so: impl FnMut(&Process) -> bool) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + PATIENCE * if super::is_full() { 10 } else { 1 };
         while !is_so(self) {
             let ended = self.child.try_wait().unwrap();
             let name = self.settings.data.display().to_string();
@@ -147,7 +147,8 @@ impl Process {
                 return assert!(is_so(self), "{name} ended before it came to {what}: {}", self.log());
             }
             assert!(Instant::now() < end, "{name} does not come to {what}: {}", self.log());
-            std::thread::sleep(Duration::from_millis(50));
+            // Each look costs the node time, which a measurement would count as latency.
+            std::thread::sleep(Duration::from_millis(if super::is_full() { 500 } else { 50 }));
         }
     }
 

@@ -124,7 +124,7 @@ impl Life {
     }
 
     fn quiet(&mut self, name: &'static str) {
-        self.phase(name, |_| std::thread::sleep(Duration::from_millis(if is_full() { 10_000 } else { 300 })));
+        self.phase(name, |_| std::thread::sleep(Duration::from_millis(if is_full() { 5000 } else { 300 })));
     }
 
     /// Adds a node. Kills the node with the number `victim` while data moves.
@@ -164,11 +164,11 @@ impl Life {
 
     /// Kills a node once a quarter of all data has moved, and starts it again. Each change moves at least three quarters.
     fn kill_meanwhile(&mut self, victim: usize, sent_before: u64) {
-        let (end, quarter) = (Instant::now() + PATIENCE, (self.keys * VALUE / 4) as u64);
+        let (end, quarter) = (Instant::now() + 10 * PATIENCE, (self.keys * VALUE / 4) as u64);
         while self.sent().copied < sent_before + quarter {
             assert!(Instant::now() < end, "no data moves");
             // Each look costs the nodes time, which the full form would count as latency.
-            std::thread::sleep(Duration::from_millis(if is_full() { 100 } else { 2 }));
+            std::thread::sleep(Duration::from_millis(if is_full() { 500 } else { 2 }));
         }
         self.sent_before = self.sent_before.and(Sent::by(&self.cluster.nodes[victim..=victim]));
         self.cluster.nodes[victim].kill();
@@ -182,6 +182,10 @@ impl Life {
             node.until("see the change end", |node| {
                 status(node).pointer("/node/ring_change").is_some_and(Value::is_null)
             });
+        }
+        // Nodes now remove the keys that they gave up. That belongs to the change, not to the quiet time after it.
+        if is_full() {
+            std::thread::sleep(Duration::from_secs(1) + Duration::from_micros(15) * self.keys as u32);
         }
     }
 }
@@ -255,6 +259,7 @@ fn judge(seen: &Seen, clients: usize) {
 #[test]
 fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
     let (keys, clients) = if is_full() { (200_000, 8) } else { (2000, 4) };
+    let keys = std::env::var("ESKER_TEST_KEYS").map_or(keys, |keys| keys.parse().unwrap());
     let mut life = Life::begin(keys, clients);
     life.quiet("one node");
     for (name, then) in [("second", "two nodes"), ("third", "three nodes")] {
@@ -267,6 +272,7 @@ fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
     life.grow("fifth, giver killed", &["--weight=2"], Some(1));
     life.quiet("five nodes");
     life.shrink("fifth leaves, killed", Some(4));
+    life.quiet("four nodes again");
     life.shrink("fourth leaves", None);
     life.quiet("three nodes again");
 
