@@ -8,7 +8,7 @@ pub(crate) use live::Live;
 
 use crate::error::{Error, Result};
 use crate::hooks::{CollectorFactory, CompactionFilter, Fold};
-use crate::operator::MergeOperator;
+use crate::operator::{MergeOperator, has_reserved_name};
 use chosen::SetOptions;
 use esker_table::codec::Compression;
 use std::fmt;
@@ -412,6 +412,13 @@ impl KeyspaceOptions {
                 "merge_operator",
                 "folds and collectors do not take operands; use another keyspace",
             ));
+        }
+        if let Some(operator) = self.merge_operator.as_deref().filter(|&one| has_reserved_name(one)) {
+            let what = format!(
+                "names that begin with `esker.` are reserved for built-in operators; give `{}` another name",
+                operator.name()
+            );
+            return Err(Error::invalid("merge_operator", what));
         }
         if self.kind.len() > 255 {
             return Err(Error::invalid("kind", "give 255 bytes at most"));

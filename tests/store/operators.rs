@@ -167,3 +167,28 @@ fn a_repair_takes_the_operands_of_a_lost_table_from_the_log_and_counts_none_twic
         assert_eq!(count(&merged, "k"), Some(112));
     }
 }
+
+#[test]
+fn only_built_in_operators_may_have_a_name_that_begins_with_esker() {
+    struct Named(&'static str);
+    impl MergeOperator for Named {
+        fn name(&self) -> &str {
+            self.0
+        }
+
+        fn merge(&self, key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {
+            Append.merge(key, value, operands)
+        }
+    }
+    let db = open(&SimEnv::new());
+    for name in ["esker.counter", "esker.mine"] {
+        let options = KeyspaceOptions::new().merge_operator(Arc::new(Named(name)));
+        let at_opening = Db::builder().keyspace_options("default", options.clone()).in_memory().err();
+        for error in
+            [at_opening, db.create_keyspace("k", options.clone()).err(), db.set_options(options).err()]
+        {
+            assert!(error.unwrap().to_string().ends_with(&format!("give `{name}` another name")));
+        }
+    }
+    with(&db, Arc::new(Named("eskers"))).unwrap();
+}

@@ -11,6 +11,13 @@ pub(crate) fn by_name(name: &str) -> Option<Arc<dyn MergeOperator>> {
     all.into_iter().find(|operator| operator.name() == name)
 }
 
+/// Whether an operator has a name that only built-in ones may have. A program that does not give the operator would read its
+/// keyspace with the built-in one of that name.
+pub(crate) fn has_reserved_name(operator: &dyn MergeOperator) -> bool {
+    let is_this = |built_in: Arc<dyn MergeOperator>| (*built_in).type_id() == operator.type_id();
+    operator.name().starts_with("esker.") && !by_name(operator.name()).is_some_and(is_this)
+}
+
 /// Adds numbers. Values and operands are an `i64` in 8 bytes, highest first. A missing value counts as 0. Sums wrap around.
 ///
 /// ```

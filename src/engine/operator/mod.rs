@@ -9,9 +9,10 @@ mod operands;
 
 pub use built_in::{Append, Counter, Set};
 
-pub(crate) use built_in::by_name;
+pub(crate) use built_in::{by_name, has_reserved_name};
 pub(crate) use operands::{Operands, is_operand, oldest_seqno};
 
+use std::any::Any;
 use std::fmt;
 
 /// Applies operands to values.
@@ -48,9 +49,9 @@ use std::fmt;
 /// assert_eq!(seen.get("ada")?.unwrap(), "2031-05-02");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-pub trait MergeOperator: Send + Sync {
+pub trait MergeOperator: Any + Send + Sync {
     /// The name of the operator, recorded with the keyspace. A keyspace never takes an operator of another name. Names that
-    /// begin with `esker.` are reserved.
+    /// begin with `esker.` are refused: they are reserved for the built-in operators.
     fn name(&self) -> &str;
 
     /// Applies `operands`, oldest first, to `value`, which is `None` if the key has none. There is at least one operand.
