@@ -10,6 +10,7 @@ mod changes;
 mod checkpoints;
 mod drops;
 mod features;
+mod going_back;
 mod in_memory;
 mod keyspaces;
 mod kinds;

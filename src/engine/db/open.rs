@@ -21,7 +21,7 @@ use crate::manifest::{self, KeyspaceEdit, KeyspaceId, LoadReport, StoreState, Ve
 use crate::memtable::{Memtable, entry_bound};
 use crate::metrics::Metrics;
 use crate::read::SnapshotList;
-use crate::record::{LogEnd, MAX_PAYLOAD_LEN};
+use crate::record::{LogEnd, MAX_PAYLOAD_LEN, needs_mark, segment_features};
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::wal;
 use crate::write::batch::{DEFAULT_KEYSPACE, Op, decode_payload};
@@ -31,6 +31,7 @@ use crate::write::health::Health;
 use crate::write::keyspace_state::{KeyspaceState, Keyspaces, Sealed};
 use crate::write::log::Log;
 use crate::write::workers::Workers;
+use esker_table::footer::Features;
 use esker_table::{SeqNo, Trailer};
 use std::collections::BTreeMap;
 use std::io;
@@ -238,9 +239,10 @@ fn assemble(
     report.repaired = set.with_state(|state| state.repaired);
     let mut retention = Retention::load(env, dir, &set.state(), recovered.last_seqno, &replay)?;
     let needed = recovered.first_segment();
+    let features = segment_features(retention.keeps_changes(), recovered.needs_mark);
     let segment = match builder.read_only {
         true => None,
-        false => Some(make_writable(&builder, dir, &set, &replay, needed, retention.keeps_changes())?),
+        false => Some(make_writable(&builder, dir, &set, &replay, needed, features)?),
     };
     if let Some(segment) = &segment {
         retention.start_writing(env, dir, segment.number())?;
@@ -364,7 +366,7 @@ fn make_writable(
     set: &VersionSet,
     replay: &wal::Replay,
     needed: Option<u64>,
-    keeps_changes: bool,
+    features: Features,
 ) -> Result<wal::Segment> {
     let env = builder.env.as_ref();
     if let Some(number) = replay.read_only {
@@ -375,7 +377,7 @@ fn make_writable(
     set.start_writing()?;
     let number = set.new_file_number();
     let previous = replay.last.unwrap_or((0, 0));
-    let segment = wal::Segment::create_with(env, dir, number, previous, builder.table_io, keeps_changes)?;
+    let segment = wal::Segment::create_with(env, dir, number, previous, builder.table_io, features)?;
     // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store that was
     // never flushed could disappear unnoticed. Older segments only have entries that are in tables, and may be removed.
     let oldest = needed.unwrap_or(number);
@@ -390,6 +392,9 @@ struct Recovered {
     /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
     next_keyspace: KeyspaceId,
     last_seqno: SeqNo,
+    /// Whether the tables or the memtables may hold operands or entries with an expiry. Tables count because an earlier release
+    /// would otherwise repair the store once its MANIFEST is lost.
+    needs_mark: bool,
     limits: WriteLimits,
 }
 
@@ -431,7 +436,10 @@ impl Recovered {
                 RecoveredKeyspace { state: Arc::new(opened), flushed_seqno, first_segment: None },
             );
         }
-        Ok(Recovered { keyspaces, next_keyspace: state.next_keyspace, last_seqno: state.last_seqno, limits })
+        let needs_mark = state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
+            || state.tables().any(|table| table.half_expired_at.is_some());
+        let StoreState { next_keyspace, last_seqno, .. } = state;
+        Ok(Recovered { keyspaces, next_keyspace, last_seqno, needs_mark, limits })
     }
 
     fn replay(
@@ -471,6 +479,7 @@ impl Recovered {
             if seqno <= keyspace.flushed_seqno {
                 continue;
             }
+            self.needs_mark |= needs_mark(op.kind);
             keyspace.insert(segment, &op, seqno, &self.limits);
         }
         self.last_seqno = self.last_seqno.max(last);
@@ -479,6 +488,9 @@ impl Recovered {
 
     /// Registers the keyspaces with the committer and with the store.
     fn hand_over(self, committer: &Committer, keyspaces: &Keyspaces) {
+        if self.needs_mark {
+            committer.keep_mark();
+        }
         for keyspace in self.keyspaces.into_values() {
             for sealed in keyspace.state.sealed() {
                 committer.backpressure.add_sealed_bytes(sealed.bytes);

@@ -22,6 +22,7 @@ use crate::record::{
 use crate::{Error, Recovery, Result};
 use esker_table::ByteSource;
 use esker_table::codec::checksum::crc32c;
+use esker_table::footer::Features;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -123,7 +124,8 @@ impl Manifest {
         let path = FileName::Manifest(number).path(dir);
         let file = env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
         let header = LogHeader { kind: LogKind::Manifest, number, previous, previous_end: 0 };
-        let features = if guards_options { RECORDED_OPTIONS } else { 0 };
+        let read_only_compatible = if guards_options { RECORDED_OPTIONS } else { 0 };
+        let features = Features { read_only_compatible, ..Features::default() };
         let len = HEADER_LEN as u64;
         let mut manifest = Manifest { number, path, file, len, synced: 0, snapshot_end: 0, guards_options };
         let written = manifest

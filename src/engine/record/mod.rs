@@ -18,6 +18,7 @@ pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record, peek_header};
 pub(crate) use salvage::{Damage, Salvage};
 pub(crate) use writer::{append_link, append_record, encode_header, encode_header_with};
 
+use esker_table::Kind;
 use esker_table::codec::checksum::crc32c;
 use esker_table::footer::Features;
 
@@ -43,7 +44,25 @@ pub(crate) const RECORDED_OPTIONS: u32 = 1;
 
 /// A read-only-compatible feature of the write-ahead log: the store keeps changes for a subscription. An Esker version that
 /// does not know this feature may read the store but not write to it, because it would remove the segments with them.
-pub(crate) const KEPT_CHANGES: u32 = 2;
+const KEPT_CHANGES: u32 = 2;
+
+/// An incompatible feature of the write-ahead log: the store may hold operands or entries with an expiry. An Esker version that
+/// does not know them would take their records for damage, and its repair would drop them.
+const OPERANDS_OR_EXPIRIES: u32 = 1;
+
+/// The features of a segment of the write-ahead log. A *marked* segment has [`OPERANDS_OR_EXPIRIES`].
+pub(crate) fn segment_features(keeps_changes: bool, is_marked: bool) -> Features {
+    Features {
+        incompatible: if is_marked { OPERANDS_OR_EXPIRIES } else { 0 },
+        read_only_compatible: if keeps_changes { KEPT_CHANGES } else { 0 },
+        compatible: 0,
+    }
+}
+
+/// Whether an operation of this kind may be written only to a [marked](segment_features) segment.
+pub(crate) fn needs_mark(kind: Kind) -> bool {
+    !matches!(kind, Kind::Put | Kind::Delete | Kind::RangeDelete)
+}
 
 /// The purpose of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,11 +83,10 @@ impl LogKind {
 
     /// The feature bits that this version of Esker knows.
     fn features(self) -> Features {
-        let read_only_compatible = match self {
-            LogKind::Wal => KEPT_CHANGES,
-            LogKind::Manifest => RECORDED_OPTIONS,
-        };
-        Features { incompatible: 0, read_only_compatible, compatible: 0 }
+        match self {
+            LogKind::Wal => segment_features(true, true),
+            LogKind::Manifest => Features { read_only_compatible: RECORDED_OPTIONS, ..Features::default() },
+        }
     }
 
     fn from_code(code: u32) -> Option<LogKind> {

@@ -3,19 +3,22 @@
 use super::{HEADER_LEN, Link, LogHeader, MAGIC, MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN, VERSION};
 use esker_table::codec::checksum::{crc32c, crc32c_append};
 use esker_table::codec::varint;
+use esker_table::footer::Features;
 
 /// Encodes the header of a log.
 pub(crate) fn encode_header(header: &LogHeader) -> [u8; HEADER_LEN] {
-    encode_header_with(header, 0)
+    encode_header_with(header, Features::default())
 }
 
-/// Encodes the header of a log that uses these read-only-compatible features.
-pub(crate) fn encode_header_with(header: &LogHeader, read_only_compatible: u32) -> [u8; HEADER_LEN] {
+/// Encodes the header of a log that uses these features.
+pub(crate) fn encode_header_with(header: &LogHeader, features: Features) -> [u8; HEADER_LEN] {
     let mut out = [0; HEADER_LEN];
     out[..8].copy_from_slice(&MAGIC);
     out[8..12].copy_from_slice(&VERSION.to_le_bytes());
     out[12..16].copy_from_slice(&header.kind.code().to_le_bytes());
-    out[20..24].copy_from_slice(&read_only_compatible.to_le_bytes());
+    out[16..20].copy_from_slice(&features.incompatible.to_le_bytes());
+    out[20..24].copy_from_slice(&features.read_only_compatible.to_le_bytes());
+    out[24..28].copy_from_slice(&features.compatible.to_le_bytes());
     out[32..40].copy_from_slice(&header.number.to_le_bytes());
     out[40..48].copy_from_slice(&header.previous.to_le_bytes());
     out[48..56].copy_from_slice(&header.previous_end.to_le_bytes());

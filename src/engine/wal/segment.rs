@@ -3,9 +3,10 @@
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::options::TableIo;
-use crate::record::{HEADER_LEN, KEPT_CHANGES, LogHeader, LogKind, encode_header_with};
+use crate::record::{HEADER_LEN, LogHeader, LogKind, encode_header_with};
 use crate::sync::{AtomicU64, Mutex, Ordering, lock};
 use crate::{Error, Result};
+use esker_table::footer::Features;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -45,13 +46,8 @@ impl Segment {
         Segment::create_after(env, dir, number, previous, 0, TableIo::Pread)
     }
 
-    /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its
-    /// name durable. `previous_end` is where the previous segment ends, or 0 if that is unknown. If it is
-    /// given, everything up to there, including all earlier segments, must be durable. With [`TableIo::Mmap`],
-    /// records may be written through a memory map.
-    ///
-    /// # Errors
-    /// `Io`.
+    /// Like [`create_with`](Segment::create_with), without features.
+    #[cfg(test)]
     pub(crate) fn create_after(
         env: &dyn Env,
         dir: &Path,
@@ -60,17 +56,23 @@ impl Segment {
         previous_end: u64,
         io: TableIo,
     ) -> Result<Segment> {
-        Segment::create_with(env, dir, number, (previous, previous_end), io, false)
+        Segment::create_with(env, dir, number, (previous, previous_end), io, Features::default())
     }
 
-    /// Like [`create_after`](Segment::create_after). With `keeps_changes`, the header has the feature [`KEPT_CHANGES`].
+    /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its
+    /// name durable. `previous_end` is where the previous segment ends, or 0 if that is unknown. If it is
+    /// given, everything up to there, including all earlier segments, must be durable. With [`TableIo::Mmap`],
+    /// records may be written through a memory map.
+    ///
+    /// # Errors
+    /// `Io`.
     pub(crate) fn create_with(
         env: &dyn Env,
         dir: &Path,
         number: u64,
         (previous, previous_end): (u64, u64),
         io: TableIo,
-        keeps_changes: bool,
+        features: Features,
     ) -> Result<Segment> {
         let path = FileName::Wal(number).path(dir);
         let created = match io {
@@ -79,7 +81,7 @@ impl Segment {
         };
         let file = created.map_err(|e| Error::io(&path, "create", e))?;
         let header = LogHeader { kind: LogKind::Wal, number, previous, previous_end };
-        let header = encode_header_with(&header, if keeps_changes { KEPT_CHANGES } else { 0 });
+        let header = encode_header_with(&header, features);
         let begun = file
             .append(&header)
             .map_err(|e| Error::io(&path, "write", e))

@@ -26,6 +26,7 @@ use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::memtable::{Memtable, entry_bound};
 use crate::options::Durability;
+use crate::record::needs_mark;
 use crate::sync::{Condvar, Mutex, MutexGuard, Ordering, lock, wait, yield_now};
 use esker_table::{Kind, SeqNo, Trailer};
 use std::collections::BTreeMap;
@@ -205,6 +206,7 @@ impl Committer {
                 Ok(ready) => break ready,
                 Err(NotReady::Refused(error)) => return Err(error),
                 Err(NotReady::Full(id, bound)) => self.seal_locked(&mut state, id, bound),
+                Err(NotReady::Unmarked) => state.log.mark(|| self.store.versions.new_file_number()),
             }
         };
         let first_seqno = state.next_seqno;
@@ -388,6 +390,8 @@ enum NotReady {
     /// This keyspace's memtable must be sealed first: it has too little space left for this many bytes, or a range delete
     /// covers much of it.
     Full(KeyspaceId, usize),
+    /// The log must be [marked](LogBuffer::mark) first.
+    Unmarked,
     Refused(Error),
 }
 
@@ -404,8 +408,12 @@ impl ActiveMemtable {
 impl CommitState {
     /// Reserves memory in the memtables that the operations go to. Also returns whether the operations must be logged.
     fn reserve(&mut self, ops: &Ops<'_>, durability: Durability) -> Result<(Reserved, bool), NotReady> {
-        for op in ops.iter().filter(|op| op.kind == Kind::RangeDelete) {
-            self.check_range_delete(&op)?;
+        for op in ops.iter().filter(|op| op.kind > Kind::Put) {
+            if op.kind == Kind::RangeDelete {
+                self.check_range_delete(&op)?;
+            } else if needs_mark(op.kind) && !self.log.is_marked {
+                return Err(NotReady::Unmarked);
+            }
         }
         let segment = self.log.segment;
         let unlogged = || {

@@ -116,6 +116,8 @@ pub(super) struct LogBuffer {
     closed: VecDeque<(u64, Vec<u8>)>,
     /// The number of the next segment, if it is prepared or being prepared. No other segment may follow the current one.
     pub(super) next: Option<u64>,
+    /// Whether this segment and all later ones are [marked](record::segment_features).
+    pub(super) is_marked: bool,
 }
 
 impl LogBuffer {
@@ -129,6 +131,7 @@ impl LogBuffer {
             appended: 0,
             closed: VecDeque::new(),
             next: None,
+            is_marked: false,
         }
     }
 
@@ -166,6 +169,22 @@ impl LogBuffer {
         self.begin = (HEADER_LEN + self.records.len()) as u64;
         self.appended += self.records.len() as u64;
         self.offset = self.begin;
+    }
+
+    /// Continues in a [marked](record::segment_features) segment. Nobody needs to wait for the mark, because the header of a
+    /// segment is durable before its first record is written.
+    #[cold]
+    pub(super) fn mark(&mut self, number: impl Fn() -> u64) {
+        // A link cannot describe a segment without records.
+        if self.offset == HEADER_LEN as u64 {
+            self.append_payload(&[]);
+        }
+        // A prepared segment may lack the mark, but no other one may follow the current one.
+        if self.next.is_some() {
+            self.rotate(&number);
+        }
+        self.rotate(number);
+        self.is_marked = true;
     }
 
     /// Appends one commit as one record.
@@ -471,5 +490,15 @@ mod tests {
         assert_eq!(link(&buffer), Link { end: second, synced: (1, first) });
         buffer.synced = (3, buffer.offset);
         assert_eq!(buffer.synced_offset(), buffer.offset);
+    }
+
+    #[test]
+    fn the_mark_passes_a_segment_that_was_prepared_without_it() {
+        let mut buffer = LogBuffer::new(1);
+        buffer.append_payload(&[b"first"]);
+        buffer.next = Some(2);
+        buffer.mark(|| 3);
+        let closed: Vec<u64> = buffer.closed.iter().map(|(number, _)| *number).collect();
+        assert_eq!((closed, buffer.segment), (vec![1, 2], 3));
     }
 }

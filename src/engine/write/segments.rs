@@ -15,6 +15,7 @@ use super::log::LogWriter;
 use crate::error::Result;
 use crate::event::Event;
 use crate::manifest::VersionEdit;
+use crate::record::segment_features;
 use crate::sync::{Ordering, lock, std_lock};
 use crate::wal::Segment;
 use std::sync::Arc;
@@ -76,7 +77,13 @@ impl Committer {
         // After a failed edit, the MANIFEST may or may not name this segment. Its file must not be overwritten then.
         versions.check()?;
         let keeps_changes = self.log.keeps_changes.load(Ordering::SeqCst);
-        Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, keeps_changes)
+        let features = segment_features(keeps_changes, lock(&self.state).log.is_marked);
+        Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features)
+    }
+
+    /// Notes that the store was opened with a [marked](segment_features) segment, so that all later ones are marked too.
+    pub(crate) fn keep_mark(&self) {
+        lock(&self.state).log.is_marked = true;
     }
 
     /// Names a segment in the MANIFEST. This must be done before a record is written to the segment.

@@ -9,7 +9,7 @@ use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::KeyspaceId;
 use crate::options::TableIo;
-use crate::record::{Damage, LogKind, Salvage, append_record};
+use crate::record::{Damage, LogKind, Salvage, append_record, needs_mark, segment_features};
 use crate::write::batch::{Ops, decode_payload};
 use crate::{Error, Recovery, Result, wal};
 use esker_table::{Kind, RangeTombstone, SeqNo, Slice, Trailer};
@@ -37,6 +37,8 @@ pub(super) struct OldLog {
     pub(super) last_used: u64,
     /// Keyspaces that operations name.
     pub(super) keyspaces: BTreeSet<KeyspaceId>,
+    /// Whether an operation needs a marked segment.
+    needs_mark: bool,
 }
 
 impl OldLog {
@@ -80,15 +82,17 @@ impl OldLog {
             unborn,
             last_used: 0,
             keyspaces: BTreeSet::new(),
+            needs_mark: false,
         };
         let mut keyspaces = BTreeSet::new();
-        let mut last_used = 0;
+        let (mut last_used, mut is_marked) = (0, false);
         let damage = log.each_commit(env, dir, &mut |number, _, _, ops| {
             last_used = number;
             keyspaces.extend(ops.iter().map(|op| op.keyspace));
+            is_marked |= ops.iter().any(|op| needs_mark(op.kind));
             Ok(())
         })?;
-        (log.keyspaces, log.last_used) = (keyspaces, last_used);
+        (log.keyspaces, log.last_used, log.needs_mark) = (keyspaces, last_used, is_marked);
         // If recovery accepts the log, any damage is a torn tail. It holds nothing that was acknowledged as synced.
         if !is_sound {
             log.damage = damage;
@@ -174,7 +178,7 @@ impl OldLog {
             let old = copies.last().map(|copy| copy.old);
             if old != Some(number) {
                 let previous = copies.last_mut().map_or(Ok((0, 0)), Copy::finish)?;
-                copies.push(Copy::begin(output, number, previous)?);
+                copies.push(Copy::begin(output, number, previous, self.needs_mark)?);
             }
             match copies.last_mut() {
                 Some(copy) => copy.add(payload),
@@ -196,10 +200,10 @@ struct Copy {
 }
 
 impl Copy {
-    /// Begins the copy of segment `old`. It follows segment `previous`, which ends at `end`.
-    fn begin(output: &Output<'_>, old: u64, (previous, end): (u64, u64)) -> Result<Copy> {
-        let (number, io) = (output.number(), TableIo::Pread);
-        let segment = wal::Segment::create_after(output.env, output.dir, number, previous, end, io)?;
+    /// Begins the copy of segment `old`. `previous` is the segment that it follows, and the end of that.
+    fn begin(output: &Output<'_>, old: u64, previous: (u64, u64), is_marked: bool) -> Result<Copy> {
+        let (number, io, features) = (output.number(), TableIo::Pread, segment_features(false, is_marked));
+        let segment = wal::Segment::create_with(output.env, output.dir, number, previous, io, features)?;
         Ok(Copy { old, segment, buffer: Vec::new() })
     }
 
