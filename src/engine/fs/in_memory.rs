@@ -8,6 +8,7 @@ use crate::sync::std_lock;
 use esker_table::{ByteSource, Slice};
 use memmap2::MmapMut;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -79,10 +80,30 @@ impl WritableFile for Arc<MemoryFile> {
     }
 }
 
-/// What a file held when it was opened.
-struct Opened(Slice);
+/// The first bytes of a file that may still grow. Reads copy them. If they were shared, the next append would copy the whole
+/// file, and a feed opens the log again after each write.
+struct Opened(Arc<MemoryFile>, u64);
 
 impl ByteSource for Opened {
+    fn len(&self) -> u64 {
+        self.1
+    }
+
+    fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
+        let content = std_lock(&self.0.0);
+        let bytes = content.bytes();
+        Ok(Slice::copy_from(&bytes[within(self.1.min(bytes.len() as u64), offset, len as u64)?]))
+    }
+
+    fn is_mapped(&self) -> bool {
+        false
+    }
+}
+
+/// The bytes of a finished file.
+struct Mapped(Slice);
+
+impl ByteSource for Mapped {
     fn len(&self) -> u64 {
         self.0.len() as u64
     }
@@ -101,8 +122,12 @@ impl ByteSource for Opened {
 }
 
 fn part(bytes: &Slice, offset: u64, len: u64) -> io::Result<Slice> {
-    match offset.checked_add(len).filter(|&end| end <= bytes.len() as u64) {
-        Some(end) => Ok(bytes.slice(offset as usize..end as usize)),
+    Ok(bytes.slice(within(bytes.len() as u64, offset, len)?))
+}
+
+fn within(file_len: u64, offset: u64, len: u64) -> io::Result<Range<usize>> {
+    match offset.checked_add(len).filter(|&end| end <= file_len) {
+        Some(end) => Ok(offset as usize..end as usize),
         None => Err(io::ErrorKind::UnexpectedEof.into()),
     }
 }
@@ -121,10 +146,6 @@ impl MemoryEnv {
     fn file(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
         std_lock(&self.files).get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
-
-    fn contents(&self, path: &Path) -> io::Result<Slice> {
-        Ok(std_lock(&self.file(path)?.0).share())
-    }
 }
 
 impl Env for MemoryEnv {
@@ -142,14 +163,20 @@ impl Env for MemoryEnv {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        if is_outside(path) { LocalEnv.open(path) } else { Ok(Arc::new(Opened(self.contents(path)?))) }
+        if is_outside(path) {
+            return LocalEnv.open(path);
+        }
+        let file = self.file(path)?;
+        let len = std_lock(&file.0).bytes().len() as u64;
+        Ok(Arc::new(Opened(file, len)))
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         if is_outside(path) {
             return LocalEnv.map(path, len);
         }
-        Ok(Arc::new(Opened(part(&self.contents(path)?, 0, len)?)))
+        let bytes = std_lock(&self.file(path)?.0).share();
+        Ok(Arc::new(Mapped(part(&bytes, 0, len)?)))
     }
 
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {
@@ -241,5 +268,23 @@ impl fmt::Debug for MemoryEnv {
 impl fmt::Debug for MemoryFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("MemoryFile")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_append_after_a_read_does_not_copy_the_file() {
+        let (env, path) = (MemoryEnv::default(), Path::new(DIRECTORY).join("log"));
+        let address = || std_lock(&env.file(&path).unwrap().0).bytes().as_ptr();
+        let file = env.create(&path).unwrap();
+        file.append(b"first").unwrap();
+        let (before, source) = (address(), env.open(&path).unwrap());
+        file.append(b" second").unwrap();
+        assert_eq!(address(), before);
+        assert_eq!(source.read(1, 4).unwrap(), "irst");
+        assert!(source.read(1, 5).is_err());
     }
 }
