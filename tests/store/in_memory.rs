@@ -1,12 +1,14 @@
 //! Stores in memory: they answer like a map, stay within their limit, and evict the right keys.
 
 use super::key;
-use esker::operator::{Append, Counter};
+use esker::operator::{Append, Counter, MergeOperator};
 use esker::{
-    CompactionStrategy, Db, Durability, Error, Eviction, Keyspace, KeyspaceOptions, WriteBatch, WriteOptions,
+    CompactionStrategy, Db, Durability, Error, Event, Eviction, Fold, Folded, Keyspace, KeyspaceOptions,
+    Shadow, WriteBatch, WriteOptions,
 };
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, SystemTime};
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -237,6 +239,112 @@ fn threads_lose_no_update_while_they_evict() {
     });
     assert_eq!(db.get("count").unwrap().and_then(Counter::decode), Some(2000));
     assert!(used(&db) <= 100_000 && used(&db) == charge(&contents(&db)));
+}
+
+#[test]
+fn an_ingest_evicts_only_other_keys_and_replaced_pairs_make_room() {
+    for eviction in [Eviction::LeastRecentlyUsed, Eviction::LeastFrequentlyUsed, Eviction::None] {
+        let db = limited(100 * 244, eviction);
+        (0..100u64).for_each(|i| db.put(i.to_be_bytes(), [0; 100]).unwrap());
+        let keys = (0..40u64).chain(if eviction == Eviction::None { 40..80 } else { 100..140 });
+        db.ingest(|writer| keys.clone().try_for_each(|i| writer.put(i.to_be_bytes(), [1; 100]))).unwrap();
+        let found = contents(&db);
+        assert_eq!(found.values().filter(|value| value[0] == 1).count(), 80, "{eviction:?}");
+        assert_eq!((found.len(), used(&db)), (100, charge(&found)));
+    }
+}
+
+#[test]
+fn a_pair_that_has_expired_already_needs_no_room() {
+    for eviction in [Eviction::None, Eviction::LeastRecentlyUsed] {
+        let db = limited(130, eviction);
+        db.put("a", "").unwrap();
+        db.put_expiring("b", "", SystemTime::UNIX_EPOCH).unwrap();
+        assert!(db.contains_key("a").unwrap() && used(&db) == 130);
+    }
+}
+
+#[test]
+fn a_large_value_is_not_read_for_each_operand() {
+    /// Counts its calls. Its result is the longest of value and operands.
+    struct Longest(AtomicUsize);
+    impl MergeOperator for Longest {
+        fn name(&self) -> &str {
+            "longest"
+        }
+
+        fn merge(&self, _: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {
+            self.0.fetch_add(1, Relaxed);
+            Ok(operands.iter().copied().chain(value).max_by_key(|bytes| bytes.len()).unwrap().to_vec())
+        }
+    }
+    let db = Db::builder().in_memory_limited(1 << 20, Eviction::None).unwrap();
+    let operator = Arc::new(Longest(AtomicUsize::new(0)));
+    db.set_options(KeyspaceOptions::new().merge_operator(operator.clone())).unwrap();
+    db.put("k", vec![0; 100_000]).unwrap();
+    for _ in 0..500 {
+        db.merge("k", [0; 100]).unwrap();
+        assert!((100_130..106_400).contains(&used(&db)));
+    }
+    assert!(operator.0.load(Relaxed) < 50);
+}
+
+#[test]
+fn evictions_free_the_tables_of_a_keyspace_that_nobody_writes() {
+    let db = limited(1 << 20, Eviction::LeastRecentlyUsed);
+    // Without a log, because a memtable that keeps old segments of the log is flushed for that reason.
+    let idle = db.create_keyspace("idle", KeyspaceOptions::new().log(false)).unwrap();
+    (0..100).for_each(|i| idle.put(key(i), noise(i, 8000)).unwrap());
+    idle.flush().unwrap();
+    (0..600).for_each(|i| db.put(key(i), noise(i, 8000)).unwrap());
+    let bytes: u64 = idle.view().unwrap().tables().iter().map(|table| table.bytes).sum();
+    assert!(bytes < 700_000, "{bytes} bytes");
+}
+
+#[test]
+fn a_write_that_must_not_wait_does_not_run_ahead_of_compactions() {
+    let ((flushed, has_flushed), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
+    let may_go_on = Mutex::new(may_go_on);
+    // Holds the only background thread between its second flush and the compaction.
+    let listener = move |event: &Event| {
+        if matches!(event, Event::FlushEnd { .. }) && flushed.send(()).is_ok() {
+            let _ = may_go_on.lock().unwrap().recv();
+        }
+    };
+    let strategy = CompactionStrategy::Leveled { l0_trigger: 1, ratio: 10, table_bytes: 64 << 10 };
+    let builder = Db::builder().memory_budget(1 << 20).background_threads(1).listener(Arc::new(listener));
+    let builder = builder.keyspace_defaults(KeyspaceOptions::new().compaction(strategy));
+    let db = builder.in_memory_limited(200_000, Eviction::LeastRecentlyUsed).unwrap();
+    go_on.send(()).unwrap();
+    for i in 0..2 {
+        // This fills the memtable.
+        db.put(key(i), noise(i, 160_000)).unwrap();
+        has_flushed.recv().unwrap();
+    }
+    let hurried = db.put_with("k", "", WriteOptions::default().no_stall(true));
+    drop(go_on);
+    assert!(matches!(hurried, Err(Error::Busy { .. })), "{hurried:?}");
+    db.put("k", "").unwrap();
+}
+
+#[test]
+fn a_store_with_a_limit_refuses_a_fold() {
+    struct UndoesEvictions;
+    impl Fold for UndoesEvictions {
+        fn name(&self) -> &str {
+            "undoes-evictions"
+        }
+
+        fn fold(&self, shadow: &Shadow<'_>) -> Folded {
+            shadow.older.map_or(Folded::Newer, |older| Folded::Value(older.to_vec()))
+        }
+    }
+    let options = KeyspaceOptions::new().fold(Arc::new(UndoesEvictions));
+    let created = limited(1000, Eviction::None).create_keyspace("k", options.clone()).err();
+    let opened = Db::builder().keyspace_defaults(options).in_memory_limited(1000, Eviction::None).err();
+    for error in [created, opened] {
+        assert!(matches!(error, Some(Error::Invalid { option: "fold", .. })), "{error:?}");
+    }
 }
 
 /// With `ESKER_LIMIT_MIB` and `ESKER_VALUE_BYTES`, run this test alone to measure other sizes.

@@ -129,6 +129,14 @@ impl Core {
         })
     }
 
+    /// Whether a keyspace needs a compaction. It does until that compaction is done.
+    pub(super) fn is_compaction_due(&self) -> bool {
+        self.all_keyspaces().iter().any(|keyspace| {
+            self.with_pick_context(keyspace, |context| compaction::pick(&keyspace.version(), context))
+                .is_some()
+        })
+    }
+
     /// Replaces a damaged table that the program gave up with `give_up_unreadable`. If there is none, runs the most urgent
     /// compaction. If that is small, also runs the next ones, because it would take longer to search all keyspaces again for
     /// the most urgent one. Returns whether there was any work.

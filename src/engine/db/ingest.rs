@@ -29,6 +29,8 @@ pub struct IngestWriter<'a> {
     entries: u64,
     /// What the entries count against the limit of a store in memory.
     charged: u64,
+    /// For such a store, each key and what it counts.
+    keys: Vec<(Box<[u8]>, u64)>,
     /// The error of the first write that failed. The tables may lack entries since then.
     failed: Option<Error>,
 }
@@ -62,9 +64,10 @@ impl IngestWriter<'_> {
             return Err(error.clone());
         }
         if let Some(limit) = self.core.limit.get() {
-            let charged = self.charged + super::in_memory::charge(key, value.len());
-            limit.check_fits(charged)?;
-            self.charged = charged;
+            let bytes = super::in_memory::charge(key, value.len());
+            limit.check_fits(self.charged + bytes)?;
+            self.charged += bytes;
+            self.keys.push((key.into(), bytes));
         }
         if let Err(error) = self.outputs.entry(key, Trailer::new(0, Kind::Put), value) {
             self.failed = Some(error.clone());
@@ -112,10 +115,17 @@ pub(super) fn ingest(
     let splitter = Splitter::new(Vec::new(), table_bytes, u64::MAX);
     let mut outputs = Outputs::new(&context, 0, None, splitter, Fragments::default())?;
     outputs.mark_ingested();
-    let mut writer =
-        IngestWriter { core, outputs, last_key: Vec::new(), entries: 0, charged: 0, failed: None };
+    let mut writer = IngestWriter {
+        core,
+        outputs,
+        last_key: Vec::new(),
+        entries: 0,
+        charged: 0,
+        keys: Vec::new(),
+        failed: None,
+    };
     fill(&mut writer)?;
-    let IngestWriter { outputs, entries, charged, failed, .. } = writer;
+    let IngestWriter { outputs, entries, keys, failed, .. } = writer;
     // `fill` may have ignored this error.
     failed.map_or(Ok(()), Err)?;
     let finish = || {
@@ -130,7 +140,7 @@ pub(super) fn ingest(
     };
     match core.limit.get() {
         None => finish(),
-        Some(limit) => limit.ingest(core, keyspace, charged, finish),
+        Some(limit) => limit.ingest(core, keyspace, &keys, finish),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::changes::Marked;
 use super::core::Core;
+use super::in_memory::Limit;
 use super::{Db, Keyspace, recorded};
 use crate::error::{Error, Result};
 use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, VersionEdit};
@@ -68,7 +69,10 @@ impl Db {
         check_name(name)?;
         options.check()?;
         recorded::check_formats(&core.formats, &options)?;
-        let options = if let Some(limit) = core.limit.get() { limit.fit(options) } else { options };
+        let options = match core.limit.get() {
+            Some(limit) => Limit::check(&options).map(|()| limit.fit(options))?,
+            None => options,
+        };
         let _ddl = std_lock(&core.locks.ddl);
         core.store.health.check_writable()?;
         if core.keyspace(name).is_ok() {

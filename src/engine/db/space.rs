@@ -125,7 +125,7 @@ pub(super) fn is_fifo(keyspace: &KeyspaceState) -> bool {
 }
 
 /// Whether a keyspace's memtable deletes so much of its tables that it should be flushed for this reason alone.
-fn deletes_much(keyspace: &KeyspaceState, is_quiet: bool) -> bool {
+pub(super) fn deletes_much(keyspace: &KeyspaceState, is_quiet: bool) -> bool {
     let memtable = keyspace.memtable();
     let (deletes, ranges) = (memtable.deletes(), memtable.range_delete_count());
     if deletes + ranges == 0 {

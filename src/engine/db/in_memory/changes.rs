@@ -1,6 +1,6 @@
-//! [`Changes`]: what each key of a write will hold afterwards, and how that gets into the ledger.
+//! [`Changes`]: what each key of a write will hold afterwards, for the ledger.
 
-use super::ledger::{KeyId, Ledger, Size, charge};
+use super::ledger::{KeyId, Ledger, Pair, Size, charge};
 use crate::db::core::Core;
 use crate::error::Result;
 use crate::expiry;
@@ -14,16 +14,20 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::{Arc, Mutex};
 
+/// A value up to this size is read after each operand, to learn its size.
+const ALWAYS_READ: u64 = 64 << 10;
+
 /// The keys that a write changes. `None` means that the key is deleted.
 #[derive(Debug, Default)]
 pub(super) struct Changes<'a>(BTreeMap<KeyId, Option<Written<'a>>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Written<'a> {
-    /// The last operation on the key, and its position in the write.
-    op: Op<'a>,
+    pair: Pair<'a>,
+    /// The position of the last operation on the key in the write.
     position: usize,
-    size: Size,
+    /// Whether the size must be read after the write. Only an operator knows the size of its result.
+    must_read: bool,
 }
 
 impl<'a> Changes<'a> {
@@ -39,35 +43,50 @@ impl<'a> Changes<'a> {
             let id = ledger.id(op.keyspace, op.key);
             let (value, expires_at) = expiry::split(Trailer::new(0, op.kind), op.value);
             let mut size = Size { bytes: charge(op.key, value.len()), expires_at };
+            let mut must_read = op.kind == Kind::Merge;
             if op.kind == Kind::Merge {
-                let before =
-                    changes.0.get(&id).map_or_else(|| ledger.size(id), |one| one.map(|one| one.size));
-                size.bytes = before.map_or(size.bytes, |before| before.bytes + value.len() as u64);
+                let earlier = changes.0.get(&id).copied();
+                if let Some(before) = earlier.map_or_else(|| ledger.size(id), |one| Some(one?.pair.size)) {
+                    size.bytes = before.bytes + value.len() as u64;
+                    must_read = is_worth_reading(before.bytes, size.bytes)
+                        || earlier.flatten().is_some_and(|one| one.must_read);
+                }
             }
-            changes.0.insert(id, (op.kind != Kind::Delete).then_some(Written { op, position, size }));
+            let pair = Pair { id, keyspace: op.keyspace, key: op.key, size };
+            changes.0.insert(id, (op.kind != Kind::Delete).then_some(Written { pair, position, must_read }));
         }
         changes
+    }
+
+    /// The changes of an ingest: its keys, each with what it counts against the limit.
+    pub(super) fn ingested(
+        ledger: &Ledger,
+        keyspace: KeyspaceId,
+        keys: &'a [(Box<[u8]>, u64)],
+    ) -> Changes<'a> {
+        let written = keys.iter().enumerate().map(|(position, (key, bytes))| {
+            let size = Size { bytes: *bytes, expires_at: None };
+            let pair = Pair { id: ledger.id(keyspace, key), keyspace, key, size };
+            (pair.id, Some(Written { pair, position, must_read: false }))
+        });
+        Changes(written.collect())
     }
 
     fn delete_range(&mut self, core: &Core, ledger: &Mutex<Ledger>, range: &Op<'_>) {
         let covers =
             |keyspace, key: &[u8]| keyspace == range.keyspace && range.key <= key && key < range.value;
         for written in self.0.values_mut() {
-            written.take_if(|written| covers(written.op.keyspace, written.op.key));
+            written.take_if(|written| covers(written.pair.keyspace, written.pair.key));
         }
         let Some(keyspace) = keyspace_of(core, range.keyspace) else { return };
         let bounds = Bounds::new(Included(range.key), Excluded(range.value));
         let mut stored = Vec::new();
-        let note = |key: &[u8], _| stored.push(std_lock(ledger).id(range.keyspace, key));
+        let note = |key: &[u8]| stored.push(std_lock(ledger).id(range.keyspace, key));
         // A delete must work even if a value cannot be read. Searching the ledger takes longer.
         if scan(core, &keyspace, bounds, note).is_err() {
             stored = std_lock(ledger).ids_where(|entry| covers(entry.keyspace, &entry.key));
         }
         self.0.extend(stored.into_iter().map(|id| (id, None)));
-    }
-
-    pub(super) fn contains(&self, id: KeyId) -> bool {
-        self.0.contains_key(&id)
     }
 
     /// What the changed keys hold now.
@@ -77,28 +96,31 @@ impl<'a> Changes<'a> {
 
     /// What they will hold.
     pub(super) fn after(&self) -> impl Iterator<Item = Size> {
-        self.0.values().flatten().map(|written| written.size)
+        self.0.values().flatten().map(|written| written.pair.size)
     }
 
-    /// Enters the changes into the ledger. The write must be visible.
-    pub(super) fn record(&self, core: &Core, ledger: &Mutex<Ledger>) {
-        // The order of the write is the order of the uses.
-        let mut changes: Vec<_> = self.0.iter().collect();
-        changes.sort_unstable_by_key(|(_, written)| written.map(|written| written.position));
-        for (&id, written) in changes {
-            let Some(Written { op, size, .. }) = written else {
-                std_lock(ledger).remove(id);
-                continue;
-            };
-            // Only the operator knows the size of its result.
-            let merged = (op.kind == Kind::Merge).then(|| keyspace_of(core, op.keyspace)).flatten();
-            let size =
-                merged.and_then(|keyspace| stored_size(core, &keyspace, op.key).ok()?).unwrap_or(*size);
-            let mut ledger = std_lock(ledger);
-            ledger.set(id, op.keyspace, op.key, size);
-            ledger.touch(id);
-        }
+    pub(super) fn deleted(&self) -> impl Iterator<Item = KeyId> {
+        self.0.iter().filter(|(_, written)| written.is_none()).map(|(&id, _)| id)
     }
+
+    /// The keys that have a value now, in the order of the write. The write must be visible.
+    pub(super) fn written(&self, core: &Core) -> Vec<Pair<'a>> {
+        let mut written: Vec<&Written<'a>> = self.0.values().flatten().collect();
+        written.sort_unstable_by_key(|written| written.position);
+        let read = |pair: Pair<'_>| stored_size(core, &*keyspace_of(core, pair.keyspace)?, pair.key).ok()?;
+        let measure = |&Written { pair, must_read, .. }: &Written<'a>| Pair {
+            size: must_read.then(|| read(pair)).flatten().unwrap_or(pair.size),
+            ..pair
+        };
+        written.into_iter().map(measure).collect()
+    }
+}
+
+/// Whether to read a value that an operand seems to have grown from `before` to `after` bytes. A large one is read only after it
+/// has grown by a sixteenth at most. Otherwise appending to it would take quadratic time.
+fn is_worth_reading(before: u64, after: u64) -> bool {
+    let step = 1 << (before.ilog2() - 4);
+    before <= ALWAYS_READ || before / step != after / step
 }
 
 fn keyspace_of(core: &Core, id: KeyspaceId) -> Option<Arc<KeyspaceState>> {
@@ -112,19 +134,13 @@ pub(super) fn stored_size(core: &Core, keyspace: &KeyspaceState, key: &[u8]) -> 
     Ok(value.map(|value| Size { bytes: charge(key, value.bytes.len()), expires_at: value.expires_at }))
 }
 
-/// Reads what the keys of a range hold.
-pub(super) fn scan(
-    core: &Core,
-    keyspace: &KeyspaceState,
-    bounds: Bounds,
-    mut visit: impl FnMut(&[u8], Size),
-) -> Result<()> {
+/// Visits the keys of a range.
+fn scan(core: &Core, keyspace: &KeyspaceState, bounds: Bounds, mut visit: impl FnMut(&[u8])) -> Result<()> {
     let (state, options) = (keyspace.read_state(), ReadOptions::new().fill_cache(false));
     let mut cursor = Cursor::new(state, core.committer.visible(), bounds, &options, None);
     let mut more = cursor.seek_first()?;
     while more {
-        let expires_at = cursor.expires_at().map(|time| expiry::Expiry::At(time).millis(|| 0));
-        visit(cursor.key(), Size { bytes: charge(cursor.key(), cursor.value().len()), expires_at });
+        visit(cursor.key());
         more = cursor.next()?;
     }
     Ok(())

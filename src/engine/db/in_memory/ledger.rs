@@ -32,6 +32,15 @@ pub(super) struct Size {
     pub(super) expires_at: Option<u64>,
 }
 
+/// A key and what it holds after a write.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pair<'a> {
+    pub(super) id: KeyId,
+    pub(super) keyspace: KeyspaceId,
+    pub(super) key: &'a [u8],
+    pub(super) size: Size,
+}
+
 /// A key that has a value.
 #[derive(Debug)]
 pub(super) struct Entry {
@@ -64,6 +73,8 @@ pub(super) struct Ledger {
     /// Counts the uses of all keys.
     clock: u64,
     dice: u64,
+    /// The time of the last [`expire`](Ledger::expire).
+    now_millis: u64,
     /// The bytes of all keys.
     pub(super) bytes: u64,
     /// The bytes of the keys that expire.
@@ -81,8 +92,18 @@ impl Ledger {
         &self.entries
     }
 
+    /// About the memory that the ledger takes.
+    pub(super) fn overhead(&self) -> u64 {
+        self.entries.len() as u64 * OVERHEAD
+    }
+
     pub(super) fn size(&self, id: KeyId) -> Option<Size> {
         self.places.get(&id).map(|&place| self.entries[place].size)
+    }
+
+    /// Whether a pair counts against the limit. It may have expired before it is written.
+    pub(super) fn counts(&self, size: Size) -> bool {
+        size.expires_at.is_none_or(|at| at > self.now_millis)
     }
 
     /// Counts a use of a key, if it has a value.
@@ -94,13 +115,18 @@ impl Ledger {
         (entry.uses, entry.used_at) = (entry.uses(self.clock, keys).saturating_add(1), self.clock);
     }
 
-    /// Records what a key holds. A key that is known keeps its uses.
-    pub(super) fn set(&mut self, id: KeyId, keyspace: KeyspaceId, key: &[u8], size: Size) {
-        let entry = match self.remove(id) {
+    /// Records what a key holds. This is no use of the key.
+    pub(super) fn set(&mut self, pair: &Pair<'_>) {
+        let entry = self.take_resized(pair);
+        self.insert(entry);
+    }
+
+    /// Removes a key, and returns its entry with the new size. A key that was known keeps its uses.
+    fn take_resized(&mut self, &Pair { id, keyspace, key, size }: &Pair<'_>) -> Entry {
+        match self.remove(id) {
             Some(known) => Entry { size, ..known },
             None => Entry { id, keyspace, key: key.into(), size, used_at: self.clock, uses: 0 },
-        };
-        self.insert(entry);
+        }
     }
 
     /// Adds a key that is not known.
@@ -135,35 +161,44 @@ impl Ledger {
 
     /// Forgets the keys that have expired. The engine hides and removes them by itself.
     pub(super) fn expire(&mut self, now_millis: u64) {
+        self.now_millis = now_millis;
         while let Some(&(_, id)) = self.by_expiry.first().filter(|(at, _)| *at <= now_millis) {
             self.remove(id);
             self.expired += 1;
         }
     }
 
-    /// Removes and returns the next key to evict. `None` if the policy allows none that is not spared.
-    pub(super) fn take_victim(&mut self, by: Eviction, is_spared: impl Fn(KeyId) -> bool) -> Option<Entry> {
+    /// Enters a write: `written` are its keys in the order of their use, and what they hold. Removes and returns other keys until all
+    /// fit into `max_bytes`, as far as the policy allows.
+    pub(super) fn enter(&mut self, written: &[Pair<'_>], by: Eviction, max_bytes: u64) -> Vec<Entry> {
+        // The written keys are outside the ledger while the victims are chosen, so that none of them is.
+        let entries: Vec<Entry> = written.iter().map(|pair| self.take_resized(pair)).collect();
+        let counted = written.iter().filter(|pair| self.counts(pair.size));
+        let room = max_bytes.saturating_sub(counted.map(|pair| pair.size.bytes).sum());
+        let victims = std::iter::from_fn(|| (self.bytes > room).then(|| self.take_victim(by))?).collect();
+        entries.into_iter().for_each(|entry| self.insert(entry));
+        written.iter().for_each(|pair| self.touch(pair.id));
+        victims
+    }
+
+    /// Removes and returns the next key to evict. `None` if the policy allows none.
+    fn take_victim(&mut self, by: Eviction) -> Option<Entry> {
         let (clock, keys) = (self.clock, self.entries.len());
         let id = match by {
             Eviction::None => None,
-            Eviction::ByExpiry => self.by_expiry.iter().map(|&(_, id)| id).find(|&id| !is_spared(id)),
-            Eviction::LeastRecentlyUsed => self.lowest_sample(is_spared, |entry| (0, entry.used_at)),
+            Eviction::ByExpiry => self.by_expiry.first().map(|&(_, id)| id),
+            Eviction::LeastRecentlyUsed => self.lowest_sample(|entry| (0, entry.used_at)),
             Eviction::LeastFrequentlyUsed => {
-                self.lowest_sample(is_spared, |entry| (entry.uses(clock, keys), entry.used_at))
+                self.lowest_sample(|entry| (entry.uses(clock, keys), entry.used_at))
             }
         };
         self.remove(id?)
     }
 
-    fn lowest_sample(
-        &mut self,
-        is_spared: impl Fn(KeyId) -> bool,
-        rank: impl Fn(&Entry) -> (u8, u64),
-    ) -> Option<KeyId> {
+    fn lowest_sample(&mut self, rank: impl Fn(&Entry) -> (u8, u64)) -> Option<KeyId> {
         let places = [(); SAMPLES].map(|()| self.roll() % self.entries.len().max(1));
         let samples = places.iter().filter_map(|&place| self.entries.get(place));
-        let lowest = samples.filter(|entry| !is_spared(entry.id)).min_by_key(|entry| rank(entry));
-        lowest.or_else(|| self.entries.iter().find(|entry| !is_spared(entry.id))).map(|entry| entry.id)
+        samples.min_by_key(|entry| rank(entry)).map(|entry| entry.id)
     }
 
     /// A random number (SplitMix64).

@@ -10,15 +10,14 @@
 //! So nobody writes a key between its choice and its eviction, and a write that fails evicts nothing. The turn comes before all
 //! other locks. Readers take only the lock of the ledger, which nobody holds while reading or writing the store.
 
-use super::changes::{Changes, scan, stored_size};
-use super::ledger::{KeyId, Ledger, Size};
+use super::changes::{Changes, stored_size};
+use super::ledger::{Entry, KeyId, Ledger, Pair, Size};
 use super::{Eviction, MemoryUsage};
 use crate::db::core::Core;
-use crate::db::space::is_fifo;
+use crate::db::space::{deletes_much, is_fifo};
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
-use crate::read::Bounds;
 use crate::sync::{std_lock, std_try_lock};
 use crate::write::batch::{Op, Ops};
 use crate::write::committer::{Committed, Until};
@@ -67,6 +66,13 @@ impl Limit {
         options.compaction(CompactionStrategy::Leveled { l0_trigger: 2, ratio: 10, table_bytes })
     }
 
+    /// Refuses a fold, because it may change a value or undo an eviction without the ledger.
+    pub(crate) fn check(options: &KeyspaceOptions) -> Result<()> {
+        let what =
+            "a store with a size limit cannot count what a fold keeps; use a merge operator, or no limit";
+        if options.fold.is_some() { Err(Error::invalid("fold", what)) } else { Ok(()) }
+    }
+
     pub(super) fn usage(&self, core: &Core) -> MemoryUsage {
         let ledger = self.current_ledger(core);
         let Ledger { bytes, evicted, expired, .. } = *ledger;
@@ -105,11 +111,10 @@ impl Limit {
         core.store.health.check_writable()?;
         let mut turn = self.take_turn(core, options.no_stall)?;
         let changes = Changes::of(core, &self.ledger, ops);
-        self.admit(core, &mut turn, &changes, 0)?;
+        self.admit(core, &mut turn, &changes)?;
         let committed =
             core.committer.write(keyspace, ops, reads, options, Until::Visible, &|| core.step())?;
-        changes.record(core, &self.ledger);
-        self.evict(core, options.no_stall, |id| changes.contains(id));
+        self.record(core, &changes, options.no_stall);
         // Callbacks of other commits may run from here on, and may write.
         drop(turn);
         if until == Until::Durable {
@@ -118,24 +123,19 @@ impl Limit {
         Ok(committed)
     }
 
-    /// Runs `add`, which adds pairs of this many bytes to the keyspace, within the limit.
+    /// Runs `add`, which adds these keys to the keyspace, within the limit. Each key comes with what it counts against the limit.
     pub(crate) fn ingest<T>(
         &self,
         core: &Core,
         keyspace: &KeyspaceState,
-        bytes: u64,
+        keys: &[(Box<[u8]>, u64)],
         add: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         let mut turn = self.take_turn(core, false)?;
-        self.admit(core, &mut turn, &Changes::default(), bytes)?;
+        let changes = Changes::ingested(&std_lock(&self.ledger), keyspace.id, keys);
+        self.admit(core, &mut turn, &changes)?;
         let added = add()?;
-        // The pairs are added, so this must not fail any more. Only operands that cannot be applied end the scan early.
-        let _ = scan(core, keyspace, Bounds::all(), |key, size| {
-            let mut ledger = std_lock(&self.ledger);
-            let id = ledger.id(keyspace.id, key);
-            ledger.set(id, keyspace.id, key, size);
-        });
-        self.evict(core, false, |_| false);
+        self.record(core, &changes, false);
         Ok(added)
     }
 
@@ -172,41 +172,47 @@ impl Limit {
         Ok(turn)
     }
 
-    /// Compacts until the tables take half of the limit, or no compaction is due. The backpressure of the engine is made for disks,
-    /// and lets compactions fall behind by gigabytes.
+    /// Compacts until tables and ledger exceed the limit by a quarter at most, or no compaction is due. The backpressure of the engine
+    /// is made for disks, and lets compactions fall behind by gigabytes. Without the quarter, the writers of a full store would wait
+    /// for every compaction, and each would free little.
     fn catch_up(&self, core: &Core, no_stall: bool) -> Result<()> {
         let keyspaces = core.all_keyspaces();
-        while keyspaces.iter().map(|keyspace| keyspace.version().bytes()).sum::<u64>() > self.max_bytes / 2 {
+        let ledger_bytes = std_lock(&self.ledger).overhead();
+        let most = self.max_bytes.saturating_add(self.max_bytes / 4).saturating_sub(ledger_bytes);
+        let are_large = || keyspaces.iter().map(|keyspace| keyspace.version().bytes()).sum::<u64>() > most;
+        if are_large() {
+            // Evictions are small, so they hardly fill a memtable. But the evicted values stay until it is flushed.
+            let deleting = keyspaces.iter().filter(|keyspace| deletes_much(keyspace, true));
+            deleting.for_each(|keyspace| core.committer.seal(keyspace.id));
+        }
+        // A store that is closing finishes no compaction.
+        while are_large() && !core.committer.workers.are_stopped() && core.is_compaction_due() {
             if no_stall {
-                let is_compacting = keyspaces.iter().any(|one| std_try_lock(&one.compacting).is_none());
-                return if is_compacting {
-                    Err(Error::Busy { what: "a compaction must free memory first" })
-                } else {
-                    Ok(())
-                };
+                core.committer.workers.wake();
+                return Err(Error::Busy { what: "a compaction must free memory first" });
             }
             // Waits for the compactions that are running.
             keyspaces.iter().for_each(|keyspace| drop(std_lock(&keyspace.compacting)));
-            if !core.compact_once()? {
-                break;
-            }
+            core.store.health.check_writable()?;
+            // This does nothing if a background thread was faster. The compaction is then still due.
+            core.compact_once()?;
         }
         Ok(())
     }
 
-    /// Fails unless evictions can make room for the changes and for `more` bytes.
-    fn admit(&self, core: &Core, turn: &mut Turn, changes: &Changes<'_>, more: u64) -> Result<()> {
-        self.check_room(core, changes, more).or_else(|_| {
+    /// Fails unless evictions can make room for the changes.
+    fn admit(&self, core: &Core, turn: &mut Turn, changes: &Changes<'_>) -> Result<()> {
+        self.check_room(core, changes).or_else(|_| {
             self.forget_vanished(core, turn);
-            self.check_room(core, changes, more)
+            self.check_room(core, changes)
         })
     }
 
-    fn check_room(&self, core: &Core, changes: &Changes<'_>, more: u64) -> Result<()> {
+    fn check_room(&self, core: &Core, changes: &Changes<'_>) -> Result<()> {
         let ledger = self.current_ledger(core);
         let bytes = |size: Size| size.bytes;
         let before: u64 = changes.before(&ledger).map(bytes).sum();
-        let after = changes.after().map(bytes).sum::<u64>() + more;
+        let after: u64 = changes.after().filter(|&size| ledger.counts(size)).map(bytes).sum();
         let staying = match self.eviction {
             _ if after <= before => return Ok(()),
             Eviction::None => ledger.bytes - before,
@@ -236,7 +242,9 @@ impl Limit {
             };
             for (id, key) in keys {
                 match stored_size(core, &keyspace, &key) {
-                    Ok(Some(size)) => std_lock(&self.ledger).set(id, keyspace.id, &key, size),
+                    Ok(Some(size)) => {
+                        std_lock(&self.ledger).set(&Pair { id, keyspace: keyspace.id, key: &key, size })
+                    }
                     Ok(None) => drop(std_lock(&self.ledger).remove(id)),
                     Err(_) => {}
                 }
@@ -244,33 +252,37 @@ impl Limit {
         }
     }
 
-    /// Deletes keys until the store is within its limit. If the store takes no deletes now, the next write continues.
-    fn evict(&self, core: &Core, no_stall: bool, is_spared: impl Fn(KeyId) -> bool) {
-        loop {
-            let (mut batch, mut victims) = (WriteBatch::new(), Vec::new());
+    /// Enters a visible write into the ledger, and deletes other keys until the store is within its limit. If the store takes no
+    /// deletes now, the next write continues.
+    fn record(&self, core: &Core, changes: &Changes<'_>, no_stall: bool) {
+        let written = changes.written(core);
+        let mut victims = {
             let mut ledger = self.current_ledger(core);
-            while ledger.bytes > self.max_bytes
-                && batch.byte_len() < BATCH_BYTES
-                && let Some(victim) = ledger.take_victim(self.eviction, &is_spared)
-            {
-                let delete =
-                    Op { kind: Kind::Delete, keyspace: victim.keyspace, key: &victim.key, value: &[] };
-                batch.add_in(core.id, delete);
-                victims.push(victim);
-            }
-            drop(ledger);
-            if victims.is_empty() {
-                return;
-            }
-            let options = WriteOptions::default().no_stall(no_stall);
-            let deleted = batch.checked(core.id).and_then(|ops| {
-                core.committer.write(None, &ops, None, options, Until::Visible, &|| core.step())
-            });
+            changes.deleted().for_each(|id| drop(ledger.remove(id)));
+            ledger.enter(&written, self.eviction, self.max_bytes)
+        };
+        while !victims.is_empty() {
+            let deleted = delete_last(core, &victims, no_stall);
             let mut ledger = std_lock(&self.ledger);
-            if deleted.is_err() {
+            let Ok(count) = deleted else {
                 return victims.into_iter().for_each(|victim| ledger.insert(victim));
-            }
-            ledger.evicted += victims.len() as u64;
+            };
+            ledger.evicted += count as u64;
+            victims.truncate(victims.len() - count);
         }
     }
+}
+
+/// Deletes the last victims, as many as one batch takes. Returns their number.
+fn delete_last(core: &Core, victims: &[Entry], no_stall: bool) -> Result<usize> {
+    let (mut batch, mut victims) = (WriteBatch::new(), victims.iter());
+    while batch.byte_len() < BATCH_BYTES
+        && let Some(victim) = victims.next_back()
+    {
+        let delete = Op { kind: Kind::Delete, keyspace: victim.keyspace, key: &victim.key, value: &[] };
+        batch.add_in(core.id, delete);
+    }
+    let options = WriteOptions::default().no_stall(no_stall);
+    core.committer.write(None, &batch.checked(core.id)?, None, options, Until::Visible, &|| core.step())?;
+    Ok(batch.len())
 }

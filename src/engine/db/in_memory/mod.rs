@@ -109,16 +109,21 @@ impl Builder {
     ///
     /// A write that exceeds the limit evicts other keys before it returns. If that cannot make enough room, it fails with
     /// [`Error::Full`] and changes nothing. Deletes, and other writes that need no more room, always work. An operand counts as if
-    /// it were appended until it is written, and an ingested pair as if its key were new.
+    /// it were appended, until the store reads the result: at once up to 64 KiB, and otherwise when the value seems to have grown by
+    /// up to a sixteenth. If a write with [`no_stall`](WriteOptions::no_stall) would have to wait for its evictions, it leaves them
+    /// to the next write.
     ///
     /// An eviction is an ordinary delete. Snapshots still see the key, and a transaction that has read it conflicts.
     ///
-    /// The process needs up to about twice the limit, because old values stay until a compaction. What snapshots, ranges and
-    /// [`Slice`](crate::Slice)s keep alive comes on top. The [memory budget](Builder::memory_budget) is lowered to an eighth of the
-    /// limit, or to 4 MiB if that is more. Writers take turns, and lookups share one lock.
+    /// The process needs up to about 2.5 times the limit, because old values stay until a compaction. On top comes what snapshots,
+    /// ranges, subscriptions and [`Slice`](crate::Slice)s keep alive, and several copies of a value that takes much of the limit. A
+    /// keyspace with [`Fifo`](crate::CompactionStrategy::Fifo) keeps old values up to its own limit. The
+    /// [memory budget](Builder::memory_budget) is lowered to an eighth of the limit, or to 4 MiB if that is more. Writers take turns,
+    /// and lookups share one lock.
     ///
     /// # Errors
-    /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0.
+    /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0. No keyspace of such a store can have a
+    /// [fold](crate::Fold).
     ///
     /// ```
     /// use esker::{Db, Eviction};
@@ -144,6 +149,7 @@ impl Builder {
             *options = limit.fit(options.clone());
         }
         let db = self.in_memory()?;
+        Limit::check(db.options())?;
         db.core().limit.get_or_init(|| Box::new(limit));
         Ok(db)
     }
