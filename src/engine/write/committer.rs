@@ -197,7 +197,7 @@ impl Committer {
             self.store.health.check_writable()?;
             if let Some(reads) = reads.as_deref_mut() {
                 if reads.since + 1 < state.next_seqno {
-                    state = self.check_reads(state, reads)?;
+                    state = self.check_reads(state, reads, options.no_stall)?;
                     continue;
                 }
                 reads.check_alive(&*self.store.env)?;

@@ -218,18 +218,20 @@ impl Committer {
     /// exist when this returns. Writers must not be paused.
     ///
     /// # Errors
-    /// `Conflict`, once the conflicting write is visible: a new transaction then reads it. Errors of reading tables.
+    /// `Conflict`, once the conflicting write is visible: a new transaction then reads it. `Busy` if `no_stall` is set and
+    /// writers were paused meanwhile. Errors of reading tables.
     #[cold]
     pub(super) fn check_reads<'a>(
         &'a self,
         mut state: MutexGuard<'a, CommitState>,
         reads: &mut ReadSet,
+        no_stall: bool,
     ) -> Result<MutexGuard<'a, CommitState>> {
         let unsorted: usize = reads.keyspaces.iter().map(|reads| reads.unsorted().len()).sum();
         if (state.next_seqno - reads.since).saturating_mul(unsorted as u64) > MOST_COMPARISONS {
             drop(state);
             reads.keyspaces.iter_mut().for_each(KeyspaceReads::sort);
-            state = self.wait_unpaused(lock(&self.state), false)?;
+            state = self.wait_unpaused(lock(&self.state), no_stall)?;
         }
         let last = state.next_seqno - 1;
         let recent = state.recent.get_or_insert_with(|| Box::new(RecentWrites::new(last)));
@@ -265,7 +267,7 @@ impl Committer {
     pub(crate) fn advance_reads(&self, reads: &mut ReadSet, seqno: SeqNo) -> Result<()> {
         if reads.since < seqno && !reads.is_empty() {
             let state = self.wait_unpaused(lock(&self.state), false)?;
-            drop(self.check_reads(state, reads)?);
+            drop(self.check_reads(state, reads, false)?);
         }
         (reads.since, reads.rounds) = (seqno, 0);
         Ok(())
