@@ -100,7 +100,7 @@ mod tests {
         assert!(!known.on_store_outcome(Ticket(4), &outcome) && !known.is_ready());
         assert!(known.on_store_outcome(Ticket(3), &outcome) && known.is_ready());
         for CopiedLeaves { leaves, digest } in known.leaves {
-            assert_eq!(digest, leaves.map(u64::from).sum());
+            assert_eq!(digest, leaves.map(u64::from).sum::<u64>());
         }
     }
 }
