@@ -23,7 +23,7 @@ fn segments(env: &SimEnv) -> Vec<(String, Vec<u8>)> {
 
 /// The first release knows no incompatible feature of a log.
 fn is_marked(segment: &[u8]) -> bool {
-    segment[16..20] == [1, 0, 0, 0]
+    segment[16..20] == [2, 0, 0, 0]
 }
 
 fn newest_is_marked(env: &SimEnv) -> bool {

@@ -48,7 +48,7 @@ const KEPT_CHANGES: u32 = 2;
 
 /// An incompatible feature of the write-ahead log: the store may hold operands or entries with an expiry. An Esker version that
 /// does not know them would take their records for damage, and its repair would drop them.
-const OPERANDS_OR_EXPIRIES: u32 = 1;
+const OPERANDS_OR_EXPIRIES: u32 = 2;
 
 /// The features of a segment of the write-ahead log. A *marked* segment has [`OPERANDS_OR_EXPIRIES`].
 pub(crate) fn segment_features(keeps_changes: bool, is_marked: bool) -> Features {
