@@ -258,6 +258,11 @@ impl ClusterView {
         self.leaving.map(Reshaping::Leaves).or(resizes).filter(|_| self.is_copying)
     }
 
+    /// Whether this member leaves, and the others copy its data.
+    pub(crate) fn is_copied_from(&self, node: NodeId) -> bool {
+        self.copied_change() == Some(Reshaping::Leaves(node))
+    }
+
     /// The leaves that this node and another one both store, as ranges in ascending order.
     pub(crate) fn shared_leaves(&self, keyspace: KeyspaceId, other: NodeId) -> &[Range<u32>] {
         let copies = self.keyspace(keyspace).map(|keyspace| self.copies(keyspace));

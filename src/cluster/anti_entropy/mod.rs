@@ -145,6 +145,8 @@ pub(crate) struct AntiEntropy {
     /// When the next [`StoreOperation::RemoveEnded`] is due, if the last one left something to do.
     next_removal: Option<Duration>,
     recount: Option<Recount>,
+    /// The number of the last round that began early, after a recount.
+    repetition: u64,
     /// Replicas for which hints did not fit. They are compared first.
     overflowed: BTreeSet<NodeId>,
     /// Whether [`StoreOperation::ForgetOverflows`] was requested since the node started. Until then the store may still
@@ -450,6 +452,11 @@ impl AntiEntropy {
         recount.next_at = now + (now - recount.asked_at) * (RECOUNT_SHARE - 1);
         if !matches!(outcome, StoreOutcome::Recounted { complete: false }) {
             self.recount = None;
+            // The last round lacked these digests. It is repeated at once, before a newly settled period can invalidate them
+            // again. A repetition is not repeated.
+            if !self.in_round && self.counters.rounds != self.repetition {
+                (self.next_round, self.repetition) = (now, self.counters.rounds + 1);
+            }
         }
     }
 }

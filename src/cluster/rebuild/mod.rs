@@ -35,7 +35,6 @@ use crate::event::Ticket;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::state::Reshaping;
 use crate::store::{
     COPIED_RECORDS, Copy, KeyspaceId, KeyspaceLeaves, LEAVES, Page, Record, StoreFailure, StoreOperation,
     StoreOutcome, first_key,
@@ -247,7 +246,7 @@ impl Rebuild {
                 source.next_try = now + ANSWER_TIMEOUT;
                 source.requested = (now, served);
                 // All other members copy from one that leaves.
-                let is_leaver = self.is_of_gained && view.copied_change() == Some(Reshaping::Leaves(node));
+                let is_leaver = self.is_of_gained && view.is_copied_from(node);
                 let copies = if is_leaver { view.members.len() - 1 } else { unread };
                 source.pause = copy_pause.saturating_mul(if is_urgent { 1 } else { copies as u32 });
             }
