@@ -245,9 +245,9 @@ impl ClusterView {
 
     /// Forgets what held before the last move.
     pub(crate) fn forget_former(&mut self) {
-        self.former_ring = None;
-        if self.former_replicas.take().is_some() {
-            // These numbers of copies are part of the keys of `shared_leaves`.
+        let had_former = self.former_ring.take().is_some();
+        if self.former_replicas.take().is_some() || had_former {
+            // `shared_leaves` may include the former ring, and the former numbers of copies are part of its keys.
             self.update_shared_leaves();
         }
     }

@@ -32,7 +32,10 @@ impl World {
             let runs = |id: &MachineId| self.known_at(*id).is_some_and(|(known, _)| known == node);
             (0..self.plan.machines.len()).find(runs).is_some_and(|id| self.machines[id].is_ready())
         };
-        let may = state.is_member(member) && state.lost().is_none() && state.voters().all(is_whole);
+        // The others must be a majority, also after the departures that are under way.
+        let has_majority = self.plan.machines.len() >= 3 + self.departures();
+        let may =
+            has_majority && state.is_member(member) && state.lost().is_none() && state.voters().all(is_whole);
         if !may || self.outage.is_some() {
             return;
         }

@@ -26,7 +26,7 @@ pub(super) struct Bench {
     effects: Vec<Effect>,
     pub(super) local: VecDeque<Message>,
     last_number: u64,
-    now: Duration,
+    pub(super) now: Duration,
 }
 
 impl Bench {

@@ -144,7 +144,7 @@ impl Formation {
     }
 
     /// Whether the new address of this node can be recorded. Only then may it lead while the cluster has another address for it.
-    pub(super) fn is_moving(&self, me: NodeId) -> bool {
+    pub(crate) fn is_moving(&self, me: NodeId) -> bool {
         self.moved.iter().any(|(node, _)| *node == me)
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// Records that a node without a cluster asked this one, which has none either.
+    /// Records a request to join. Neither the sender nor this node belongs to a cluster yet.
     pub(super) fn record_request(&mut self, address: &str, now: Duration) {
         if self.asked.len() < MAX_NODES || self.asked.contains_key(address) {
             self.asked.insert(address.to_owned(), now);

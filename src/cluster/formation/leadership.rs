@@ -80,6 +80,8 @@ pub(super) struct Leadership {
     try_at: Duration,
     /// Since when this node, or another member that is up, rejects the leader's states: it promised to follow another one.
     rejected_since: Option<Duration>,
+    /// The newest epoch in which this node is no member, and the voters that have sent its state.
+    removal: (u64, BTreeSet<NodeId>),
     /// Whether an operator accepts losses: a forgetful node then does not wait for members that are down.
     pub(super) accepts_loss: bool,
     /// If this node may have forgotten promises, the members that have told it theirs.
@@ -258,6 +260,26 @@ impl Formation {
         out.send(to, Message::ClaimAnswer { epoch, granted, promised, state });
     }
 
+    /// Records that a member has stored this state, if this node is no member in it.
+    pub(crate) fn on_state_of(&mut self, node: NodeId, state: &ClusterState, me: NodeId) {
+        let (epoch, holders) = &mut self.leadership.removal;
+        if state.is_member(me) || state.epoch < *epoch || state.voters().all(|voter| voter != node) {
+            return;
+        }
+        if std::mem::replace(epoch, state.epoch) < state.epoch {
+            holders.clear();
+        }
+        holders.insert(node);
+    }
+
+    /// Whether this node's promise lets it accept a state. No member follows the claim of a node that was removed. So such a node
+    /// also accepts a state without itself, once it knows that the state is committed.
+    pub(super) fn may_accept(&self, state: &ClusterState) -> bool {
+        let (epoch, holders) = &self.leadership.removal;
+        self.leadership.promise.epoch <= state.epoch
+            || *epoch == state.epoch && holders.len() >= majority(state.voters().count())
+    }
+
     /// Handles the answer to a claim, or to a question what a member has promised.
     pub(crate) fn on_claim_answer(
         &mut self,
@@ -330,6 +352,14 @@ impl Formation {
         } else if out.now.monotonic >= self.leadership.try_at {
             self.leadership.try_at = out.now.monotonic + RETRY_INTERVAL;
             ask(state, &missing, known, 0, out);
+            // Recording a new address may need this node's promise. So it cannot wait for that before it asks a member that has moved.
+            for (_, address) in self
+                .moved
+                .iter()
+                .filter(|(node, _)| missing.contains(node) && known.knows_claims.contains(node))
+            {
+                out.send(&Address::from(address.as_str()), Message::Claim { epoch: 0, state: None });
+            }
             // This node may have promised to follow a claim that failed, and then accepts no state of the current leader. If the others
             // promise the same, the leader begins a later term.
             let promised = self.leadership.promise.epoch;

@@ -454,8 +454,7 @@ impl Formation {
             return Some(first_state(self.seed, mine.id, mine, config));
         }
         if let StateChange::Adopt { state, .. } = change {
-            let promised = self.leadership.promise.epoch;
-            let is_newer = |mine: &ClusterState| mine.epoch < state.epoch && promised <= state.epoch;
+            let is_newer = |mine: &ClusterState| mine.epoch < state.epoch && self.may_accept(state);
             return self.state.as_ref().is_none_or(is_newer).then(|| (**state).clone());
         }
         let state = self.state.as_ref()?;

@@ -127,14 +127,14 @@ impl Plan {
         })
     }
 
-    /// Estimates how long the change takes, in seconds. The slowest node decides. For a new node, the number of
-    /// [bytes](BYTES_PER_SECOND) counts. For a node in use, the number of records counts.
+    /// Estimates how long the change takes, in seconds. The estimate assumes that clients use the cluster, and that
+    /// [`copy_pause`](crate::NodeConfig::copy_pause) has its default. The nodes take turns, so their [bytes](BYTES_PER_SECOND) and
+    /// records add up.
     pub fn seconds(&self) -> u64 {
-        let of_node = |node: &NodePlan| match node.node {
-            None => node.receives.bytes / BYTES_PER_SECOND as f64,
-            Some(_) => node.receives.records / RECORDS_PER_SECOND,
+        let of_node = |node: &NodePlan| {
+            (node.receives.bytes / BYTES_PER_SECOND as f64).max(node.receives.records / RECORDS_PER_SECOND)
         };
-        AGREEMENT_SECONDS + self.nodes.iter().map(of_node).fold(0.0, f64::max) as u64
+        AGREEMENT_SECONDS + self.nodes.iter().map(of_node).sum::<f64>() as u64
     }
 }
 
@@ -324,8 +324,11 @@ mod tests {
         let total = |part: fn(&NodePlan) -> f64| leave.nodes.iter().map(part).sum::<f64>();
         assert_eq!(total(|node| node.receives.records), total(|node| node.gains.records));
         assert!(total(|node| node.gains.records) > 0.0 && leave.sources == 1);
-        // Nodes in use copy more slowly than new ones.
-        assert!(leave.seconds() > plan(4, &join(), LARGE).seconds());
+        let records = total(|node| node.receives.records) / RECORDS_PER_SECOND;
+        assert!(
+            records >= 1.0 && leave.seconds() >= AGREEMENT_SECONDS + records as u64,
+            "the nodes take turns"
+        );
     }
 
     #[test]

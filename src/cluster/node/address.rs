@@ -55,6 +55,12 @@ impl Node {
         !is_member && protected!(self.config, Fencing)
     }
 
+    /// Whether this node may have replaced a node that still runs, and that some members do not fence yet. The two must not both
+    /// count toward quorums, so this one acknowledges no writes until all members know its address.
+    pub(super) fn may_have_twin(&self) -> bool {
+        !self.replica.ready && !self.was_agreed && self.view.joining != Some(self.view.me)
+    }
+
     /// Handles a join request of a member from another address than the recorded one. Returns false for all other join
     /// requests.
     pub(super) fn on_moved_member(&mut self, now: Moment, info: &MemberInfo) -> bool {

@@ -61,6 +61,7 @@ impl Node {
         }
         self.view.is_agreed = self.view.is_agreed || self.all_know_epoch();
         if self.view.is_agreed {
+            self.was_agreed |= !self.view.address_mismatch;
             self.view.forget_former();
             self.view.may_remove =
                 self.coordinator.has_ended(self.last_old_task) && self.handoff.waiting().next().is_none();

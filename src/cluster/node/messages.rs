@@ -19,8 +19,13 @@ impl Node {
     pub(super) fn receive(&mut self, now: Moment, envelope: Envelope, effects: &mut Vec<Effect>) {
         let Envelope { cluster, from, reply_to, message } = envelope;
         let mine = self.sender.cluster;
-        let forms = matches!(message, Message::Join(_) | Message::Joined(_));
-        if mine != 0 && cluster != 0 && cluster != mine && self.belongs_elsewhere(&message) {
+        let is_foreign = mine != 0 && cluster != 0 && cluster != mine;
+        let forms = match message {
+            Message::Joined(Err(_)) => !is_foreign,
+            Message::Join(_) | Message::Joined(Ok(_)) => true,
+            _ => false,
+        };
+        if is_foreign && self.belongs_elsewhere(&message, &reply_to) {
             let why = match message {
                 Message::Joined(Err(why)) => why,
                 _ => format!("the cluster {cluster:032x} knows this address as that of a member of its own"),
@@ -75,11 +80,12 @@ impl Node {
     /// Members send gossip only to recorded addresses, even to members that they never heard from. So before the first
     /// write here, any gossip from another cluster proves the second case. Later the gossip must name this node's
     /// address.
-    fn belongs_elsewhere(&self, message: &Message) -> bool {
+    fn belongs_elsewhere(&self, message: &Message, sender: &Address) -> bool {
         let alone = self.formation.state().is_some_and(|state| state.members.len() == 1);
         let here = self.config.peer_address.as_str();
         match message {
-            Message::Joined(Err(_)) => true,
+            // A refusal from a member's address comes from a member that lost its directory. That node is the one in the wrong cluster.
+            Message::Joined(Err(_)) => self.view.members.values().all(|member| member.address != *sender),
             Message::Gossip(gossip) => {
                 let names_it = || gossip.members.iter().any(|entry| entry.info.peer == here);
                 alone && self.formation.has_started_cluster() && (!self.formation.is_sealed() || names_it())
@@ -135,7 +141,9 @@ impl Node {
             | Message::CopyLeaves { .. }
             | Message::Known { .. }
             | Message::Clear { .. }) => {
-                let (limit, is_fenced) = (self.config.max_questions, self.is_fenced(from, &reply_to));
+                let is_own_copy = matches!(question, Message::Write { stands_in_for: None, .. });
+                let is_fenced = self.is_fenced(from, &reply_to) || is_own_copy && self.may_have_twin();
+                let limit = self.config.max_questions;
                 let mut out = outbox!(self, now, effects);
                 answer_question(
                     question,
@@ -149,12 +157,16 @@ impl Node {
             }
             Message::Vote { question, keyspace, epoch, vote } => {
                 let refusal = self.vote_refusal(self.is_fenced(from, &reply_to), keyspace, epoch, &vote);
-                self.coordinator.early_promises().on_vote_wanted(from, question);
+                if self.view.address(from) == Some(&reply_to) {
+                    self.coordinator.early_promises().on_vote_wanted(from, question);
+                }
                 let mut out = outbox!(self, now, effects);
                 self.replica.vote(&reply_to, question, keyspace, vote, refusal, &mut out);
             }
             Message::EarlyPromise(_) if self.is_fenced(from, &reply_to) => {}
-            Message::EarlyPromise(promise) => self.coordinator.early_promises().receive(from, promise),
+            Message::EarlyPromise(promise) => {
+                self.coordinator.early_promises().receive(from, promise, now.monotonic)
+            }
             Message::PromiseWanted { question } => {
                 self.coordinator.early_promises().on_rebuild();
                 self.replica.highest_promise(&reply_to, question, &mut outbox!(self, now, effects));
@@ -306,7 +318,10 @@ impl Node {
                     out.send(reply_to, Message::State(state.clone()));
                 }
             }
-            Message::State(state) => self.formation.on_state(state),
+            Message::State(state) => {
+                self.formation.on_state_of(from, &state, me);
+                self.formation.on_state(state);
+            }
             Message::SealProbe { probe } if !self.formation.is_sealed() => {
                 out.send(reply_to, Message::NotSealed { probe });
             }
@@ -314,8 +329,12 @@ impl Node {
                 self.unsealed.insert(from);
             }
             Message::StateKept { epoch } => self.formation.on_stored_by(from, epoch),
-            // A node that may run on a copy of a member's directory makes no promises.
-            Message::Claim { epoch, state } if self.identity.vouched && !self.view.address_mismatch => {
+            // A node that may run on a copy of a member's directory makes no promises. Once its new address can be recorded, it
+            // tells which ones it has made.
+            Message::Claim { epoch, state }
+                if self.identity.vouched
+                    && (!self.view.address_mismatch || epoch == 0 && self.formation.is_moving(me)) =>
+            {
                 self.formation.on_claim(from, reply_to, (epoch, state), &mut out);
             }
             Message::ClaimAnswer { epoch, granted, promised, state } => {

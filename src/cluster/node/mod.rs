@@ -125,6 +125,8 @@ pub struct Node {
     clock_lead: Option<u64>,
     /// Whether a majority of the members was reachable at any time since this node started.
     had_majority: bool,
+    /// Whether all members have stored a state with the address of this node, as far as it has learned since its start.
+    was_agreed: bool,
     /// When a member last came or went, or a connection to one was lost.
     members_changed_at: Duration,
     /// Why the node has stopped.
@@ -231,6 +233,7 @@ impl Node {
             request_address_at: Duration::ZERO,
             clock_lead: None,
             had_majority: false,
+            was_agreed: false,
             members_changed_at: now.monotonic,
             stopped: None,
             config,
@@ -316,7 +319,8 @@ impl Node {
                 self.local.push_back(Message::Wanted(WantedChange::Replace { member, address }));
             }
             Event::ChangeKeyspace { name, mode, replicas } => {
-                if self.all_resize() {
+                // A change under way shows that all members support changes. It can be cancelled even if one was not heard from.
+                if self.view.resize.is_some() || self.all_resize() {
                     let change = WantedChange::ChangeKeyspace { name, mode, replicas };
                     self.local.push_back(Message::Wanted(change));
                 }

@@ -412,3 +412,48 @@ fn a_forwarded_write_that_arrives_twice_is_executed_once() {
     assert_eq!(taken(&mut bench), 0);
     assert!(bench.sent.iter().any(unknown), "{:?}", bench.sent);
 }
+
+#[test]
+fn a_refusal_from_another_cluster_stops_a_member_unless_it_comes_from_the_address_of_a_member() {
+    for (sender, stops) in [(2, false), (9, true)] {
+        let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
+        let (reply_to, message) = (address(sender).as_str().into(), Message::Joined(Err("no".to_owned())));
+        bench.step(Event::Received(Envelope { cluster: CLUSTER + 1, from: NodeId(77), reply_to, message }));
+        assert_eq!(bench.notices.iter().any(|notice| matches!(notice, crate::Notice::Fatal(_))), stops);
+    }
+}
+
+#[test]
+fn a_store_without_its_data_acknowledges_no_write_until_all_members_know_the_epoch() {
+    let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
+    bench.node.replica.ready = false;
+    for (epoch_of_third, acknowledges) in [(3, false), (4, true)] {
+        for (member, ring_epoch) in [(2, 4), (3, epoch_of_third)] {
+            bench.receive_gossip(member, Status { ring_epoch, ..Status::default() }, &[], Vec::new());
+        }
+        bench.run_for(Duration::from_millis(100));
+        let set = crate::causality::SiblingSet::new();
+        bench.receive(2, Message::known(QuestionId(8), KeyspaceId(0), Slice::from("k"), set, false));
+        let is_stored = |(_, message): &(Address, Message)| {
+            matches!(message, Message::WriteAnswer { result: Ok(()), .. })
+        };
+        assert_eq!(bench.sent.iter().any(is_stored), acknowledges);
+    }
+}
+
+#[test]
+fn a_removed_node_that_promised_a_later_epoch_learns_of_its_removal_from_a_majority() {
+    let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
+    let promise = crate::formation::Promise { epoch: 1 << 20, is_forgetful: false };
+    bench.node = bench.node.with_decisions(crate::formation::Decisions { promise, ..Default::default() });
+    let mut without = state(2, 5);
+    without.members.remove(0);
+    let placed =
+        |m: &MemberRecord| RingMember { id: m.id, weight: 1, zone: m.zone.clone(), dc: m.dc.clone() };
+    without.ring = Ring::place(16, 2, &without.members.iter().map(placed).collect::<Vec<_>>(), None).ok();
+    for (member, epoch) in [(2, 4), (3, 5)] {
+        bench.receive(member, Message::State(without.clone()));
+        bench.run_for(Duration::from_millis(100));
+        assert_eq!(bench.node.cluster_state().unwrap().epoch, epoch);
+    }
+}

@@ -50,6 +50,8 @@ use std::time::Duration;
 const RANGES: usize = 256;
 /// The number of records in a page while this node serves clients. Requests wait while the node stores a page.
 const RECORDS_IN_USE: u32 = 64;
+/// The most time that idle nodes are assumed to work on a page.
+const PAGE_WORK: Duration = Duration::from_millis(5);
 /// The longest pause after a page. A page may have been slow for other reasons than load.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pause after a source refused a page, its connection was lost, or a record could not be stored.
@@ -82,6 +84,8 @@ struct SourceProgress {
     requested: (Duration, u64),
     /// The pause after the current page, as a multiple of the time that the page takes.
     pause: u32,
+    /// The shortest time that a page has taken.
+    fastest: Option<Duration>,
     /// The leaves of the next page, while their digests are read.
     known: Option<Known>,
     done: bool,
@@ -219,6 +223,8 @@ impl Rebuild {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.reads_rest = true;
         }
+        // A copy hurries if it replaces lost data: that of a whole store, or of a member that is gone.
+        let has_lost_member = view.leaving.is_some_and(|node| !view.members.contains_key(&node));
         let unread = self.sources.values().filter(|source| !source.done).count();
         for (&node, source) in &mut self.sources {
             if source.asked.is_some() && now >= source.next_try {
@@ -237,8 +243,7 @@ impl Rebuild {
                 source.done = true;
                 continue;
             };
-            // The rebuild of a whole store hurries, because its keys lack a copy meanwhile.
-            let is_urgent = source.gained.is_none();
+            let is_urgent = source.gained.is_none() || has_lost_member;
             let is_in_use = source.requested.1 != served && copy_pause > 0 && !is_urgent;
             let records = if is_in_use { RECORDS_IN_USE } else { COPIED_RECORDS };
             if let Some(message) = source.next_question(keyspace, records, view, out) {
@@ -471,8 +476,12 @@ fn advance(source: &mut SourceProgress, served: u64, now: Duration) {
     }
     let (requested_at, served_before) = source.requested;
     if source.after_page.is_some() && served != served_before {
-        source.next_try =
-            now + now.saturating_sub(requested_at).saturating_mul(source.pause).min(LONGEST_PAUSE);
+        let took = now.saturating_sub(requested_at);
+        let fastest = source.fastest.map_or(took, |fastest| fastest.min(took));
+        source.fastest = Some(fastest);
+        // What even the fastest page takes beyond its work is the delay of the network, during which both nodes are idle.
+        let work = took - fastest.saturating_sub(PAGE_WORK);
+        source.next_try = now + work.saturating_mul(source.pause).min(LONGEST_PAUSE);
     }
     match source.after_page.take() {
         Some(AfterPage::NextPage(next)) => source.from = next,

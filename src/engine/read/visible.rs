@@ -103,7 +103,7 @@ enum EntryStatus {
 }
 
 impl VisibleCursor {
-    /// What `snapshot` sees of the entries of `merge` within `bounds`.
+    /// Creates a cursor over the entries of `merge` that are within `bounds` and visible to `snapshot`.
     pub(crate) fn new(
         merge: MergeCursor,
         tombstones: ScanTombstones,

@@ -36,7 +36,8 @@ pub(crate) struct EarlyPromises {
     forwarded: BTreeMap<(KeyspaceId, Group), Duration>,
     /// The oldest question of this node that a promise may quote.
     oldest_question: Option<QuestionId>,
-    received: BTreeMap<(KeyspaceId, Group), (NodeId, EarlyPromise)>,
+    /// Each promise with its sender, and the time until which it is kept.
+    received: BTreeMap<(KeyspaceId, Group), (NodeId, EarlyPromise, Duration)>,
 }
 
 impl EarlyPromises {
@@ -58,19 +59,24 @@ impl EarlyPromises {
     }
 
     /// Keeps a promise for the request that follows it.
-    pub(crate) fn receive(&mut self, from: NodeId, promise: EarlyPromise) {
+    pub(crate) fn receive(&mut self, from: NodeId, promise: EarlyPromise, now: Duration) {
         let is_current = self.oldest_question.is_some_and(|oldest| promise.quoted >= oldest);
         let group = Group::of_all(promise.records.iter().map(|record| &record.key[..]));
-        let Some(group) = group.filter(|_| is_current) else { return };
+        let Some(group) = group.filter(|_| is_current && is_small(&promise.records)) else { return };
         if self.received.len() >= KEPT_LEADS {
             self.received.clear();
         }
-        self.received.insert((promise.keyspace, group), (from, promise));
+        self.received.insert((promise.keyspace, group), (from, promise, now + LIFETIME));
+    }
+
+    /// Drops promises that no request has used. Others have probably promised a higher ballot by now.
+    pub(super) fn forget_old(&mut self, now: Duration) {
+        self.received.retain(|_, (.., keep_until)| now < *keep_until);
     }
 
     /// Takes the promise for the group of a request, if it has the records that the request needs.
     pub(super) fn take(&mut self, intent: &Intent) -> Option<(NodeId, EarlyPromise)> {
-        let (from, promise) = self.received.remove(&group_of(intent))?;
+        let (from, promise, _) = self.received.remove(&group_of(intent))?;
         promise.records.iter().map(|record| &record.key).eq(&intent.keys_to_read()).then_some((from, promise))
     }
 
@@ -82,6 +88,14 @@ impl EarlyPromises {
         }
         self.forwarded.insert(group_of(intent), now).is_some_and(|before| now < before + LIFETIME)
     }
+}
+
+/// Whether a proposer keeps a promise with these records.
+fn is_small(records: &[Record]) -> bool {
+    let values = |record: &Record| {
+        record.set.siblings().iter().filter_map(Sibling::bytes).map(|value| value.len()).sum::<usize>()
+    };
+    records.iter().map(|record| record.key.len() + values(record)).sum::<usize>() <= KEPT_BYTES
 }
 
 /// A write that waits for the promise of this node's store, and is then forwarded.
@@ -120,12 +134,9 @@ impl EarlyPromiseTask {
     }
 
     pub(in crate::coordinator) fn on_reply(&mut self, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
-        let bytes = |record: &Record| {
-            record.key.len() + record.set.newest().and_then(Sibling::bytes).map_or(0, |value| value.len())
-        };
         if let Reply::Page(Ok(page)) = reply
             && page.is_whole()
-            && page.records.iter().map(bytes).sum::<usize>() <= KEPT_BYTES
+            && is_small(&page.records)
             && let Some(address) = env.view.address(self.candidates[0])
         {
             let promise = EarlyPromise {

@@ -140,7 +140,7 @@ impl ProposalTask {
             return self.end_round(env);
         }
         // After a refusal, a higher ballot is likely to succeed sooner than a silent replica answers.
-        if is_granted || round.outvoted > Ballot::default() && !round.keys.is_empty() {
+        if is_granted || round.outvoted > Ballot::default() {
             self.wake_at = self.wake_at.min(env.now() + GRACE * (1 + self.failures));
         }
         Progress::Waiting

@@ -105,5 +105,6 @@ impl Proposer {
 
     pub(in crate::coordinator) fn forget_old(&mut self, now: Duration) {
         self.leads.retain(|_, lead| now < lead.keep_until);
+        self.early.forget_old(now);
     }
 }

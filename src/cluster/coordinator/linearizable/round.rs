@@ -103,7 +103,7 @@ impl Round {
             self.waiting.push((node, question));
             Message::Vote { question, keyspace: self.keyspace, epoch: self.epoch, vote }
         });
-        if let Some((_, question)) = self.waiting.first() {
+        if let Some((_, question)) = self.waiting.last() {
             env.proposer.early.on_asked(*question);
         }
     }

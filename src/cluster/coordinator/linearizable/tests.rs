@@ -1,5 +1,6 @@
 //! Tests of single proposals. The test answers for all stores, including that of this node.
 
+use super::lead::LIFETIME;
 use crate::causality::{ConflictMode, Context, SiblingSet, VectorClock};
 use crate::consensus::{Ballot, Group, vote_for};
 use crate::coordinator::tests::{Bench, KEYSPACE, ME, response, sent};
@@ -75,7 +76,7 @@ fn ask_once(bench: &mut Bench, key: &Slice) -> QuestionId {
 fn receive_early(bench: &mut Bench, key: &Slice, quoted: QuestionId) {
     let (ballot, records) = (Ballot::at(5), records(key, SiblingSet::new()));
     let promise = EarlyPromise { quoted, keyspace: KEYSPACE, epoch: bench.view.epoch, ballot, records };
-    bench.coordinator.early_promises().receive(OTHER, promise);
+    bench.coordinator.early_promises().receive(OTHER, promise, bench.now);
 }
 
 #[test]
@@ -122,6 +123,15 @@ fn an_early_promise_from_before_a_rebuild_is_ignored() {
         let prepares = asked(&bench.put(Level::Quorum, &key, None));
         assert!(matches!(prepares[..], [(_, Vote::Prepare { .. }), _]), "{prepares:?}");
     }
+}
+
+#[test]
+fn an_unused_early_promise_expires() {
+    let (mut bench, key) = proposing();
+    let quoted = ask_once(&mut bench, &key);
+    receive_early(&mut bench, &key, quoted);
+    bench.coordinator.early_promises().forget_old(bench.now + LIFETIME);
+    assert_eq!(asked(&bench.put(Level::Quorum, &key, None)).len(), 2);
 }
 
 #[test]

@@ -42,6 +42,21 @@ fn nodes_that_come_back_at_other_addresses_are_taken_back() {
     assert_eq!(cluster.nodes[1].say("GET key").unwrap().text(), "other");
 }
 
+/// The leader needs the moved node to get its promises back, and the moved node needs the leader to record its address.
+#[test]
+fn a_node_moves_while_the_leader_has_lost_its_directory() {
+    let mut cluster = Cluster::start(3);
+    assert_eq!(cluster.nodes[0].say("SET key value").unwrap(), ok());
+    cluster.heal();
+    cluster.nodes[0].kill();
+    std::fs::remove_dir_all(cluster.nodes[0].data()).unwrap();
+    move_node(&mut cluster, 2, 1);
+    cluster.nodes[0].settings.join = vec![cluster.nodes[1].settings.addresses.peer];
+    cluster.restart(0);
+    cluster.heal();
+    assert_eq!(cluster.nodes[0].say("GET key").unwrap().text(), "value");
+}
+
 #[test]
 fn copies_of_all_directories_form_a_cluster() {
     let mut cluster = Cluster::start(3);
