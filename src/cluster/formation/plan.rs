@@ -11,14 +11,12 @@ use crate::state::{ClusterState, MemberRecord};
 use crate::store::{DataSize, KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The assumed speed at which a new node copies data. With two processors for all nodes, and without clients, it reached 16 MiB a
-/// second for values of 100 bytes. For values of 4000 bytes, it reached 36 MiB if the sender had them in memory, and 3 MiB if the
-/// sender read them from its disk. While clients write, the node pauses after each page: it then reached 14 MiB for values of 1 KB.
+/// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for all nodes: 6 to 12 MiB a
+/// second for values of 1 KB.
 pub const BYTES_PER_SECOND: u64 = 10 << 20;
 
-/// The assumed number of records that a node in use copies in a second. While it serves clients, it requests small pages, and pauses
-/// after each. Measured with two busy processors for five nodes: 4000 to 5000 records of 1 KB.
-const RECORDS_PER_SECOND: f64 = 4000.0;
+/// The assumed number of records that nodes copy in a second. In the same measurement, they copied 6,000 to 12,000.
+const RECORDS_PER_SECOND: f64 = 8000.0;
 
 /// The assumed time in which the members agree and compare their data.
 const AGREEMENT_SECONDS: u64 = 5;

@@ -10,7 +10,7 @@ use esker_table::ByteSource;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A search for records may checksum this many times the length of the log.
+/// A search for records checksums at most this many bytes for each byte of the log.
 const SEARCH_FACTOR: u64 = 64;
 
 /// A part of a log that is not a record.

@@ -155,8 +155,8 @@ pub(super) fn keyspaces_of_users(db: &Db) -> SourceResult<Vec<String>> {
     Ok(names)
 }
 
-/// Refuses to write plain pairs to a replicated keyspace with data, because the cluster would not know of them, and to a keyspace
-/// that the node uses internally.
+/// Fails if the keyspace is replicated and has data: the cluster would not know of pairs that are written directly. Also
+/// fails if the node uses the keyspace internally.
 pub(super) fn refuse_replicated(db: &Db, name: &str) -> SourceResult<()> {
     let offline = Offline::of(db)?;
     if offline.has_records(name)? {

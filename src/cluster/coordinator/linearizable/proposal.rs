@@ -139,7 +139,7 @@ impl ProposalTask {
         {
             return self.end_round(env);
         }
-        // After a refusal, a higher ballot is likely to succeed sooner than a silent replica answers.
+        // If a replica refused the ballot, wait only briefly for the others. A retry with a higher ballot is probably faster.
         if is_granted || round.outvoted > Ballot::default() {
             self.wake_at = self.wake_at.min(env.now() + GRACE * (1 + self.failures));
         }

@@ -580,7 +580,7 @@ fn room_that_is_made_again_and_again_overwrites_nothing() {
         let payloads: Vec<String> = (0..60).map(|i| format!("{i:05}").repeat(1 + i * 37 % 9_000)).collect();
         for (i, payload) in payloads.iter().enumerate() {
             segment.make_room();
-            // Some records reach beyond the end of the zeros, and some are not synced.
+            // `make_room` writes zeros after the end of the log. Some records are not synced.
             fill(&segment, &[payload], i % 3 != 0);
         }
         let (seen, _) = read_first(env.as_ref(), &dir);

@@ -259,7 +259,6 @@ fn judge(seen: &Seen, clients: usize) {
 #[test]
 fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
     let (keys, clients) = if is_full() { (200_000, 8) } else { (2000, 4) };
-    let keys = std::env::var("ESKER_TEST_KEYS").map_or(keys, |keys| keys.parse().unwrap());
     let mut life = Life::begin(keys, clients);
     life.quiet("one node");
     for (name, then) in [("second", "two nodes"), ("third", "three nodes")] {
