@@ -50,6 +50,7 @@ impl Node {
     /// Checks whether a majority, and later all members, know the current state. Then the former ring is not needed any more.
     pub(super) fn tick_ring_change(&mut self) {
         self.update_retirement();
+        self.was_agreed &= !self.view.address_mismatch;
         if self.view.may_remove {
             return;
         }

@@ -141,7 +141,8 @@ impl Node {
             | Message::CopyLeaves { .. }
             | Message::Known { .. }
             | Message::Clear { .. }) => {
-                let is_own_copy = matches!(question, Message::Write { stands_in_for: None, .. });
+                let is_own_copy =
+                    matches!(question, Message::Write { stands_in_for: None, .. } | Message::Clear { .. });
                 let is_fenced = self.is_fenced(from, &reply_to) || is_own_copy && self.may_have_twin();
                 let limit = self.config.max_questions;
                 let mut out = outbox!(self, now, effects);

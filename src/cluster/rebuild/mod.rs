@@ -1,7 +1,7 @@
 //! Rebuild: a store that lost data fetches all its data from the other replicas.
 //!
-//! Until the rebuild is done, the store takes writes of other coordinators, but it creates no versions, and only other
-//! rebuilds may read it.
+//! Until the rebuild is done, the store creates no versions, and only other rebuilds may read it. It takes writes of other
+//! coordinators once all members know its address; see `node/address.rs`.
 //!
 //! A partition is done when enough of its other replicas were read to contain every write that a quorum acknowledged.
 //! That takes N − Q + 1 complete replicas, where Q is a quorum of N. Every member that answers reads must also have been
