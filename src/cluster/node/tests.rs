@@ -426,12 +426,12 @@ fn a_refusal_from_another_cluster_stops_a_member_unless_it_comes_from_the_addres
 #[test]
 fn a_store_without_its_data_acknowledges_no_write_until_all_members_know_the_epoch() {
     let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
-    bench.node.replica.ready = false;
     for (epoch_of_third, acknowledges) in [(3, false), (4, true)] {
         for (member, ring_epoch) in [(2, 4), (3, epoch_of_third)] {
             bench.receive_gossip(member, Status { ring_epoch, ..Status::default() }, &[], Vec::new());
         }
         bench.run_for(Duration::from_millis(100));
+        bench.node.replica.ready = false;
         let set = crate::causality::SiblingSet::new();
         bench.receive(2, Message::known(QuestionId(8), KeyspaceId(0), Slice::from("k"), set, false));
         let is_stored = |(_, message): &(Address, Message)| {
