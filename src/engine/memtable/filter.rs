@@ -90,7 +90,7 @@ impl Filter {
     }
 
     /// Whether a key with this hash may have been added.
-    #[inline]
+    #[inline(always)]
     pub(super) fn may_contain(&self, hash: u64) -> bool {
         let bits = bits_of(hash);
         (0..=self.last.load(Ordering::Relaxed))

@@ -103,7 +103,7 @@ impl LevelView {
 
     /// Like [`first_not_before`](Self::first_not_before), for a key that begins with the prefix and continues with
     /// this head.
-    #[inline]
+    #[inline(always)]
     fn first_not_before_rest(&self, user_key: &[u8], head: u64) -> usize {
         let from = self.largest_heads.partition_point(|&h| h < head);
         if self.largest_heads.get(from).is_none_or(|&h| h > head) {
