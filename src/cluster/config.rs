@@ -49,8 +49,8 @@ pub struct NodeConfig {
     /// longer gets a hint. Default 1 s.
     pub hint_after: Duration,
     /// How much this node slows down copying data from other nodes while it serves clients. After each page of records, it pauses
-    /// this many times as long as the page took. If several copies share a node, each pauses that much longer. With 0, it copies at
-    /// full speed. Default 2.
+    /// this many times as long as the page took. If n copies have the same source or target, each pause is n times as long.
+    /// With 0, the node copies at full speed. Default 2.
     pub copy_pause: u32,
     /// A safety mechanism to switch off. Tests use it to show that the mechanism is needed.
     #[cfg(feature = "testing")]

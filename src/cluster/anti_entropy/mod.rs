@@ -453,7 +453,7 @@ impl AntiEntropy {
         if !matches!(outcome, StoreOutcome::Recounted { complete: false }) {
             self.recount = None;
             // The last round lacked these digests. It is repeated at once, before a newly settled period can invalidate them
-            // again. A repetition is not repeated.
+            // again. Only every other round may begin early, so rounds cannot loop without a pause.
             if !self.in_round && self.counters.rounds != self.repetition {
                 (self.next_round, self.repetition) = (now, self.counters.rounds + 1);
             }

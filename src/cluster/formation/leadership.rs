@@ -352,7 +352,8 @@ impl Formation {
         } else if out.now.monotonic >= self.leadership.try_at {
             self.leadership.try_at = out.now.monotonic + RETRY_INTERVAL;
             ask(state, &missing, known, 0, out);
-            // Recording a new address may need this node's promise. So it cannot wait for that before it asks a member that has moved.
+            // Ask members that have moved at their new addresses. Waiting until these are recorded could deadlock, because recording
+            // them may need this node's promise.
             for (_, address) in self
                 .moved
                 .iter()

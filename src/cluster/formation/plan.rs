@@ -11,11 +11,11 @@ use crate::state::{ClusterState, MemberRecord};
 use crate::store::{DataSize, KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for all nodes: 6 to 12 MiB a
-/// second for values of 1 KB.
+/// The assumed speed at which nodes copy data while they serve clients. Measured with two busy processors for all nodes: 6 to 10 MB a
+/// second for values of 1 KB. `docs/performance.md` has the command.
 pub const BYTES_PER_SECOND: u64 = 10 << 20;
 
-/// The assumed number of records that nodes copy in a second. In the same measurement, they copied 6,000 to 12,000.
+/// The assumed number of records that nodes copy in a second. In the same measurement, they copied 6,000 to 10,000.
 const RECORDS_PER_SECOND: f64 = 8000.0;
 
 /// The assumed time in which the members agree and compare their data.
@@ -126,8 +126,8 @@ impl Plan {
     }
 
     /// Estimates how long the change takes, in seconds. The estimate assumes that clients use the cluster, and that
-    /// [`copy_pause`](crate::NodeConfig::copy_pause) has its default. The nodes take turns, so their [bytes](BYTES_PER_SECOND) and
-    /// records add up.
+    /// [`copy_pause`](crate::NodeConfig::copy_pause) has its default. All copies of a change share one pace, so the
+    /// [bytes](BYTES_PER_SECOND) and records of all nodes add up.
     pub fn seconds(&self) -> u64 {
         let of_node = |node: &NodePlan| {
             (node.receives.bytes / BYTES_PER_SECOND as f64).max(node.receives.records / RECORDS_PER_SECOND)
@@ -325,7 +325,7 @@ mod tests {
         let records = total(|node| node.receives.records) / RECORDS_PER_SECOND;
         assert!(
             records >= 1.0 && leave.seconds() >= AGREEMENT_SECONDS + records as u64,
-            "the nodes take turns"
+            "the times of the nodes add up"
         );
     }
 

@@ -197,8 +197,8 @@ impl Membership {
         true
     }
 
-    /// The newest info that others remember under this node's id, and that this run of the node did not send. If that info has at least this node's
-    /// generation, then this node started from an older copy of its directory, or another node runs on a copy.
+    /// The newest info that others remember under this node's id, and that this run of the node did not send. If that info
+    /// has at least this node's generation, then this node started from an older copy of its directory, or another node runs on a copy.
     pub fn remembered(&self) -> Option<&MemberInfo> {
         self.remembered.as_ref().map(|entry| &*entry.info)
     }

@@ -16,7 +16,7 @@ use std::ops::Range;
 /// The number of leaves with a common digest in a question.
 const WIDTH: u32 = FANOUT as u32;
 
-/// The leaves of the next page, with the digests that this store has for them.
+/// The ranges of leaves to request next, each with this store's digest of it.
 #[derive(Debug)]
 pub(super) struct Known {
     /// A digest is 0 if it is not known.

@@ -479,7 +479,7 @@ fn advance(source: &mut SourceProgress, served: u64, now: Duration) {
         let took = now.saturating_sub(requested_at);
         let fastest = source.fastest.map_or(took, |fastest| fastest.min(took));
         source.fastest = Some(fastest);
-        // What even the fastest page takes beyond its work is the delay of the network, during which both nodes are idle.
+        // Network delay does not count, because both nodes are idle meanwhile. It is estimated from the fastest page so far.
         let work = took - fastest.saturating_sub(PAGE_WORK);
         source.next_try = now + work.saturating_mul(source.pause).min(LONGEST_PAUSE);
     }

@@ -45,7 +45,7 @@ pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<b
     if std::fs::read_to_string(data.join(MARKER)).is_ok_and(|found| found == marker) {
         return Ok(true);
     }
-    // All members must be up: the first write seals the ring, and would leave out a member that is down.
+    // All members must be up. The first write assigns the keys to nodes, and may remove a member that is down.
     if let Some(absent) = status.members.iter().find(|member| member.liveness != Liveness::Alive) {
         return Err(format!(
             "all nodes must be up, and {} at {} is not: start it",

@@ -6,8 +6,8 @@
 //! This works where the two nodes are a majority. To Paxos, an early promise is the answer to a prepare. It goes to one proposer,
 //! whose own store promises the ballot only once.
 //!
-//! The promise may be older than the request that uses it. So its lead counts as one that an earlier request has left: it can
-//! write, but cannot answer a read.
+//! The promise may be older than the request that uses it. So the proposer uses it only to write: the accept round shows whether
+//! the promise still holds. It never answers a read from the promise.
 //!
 //! A store that lost its promises gets them back from the other replicas. The proposer cannot return a promise that is still on
 //! its way, so it must not use that promise afterwards. An early promise therefore quotes a question that its sender got from the
@@ -27,7 +27,7 @@ use crate::store::{KeyspaceId, Record, Vote};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a node knows to send early promises, and those that it has received.
+/// The state that a node needs to send and receive early promises.
 #[derive(Debug, Default)]
 pub(crate) struct EarlyPromises {
     /// The newest question for a vote from each node.

@@ -42,7 +42,7 @@ pub(crate) struct Retention {
     set_aside: BTreeSet<u64>,
     /// The end of the log as recovery found it.
     pub(super) recovered: Frontier,
-    /// The end of the part of the recovered log that is known to be on the device.
+    /// The recovered log is known to be synced up to here.
     pub(super) recovered_durably: Frontier,
 }
 
@@ -119,8 +119,8 @@ impl Retention {
         matches!(name, FileName::Wal(number) if self.holds().any(|anchor| anchor.segment <= number))
     }
 
-    /// Sets a segment aside for readers of changes, once recovery no longer needs it. Returns whether the segment is kept. If
-    /// not, the caller removes it.
+    /// Keeps a segment for change feeds after recovery has stopped needing it. Returns `false` if no feed needs it either: the
+    /// caller then removes it.
     pub(crate) fn retire(&mut self, store: &StoreContext, number: u64) -> bool {
         let name = FileName::Wal(number);
         if !self.needs(name) {

@@ -171,7 +171,7 @@ impl Ledger {
     /// Enters a write: `written` are its keys in the order of their use, and what they hold. Removes and returns other keys until all
     /// fit into `max_bytes`, as far as the policy allows.
     pub(super) fn enter(&mut self, written: &[Pair<'_>], by: Eviction, max_bytes: u64) -> Vec<Entry> {
-        // The written keys are outside the ledger while the victims are chosen, so that none of them is.
+        // The written keys are outside the ledger while the victims are chosen, so that they are not evicted.
         let entries: Vec<Entry> = written.iter().map(|pair| self.take_resized(pair)).collect();
         let counted = written.iter().filter(|pair| self.counts(pair.size));
         let room = max_bytes.saturating_sub(counted.map(|pair| pair.size.bytes).sum());

@@ -252,8 +252,8 @@ impl Limit {
         }
     }
 
-    /// Enters a visible write into the ledger, and deletes other keys until the store is within its limit. If the store takes no
-    /// deletes now, the next write continues.
+    /// Enters a visible write into the ledger, and deletes other keys until the store is within its limit. If the deletes fail,
+    /// the next write tries again.
     fn record(&self, core: &Core, changes: &Changes<'_>, no_stall: bool) {
         let written = changes.written(core);
         let mut victims = {

@@ -115,8 +115,8 @@ impl Builder {
     ///
     /// An eviction is an ordinary delete. Snapshots still see the key, and a transaction that has read it conflicts.
     ///
-    /// The process needs up to about 2.5 times the limit, because old values stay until a compaction. On top comes what snapshots,
-    /// ranges, subscriptions and [`Slice`](crate::Slice)s keep alive, and several copies of a value that takes much of the limit. A
+    /// The process needs up to about 2.5 times the limit, because old values stay until a compaction. Snapshots, ranges,
+    /// subscriptions and [`Slice`](crate::Slice)s keep more memory in use. A very large value may be in memory several times. A
     /// keyspace with [`Fifo`](crate::CompactionStrategy::Fifo) keeps old values up to its own limit. The
     /// [memory budget](Builder::memory_budget) is lowered to an eighth of the limit, or to 4 MiB if that is more. Writers take turns,
     /// and lookups share one lock.

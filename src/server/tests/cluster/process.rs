@@ -138,7 +138,7 @@ impl Process {
     /// Waits for a condition. Panics if the process ends first.
     #[track_caller]
     pub(crate) fn until(&mut self, what: &str, mut is_so: impl FnMut(&Process) -> bool) {
-        let end = Instant::now() + PATIENCE * if super::is_full() { 10 } else { 1 };
+        let end = Instant::now() + PATIENCE;
         while !is_so(self) {
             let ended = self.child.try_wait().unwrap();
             let name = self.settings.data.display().to_string();

@@ -164,7 +164,7 @@ impl Life {
 
     /// Kills a node once a quarter of all data has moved, and starts it again. Each change moves at least three quarters.
     fn kill_meanwhile(&mut self, victim: usize, sent_before: u64) {
-        let (end, quarter) = (Instant::now() + 10 * PATIENCE, (self.keys * VALUE / 4) as u64);
+        let (end, quarter) = (Instant::now() + PATIENCE, (self.keys * VALUE / 4) as u64);
         while self.sent().copied < sent_before + quarter {
             assert!(Instant::now() < end, "no data moves");
             // Each look costs the nodes time, which the full form would count as latency.

@@ -59,9 +59,8 @@ async fn run(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn measure() {
     // Runs only if a time is given.
-    let Some(seconds) = std::env::var("ESKER_MEASURE_SECONDS").ok().and_then(|s| s.parse().ok()) else {
-        return;
-    };
+    let Ok(seconds) = std::env::var("ESKER_MEASURE_SECONDS") else { return };
+    let seconds = seconds.parse().expect("ESKER_MEASURE_SECONDS is a number");
     let scratch = TempDir::new().expect("a directory");
     let members = three(&scratch).await;
     for durability in [Durability::Buffered, Durability::Synced] {
