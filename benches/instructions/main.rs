@@ -5,6 +5,7 @@
 //! esker-instructions build DIR            build the store that is read
 //! esker-instructions list                 print the names of the operations
 //! esker-instructions count NAME DIR       run one of them, and print how often it ran while it was counted
+//! esker-instructions time NAME DIR        run one of them, and print its time in nanoseconds
 //! ```
 //!
 //! Every operation runs in two passes. The first is not counted, because tables verify their blocks at the first read, and caches
@@ -25,12 +26,16 @@ use std::error::Error;
 use std::hint::black_box;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Instant;
 
 /// The result type of this program.
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The command line.
-const USAGE: &str = "esker-instructions build DIR | list | count NAME DIR";
+const USAGE: &str = "esker-instructions build DIR | list | count NAME DIR | time NAME DIR";
+
+/// The number of passes that are timed. All of their puts fit into one memtable.
+const TIMED_PASSES: usize = 8;
 
 /// Instructions are counted within this function. It takes a trait object, so that the program has only one function of this
 /// name. If a second one were called from the first, its return would stop the counting.
@@ -49,6 +54,24 @@ fn count(operation: Operation, dir: &Path) -> Result<u64> {
     counted(&mut || stage.run(&second))
 }
 
+/// Runs an operation in several passes. Returns its nanoseconds in the fastest pass, which other programs disturbed least.
+fn time(operation: Operation, dir: &Path) -> Result<f64> {
+    let stage = operation.stage(dir)?;
+    let records = stage.prepare(Pass::Counted);
+    let mut fastest = f64::INFINITY;
+    for _ in 0..TIMED_PASSES {
+        let began = Instant::now();
+        let times = stage.run(&records)?;
+        fastest = fastest.min(began.elapsed().as_nanos() as f64 / times as f64);
+    }
+    Ok(fastest)
+}
+
+fn operation_named(name: &str) -> Result<Operation> {
+    let operation = Operation::all().find(|operation| operation.to_string() == name);
+    operation.ok_or_else(|| format!("there is no operation `{name}`").into())
+}
+
 /// Runs the command line.
 fn run(arguments: &[&str]) -> Result<()> {
     match *arguments {
@@ -60,9 +83,11 @@ fn run(arguments: &[&str]) -> Result<()> {
             Ok(())
         }
         ["count", name, dir] => {
-            let operation = Operation::all().find(|operation| operation.to_string() == name);
-            let operation = operation.ok_or_else(|| format!("there is no operation `{name}`"))?;
-            println!("{}", count(operation, Path::new(dir))?);
+            println!("{}", count(operation_named(name)?, Path::new(dir))?);
+            Ok(())
+        }
+        ["time", name, dir] => {
+            println!("{:.1}", time(operation_named(name)?, Path::new(dir))?);
             Ok(())
         }
         _ => Err(USAGE.into()),

@@ -36,6 +36,8 @@ pub(crate) const PERIODS: Periods = Periods { log2_millis: 11 };
 pub(crate) struct Process {
     pub(crate) node: Node,
     pub(crate) store: Store,
+    /// The addresses that the node asks if it belongs to no cluster.
+    pub(crate) join: Vec<String>,
     /// Writes that are visible but not durable yet.
     pub(crate) pending: VecDeque<Pending>,
     pub(crate) background_at: Option<Duration>,
@@ -200,7 +202,7 @@ impl Machine {
         let decisions = bytes.as_deref().map(kept_decisions).transpose()?.unwrap_or_default();
         let (hints, marks) = (store.hints_waiting(), store.marks());
         let mut config = NodeConfig::new(self.address.to_string());
-        config.join = join;
+        config.join.clone_from(&join);
         config.zone.clone_from(&self.plan.zone);
         config.dc.clone_from(&self.plan.dc);
         config.weight = self.plan.weight;
@@ -214,6 +216,7 @@ impl Machine {
         self.process = Some(Process {
             node,
             store,
+            join,
             pending: VecDeque::new(),
             background_at: None,
             wake_at: None,

@@ -168,7 +168,7 @@ impl World {
             let stuck = self.machines[id].process.as_ref().is_some_and(|process| {
                 process.store.is_writable().is_err() || process.node.status().read_only.is_some()
             });
-            if stuck {
+            if stuck || self.has_outdated_join(id) {
                 self.crash(id, Loss::Process);
             }
             self.start(id);
@@ -187,6 +187,17 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Whether a node belongs to no cluster, and every member has moved away from the addresses in its `join`. Such a node cannot
+    /// find the cluster until an operator restarts it with the current addresses.
+    fn has_outdated_join(&self, id: MachineId) -> bool {
+        let (Some(process), Some(state)) = (&self.machines[id].process, &self.state) else { return false };
+        let is_member = |address: &String| {
+            self.machine_at(address).is_some()
+                && state.members.iter().any(|member| member.peer_address == *address)
+        };
+        process.store.identity().cluster == 0 && !process.join.iter().any(is_member)
     }
 
     fn settle(&mut self) -> bool {

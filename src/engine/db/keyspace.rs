@@ -62,6 +62,7 @@ impl Keyspace {
         &self.state.record.kind
     }
 
+    #[inline]
     pub(super) fn check_open(&self) -> Result<()> {
         self.core().store.health.check_open()?;
         if self.state.is_dropped() {
