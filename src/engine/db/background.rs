@@ -16,23 +16,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How often a thread checks for work that no write announces: expired entries, files that readers released, and deletes
-/// that no write follows. After each check that finds nothing, it waits twice as long, up to `LOOK_AT_REST`, unless a
+/// How often a background thread polls for work that no write wakes it for: expired entries, files that readers released, and
+/// deletes in a keyspace that has gone quiet. Each poll that finds nothing doubles the interval, up to `LOOK_AT_REST`, unless a
 /// keyspace has a time to live.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_AT_REST: Duration = Duration::from_secs(8);
 
-/// The niceness of the threads that flush, and of those that merge. It lets readers and writers go first. If it were higher,
-/// memtables would wait for flushes, and L0 would grow until writers wait for merges.
+/// The nice values of the flush thread and the compaction threads, which give readers and writers priority. With higher values,
+/// flushes would fall behind, and L0 would grow until writers stall.
 const FLUSHES: u8 = 3;
 const MERGES: u8 = 6;
 
-/// The keyspaces that need a compaction are compacted one after another, until the input tables have this many bytes in
-/// total. Only then are all keyspaces asked again which of them needs a compaction most.
+/// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then does it rank all
+/// keyspaces by urgency again.
 const SMALL_JOBS: u64 = 1 << 20;
 
-/// Runs the body of a thread. When it ends, everybody who waits for its work is woken. A panic, most likely in a hook,
-/// makes the store read-only.
+/// Runs the `body` of a background thread, then wakes all threads that wait for its work. A panic, most likely in a hook, makes
+/// the store read-only.
 pub(crate) fn supervise(committer: &Committer, body: impl FnOnce()) {
     if let Err(panic) = catch_unwind(AssertUnwindSafe(body)) {
         committer.fail(&Error::panicked("background work", &*panic));
@@ -43,7 +43,7 @@ pub(crate) fn supervise(committer: &Committer, body: impl FnOnce()) {
 
 /// The body of a background thread.
 pub(crate) fn run(core: &Arc<Core>, duty: Duty) {
-    // With a single thread, the priority stays as it is: writers wait for its flushes, and its flushes wait for its merges.
+    // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its merges.
     match duty {
         Duty::All => {}
         Duty::Flush => core.store.env.lower_priority(FLUSHES),
@@ -74,7 +74,7 @@ pub(crate) fn run(core: &Arc<Core>, duty: Duty) {
 }
 
 impl Core {
-    /// The context for a flush or compaction of this keyspace. Long jobs call `between` from time to time.
+    /// Creates the context for a flush or compaction of `keyspace`. Long jobs call `between` from time to time.
     pub(crate) fn job_context<'a>(
         &'a self,
         keyspace: &'a KeyspaceState,
@@ -102,8 +102,8 @@ impl Core {
         }
     }
 
-    /// How long a thread waits until its next check if no work is announced. `look` is the interval before. Entries expire
-    /// without any announcement, so the interval stays short if there is a time to live.
+    /// Returns the next polling interval, given the previous interval `look`. Nothing wakes a thread when entries expire, so
+    /// the interval stays short if any keyspace has a time to live.
     fn rest_after(&self, look: Duration) -> Duration {
         let has_ttl = self.all_keyspaces().iter().any(|keyspace| keyspace.options.ttl.is_some());
         if has_ttl { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) }
@@ -129,7 +129,7 @@ impl Core {
         })
     }
 
-    /// Whether a keyspace needs a compaction. It does until that compaction is done.
+    /// Returns whether any keyspace needs a compaction. A compaction that is still running counts as needed.
     pub(super) fn is_compaction_due(&self) -> bool {
         self.all_keyspaces().iter().any(|keyspace| {
             self.with_pick_context(keyspace, |context| compaction::pick(&keyspace.version(), context))
@@ -137,9 +137,9 @@ impl Core {
         })
     }
 
-    /// Replaces a damaged table that the program gave up with `give_up_unreadable`. If there is none, runs the most urgent
-    /// compaction. If that is small, also runs the next ones, because it would take longer to search all keyspaces again for
-    /// the most urgent one. Returns whether there was any work.
+    /// Replaces one damaged table that the program passed to `give_up_unreadable`, or else runs the most urgent compaction.
+    /// After a small compaction, also runs the next most urgent ones, because ranking all keyspaces again would take longer.
+    /// Returns whether there was any work.
     pub(crate) fn compact_once(&self) -> Result<bool> {
         // While the disk is full, compactions go first, because they may free space.
         let is_short = self.store.health.table_space.is_short();
@@ -275,8 +275,8 @@ impl Core {
         if let (Reason::Quiet, Choice::Merge(merge)) = (pick.reason, &pick.choice)
             && !context.snapshots.first().is_some_and(is_held_back)
         {
-            // Droppable entries that remain are not worth another attempt: no snapshot needed them, and the merge still
-            // kept them.
+            // Do not schedule another merge for the droppable entries that remain. This merge kept them although no snapshot
+            // needed them, so another merge would keep them too.
             let at_bottom = could_drop_ended && merge.below.is_empty();
             for table in added {
                 let droppable = self.droppable_in(keyspace, &table).after_merge(at_bottom);

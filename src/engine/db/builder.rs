@@ -17,8 +17,8 @@ pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
 
 /// The options for opening a store. The defaults suit most stores.
 ///
-/// Most of these options, such as durability, memory budget and threads, apply to this opening only. The options of
-/// keyspaces are recorded; see [`KeyspaceOptions`].
+/// Most of these options, such as durability, memory budget and threads, apply only until the store is closed. Keyspace options
+/// are recorded in the store; see [`KeyspaceOptions`].
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -107,9 +107,9 @@ impl Builder {
         self
     }
 
-    /// The memory budget in bytes. Memtables get at most half of it. Cached blocks get a quarter, and what memtables
-    /// leave of their half. Compaction and open tables get the rest. Memory maps of files belong to the operating system
-    /// and do not count. A batch may take up to half of the budget, and at most 2 GiB. Default 256 MiB, at least
+    /// The memory budget in bytes. Memtables get at most half of it. The block cache gets a quarter, plus the unused part of
+    /// the memtables' half. Compaction and open tables get the rest. Memory maps of files belong to the operating system and do
+    /// not count. A batch may take up to half of the budget, and at most 2 GiB. Default 256 MiB, at least
     /// [`MIN_MEMORY_BUDGET`].
     pub fn memory_budget(mut self, bytes: usize) -> Self {
         self.memory_budget = bytes;
@@ -176,18 +176,18 @@ impl Builder {
         self
     }
 
-    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only flushes and the
-    /// others merge. They then run at lower priorities than the program's own threads if the system supports that, merges
-    /// at the lowest. Default 2, which suits two cores.
+    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only flushes and the others
+    /// merge. If the system supports it, all of them then run at a lower priority than the program's own threads, and the
+    /// merging threads at the lowest. Default 2, which suits two cores.
     pub fn background_threads(mut self, threads: usize) -> Self {
         self.background_threads = threads;
         self
     }
 
-    /// The default options of all keyspaces that exist when the store is opened, and of a new store's default keyspace. They
-    /// do not apply to a keyspace that this opening gives [its own options](Builder::keyspace_options). An option that was
-    /// ever set for one keyspace takes precedence. The defaults are recorded and stay in effect until a later opening gives
-    /// other defaults or gives the keyspace its own options.
+    /// Sets the default options for all keyspaces that exist when the store is opened, and for a new store's default keyspace.
+    /// The defaults do not apply to a keyspace that gets [its own options](Builder::keyspace_options) from this builder. An
+    /// option that was ever set explicitly for a keyspace overrides its default. The store records the defaults. They stay in
+    /// effect until the store is opened with other defaults, or with options for that keyspace.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -202,9 +202,10 @@ impl Builder {
         self
     }
 
-    /// Sets options of an existing keyspace: its hooks, which cannot be recorded, and the options to change. Other options
-    /// that were set for this keyspace keep their values. Its recorded [defaults](Builder::keyspace_defaults) are dropped.
-    /// Ignored if there is no keyspace of this name; see [`Db::keyspace_or_create`].
+    /// Sets options for the existing keyspace `name`. Pass its hooks, which the store cannot record, and any options that you
+    /// want to change. Other options that were set for this keyspace keep their values. Its recorded
+    /// [defaults](Builder::keyspace_defaults) are dropped. Ignored if there is no keyspace of this name; see
+    /// [`Db::keyspace_or_create`].
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

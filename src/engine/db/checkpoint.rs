@@ -28,7 +28,7 @@ const COPY_BYTES: usize = 1 << 20;
 pub(super) struct KeepLog<'a>(&'a Core);
 
 impl<'a> KeepLog<'a> {
-    /// From here on no segment is removed, until this is dropped.
+    /// Prevents the removal of log segments until the returned guard is dropped.
     pub(super) fn new(core: &'a Core) -> KeepLog<'a> {
         *std_lock(&core.locks.log_readers) += 1;
         KeepLog(core)
@@ -46,12 +46,13 @@ impl Drop for KeepLog<'_> {
 /// See [`super::Db::checkpoint`].
 pub(super) fn checkpoint(core: &Core, to: &Path) -> Result<()> {
     core.store.health.check_writable()?;
-    // One checkpoint at a time. Another one to the same place would treat these files as left behind by a crash.
+    // One checkpoint at a time. A concurrent checkpoint to the same path would mistake our temporary files for leftovers of a
+    // crash.
     let _one = std_lock(&core.locks.copying);
     let env = core.store.env.as_ref();
-    // Make `to` absolute. Otherwise its meaning would change if the working directory changes during the copy. Also, the
-    // environment takes each path that begins with the store's path for a file in the store's open directory. If the working
-    // directory has changed since the opening, a relative `to` may begin like that by chance.
+    // Make `to` absolute, so that it keeps its meaning if the working directory changes during the copy. There is a second
+    // reason: the environment resolves every path that starts with the store's path inside the store's directory. If the
+    // working directory has changed since the store was opened, a relative `to` could start with that path by accident.
     let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
     if env.read_dir(to).is_ok() || env.file_len(to).is_ok() {
         let what = "it exists already; give a new directory for the checkpoint".to_owned();
@@ -90,7 +91,7 @@ fn temporary(to: &Path) -> PathBuf {
 fn put_in_place(env: &dyn Env, tmp: &Path, to: &Path) -> Result<()> {
     env.sync_dir(tmp).map_err(|error| Error::io(tmp, "sync", error))?;
     env.rename(tmp, to).map_err(|error| Error::io(to, "create", error))?;
-    // The copy is complete. If this file stays there, it does no harm.
+    // Ignore errors: the copy is complete, and a leftover marker file does no harm.
     let _ = env.remove_file(&to.join(UNFINISHED));
     let parent = to.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
     env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))
@@ -124,7 +125,7 @@ pub(super) struct Moment {
 }
 
 impl Moment {
-    /// Steps 1 and 2 in the head of this file. The caller must [keep the log](KeepLog).
+    /// Captures the store's state: steps 1 and 2 of the module documentation. The caller must [keep the log](KeepLog).
     pub(super) fn of(core: &Core) -> Result<Moment> {
         let (env, dir) = (core.store.env.as_ref(), &core.store.dir);
         // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to wait.
@@ -132,7 +133,8 @@ impl Moment {
         let (mut state, (last_segment, log_end), seqno, written, left) = {
             let _pause = core.committer.pause();
             core.flush_unlogged()?;
-            // The state is read first. A flush may begin a segment at any time, and name it as the oldest.
+            // Read the state before the end of the log. A flush may start a new segment at any time and record it as the
+            // oldest. In the other order, the state's oldest segment could lie after that end.
             let state = core.store.versions.state();
             let (lsn, end, seqno) = core.committer.log_end_and_seqno();
             core.committer.write_to_os(lsn)?;
@@ -146,7 +148,7 @@ impl Moment {
                 _ if number == last_segment => log_end,
                 // The file that is being written has preallocated zeros after its records.
                 Some((segment, len)) if number == segment => len,
-                // A closed segment may still have preallocated zeros, which background work cuts at any time.
+                // A closed segment may still have preallocated zeros, which background work may truncate at any time.
                 _ => match left.get(&number) {
                     Some(len) => *len,
                     None => env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?,
@@ -162,7 +164,7 @@ impl Moment {
     }
 }
 
-/// The log segments that the state needs, up to `last`.
+/// Returns the log segments that `state` needs, up to segment `last`, and checks that they form an unbroken chain.
 ///
 /// # Errors
 /// `MissingFile` if one of them is missing, and `Corruption` if a header is damaged: the copy would silently lack entries.

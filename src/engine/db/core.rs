@@ -35,7 +35,8 @@ pub(crate) struct Core {
     pub(crate) formats: Arc<FormatRegistry>,
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
-    /// What readers of changes need of the log. Locked after `log_readers`, and before the locks of the log.
+    /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
+    /// the log.
     pub(crate) retention: Mutex<Retention>,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) directory: Directory,
@@ -109,7 +110,7 @@ impl Core {
     }
 
     /// Runs the compactions that are needed most. If there are none, counts the entries that merges could drop, or rewrites a
-    /// table whose collected bytes are outdated. Returns whether there was any work.
+    /// table that the keyspace's collector reports as outdated. Returns whether there was any work.
     pub(crate) fn compact_step(&self) -> Result<bool> {
         self.store.health.check_writable()?;
         self.committer.trim_closed_segments();
@@ -141,15 +142,15 @@ impl Core {
         mode.choose(tables, self.caches.memory_budget as u64, env.memory_limit());
     }
 
-    /// Returns the result unchanged. A failure makes the store read-only, unless only a table did not fit on the disk.
-    /// When the store is opened again, it recovers the writes in the log.
+    /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack of disk space for
+    /// a new table. Reopening the store recovers the logged writes.
     pub(crate) fn note_failure<T>(&self, result: Result<T>) -> Result<T> {
         result.inspect_err(|error| self.committer.background_failed(error))
     }
 
-    /// Applies a change that a caller asked for. If it is refused before anything is written, nothing changes and the
-    /// store stays writable. Background work does not use this: there, a refusal can only come from a bug, and makes the
-    /// store read-only.
+    /// Applies a MANIFEST edit on behalf of a user's call. If the edit is rejected before anything is written, nothing changes
+    /// and the store stays writable. Background work does not use this method: there, a rejected edit means a bug, and makes
+    /// the store read-only.
     pub(crate) fn log_and_apply(
         &self,
         edit: VersionEdit,
@@ -172,7 +173,8 @@ impl Core {
         }
     }
 
-    /// Removes log segments that the MANIFEST does not need. Sets those aside that readers of changes need.
+    /// Removes log segments that the MANIFEST does not need. If a subscription or a feed still needs a segment, moves it to
+    /// `kept-log/` instead.
     pub(crate) fn remove_old_segments(&self) {
         if self.read_only || self.store.health.check_open().is_err() {
             return;

@@ -1,4 +1,4 @@
-//! [`Directory`]: the lock on a store's directory, who else holds it, and whether the directory has been moved.
+//! [`Directory`]: the lock on a store's directory. Also reports who holds a lock, and detects when the directory is moved.
 
 use super::Handle;
 use super::core::Core;
@@ -62,7 +62,8 @@ fn held_here(env: &dyn Env, dir: &Path) -> Option<String> {
     let dir = env.absolute(dir).ok()?;
     let opened = std_lock(&OPENED);
     let store = opened.iter().find(|store| store.dir == dir && store.handle.strong_count() > 0)?;
-    // Counted without upgrading. An upgraded handle could become the last one, and dropping it here would close the store.
+    // Count without upgrading the `Weak`. An upgraded handle could become the last one, and dropping it here would close the
+    // store.
     let handles = store.handle.strong_count();
     let snapshots = store.snapshots.upgrade().map_or(0, |list| list.count());
     let handles = format!("{handles} {}", if handles == 1 { "handle" } else { "handles" });
@@ -114,7 +115,7 @@ impl Core {
     pub(crate) fn leave_tables_to_readers(&self) {
         let states = self.all_keyspaces().into_iter().map(|keyspace| keyspace.read_state());
         let idle = states.filter(|state| !state.has_readers());
-        // Leave out tables that a reader of an earlier state still uses.
+        // A table is not idle if a reader of an earlier read state still uses it.
         let of_state = |state: Arc<ReadState>| {
             let unused = state.slots().filter(|(_, slot)| Arc::strong_count(slot) == 1);
             unused.map(|(_, slot)| slot.meta().number).collect::<Vec<_>>()
@@ -123,7 +124,8 @@ impl Core {
         self.caches.tables.close(&idle.collect());
     }
 
-    /// Checks the directory, unless that was done very recently. Called by background work.
+    /// Checks the free disk space, the current log file and the directory lock, at most once per `LOOK_EVERY`. Called by
+    /// background work.
     pub(crate) fn watch_directory(&self) {
         let before = {
             let watch = &mut *std_lock(&self.directory.last);
@@ -211,7 +213,7 @@ mod tests {
         let db = Db::builder().background_threads(1).open(dir.path()).unwrap();
         db.put("k", "v").unwrap();
         let before = files();
-        // The state after a fork, except that the threads still exist.
+        // Simulate a forked child. Unlike after a real fork, the threads still exist.
         db.core().directory.process.store(0, Ordering::Relaxed);
         db.clone().close().unwrap();
         assert!(files() == before, "the log goes on in the parent");

@@ -13,9 +13,9 @@ impl Keyspace {
     /// Sets a key to a value that expires after a [`Duration`](std::time::Duration) or at a [`SystemTime`], with the store's
     /// default durability. A later put replaces the expiry together with the value.
     ///
-    /// From that millisecond on, the key has no value for any reader, snapshots included, and no older value comes back. The one
-    /// exception is a running scan, which keeps using the time at which it began. The next flush or compaction that reads the
-    /// entry removes it. Background work also rewrites tables of which half has expired, except with
+    /// From that millisecond on, the key has no value for any reader, snapshots included, and no older value comes back. The
+    /// one exception is a running scan, which keeps using the time at which it began. The next flush or compaction that reads
+    /// the entry removes it. Background work also rewrites tables once half of their bytes have expired, except with
     /// [`Fifo`](crate::CompactionStrategy::Fifo). The system clock decides, also while the store is closed. If the clock goes
     /// back, an entry that was not removed yet may be seen again.
     ///
@@ -73,7 +73,8 @@ impl Keyspace {
         }
     }
 
-    /// The value of a key, and when it expires if it does. For scans, see [`Cursor::expires_at`](crate::Cursor::expires_at).
+    /// Returns the value of a key and its expiry time, if it has one. For scans, see
+    /// [`Cursor::expires_at`](crate::Cursor::expires_at).
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get).

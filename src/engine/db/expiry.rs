@@ -23,7 +23,7 @@ impl Core {
         std_lock(&keyspace.ages).horizon(self.store.env.now_millis(), ttl)
     }
 
-    /// Records that everything visible was written by now.
+    /// Records the current time as the latest possible write time of all visible entries.
     pub(crate) fn note_ages(&self) {
         for keyspace in self.all_keyspaces() {
             if let Some(ttl) = keyspace.options.ttl_millis() {
@@ -33,7 +33,7 @@ impl Core {
         }
     }
 
-    /// The ages that the MANIFEST must record when everything of this keyspace up to `seqno` is in tables.
+    /// Returns the ages to record in the MANIFEST once all entries of `keyspace` up to `seqno` are in tables.
     pub(crate) fn ages_up_to(&self, keyspace: &KeyspaceState, seqno: SeqNo) -> Ages {
         let Some(ttl) = keyspace.options.ttl_millis() else { return Ages::default() };
         let now = self.store.env.now_millis();
@@ -58,8 +58,8 @@ impl Core {
         }
     }
 
-    /// Tables may hold entries of unknown age: they were written before there was a time to live, or recovered by a repair.
-    /// Records that these entries were written now.
+    /// Records the current time as the write time of table entries whose age is unknown. Such entries were written before the
+    /// keyspace had a time to live, or were recovered by a repair.
     pub(crate) fn record_ages(&self) -> Result<()> {
         let mut keyspaces = Vec::new();
         for keyspace in self.all_keyspaces() {

@@ -28,10 +28,11 @@ use std::sync::{Arc, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
-/// The most keyspaces that are flushed together. Writers that wait for memory get it only when all of these are flushed.
+/// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and writers may be waiting
+/// for it.
 const MOST_TOGETHER: usize = 256;
 
-/// The most tables that are synced at the same time. Their files stay open until they are synced.
+/// The maximum number of tables that are synced at the same time. Their files stay open until they are synced.
 const SYNCS_AT_ONCE: usize = 16;
 
 /// The part of a flush that concerns one keyspace.
@@ -82,8 +83,8 @@ impl Core {
         self.all_keyspaces().into_iter().filter(|keyspace| keyspace.has_sealed()).collect()
     }
 
-    /// If the sealed memtables are small and the active ones have nearly reached their limit, seals the largest active
-    /// ones too. Returns whether this was the case.
+    /// If the sealed memtables are small and the active ones have nearly reached their limit, seals the largest active ones
+    /// too. Returns whether both conditions held.
     fn seal_small(&self) -> bool {
         let (backpressure, limit) = (&self.committer.backpressure, self.committer.limits.memtable_bytes);
         if backpressure.sealed_bytes() > limit / 8 || backpressure.active_bytes() < limit / 8 * 7 {
@@ -139,7 +140,7 @@ impl Core {
         Ok(true)
     }
 
-    /// Writes and syncs the tables of some keyspaces. Their names become durable in `sync_names`.
+    /// Writes and syncs the tables of some keyspaces. `sync_names` syncs the directory later.
     fn write_tables(&self, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
         let mut unsynced = Vec::with_capacity(flushes.len());
         for flush in &mut *flushes {
@@ -154,8 +155,8 @@ impl Core {
         }
         let synced = self.sync_tables(&unsynced);
         if synced.is_err() {
-            // Remove the tables first: if the disk is full, `note_failure` records the free space, and flushes pause until
-            // there is more.
+            // Remove the tables before calling `note_failure`. On a full disk, that call records the current free space, and
+            // flushes pause until more is free.
             drop(unsynced);
             for flush in flushes {
                 self.discard(std::mem::take(&mut flush.added).iter());
@@ -202,8 +203,8 @@ impl Core {
         self.note_failure(synced.map_err(|error| Error::io(&self.store.dir, "sync", error)))
     }
 
-    /// Removes the files of tables that the MANIFEST will not name. Does not leave this to the next opening, because the disk
-    /// may be full.
+    /// Removes the files of tables that the MANIFEST will not name. Recovery would remove them too, but the disk may be full
+    /// now.
     pub(super) fn discard<'a>(&self, added: impl Iterator<Item = &'a AddedFile>) {
         for file in added {
             // A file that cannot be removed now is removed at the next opening.

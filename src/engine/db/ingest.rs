@@ -27,9 +27,9 @@ pub struct IngestWriter<'a> {
     outputs: Outputs<'a>,
     last_key: Vec<u8>,
     entries: u64,
-    /// What the entries count against the limit of a store in memory.
+    /// The bytes that the entries count against the size limit of an in-memory store.
     charged: u64,
-    /// For such a store, each key and what it counts.
+    /// Each key with the bytes that it counts against that limit. Empty if the store has no limit.
     keys: Vec<(Box<[u8]>, u64)>,
     /// The error of the first write that failed. The tables may lack entries since then.
     failed: Option<Error>,
@@ -214,7 +214,7 @@ impl Built<'_> {
         env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
     }
 
-    /// The tables as one run, with all entries at this sequence number.
+    /// Returns the tables as the sorted run `run`, with `seqno` as the sequence number of all their entries.
     fn as_of(&self, seqno: SeqNo, run: u64) -> Vec<AddedFile> {
         let counted = |file: &AddedFile| {
             let meta = FileMeta {

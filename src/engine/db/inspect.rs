@@ -43,7 +43,7 @@ impl Default for InspectOptions {
 }
 
 impl InspectOptions {
-    /// Shows an overview, and knows the built-in table formats.
+    /// Creates the default options: show only the file's structure, and use only the built-in table formats.
     pub fn new() -> InspectOptions {
         InspectOptions { entries: false, formats: Vec::new() }
     }
@@ -124,8 +124,8 @@ impl fmt::Display for Inspected<'_> {
     }
 }
 
-/// Shows the contents of a table, a log segment, a MANIFEST or a CURRENT, item by item. In a log segment or a MANIFEST,
-/// damage is shown where it lies, and skipped. A table is shown only up to the first damage.
+/// Shows the contents of a table, a log segment, a MANIFEST or a CURRENT, item by item. In a log segment or a MANIFEST, each
+/// damaged part is reported at its offset and skipped. A table is shown only up to the first damage.
 ///
 /// # Errors
 /// `Corruption` for the first damage. `Unsupported` if the file is of another kind or from a newer version. `Invalid` if two

@@ -47,8 +47,8 @@ impl Keyspace {
         self.state.name()
     }
 
-    /// The kind that the keyspace got when it was created; see [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind).
-    /// Empty if there is none.
+    /// Returns the *kind*, a label that the keyspace got when it was created; see
+    /// [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if there is none.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -71,7 +71,7 @@ impl Keyspace {
         Ok(())
     }
 
-    /// The sequence number of the snapshot in the options. `None` if they have no snapshot.
+    /// Returns the sequence number of the snapshot in `options`, or `None` if there is no snapshot.
     #[inline]
     fn fixed_seqno(&self, options: &ReadOptions) -> Result<Option<SeqNo>> {
         self.check_open()?;
@@ -119,7 +119,8 @@ impl Keyspace {
         let (key, fixed) = (key.as_ref(), self.fixed_seqno(options)?);
         self.core().note_lookup(&self.state, key);
         // Take the state first, then the sequence number. In the other order, a flush or compaction in between could drop the
-        // entry that a read at this number needs. The state may lack later writes, but none that was done before this call.
+        // entry that a read at this number needs. The state may lack later writes, but it has every write that completed before
+        // this call.
         let state = self.state.read_state();
         let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
         state.get(&LookupKey::new(key, seqno), &options.tables)
@@ -375,9 +376,9 @@ impl Keyspace {
 
     /// Deletes every key in a range. This writes at most two entries, however many keys the range has. Scans skip deleted
     /// ranges, with two exceptions:
-    /// - Entries that were kept for a snapshot, and flushed together with the range delete and with newer entries. Scans
-    ///   step over them until a compaction runs after the snapshot was dropped.
-    /// - Entries that small range deletes in the same memtable cover: at most 16,384 for each range delete. Scans may step over
+    /// - Deleted entries that a snapshot still needed at their flush, if that flush also wrote the range delete and newer
+    ///   entries. Scans step over the deleted entries until the snapshot is dropped and a compaction runs.
+    /// - Deleted entries in the same memtable as a small range delete, which covers at most 16,384 of them. Scans may step over
     ///   them until the memtable is flushed.
     ///
     /// For a range without an end, the greatest possible key is stored twice, which takes about 128 KiB. Give an end if you

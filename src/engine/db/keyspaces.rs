@@ -177,7 +177,8 @@ impl Db {
         // the drop.
         let (_compacting, _flushing) = (std_lock(&keyspace.compacting), std_lock(&keyspace.flushing));
         let pause = core.committer.pause();
-        // Earlier writes may have copied the contents elsewhere. So they must be durable before the drop is.
+        // Earlier writes may have copied this keyspace's data to another keyspace, so they must become durable before the drop
+        // does.
         core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))
             .and_then(|()| record_drop(core, &keyspace))
             // The keyspace is unchanged. If only the disk was full, writing to it can continue later.
@@ -263,8 +264,8 @@ impl Keyspace {
     }
 }
 
-/// Records in the MANIFEST that a keyspace is dropped. The drop gets a sequence number, which is its place among the changes.
-/// Writers must be paused.
+/// Records in the MANIFEST that a keyspace is dropped. The drop gets a sequence number, which is its position in the change
+/// feed. Writers must be paused.
 fn record_drop(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     let (seqno, ticket) = core.committer.allocate_seqno();
     let edit = VersionEdit {

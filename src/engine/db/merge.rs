@@ -15,8 +15,8 @@ impl Keyspace {
     /// [compaction filter](crate::CompactionFilter) sees only values. It may remove or replace a value, and newer operands then
     /// apply to the result.
     ///
-    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). Such a value can still be read, but not
-    /// written with `put`. Flushes and compactions then keep its operands instead of applying them.
+    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). Such a value can still be read, but
+    /// not written with `put`. Flushes and compactions keep the operands of such a value instead of applying them.
     ///
     /// # Errors
     /// Those of [`put`](Keyspace::put). `Invalid` if the keyspace has no operator, or if the operator refuses the operand.

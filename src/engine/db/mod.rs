@@ -182,8 +182,8 @@ impl Db {
         &self.core().recovery
     }
 
-    /// Writes a batch atomically, even if a crash follows. Returns when the batch is visible and has the requested
-    /// durability.
+    /// Writes a batch atomically: after a crash, either all of it or none of it exists. Returns when the batch is visible and
+    /// has the requested durability.
     ///
     /// # Errors
     /// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Invalid`: nothing was written. `Corruption`: the
@@ -280,9 +280,9 @@ impl Db {
         self.core().committer.backpressure.is_stalling()
     }
 
-    /// Waits as long as a write of this many bytes would be slowed because flushes or compactions are behind: at most 10
-    /// milliseconds. Returns at once if writers are stopped. Writes with [`WriteOptions::no_stall`] are never slowed, so
-    /// their callers should call this to let background work keep up.
+    /// Sleeps for the delay that a write of `bytes` bytes would get while flushes or compactions are behind: at most 10
+    /// milliseconds. Returns at once if writes are stopped completely instead of slowed. Writes with [`WriteOptions::no_stall`]
+    /// are never slowed, so their callers should call this to let background work keep up.
     ///
     /// # Errors
     /// None, unless the environment leaves background work to the caller ([`crate::Background::Stepped`]). Then this call does
@@ -302,9 +302,9 @@ impl Db {
         core.committer.backpressure.wait_if_slowed(bytes, &|| core.step())
     }
 
-    /// Returns a handle that tells when all earlier writes, by any thread and with any durability, are as durable as
-    /// requested here. Writes nothing and does not wait. Use it before you answer a request with data that another thread
-    /// may have written. It does not cover keyspaces without a log.
+    /// Returns a handle that reports when all earlier writes have reached `durability`, whichever thread made them and whatever
+    /// durability they asked for. Writes nothing and does not wait. Use it before you answer a request with data that another
+    /// thread may have written. It does not cover keyspaces without a log.
     ///
     /// # Errors
     /// `ReadOnly`, `Closed`.
@@ -377,7 +377,7 @@ impl Db {
         let core = self.core();
         core.store.health.check_writable()?;
         let synced = core.committer.sync_to_device(core.committer.log_end().0);
-        // The log may have been synced before by a thread that could not run callbacks.
+        // Run pending callbacks. Another thread may have synced the log already without being able to run them.
         core.committer.notify_done();
         synced
     }

@@ -1,8 +1,8 @@
 //! Opening, creating and destroying a store.
 //!
-//! A store is opened in these steps. Nothing is removed or cut before step 4:
+//! A store is opened in these steps. No file is removed or truncated before step 4:
 //!
-//! 1. Open the directory, in which all files are looked up from then on, and lock it.
+//! 1. Open and lock the directory. From then on, all files are looked up relative to the open directory.
 //! 2. Read CURRENT and the MANIFEST that it names. Check that all tables and the oldest and newest log segments exist.
 //! 3. Replay the log into memtables, except for entries that tables already have.
 //! 4. Unless the store is opened read-only: cut the torn tail, write a new MANIFEST, begin a new log segment, and remove
@@ -111,7 +111,7 @@ pub(super) fn open(mut builder: Builder, dir: &Path) -> Result<Db> {
     Ok(Db::new(handle, default))
 }
 
-/// Checks the directory. Creates it if a store is to be created. Returns whether there is a store.
+/// Checks the directory. Creates it if it is missing and the builder allows creating a store. Returns whether there is a store.
 fn prepare_dir(builder: &Builder, dir: &Path) -> Result<bool> {
     let env = builder.env.as_ref();
     let names = match env.read_dir(dir) {
@@ -202,9 +202,9 @@ pub(super) fn limits(builder: &Builder) -> WriteLimits {
     }
 }
 
-/// The capacity of the block cache while sealed memtables take `sealed` bytes. Cache and memtables share three quarters
-/// of the budget. A seventh of the budget is always reserved for active memtables, and a quarter for the cache. `sealed`
-/// is rounded to a multiple of the size at which memtables are sealed, so that the capacity changes seldom.
+/// Returns the capacity of the block cache while sealed memtables take `sealed` bytes. Cache and memtables share three quarters
+/// of the budget. A seventh of the budget is always reserved for active memtables, and a quarter for the cache. `sealed` is
+/// rounded to a multiple of the size at which memtables are sealed, so that the capacity changes seldom.
 pub(super) fn cache_bytes(budget: usize, sealed: usize) -> u64 {
     let step = memtable_bytes(budget);
     let memtables = step.saturating_add((sealed.saturating_add(step / 2) / step.max(1)).saturating_mul(step));
@@ -359,7 +359,8 @@ pub(super) fn known_log(state: &StoreState) -> wal::Known {
     wal::Known { oldest: state.oldest_wal, newest: state.newest_wal, end: state.closed_wal }
 }
 
-/// Step 4 in the head of this file, up to the new segment. `needed` is the oldest log segment that is still needed, if any.
+/// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module documentation).
+/// `needed` is the oldest log segment that is still needed, if any.
 fn make_writable(
     builder: &Builder,
     dir: &Path,
@@ -392,8 +393,9 @@ struct Recovered {
     /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
     next_keyspace: KeyspaceId,
     last_seqno: SeqNo,
-    /// Whether the tables or the memtables may hold operands or entries with an expiry. Tables count because an earlier release
-    /// would otherwise repair the store once its MANIFEST is lost.
+    /// Whether the tables or the memtables may hold operands or entries with an expiry. If so, new log segments get a feature
+    /// bit (the *mark*) that earlier releases reject. Tables count too: if the MANIFEST is lost, only the mark keeps an earlier
+    /// release from repairing the store.
     needs_mark: bool,
     limits: WriteLimits,
 }

@@ -18,7 +18,7 @@ const PAUSE: u32 = 3;
 /// A table is rewritten only if the free space on the disk has room for this many copies of it.
 const ROOM: u64 = 8;
 
-/// The pause before tables without room are tried again.
+/// How long to wait before retrying a rewrite that was skipped for lack of disk space.
 const NO_ROOM_PAUSE: Duration = Duration::from_secs(60);
 
 impl Core {
@@ -40,7 +40,7 @@ impl Core {
                     without_room = Some(keyspace);
                     continue;
                 }
-                // Each table is checked once for each opening. If the rewrite fails, the table is as good as before.
+                // Check each table only once while the store is open. A failed rewrite leaves the old table usable.
                 keyspace.old_tables.note_checked(table.number);
                 if is_outdated {
                     return self.rewrite(keyspace, &table).map(|()| true);
@@ -55,8 +55,8 @@ impl Core {
 
     fn is_outdated(&self, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> bool {
         let Some(collector) = &keyspace.options.collector else { return false };
-        // If a table cannot be read, the reads that need its entries report it. If it needs a newer version of the
-        // engine, that version rewrites it.
+        // Skip a table that cannot be read: reads that need its entries report the error. Also skip a table that only a newer
+        // version of the engine can rewrite.
         let slot = self.caches.tables.slot(table);
         !keyspace.unreadable.has(table.number)
             && slot.table().is_ok_and(|table| {
@@ -64,7 +64,8 @@ impl Core {
             })
     }
 
-    /// Whether a copy of the table fits easily. A rewrite must not fill the disk, because it can wait.
+    /// Returns whether the disk has ample space for a copy of `table`. A rewrite is never urgent, so it must not risk filling
+    /// the disk.
     fn has_room_for(&self, table: &FileMeta) -> bool {
         let free = self.store.env.free_space(&self.store.dir);
         !self.store.health.table_space.is_short() && free.is_none_or(|free| free / ROOM >= table.size)

@@ -5,10 +5,10 @@
 //!                           record.inherited                             record.own
 //! ```
 //!
-//! For each option, the rightmost choice counts. A program either gives a keyspace options of its own or leaves it to the
-//! defaults (see [`Builder::keyspace_defaults`]). Its own options are added to `record.own`, and `record.inherited` is
-//! cleared. Defaults replace all of `record.inherited`, unless they set no option. So a program that gives no options, such
-//! as the command line, uses those of the previous program.
+//! For each option, the rightmost source that sets it wins. A program either gives a keyspace options of its own or leaves it
+//! to the defaults (see [`Builder::keyspace_defaults`]). In the first case, the options are merged into `record.own`, and
+//! `record.inherited` is cleared. In the second case, the defaults replace all of `record.inherited`, unless they set no
+//! option. So a program that gives no options, such as the command line, uses those of the previous program.
 
 use super::builder::Builder;
 use crate::error::{Error, Result};
@@ -31,7 +31,7 @@ pub(super) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions
     Ok(())
 }
 
-/// The record of a keyspace that is created with these options.
+/// Returns the MANIFEST record for a new keyspace with this `name` and `options`.
 pub(super) fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {
     KeyspaceRecord {
         name: name.to_owned(),
@@ -48,15 +48,16 @@ pub(super) fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord
 
 /// What a builder specifies for one keyspace.
 enum Given {
-    /// Options of its own.
+    /// Options that were given specifically for this keyspace.
     Own(KeyspaceOptions),
     /// The builder's defaults.
     Defaults(KeyspaceOptions),
 }
 
 impl Given {
-    /// `kind` is the kind of the keyspace, or `None` if the keyspace does not exist yet. Options that are chosen by name may
-    /// have a kind too. They then apply only if the kinds match, because another program may use a similar name.
+    /// Returns the options that `builder` gives the keyspace `name`. `kind` is the keyspace's kind, or `None` if it does not
+    /// exist yet. If options from `keyspace_options_by` specify a kind, they apply only to a keyspace of that kind, because
+    /// another program may use similar keyspace names.
     fn by(builder: &Builder, registry: &FormatRegistry, name: &str, kind: Option<&str>) -> Result<Given> {
         if let Some(own) = builder.keyspace_options.get(name) {
             return Ok(Given::Own(own.clone()));
@@ -65,7 +66,7 @@ impl Given {
             options.kind.is_empty() || kind.is_none_or(|kind| kind == options.kind)
         };
         match builder.keyspace_options_by.as_ref().and_then(|by| by(name)).filter(is_meant) {
-            // Check these options here. All others were checked with the builder.
+            // Options from `keyspace_options_by` are validated only here. `Builder::check` has validated all others.
             Some(chosen) => {
                 chosen.check().and_then(|()| check_formats(registry, &chosen)).map(|()| Given::Own(chosen))
             }
@@ -89,11 +90,11 @@ pub(super) fn first(builder: &Builder, registry: &FormatRegistry, name: &str) ->
     })
 }
 
-/// The new record of a keyspace that this builder opens, and the resulting options.
+/// Applies the options in `builder` to an existing keyspace. Returns the updated MANIFEST record and the effective options.
 ///
 /// # Errors
-/// `Invalid` if the store is opened for writing and the keyspace cannot be written with these options, or if options that
-/// were chosen by name are not valid.
+/// `Invalid` if the store is opened for writing and the keyspace cannot be written with these options, or if options from
+/// `keyspace_options_by` are not valid.
 pub(super) fn reopen(
     builder: &Builder,
     registry: &FormatRegistry,
@@ -124,7 +125,7 @@ pub(super) fn reopen(
     Ok((record, options))
 }
 
-/// The new record of an open keyspace whose options are changed, and the resulting options.
+/// Applies the options in `given` to an open keyspace. Returns the updated MANIFEST record and the effective options.
 ///
 /// # Errors
 /// `Invalid` if one of the given options cannot change while the keyspace is open, or if the resulting options are not valid.

@@ -1,16 +1,15 @@
 //! [`repair`]: rebuilds a store whose MANIFEST is lost, or whose tables or log are damaged.
 //!
-//! Information is trusted in this order:
+//! Repair uses the first of these two methods that applies:
 //!
 //! 1. If the MANIFEST can be read without a gap and knows every existing table, it says where each table belongs. Damaged
 //!    tables are rewritten in their old place, from their intact entries and from the log.
-//! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and the sequence numbers of the entries
-//!    determine the order of the tables. Where tables overlap, the newer one is put above the older one. All tables of a
-//!    keyspace are merged into one run if the ages of their entries interleave, because then no order of whole tables is
-//!    right. The same happens if one of them is damaged, if the log has entries that the tables have lost, or if
-//!    the keyspace has a merge operator.
+//! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and sequence numbers determine the order of the
+//!    tables. Where tables overlap, the newer one goes above the older one. If overlapping tables have interleaved sequence
+//!    numbers, no order is correct, so all tables of the keyspace are merged into one run. They are also merged if a table is
+//!    damaged, if the log has entries that the tables have lost, or if the keyspace has a merge operator.
 //!
-//! Nothing is deleted. Replaced files get a second name in the directory `lost` before the new MANIFEST takes effect. An
+//! Nothing is deleted. Replaced files are hard-linked into the directory `lost` before the new MANIFEST takes effect. An
 //! interrupted repair leaves the store either as it was or repaired.
 
 mod candidate;
@@ -144,12 +143,13 @@ pub(super) fn remains(
     rebuild::remains(&candidate, name.path(dir))
 }
 
-/// Removes the files of a failed repair, because the disk may be full. They have the number `first` or higher. Removes
-/// nothing if the new MANIFEST may have taken effect.
+/// Removes the files that a failed repair wrote, because the disk may be full. These are the files numbered `first` or higher.
+/// Removes nothing if the new MANIFEST may have taken effect.
 fn clear(env: &dyn Env, dir: &Path, first: u64) {
     match manifest::read_current(env, dir) {
         Ok(Some(number)) if number >= first => return,
-        // CURRENT cannot be read, and may name the new MANIFEST. A damaged CURRENT was not written by the repair.
+        // After a read error, CURRENT may name the new MANIFEST, so keep the files. A corrupt CURRENT is different: the repair
+        // did not write it.
         Err(error) if !error.is_corruption() => return,
         _ => {}
     }
@@ -313,9 +313,8 @@ impl<'a> Repair<'a> {
         Ok(())
     }
 
-    /// Replaces the old state of the store by the repaired one. First makes all new files durable, then gives replaced
-    /// files a second name, then writes the MANIFEST, then removes the old names of replaced files, and last renames the new
-    /// files.
+    /// Installs the repaired state, in this order: syncs all new files, hard-links the replaced files into `lost`, writes the
+    /// MANIFEST, removes the replaced files from the store's directory, and gives the new files their final names.
     fn commit(&mut self, mut edit: VersionEdit) -> Result<()> {
         let (env, dir) = (self.output.env, self.output.dir);
         self.replaced.extend(self.names.iter().filter(|name| match **name {
@@ -364,8 +363,9 @@ impl<'a> Repair<'a> {
         Ok(())
     }
 
-    /// Gives every replaced file a second name in the directory `lost`. Returns what remains to be done with each after
-    /// the new MANIFEST has taken effect: remove it, or rename it if it could not get a second name.
+    /// Hard-links every replaced file into the directory `lost`. Returns each file with what to do once the new MANIFEST has
+    /// taken effect. `None` means remove the original. `Some(path)` means that linking is not supported: move the file to
+    /// `path`.
     fn set_aside(&mut self) -> Result<Vec<(FileName, Option<PathBuf>)>> {
         let (env, dir) = (self.output.env, self.output.dir);
         let mut done = Vec::new();

@@ -79,10 +79,11 @@ impl Snapshot {
         keyspace.range_with(range, &self.options())
     }
 
-    /// The intact entries of a range in a keyspace. Damaged blocks of tables are skipped. So a key may be absent or have an
-    /// older value here, where [`get_in`](Snapshot::get_in) returns an error. Iterate it only from the front.
+    /// The intact entries of a range in a keyspace. Damaged blocks of tables are skipped. So a key for which
+    /// [`get_in`](Snapshot::get_in) returns an error may be absent here, or have an older value. Iterate the range only
+    /// forwards.
     ///
-    /// Damage to the index of a table is still an error, and so is any damage to tables of other formats than `block`.
+    /// Damage to the index of a table is still an error, and so is any damage to tables whose format is not `block`.
     pub fn readable_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
         keyspace.range_with(range, &self.options().skip_damaged())
     }
@@ -115,7 +116,7 @@ impl Snapshot {
 }
 
 impl ReadOptions {
-    /// The read options for this snapshot.
+    /// Makes reads see the store as of `snapshot`.
     #[must_use]
     pub fn snapshot(self, snapshot: &Snapshot) -> ReadOptions {
         self.at(snapshot.guard.clone())

@@ -1,8 +1,8 @@
 //! Flushes and compactions that free disk space, mostly when nobody writes any more.
 //!
-//! Deletes are small, so it takes a long time until a memtable is full of them, even if they delete gigabytes. Until it
-//! is flushed, all deleted entries stay on disk. The log also stays on disk in a store that is written once and then only
-//! read. So do entries that only a snapshot needed, and those that a fold drops after some time.
+//! Deletes are small, so they fill a memtable slowly, even if they delete gigabytes. The deleted entries stay on disk until
+//! that memtable is flushed. A store that is written once and then only read would also keep its log on disk. It would keep
+//! entries that only a released snapshot needed, and entries that a fold drops after some time.
 //!
 //! ```text
 //!   seal_for_space    seals a memtable whose deletes are worth a flush    then compaction drops the deleted entries
@@ -10,7 +10,7 @@
 //!   count_droppable   reads once for each table what a merge could drop    then compaction drops it
 //! ```
 //!
-//! Without new writes, none of these does the same work again. So a store without writes becomes idle.
+//! None of these steps repeats its work without new writes, so a store without writes becomes idle.
 
 use super::core::Core;
 use crate::manifest::{FileMeta, Version};
@@ -41,9 +41,9 @@ const WORTH: u64 = 10;
 /// entries then costs only a few times their size, even if somebody writes a little every minute.
 const WORTH_LOG: u64 = 8;
 
-/// While the keyspace is written to, range deletes are flushed early only if the tables that they delete completely have
-/// this many times the size of the memtable. The memtable counts as at least [`LEAST_LOG`]. This also holds for quiet
-/// keyspaces with the FIFO strategy.
+/// In a keyspace that is not quiet, range deletes trigger an early flush only if the tables that they fully cover total at
+/// least `HURRY` times the memtable's size. That size counts as at least [`LEAST_LOG`]. FIFO keyspaces follow this rule even
+/// when they are quiet.
 const HURRY: u64 = 16;
 
 /// How many tables are checked before a thread looks for more important work.
@@ -79,8 +79,8 @@ impl Core {
         }
     }
 
-    /// Looks for tables of quiet keyspaces that were not counted yet, and counts what a merge could drop from them. Takes
-    /// at most [`TABLES_AT_ONCE`] tables. Returns whether there were any.
+    /// Counts the entries that a merge could drop, for up to [`TABLES_AT_ONCE`] uncounted tables of quiet keyspaces. Returns
+    /// whether it found any such table.
     pub(crate) fn count_droppable(&self) -> bool {
         let mut looked_at = 0;
         for keyspace in self.all_keyspaces() {
@@ -99,7 +99,7 @@ impl Core {
         looked_at > 0
     }
 
-    /// What a merge could drop from a table.
+    /// Returns the counts of the entries that a merge could drop from the table `meta`.
     pub(super) fn droppable_in(&self, keyspace: &KeyspaceState, meta: &Arc<FileMeta>) -> Droppable {
         // If a table cannot be read, the reads that need its entries report it.
         let slot = self.caches.tables.slot(meta);
@@ -109,7 +109,7 @@ impl Core {
             return Droppable::ended(collector.and_then(|by| by.droppable(table.collected(by.name())?)));
         }
         let properties = table.properties();
-        // Formats that do not count keys say 0.
+        // `user_keys` is 0 if the table format does not count keys.
         let has_keys = properties.user_keys > 0;
         Droppable::shadowed(if has_keys {
             properties.entries.saturating_sub(properties.user_keys)
@@ -142,8 +142,8 @@ pub(super) fn deletes_much(keyspace: &KeyspaceState, is_quiet: bool) -> bool {
     deleted >= LEAST && deleted.saturating_mul(WORTH) >= bytes
 }
 
-/// The bytes of tables that range deletes delete completely, and an estimate for tables that they delete partly.
-/// Overlapping range deletes are counted more than once.
+/// Estimates how many table bytes the range deletes in `memtable` delete. Returns two sums: one for fully covered tables, and
+/// one for partly covered tables. Overlapping range deletes are counted more than once.
 fn deleted_by_ranges(memtable: &Memtable, version: &Version) -> (u64, u64) {
     let (mut whole, mut parts) = (0, 0);
     for (start, end, _) in memtable.range_deletes().take(LOOKED_AT) {

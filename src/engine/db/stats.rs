@@ -31,7 +31,7 @@ pub struct Stats {
     pub compactions: u64,
     /// [Expired entries](crate::Keyspace::put_expiring) that flushes and compactions have removed.
     pub expired: u64,
-    /// About how many times files and directories were synced.
+    /// The approximate number of file and directory syncs.
     pub fsyncs: u64,
     /// Bytes written to disk for each byte written by users; 0 before anything was written.
     pub write_amplification: f64,
@@ -54,7 +54,7 @@ pub struct Stats {
     pub table_probes: u64,
     /// How many of these tables were excluded by their filters.
     pub filter_negatives: u64,
-    /// How many deleted entries cursors and ranges stepped over one by one.
+    /// The number of deleted entries that scans (cursors and ranges) stepped over one by one.
     pub deletes_passed: u64,
     /// Blocks found in the block cache.
     pub cache_hits: u64,

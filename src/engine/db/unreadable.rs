@@ -1,5 +1,5 @@
-//! Damaged tables in an open store. If `keep_unreadable` is set for a keyspace, its compactions leave them out. Background
-//! work replaces them when the program gives up what is lost.
+//! Damaged tables in an open store. If `keep_unreadable` is set for a keyspace, its compactions leave them out. Background work
+//! replaces such a table once the program accepts the loss by calling `give_up_unreadable`.
 
 use super::core::Core;
 use super::keyspace::Keyspace;
@@ -59,9 +59,9 @@ impl Keyspace {
         described.collect()
     }
 
-    /// Gives up the damaged entries of one of the [unreadable tables](Keyspace::unreadable_tables). Background work replaces
-    /// the table by one with the intact entries. From then on, reads return no errors for the lost keys: each is absent, or
-    /// has an older value again.
+    /// Accepts the loss of the damaged entries in one of the [unreadable tables](Keyspace::unreadable_tables). Background work
+    /// replaces the table by one with the intact entries. From then on, reads return no errors for the lost keys: each is
+    /// absent, or has an older value again.
     pub fn give_up_unreadable(&self, number: u64) {
         self.state.unreadable.give_up(number);
         self.core().committer.workers.wake();
@@ -70,7 +70,7 @@ impl Keyspace {
 
 impl Core {
     /// If a merge failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of
-    /// further merges. Returns whether this was the case.
+    /// further merges. Returns whether it left a table out.
     pub(super) fn leave_out_unreadable(
         &self,
         keyspace: &KeyspaceState,
@@ -106,7 +106,7 @@ impl Core {
     }
 
     /// Replaces a table by a new one with the intact entries. Returns `false` if the table could not be read, but a later
-    /// attempt may succeed. After the last attempt, all entries of the table are lost.
+    /// attempt may succeed. If the last allowed attempt also fails, all entries of the table are lost.
     fn replace_by_remains(&self, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
         let version = keyspace.version();
         // The table may have been dropped since, for example because a range delete covers it.

@@ -72,8 +72,8 @@ impl fmt::Display for VerifyReport {
     }
 }
 
-/// Reads every live table, the MANIFEST and the log. If the store accepts writes, the log is synced first and read up to
-/// there, so that damage can be told from records that are still being written.
+/// Reads every live table, the MANIFEST and the log. If the store accepts writes, syncs the log first and reads only the synced
+/// part, so that records still being written are not mistaken for damage.
 pub(super) fn verify(core: &Core) -> Result<VerifyReport> {
     core.store.health.check_open()?;
     let mut report = VerifyReport { torn: core.recovery.torn.clone(), ..VerifyReport::default() };

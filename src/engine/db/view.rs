@@ -48,7 +48,8 @@ pub struct TableInfo {
     pub smallest: Vec<u8>,
     /// Its largest user key, or the exclusive end of a range delete.
     pub largest: Vec<u8>,
-    /// The sequence number of all its entries, if the table was ingested. Its collector saw 0 instead.
+    /// The sequence number of all its entries, if the table was ingested. The collector saw the sequence number 0 for these
+    /// entries.
     pub seqno: Option<u64>,
     /// The bytes that the keyspace's collector stored in it. `None` if there is no collector, or if the table was written
     /// without it.

@@ -5,7 +5,7 @@ use esker::operator::Counter;
 use esker::{Db, Keyspace, KeyspaceOptions};
 use std::sync::Arc;
 
-/// A number that no other caller gets.
+/// Returns a unique ticket number.
 fn next_ticket(db: &Db) -> esker::Result<i64> {
     let next =
         db.update("ticket", |last| Some(Counter::encode(last.and_then(Counter::decode).unwrap_or(0) + 1)))?;

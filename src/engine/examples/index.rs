@@ -2,7 +2,8 @@
 
 use esker::{Change, ChangeKind, Db, Keyspace, KeyspaceOptions, Result, Transaction};
 
-/// The index has the keys `city/CITY/USER`. It also has `user/USER`, which names the user's current key.
+/// Applies one change to the index. The index has a key `city/CITY/USER` for each user, and a key `user/USER` that points to
+/// it.
 fn apply(tx: &Transaction, index: &Keyspace, change: &Change) -> Result<()> {
     let (ChangeKind::Put { key: user, .. } | ChangeKind::Delete { key: user }) = &change.kind else {
         panic!("this index knows only puts and deletes, not {change:?}")
@@ -25,7 +26,7 @@ fn catch_up(db: &Db, users: &Keyspace, index: &Keyspace) -> Result<()> {
         batch.changes.iter().try_for_each(|change| apply(&tx, index, change))?;
         tx.put_in(index, "position", batch.next.to_be_bytes()).and_then(|()| tx.commit())?;
     }
-    // The store may drop only the changes before a position that is on the device.
+    // Sync the saved position before confirming it, because confirming lets the store drop the earlier changes.
     index.put("position", feed.position().to_be_bytes()).and_then(|()| db.sync())?;
     db.confirm_changes("index", feed.position())
 }
@@ -41,7 +42,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     catch_up(&db, &users, &index)?;
 
-    // The index misses these writes for now. The store keeps them, also over a flush and a restart.
+    // The index misses these writes for now. The store keeps them, even across a flush and a restart.
     users.put("grace", "London")?;
     users.delete("alan")?;
     db.flush().and_then(|()| db.close())?;

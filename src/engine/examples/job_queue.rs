@@ -4,7 +4,7 @@
 use esker::operator::Counter;
 use esker::{Db, Result, Slice};
 
-/// Keys end with the job's number, highest byte first, so that they sort as numbers.
+/// Builds a job's key. It ends with the job's number in big-endian order, so keys sort numerically.
 fn key(state: &str, id: &[u8]) -> Vec<u8> {
     [state.as_bytes(), id].concat()
 }
@@ -17,7 +17,7 @@ fn push(db: &Db, job: &str) -> Result<()> {
     })
 }
 
-/// Moves the oldest job in one state to another. Returns its number and its text.
+/// Moves the oldest job in the state `from` to the state `to`. Returns the job's number and text.
 fn advance(db: &Db, from: &str, to: &str) -> Result<Option<(Slice, Slice)>> {
     db.transaction(|tx| {
         let Some((first, job)) = tx.prefix(from).next().transpose()? else { return Ok(None) };

@@ -1,4 +1,5 @@
-//! The merge operators that every program knows: [`Counter`], [`Append`] and [`Set`]. Their bytes are stored, so they never change.
+//! The merge operators that every program knows: [`Counter`], [`Append`] and [`Set`]. Their encodings are stored on disk, and
+//! so must never change.
 
 use super::MergeOperator;
 use esker_table::codec::varint::{self, Reader};
@@ -11,14 +12,14 @@ pub(crate) fn by_name(name: &str) -> Option<Arc<dyn MergeOperator>> {
     all.into_iter().find(|operator| operator.name() == name)
 }
 
-/// Whether an operator has a name that only built-in ones may have. A program that does not give the operator would read its
-/// keyspace with the built-in one of that name.
+/// Returns whether a custom operator uses a name that is reserved for built-in ones. If such a name were allowed, a program
+/// without the custom operator would read the keyspace with the built-in operator of that name.
 pub(crate) fn has_reserved_name(operator: &dyn MergeOperator) -> bool {
     let is_this = |built_in: Arc<dyn MergeOperator>| (*built_in).type_id() == operator.type_id();
     operator.name().starts_with("esker.") && !by_name(operator.name()).is_some_and(is_this)
 }
 
-/// Adds numbers. Values and operands are an `i64` in 8 bytes, highest first. A missing value counts as 0. Sums wrap around.
+/// Adds numbers. Values and operands are big-endian `i64`s of 8 bytes. A missing value counts as 0. Sums wrap around.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -104,10 +105,11 @@ impl MergeOperator for Append {
     }
 }
 
-/// Keeps a set of byte strings in each value. A set stays, as an empty value, when its last member is removed.
+/// Keeps a set of byte strings in each value. Removing the last member leaves an empty value and does not delete the key.
 ///
-/// A value has the members in ascending order, each after its length as a varint. An operand has any number of changes: a byte
-/// that is 1 to insert and 0 to remove, and a member with its length. So joined operands are an operand too.
+/// A value lists the members in ascending order, each prefixed by its length as a varint. An operand lists any number of
+/// changes. Each change is one byte (1 to insert, 0 to remove) followed by a length-prefixed member. So concatenated operands
+/// form a valid operand.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -153,7 +155,7 @@ impl Set {
         operand
     }
 
-    /// For each member that the operands name, whether its last change inserts it.
+    /// Returns the last change to each member in `operands`: `true` for an insert, and `false` for a removal.
     fn changes<'a>(operands: &[&'a [u8]]) -> Result<BTreeMap<&'a [u8], bool>, String> {
         let mut changes = BTreeMap::new();
         for operand in operands {

@@ -2,7 +2,7 @@
 //!
 //! [`Keyspace::merge`](crate::Keyspace::merge) stores an *operand*, such as "add 1". The keyspace's [`MergeOperator`] applies
 //! the operands of a key to its value when the key is read, flushed or compacted. [`Counter`], [`Append`] and [`Set`] are built
-//! in, so every program can read and compact their keyspaces, the command `esker` too.
+//! in, so every program, including the `esker` command, can read and compact keyspaces that use them.
 
 mod built_in;
 mod operands;
@@ -50,20 +50,20 @@ use std::fmt;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait MergeOperator: Any + Send + Sync {
-    /// The name of the operator, recorded with the keyspace. A keyspace never takes an operator of another name. Names that
-    /// begin with `esker.` are refused: they are reserved for the built-in operators.
+    /// The name of the operator, recorded with the keyspace. The keyspace then rejects any operator with a different name.
+    /// Names that begin with `esker.` are refused: they are reserved for the built-in operators.
     fn name(&self) -> &str;
 
     /// Applies `operands`, oldest first, to `value`, which is `None` if the key has none. There is at least one operand.
     /// Applying them in several calls must give the same result as applying them in one.
     ///
     /// # Errors
-    /// What is wrong with the value or an operand. Reads of the key then fail with
+    /// Returns a message that says what is wrong with the value or an operand. Reads of the key then fail with
     /// [`Error::Unmergeable`](crate::Error::Unmergeable) until the key is put or deleted. Compactions keep its entries.
     fn merge(&self, key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String>;
 
-    /// One operand with the same effect as `operands`, which come oldest first. Flushes and compactions call this if the value
-    /// is in a table that they do not read. The default, `None`, keeps all operands until they meet the value.
+    /// Returns one operand with the same effect as `operands`, which come oldest first. Flushes and compactions call this if
+    /// the value is in a table that they do not read. The default, `None`, keeps all operands until they meet the value.
     fn combine(&self, key: &[u8], operands: &[&[u8]]) -> Option<Vec<u8>> {
         let _ = (key, operands);
         None
@@ -72,7 +72,7 @@ pub trait MergeOperator: Any + Send + Sync {
     /// Checks an operand before it is written. The default accepts all.
     ///
     /// # Errors
-    /// What is wrong with the operand. The write is then refused.
+    /// Returns a message that says what is wrong with the operand. The write is then refused.
     fn check(&self, operand: &[u8]) -> Result<(), String> {
         let _ = operand;
         Ok(())

@@ -20,12 +20,12 @@ pub(crate) fn is_operand(trailer: Trailer) -> bool {
     matches!(trailer.kind(), Some(Kind::Merge | Kind::Combined))
 }
 
-/// The sequence number of the oldest write that an entry contains. See the head of this file.
+/// Returns the sequence number of the oldest write that an entry includes. See the table in the module documentation.
 pub(crate) fn oldest_seqno(trailer: Trailer, stored: &[u8]) -> SeqNo {
     if is_operand(trailer) { split(trailer, stored).1 } else { 0 }
 }
 
-/// The operand in a stored value, and its oldest sequence number.
+/// Splits a stored value into the operand and the sequence number of the oldest write that it includes.
 fn split(trailer: Trailer, stored: &[u8]) -> (&[u8], SeqNo) {
     match stored.split_last_chunk() {
         Some((operand, oldest)) if trailer.kind() == Some(Kind::Combined) => {
@@ -72,7 +72,7 @@ impl Operands {
         self.entries().next_back().map(|(trailer, stored)| oldest_seqno(trailer, stored))
     }
 
-    /// Adds the next older operand, unless the others contain it.
+    /// Adds the next older operand, unless the operands collected so far already include it.
     pub(crate) fn push(&mut self, trailer: Trailer, stored: &[u8]) {
         if self.oldest().is_some_and(|oldest| oldest <= oldest_seqno(trailer, stored)) {
             return;
@@ -83,7 +83,7 @@ impl Operands {
         self.list.push((trailer, start..self.bytes.len()));
     }
 
-    /// Removes the operands that an entry with this sequence number contains.
+    /// Removes the operands with sequence numbers up to `seqno`, because the entry at `seqno` already includes them.
     pub(crate) fn keep_after(&mut self, seqno: SeqNo) {
         while self.list.pop_if(|(trailer, _)| trailer.seqno() <= seqno).is_some() {}
     }
@@ -102,7 +102,8 @@ impl Operands {
         operator.merge(key, value, &self.oldest_first())
     }
 
-    /// One entry in place of all operands. `None` if there are fewer than two, or if the operator cannot combine them.
+    /// Combines all operands into one entry. Returns `None` if there are fewer than two, or if the operator cannot combine
+    /// them.
     pub(crate) fn combine(&self, operator: &dyn MergeOperator, key: &[u8]) -> Option<(Trailer, Vec<u8>)> {
         let oldest = self.oldest().filter(|_| self.len() > 1)?;
         let mut stored = operator.combine(key, &self.oldest_first())?;

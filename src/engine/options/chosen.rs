@@ -1,7 +1,7 @@
 //! [`Chosen`]: the options that were set for a keyspace, without those left at their defaults.
 //!
-//! The MANIFEST records these. An option that was not set is not recorded, so a program that opens a keyspace
-//! with [`KeyspaceOptions::new`] changes nothing. `log`, `kind` and the names of hooks are recorded apart from these.
+//! The MANIFEST records these. An option that was not set is not recorded, so a program that opens a keyspace with
+//! [`KeyspaceOptions::new`] changes nothing. `log`, `kind` and the names of hooks are recorded separately.
 
 use super::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
@@ -31,7 +31,7 @@ impl SetOptions {
     }
 }
 
-/// See the head of this file.
+/// The options that were explicitly set for a keyspace. A field is `None` if its option was not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Chosen {
     pub(crate) format: Option<ByLevel<String>>,
@@ -44,7 +44,7 @@ pub(crate) struct Chosen {
 }
 
 impl Chosen {
-    /// The options that were set: by a setter, or by assigning a field a value other than the default.
+    /// Extracts the options that were set, either by calling a setter or by assigning a non-default value to a field.
     pub(crate) fn of(options: &KeyspaceOptions) -> Chosen {
         fn choice<T: Clone + PartialEq>(is_given: bool, value: &T, default: &T) -> Option<T> {
             (is_given || value != default).then(|| value.clone())
@@ -76,7 +76,7 @@ impl Chosen {
         *self == Chosen::default()
     }
 
-    /// These options. Those that are not set here are taken from `older`.
+    /// Returns these options, with each unset option taken from `older`.
     pub(crate) fn over(self, older: &Chosen) -> Chosen {
         Chosen {
             format: self.format.or_else(|| older.format.clone()),
@@ -132,7 +132,7 @@ impl fmt::Display for Chosen {
     }
 }
 
-/// The choices from level 0 on, separated by slashes.
+/// Formats the per-level values, starting at level 0 and separated by slashes.
 fn by_level<T: fmt::Display>(choices: &ByLevel<T>) -> String {
     choices.iter().map(T::to_string).collect::<Vec<_>>().join("/")
 }

@@ -8,7 +8,7 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-/// See the head of this file.
+/// A value that can be replaced while other threads hold references to it. See the module documentation.
 #[derive(Debug)]
 pub(crate) struct Live<T> {
     first: T,
@@ -48,7 +48,7 @@ impl<T> Live<T> {
     }
 }
 
-/// Where the `n`th later value is, counted from 1: the number of its chunk, and its index in the chunk.
+/// Returns the chunk number and the index in that chunk for the `n`th replacement value. `n` starts at 1.
 fn place(n: usize) -> (usize, usize) {
     let chunk = n.ilog2() as usize;
     (chunk, n - (1 << chunk))

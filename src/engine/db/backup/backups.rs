@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The file that marks a directory of backups. It is also the directory's lock file.
 const MARK: &str = "ESKER-BACKUPS";
 
-/// A directory with generations that [`Db::backup`](crate::Db::backup) has made. A generation is one complete backup. Generations
+/// A directory of backups made by [`Db::backup`](crate::Db::backup). Each complete backup is called a *generation*. Generations
 /// share identical files, and each can be restored or removed without the others. Several stores may use one directory.
 ///
 /// A backup or a removal needs exclusive access to the directory. Restores and verifications can run together. A call that finds
@@ -46,11 +46,11 @@ pub struct Backups {
 pub struct BackupCheck {
     /// The generations that can be restored, ascending.
     pub intact: Vec<u64>,
-    /// Those that cannot.
+    /// The generations that cannot be restored.
     pub damaged: Vec<u64>,
     /// The number of intact files. A shared file is read and counted once.
     pub files: u64,
-    /// Their size in bytes.
+    /// The total size of the intact files in bytes.
     pub bytes: u64,
     /// An error for each file that is damaged, missing or unreadable.
     pub problems: Vec<Error>,
@@ -64,15 +64,15 @@ impl BackupCheck {
 }
 
 impl Backups {
-    /// The backups in this directory.
+    /// Opens the directory of backups at `path`.
     ///
     /// # Errors
-    /// `Invalid` if it is no directory of backups. `Io`.
+    /// `Invalid` if `path` is not a directory of backups. `Io`.
     pub fn open(path: impl AsRef<Path>) -> Result<Backups> {
         Backups::open_in(Arc::new(LocalEnv), path)
     }
 
-    /// Like [`open`](Backups::open), in another environment than the operating system's.
+    /// Like [`open`](Backups::open), but accesses the files through `env`.
     ///
     /// # Errors
     /// Those of [`open`](Backups::open).
@@ -92,7 +92,7 @@ impl Backups {
         }
     }
 
-    /// Prepares a directory for a backup, durably, and locks it.
+    /// Sets up `root` durably as a directory of backups, and locks it exclusively.
     pub(super) fn create(env: Arc<dyn Env>, root: &Path) -> Result<(Backups, Box<dyn DirLock>)> {
         let names = restore::names_in(&*env, root)?;
         if let Some(stranger) = names.first().filter(|_| !names.iter().any(|name| name == MARK)) {
@@ -102,7 +102,8 @@ impl Backups {
         let backups = Backups { env, root: root.to_owned() };
         let lock = backups.lock(LockMode::Exclusive)?;
         let sync = || backups.env.sync_dir(root).map_err(|error| Error::io(root, "sync", error));
-        // Make the marker file durable first. Otherwise a crash could leave a directory that looks like somebody else's.
+        // Make the marker file durable first. Otherwise a crash could leave a non-empty directory without the marker, which
+        // later backups would reject.
         sync()?;
         [FILES, GENERATIONS].iter().try_for_each(|name| create_dir(&*backups.env, &root.join(name)))?;
         Ok((backups, lock))
@@ -155,8 +156,8 @@ impl Backups {
         self.numbers()?.last().copied().ok_or_else(none)
     }
 
-    /// Makes a store in `to` from a generation, or from the newest if `generation` is `None`. `to` must be missing or empty. Every
-    /// byte is checked. The store is durable when the call returns.
+    /// Restores `generation`, or the newest one if it is `None`, as a store in `to`. `to` must be missing or empty. Every byte
+    /// is checked. The store is durable when the call returns.
     ///
     /// After a crash, `to` is complete, or still empty, or cannot be opened. Repeat the call to start an unfinished restore again.
     /// The subscriptions of the restored store have [lost their changes](crate::Db::keep_changes).
@@ -202,7 +203,8 @@ impl Backups {
         Ok(check)
     }
 
-    /// Removes a generation, even a damaged one, and the files that no other generation needs. A crash leaves all others intact.
+    /// Removes a generation, even a damaged one, and the files that no other generation needs. A crash leaves all other
+    /// generations intact.
     ///
     /// # Errors
     /// `Invalid` if there is no such generation. `Corruption` or `Unsupported` if the catalog of another generation cannot be
@@ -242,7 +244,8 @@ impl Backups {
     }
 
     fn remove_all(&self, numbers: &[u64]) -> Result<()> {
-        // A killed backup may have left a catalog whose name is not durable. Sync that name before older catalogs are removed.
+        // A killed backup may have left a catalog whose directory entry is not durable. Sync the directory before removing
+        // older catalogs.
         catalog::sync(&*self.env, &self.root)?;
         for &number in numbers {
             let path = catalog::path(&self.root, number);
@@ -252,7 +255,8 @@ impl Backups {
         self.sweep()
     }
 
-    /// Removes the files that no generation needs. The caller has the exclusive lock, and has synced the names of the catalogs.
+    /// Removes the files that no generation needs. The caller must hold the exclusive lock, and must have synced the directory
+    /// of the catalogs.
     pub(super) fn sweep(&self) -> Result<()> {
         let pool = self.pool();
         let mut unused = pool.list()?;

@@ -8,7 +8,7 @@ use crate::record::text::{TextFormat, numbers};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The directory of the catalogs, in the directory of the backups.
+/// The subdirectory that holds the catalogs.
 pub(super) const GENERATIONS: &str = "generations";
 
 const FORMAT: TextFormat = TextFormat {
@@ -21,9 +21,9 @@ const FORMAT: TextFormat = TextFormat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Generation {
-    /// Its number. It is 1 higher than the highest that the directory had, and starts at 1.
+    /// The generation's number: one more than the highest number in the directory when the backup began. Numbers start at 1.
     pub number: u64,
-    /// When it was begun, in milliseconds since 1970.
+    /// When the backup began, in milliseconds since 1970.
     pub created_millis: u64,
     /// The sequence number of the last write in it.
     pub seqno: u64,

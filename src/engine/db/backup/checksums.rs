@@ -13,7 +13,7 @@ use std::path::Path;
 
 const FORMAT: TextFormat = TextFormat { name: "esker-checksums", version: 1, advice: "remove it" };
 
-/// Identifies a table within its store, even if a repair has given its number to another one.
+/// Identifies a table within its store, even if a repair has reused the table's file number.
 pub(super) type TableKey = [u64; 4];
 
 pub(super) fn key(state: &StoreState, table: &FileMeta) -> TableKey {
@@ -25,7 +25,7 @@ pub(super) fn key(state: &StoreState, table: &FileMeta) -> TableKey {
 pub(super) struct Checksums(pub(super) BTreeMap<TableKey, Digest>);
 
 impl Checksums {
-    /// Reads the file of the store in `dir`. If that fails, no digest is known.
+    /// Reads the `CHECKSUMS` file in `dir`. Returns no digests if the file cannot be read.
     pub(super) fn read(env: &dyn Env, dir: &Path) -> Checksums {
         let mut known = BTreeMap::new();
         let read = FORMAT.read(env, &dir.join(CHECKSUMS), |word, rest| {

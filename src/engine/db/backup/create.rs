@@ -2,7 +2,8 @@
 //!
 //! 1. The state of the store is captured at one [`Moment`], as for a checkpoint.
 //! 2. The log is checked and copied. From then on the store may remove its segments again.
-//! 3. The tables that the pool lacks are copied and checked. A MANIFEST for the moment is added.
+//! 3. The tables that are missing from the pool (the files that all generations share) are copied and checked. A MANIFEST with
+//!    the captured state is added.
 //! 4. The catalog is written.
 //!
 //! An interrupted backup leaves complete files in the pool. The next backup reuses them, and removes those that it does not need.
@@ -31,7 +32,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The directory for unfinished files, in the directory of the backups.
+/// The subdirectory that holds unfinished files during a backup.
 const INCOMING: &str = "incoming";
 
 /// What a backup has done.
@@ -40,16 +41,16 @@ const INCOMING: &str = "incoming";
 pub struct BackupReport {
     /// The new generation.
     pub generation: Generation,
-    /// How many of its files were copied. The directory had the others already.
+    /// How many files this backup copied. The generation shares its other files with earlier backups.
     pub copied_files: u64,
-    /// Their size in bytes.
+    /// The total size of the copied files in bytes.
     pub copied_bytes: u64,
 }
 
 impl Db {
-    /// Adds a generation to the [backups](Backups) in the directory `to`, which is created if it is missing. The generation has
-    /// the store as it is when the call begins, and is durable when the call returns. Reads continue, and writers pause only
-    /// briefly.
+    /// Adds a generation to the [backups](Backups) in the directory `to`, which is created if it is missing. The generation
+    /// captures the store's state at the start of the call, and is durable when the call returns. Reads continue, and writers
+    /// pause only briefly.
     ///
     /// Only files that the directory lacks are copied, and each is checked for damage. No file is linked, so damage to the store does
     /// not reach the backup. The store remembers the checksums of its tables, so that the next backup need not read them. A store
@@ -58,9 +59,9 @@ impl Db {
     /// After an error or a crash, all earlier generations are intact, and the new one is complete or absent.
     ///
     /// # Errors
-    /// `NotEmpty` if `to` has other files than backups. `Corruption` or `MissingFile` if a file to be copied is damaged.
-    /// `ReadOnly` after a failure of the store: reopen the store read-only to back it up. `Closed`. `Io`, also if another call uses
-    /// the directory.
+    /// `NotEmpty` if `to` holds files but is not a directory of backups. `Corruption` or `MissingFile` if a file to be copied
+    /// is damaged. `ReadOnly` after a failure of the store: reopen the store read-only to back it up. `Closed`. `Io`, also if
+    /// another call uses the directory.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -81,9 +82,9 @@ impl Db {
         backup(core, to.as_ref(), &core.store.dir, !core.read_only)
     }
 
-    /// Like [`backup`](Db::backup), on behalf of the store in `origin`. This store must be opened read-only. It must be `origin`
-    /// itself, or a checkpoint of it that was never opened for writing. So a program can back up a store that another program has
-    /// open, if the other program makes the checkpoint.
+    /// Like [`backup`](Db::backup), but records the generation as a backup of the store in `origin`. `self` must be open
+    /// read-only. It must be either `origin` itself, or a checkpoint of `origin` that was never opened for writing. This lets
+    /// you back up a store that another program has open: that program makes a checkpoint, and you back up the checkpoint.
     ///
     /// The generation names `origin` as its store, and the checksums are remembered there, in the file `CHECKSUMS`.
     ///
@@ -115,7 +116,7 @@ fn backup(core: &Core, to: &Path, origin: &Path, remembers: bool) -> Result<Back
     let began = env.now_millis();
     let mut run = Run::begin(core, &root, Checksums::read(env, origin))?;
     let copied = run.copy_store();
-    // The next backup tries again if this fails.
+    // Ignore errors: the next backup removes this directory too.
     let _ = env.remove_dir_all(&run.incoming);
     let seqno = copied?;
     run.pool.sync()?;
@@ -151,7 +152,7 @@ struct Run<'a> {
     incoming: PathBuf,
     /// The files that the pool had at the start.
     present: BTreeSet<Stored>,
-    /// The digests that the store remembers, and those of the tables of this generation.
+    /// `known` holds the table digests that the store saved earlier. `found` holds the digests of this generation's tables.
     known: Checksums,
     found: Checksums,
     /// The files of this generation.
@@ -184,7 +185,7 @@ impl<'a> Run<'a> {
         })
     }
 
-    /// Brings all files of the store into the pool. Returns the sequence number of the last write.
+    /// Adds all files of the store to the pool. Returns the sequence number of the last write.
     fn copy_store(&mut self) -> Result<u64> {
         let core = self.core;
         let (state, seqno) = if core.read_only { self.copy_resting_log()? } else { self.copy_live_log()? };
@@ -217,7 +218,7 @@ impl<'a> Run<'a> {
         core.store.health.check_open().map(|()| seqno)
     }
 
-    /// Notes the state of a store that is being written, and copies its log.
+    /// Captures the state of a writable store, and copies its log.
     fn copy_live_log(&mut self) -> Result<(StoreState, u64)> {
         let (_keep, dir) = (KeepLog::new(self.core), &self.core.store.dir);
         let Moment { state, segments, seqno } = Moment::of(self.core)?;
@@ -247,8 +248,8 @@ impl<'a> Run<'a> {
         self.add(name, (path, len), None, || Ok(())).map(|_| ())
     }
 
-    /// Whether the pool has an intact copy of this file. Of a table, only the length is checked: reading them all would take
-    /// as long as a full backup.
+    /// Returns whether the pool has an intact copy of `file`. For a table, checks only the length, because reading all tables
+    /// would take as long as a full backup.
     fn can_share(&self, file: &Stored) -> bool {
         self.present.contains(file)
             && match FileName::parse(&file.name) {

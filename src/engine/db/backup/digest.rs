@@ -11,7 +11,7 @@ use std::path::Path;
 /// The length of the pieces that are hashed. It is part of the format.
 const PIECE: u64 = 1 << 20;
 
-/// A copy is synced after each part of this size. Otherwise its one long sync could delay the syncs of the store.
+/// A file that is being copied is synced at this interval in bytes. One long sync at the end could delay the store's own syncs.
 const SYNC_EVERY: u64 = 64 * PIECE;
 
 /// Two independent checksums of a file. They tell files apart and find damage, but do not resist an attacker.
@@ -49,12 +49,12 @@ pub(super) struct Content<'a> {
 }
 
 impl Content<'_> {
-    /// Reads the bytes.
+    /// Reads the bytes and returns their digest.
     pub(super) fn digest(&self) -> Result<Digest> {
         self.read(|_, _| Ok(()))
     }
 
-    /// Copies the bytes to a new file and syncs it. Its name is not durable yet.
+    /// Copies the bytes to a new file and syncs it. Does not sync the directory.
     pub(super) fn copy(&self, env: &dyn Env, to: &Path) -> Result<Digest> {
         let file = env.create(to).map_err(|error| Error::io(to, "create", error))?;
         let sync = || file.sync().map_err(|error| Error::io(to, "sync", error));

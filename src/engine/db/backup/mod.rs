@@ -1,8 +1,8 @@
 //! Backups: generations of a store in a directory, which share their files.
 //!
-//! A generation is a [catalog] of files. The [pool] names each file by its content, so any number of generations and stores can
-//! share it. A backup [copies](create) only the files that the pool lacks. It identifies these files by the [checksums] that
-//! the store remembers, so it need not read the other tables.
+//! A generation is one backup, described by a [catalog] of its files. The [pool] names each file by its content, so any number
+//! of generations and stores can share a file. A backup [copies](create) only the files that the pool lacks. The store
+//! remembers the [checksums] of its tables, so a backup need not read the tables that the pool already has.
 #![doc = include_str!("FORMAT.md")]
 
 mod backups;

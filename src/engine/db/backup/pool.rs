@@ -10,14 +10,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The directory of the pool, in the directory of the backups.
+/// The subdirectory that holds the pool.
 pub(super) const FILES: &str = "files";
 
-/// What a user can do about a damaged file. The advice of [`Error::MissingFile`] is for stores, so this module does not use it.
+/// The advice in errors about a damaged file. This module avoids [`Error::MissingFile`], whose advice suits only stores.
 const ADVICE: &str =
     "restore another generation; if the store still exists, remove this file and make a new backup";
 
-/// A file of a store in the pool.
+/// Identifies one backed-up file in the pool.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Stored {
     /// Its name in the store. This is never a path.
@@ -64,14 +64,14 @@ impl<'a> Pool<'a> {
         self.dir.join(file.file_name())
     }
 
-    /// All files. Skips files whose names Esker would not generate.
+    /// Lists the files in the pool. Skips files whose names Esker would not generate.
     pub(super) fn list(&self) -> Result<BTreeSet<Stored>> {
         let names = self.env.read_dir(&self.dir).map_err(|error| Error::io(&self.dir, "list", error))?;
         Ok(names.iter().filter_map(|name| Stored::from_file_name(name)).collect())
     }
 
-    /// Copies a file into the pool, by way of `tmp`, unless `check` finds it damaged. Its name is durable after
-    /// [`sync`](Pool::sync).
+    /// Copies `content` to `tmp`, calls `check` to verify the original, and then renames `tmp` into the pool. The new name is
+    /// durable only after [`sync`](Pool::sync).
     pub(super) fn add(
         &self,
         name: &str,

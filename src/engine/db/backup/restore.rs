@@ -1,8 +1,8 @@
-//! Makes a store from a generation.
+//! Restores a generation as a store.
 //!
-//! The files are copied into the directory itself, which may be a mount point. CURRENT comes last. Until then a marker file
-//! keeps the directory from being opened, and tells the next restore that it may remove the files there. The marker itself is
-//! renamed to CURRENT, so no crash leaves a marker in a complete store.
+//! The files are copied directly into the target directory, because it may be a mount point. CURRENT comes last. Until then a
+//! marker file keeps the directory from being opened, and tells the next restore that it may remove the files there. The marker
+//! itself is renamed to CURRENT, so no crash leaves a marker in a complete store.
 
 use super::catalog::Catalog;
 use super::pool::Pool;
@@ -17,12 +17,12 @@ use std::path::Path;
 /// The file that marks a directory during a restore.
 pub(crate) const UNFINISHED: &str = "unfinished-restore";
 
-/// Whether a directory with these names has a restore that did not finish.
+/// Returns whether the directory listing `names` shows an unfinished restore.
 pub(crate) fn is_half_restored(names: &[String]) -> bool {
     names.iter().any(|name| name == UNFINISHED) && names.iter().all(|name| name != CURRENT)
 }
 
-/// The names in a directory, except `lost+found`, which a new file system has. Creates the directory if it is missing.
+/// Lists the names in `dir`, except `lost+found`, which a new file system has. Creates the directory if it is missing.
 pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
     match env.read_dir(dir) {
         Ok(names) => {
@@ -49,7 +49,7 @@ pub(super) fn restore(env: &dyn Env, pool: &Pool<'_>, catalog: &Catalog, to: &Pa
     let mark = to.join(UNFINISHED);
     env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
     sync(env, to)?;
-    // The disk may be full. The next attempt removes anything that remains.
+    // After a failure, remove the copied files, because the disk may be full. The next attempt removes any that remain.
     fill(env, pool, catalog, to).inspect_err(|_| drop(clear(env, to)))
 }
 
@@ -63,7 +63,7 @@ fn fill(env: &dyn Env, pool: &Pool<'_>, catalog: &Catalog, to: &Path) -> Result<
     sync(env, to)
 }
 
-/// The files that an unfinished restore has copied to `dir`.
+/// Returns the files that an unfinished restore has copied to `dir`.
 ///
 /// # Errors
 /// `NotEmpty` if anything else is there.

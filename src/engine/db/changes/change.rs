@@ -20,7 +20,7 @@ pub struct ChangeBatch {
 pub struct Change {
     /// Its sequence number. The first change of a store has the number 1.
     pub seqno: u64,
-    /// The name that its keyspace had. Empty for [`ChangeKind::Unlogged`].
+    /// The name of the changed keyspace. Empty for [`ChangeKind::Unlogged`].
     pub keyspace: Arc<str>,
     /// What has changed.
     pub kind: ChangeKind,
@@ -28,7 +28,7 @@ pub struct Change {
 
 /// What a [`Change`] does.
 ///
-/// An entry that expires, or that a compaction filter or a FIFO compaction removes, makes no change.
+/// The feed reports no change when an entry expires, or when a compaction filter or a FIFO compaction removes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ChangeKind {
@@ -92,8 +92,8 @@ impl ChangeKind {
         }
     }
 
-    /// The change that an operation of the log makes. `None` if the operation is not valid. The bytes are copied, so that a key
-    /// that the caller keeps does not keep a whole piece of the log in memory.
+    /// Converts a logged operation to a change. Returns `None` if `op` is not valid. Copies the bytes, so that a caller who
+    /// keeps a key does not pin a whole chunk of the log in memory.
     pub(super) fn of(op: &Op<'_>) -> Option<ChangeKind> {
         let key = Slice::copy_from(op.key);
         Some(match op.kind {
@@ -119,7 +119,7 @@ pub(super) fn touches(op: &Op<'_>, prefix: &[u8]) -> bool {
     if op.kind != Kind::RangeDelete {
         return op.key.starts_with(prefix);
     }
-    // If the range has a key with the prefix, this is the first one.
+    // `first` is the only candidate for the smallest key in the range that has the prefix.
     let first = op.key.max(prefix);
     first.starts_with(prefix) && first < op.value
 }

@@ -1,4 +1,4 @@
-//! [`Changes`]: a feed, which turns the records of the log, and the sequence numbers that have no record, into changes.
+//! [`Changes`]: a change feed. It turns log records into changes, and also reports sequence numbers that have no record.
 
 use super::change::{Change, ChangeBatch, ChangeKind, touches};
 use super::frontier::{Frontier, reserve_numbers};
@@ -22,9 +22,9 @@ use std::time::{Duration, Instant};
 
 /// The writes to a store, in order. See [`Db::changes`].
 ///
-/// As an iterator, it waits for the next batch. It ends when the store is closed, after an error, and at the last change of a
-/// store that was opened read-only. If the store is closed before the feed has read everything, the last item is
-/// [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed returns the
+/// As an iterator, it waits for the next batch. Iteration ends when the store is closed or an error occurs. On a store that was
+/// opened read-only, it ends after the last change. If the store is closed before the feed has read everything, the last item
+/// is [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed returns the
 /// writes that were never synced.
 ///
 /// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so drop a feed that you do
@@ -37,9 +37,10 @@ pub struct Changes {
     /// The oldest segment that the store keeps for this feed.
     held: u64,
     frontier: Frontier,
-    /// The first sequence number that is not accounted for.
+    /// The first sequence number that the feed has neither returned nor skipped.
     next: SeqNo,
-    /// Like `next`, but before skipped numbers that the store could use again.
+    /// The position at which a reader can resume. It lags behind `next` after the feed skips numbers without a log record,
+    /// because the store could reuse those numbers after a crash.
     position: SeqNo,
     durability: Durability,
     only: Option<(KeyspaceId, Vec<u8>)>,
@@ -49,18 +50,18 @@ pub struct Changes {
 }
 
 impl Db {
-    /// A feed of all writes with the sequence number `since` or a higher one, in order, including those that are yet to come.
-    /// If `since` is within a batch, the feed begins with the whole batch. 0 and 1 both mean the first write of the store.
+    /// Returns a feed of all writes from sequence number `since` on, in order, including future writes. If `since` is within a
+    /// batch, the feed begins with the whole batch. 0 and 1 both mean the first write of the store.
     ///
     /// The feed returns a write only when the write is visible and on the device, and syncs the log if necessary. So no crash
     /// undoes what a reader has seen. See [`Changes::durability`].
     ///
-    /// Without a [subscription](Db::keep_changes), the store has only changes since it was opened, and only until they are
-    /// flushed.
+    /// Without a [subscription](Db::keep_changes), the feed can reach only changes that were made since the store was opened
+    /// and are not flushed yet.
     ///
     /// # Errors
     /// `ChangesGone` if the changes are not kept, or if `since` is ahead of the store. Also if a subscription has lost its
-    /// changes and no other one keeps these. `Corruption`, `MissingFile`, `Closed`, `Io`.
+    /// changes, and no other subscription covers `since`. `Corruption`, `MissingFile`, `Closed`, `Io`.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -82,7 +83,7 @@ impl Db {
     pub fn changes(&self, since: u64) -> Result<Changes> {
         let (core, since) = (self.core(), since.max(1));
         let mut retention = lock_open(core)?;
-        // After a repair or a restore, the number may belong to another write than the reader thinks.
+        // After a repair or a restore, `since` may refer to a different write than the reader expects.
         if !retention.ledger.anchors().any(|anchor| anchor.since <= since) {
             for (name, (anchor, standing)) in &retention.ledger.subscriptions {
                 intact(core, name, (Anchor { since, ..*anchor }, *standing))?;
@@ -94,9 +95,9 @@ impl Db {
 }
 
 impl Keyspace {
-    /// A feed of the changes from now on to keys of this keyspace that begin with `prefix`. It is meant for readers that end with
-    /// the process, such as caches. So it returns [`Buffered`](Durability::Buffered) writes without a sync. To continue after a
-    /// restart, use [`Db::changes`] and [`Changes::only`].
+    /// Returns a feed of future changes to this keyspace's keys that begin with `prefix`. It is meant for readers whose state
+    /// does not outlive the process, such as caches. So the feed returns [`Buffered`](Durability::Buffered) writes without a
+    /// sync. To continue after a restart, use [`Db::changes`] and [`Changes::only`].
     ///
     /// To fill a cache, watch first and then read. The read sees every write that the feed does not return.
     ///
@@ -146,18 +147,18 @@ impl Changes {
 
     /// Sets how durable a write must be before the feed returns it. The default is `Synced`.
     ///
-    /// With `Buffered`, the feed never waits for the device. But a crash may undo writes that the reader has seen, and the store
-    /// then uses their sequence numbers again. That is safe only if the reader's state is lost together with the writes: if that
-    /// state is in memory, or in logged keyspaces of the same store.
+    /// With `Buffered`, the feed never waits for the device. But a crash may undo writes that the reader has seen, and the
+    /// store then uses their sequence numbers again. This is safe only if the crash also undoes the reader's state. So keep
+    /// that state in memory, or in logged keyspaces of the same store.
     #[must_use]
     pub fn durability(mut self, durability: Durability) -> Changes {
         (self.durability, self.frontier) = (durability, Frontier::default());
         self
     }
 
-    /// Leaves out all changes that cannot concern a key of `keyspace` with this prefix. A batch keeps its other changes together.
-    /// Range deletes are not cut to the prefix. An ingest and the drop of the keyspace always pass the filter. Replaces an earlier
-    /// filter.
+    /// Restricts the feed to changes that may affect keys of `keyspace` that begin with `prefix`. The matching changes of a
+    /// batch still arrive as one batch. Range deletes are not clipped to the prefix. An ingest and the drop of the keyspace
+    /// always pass the filter. Replaces an earlier filter.
     ///
     /// # Errors
     /// `Invalid` if the keyspace has no log or belongs to another store. `NoSuchKeyspace`, `Closed`.
@@ -174,8 +175,8 @@ impl Changes {
         Ok(self)
     }
 
-    /// The position after all that the feed has returned or filtered out. Pass it to [`Db::confirm_changes`], or to
-    /// [`Db::changes`] to continue here.
+    /// Returns the position after the last change that the feed has returned or filtered out. Pass it to
+    /// [`Db::confirm_changes`], or to [`Db::changes`] to continue here.
     pub fn position(&self) -> u64 {
         self.position
     }
@@ -213,7 +214,7 @@ impl Changes {
         }
     }
 
-    /// The next batch. `None` once all numbers up to `last` are accounted for.
+    /// Returns the next batch, or `None` once the feed has passed all sequence numbers up to `last`.
     fn read(&mut self, last: SeqNo) -> Result<Option<ChangeBatch>> {
         loop {
             self.core.store.health.check_open()?;
@@ -241,7 +242,7 @@ impl Changes {
         }
     }
 
-    /// Turns a record into a batch. If sequence numbers before the record are not accounted for, puts the record back and calls
+    /// Turns a record into a batch. If there is a gap in the sequence numbers before the record, puts the record back and calls
     /// `pass_gap` instead.
     fn take(&mut self, record: &Record) -> Result<Option<ChangeBatch>> {
         let Some((first, ops)) = decode_payload(&record.payload) else { return Err(self.no_batch(record)) };
@@ -346,8 +347,8 @@ impl Changes {
             return;
         }
         let mut retention = std_lock(&self.core.retention);
-        // The feed may not have returned a mark of an earlier segment yet. Such a mark comes before the first record of the
-        // current segment.
+        // A mark (an ingest or a drop) from an earlier segment may still be pending, because the feed returns it just before
+        // the first record of the current segment. Keep holding the mark's segment until then.
         let ahead =
             retention.ledger.marks.range(self.next..).next().map_or(u64::MAX, |(_, mark)| mark.segment);
         self.held = self.log.segment().min(ahead);

@@ -9,7 +9,7 @@ use crate::sync::std_lock;
 use crate::wal::{Place, Replay};
 use esker_table::SeqNo;
 
-/// A place in the log. The records before it are in their files, and their writes are visible.
+/// A position in the log. All records before it have been written to segment files, and their writes are visible.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Frontier {
     pub(super) end: Place,
@@ -18,7 +18,7 @@ pub(super) struct Frontier {
 }
 
 impl Frontier {
-    /// The end of a recovered log, and the end of the part that is known to be on the device.
+    /// Returns two frontiers of a recovered log: its end, and the end of the part that is known to be synced.
     pub(super) fn recovered(replay: &Replay, seqno: SeqNo) -> (Frontier, Frontier) {
         // Segments after a torn one do not count.
         let end = replay.dropped.first().map(|dropped| dropped.previous).or(replay.last).unwrap_or_default();
@@ -31,7 +31,7 @@ impl Frontier {
     }
 
     /// Writes or syncs the log as `durability` asks, and returns the frontier after the last write. If the store accepts no
-    /// writes, returns the frontier that the log has already reached, provided that it is beyond `known`.
+    /// writes, returns the frontier that the log has already reached. Fails if that frontier is not beyond `known`.
     ///
     /// # Errors
     /// `Io`, `ReadOnly`, `Closed`.

@@ -17,7 +17,7 @@ const FORMAT: TextFormat = TextFormat {
     advice: "`esker repair` does not mend this file: remove it, which ends all subscriptions to changes and loses no data",
 };
 
-/// A position among the changes. The changes from `since` on are in `segment` of the log and in later ones.
+/// A position in the change feed. The changes from sequence number `since` on are in log segment `segment` and later segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Anchor {
     pub(super) since: SeqNo,
@@ -62,8 +62,7 @@ pub(crate) enum Marked {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) kind: Marked,
-    /// The current segment of the log at the time of the change. Readers that begin in a later one do not need the
-    /// mark.
+    /// The current segment of the log at the time of the change. Readers that begin in a later segment do not need the mark.
     pub(super) segment: u64,
     pub(super) keyspace: KeyspaceId,
     pub(super) name: Arc<str>,
@@ -119,7 +118,7 @@ impl Ledger {
         [format!("repaired {}", self.repaired)].into_iter().chain(subscriptions).chain(marks).collect()
     }
 
-    /// The bytes of the file. `None` without subscriptions: there is no file then.
+    /// Encodes the file's contents. Returns `None` if there are no subscriptions, because the store then has no such file.
     pub(crate) fn encode(&self) -> Option<String> {
         (!self.subscriptions.is_empty()).then(|| FORMAT.encode(self.lines()))
     }
@@ -147,7 +146,8 @@ impl Ledger {
         let has_happened =
             |mark: &Mark| mark.kind != Marked::Drop || !state.keyspaces.contains_key(&mark.keyspace);
         self.marks.retain(|&seqno, mark| seqno <= last && has_happened(mark));
-        // Positions are durable. If one is ahead of the store, the store has gone back in time.
+        // A position is saved only after the writes before it are durable. So a position that is ahead of the store means that
+        // the store has reverted to an older state.
         let is_ahead = |anchor: Anchor| anchor.since > last + 1 || anchor.segment > state.newest_wal;
         if self.repaired != state.repaired || self.anchors().any(is_ahead) {
             self.lose_changes(Standing::Interrupted);
@@ -160,7 +160,7 @@ impl Ledger {
         self.subscriptions.insert(name.to_owned(), (anchor, Standing::Kept));
     }
 
-    /// Sets the standing `lost` on all subscriptions that have not lost their changes yet.
+    /// Marks all intact subscriptions as having lost their changes, for the reason `lost`.
     pub(super) fn lose_changes(&mut self, lost: Standing) {
         let standings = self.subscriptions.values_mut().map(|(_, standing)| standing);
         standings.filter(|standing| **standing == Standing::Kept).for_each(|standing| *standing = lost);

@@ -6,9 +6,9 @@
 //!        ▲ subscription `index`          ▲ a feed                            ▲ writers
 //! ```
 //!
-//! Writers do nothing for the feed. A [feed](feed) reads the files of the log, and waits for new writes in the publish queue,
-//! where writers also wait for each other. [`Retention`] decides which segments stay. The [ledger] is the part of the retention
-//! that survives a restart.
+//! Writers do no extra work for feeds. A [feed](feed) reads the files of the log, and waits for new writes in the publish
+//! queue, where writers also wait for each other. [`Retention`] decides which segments stay. The [ledger] holds the part of
+//! that state that survives a restart.
 //!
 //! Each sequence number belongs to a record of the log, to a [mark](ledger::Mark) for an ingest or a drop, or to a write without
 //! a log. A feed accounts for each of them, so it cannot silently skip a write.

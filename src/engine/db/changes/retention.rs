@@ -1,4 +1,5 @@
-//! [`Retention`]: which segments of the log the readers of changes need, and in which segment a position is.
+//! [`Retention`]: tracks which log segments the subscriptions and feeds still need, and finds the segment that holds a
+//! position.
 //!
 //! Without a subscription, the log can lose writes in a power loss although the tables keep them. So feeds read segments from
 //! before the store was opened only if a subscription has kept them.
@@ -22,21 +23,22 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-/// What the readers of changes need of the log.
+/// Tracks which log segments the subscriptions and open feeds still need.
 #[derive(Debug)]
 pub(crate) struct Retention {
     pub(super) ledger: Ledger,
-    /// Whether the file may differ from `ledger` in a way that a later opening could misread.
+    /// Whether the ledger file must be rewritten. If set, the file may differ from `ledger` in a way that misleads the next
+    /// recovery.
     is_stale: bool,
-    /// The marks whose edits of the MANIFEST have failed. Feeds do not return them. They stay in the ledger as long as the
-    /// next opening may find the edit.
+    /// The marks (ingests and drops) whose MANIFEST edits failed. Feeds do not return these marks. They stay in the ledger as
+    /// long as the next recovery could still find the edit in the MANIFEST.
     in_doubt: BTreeSet<SeqNo>,
     /// The positions of the open feeds, by their ids.
     pub(super) feeds: BTreeMap<u64, Anchor>,
     next_feed: u64,
     /// The position at which the store was opened.
     opening: Anchor,
-    /// From this segment on, the log has all logged writes.
+    /// The oldest segment that a new feed may read. From this segment on, no logged write is missing.
     oldest: u64,
     /// The segments in [`KEPT_LOG`].
     set_aside: BTreeSet<u64>,
@@ -102,8 +104,8 @@ impl Retention {
         self.ledger.anchors().next().is_some()
     }
 
-    /// The ledger for a copy of the store. The copy and the store will use the same sequence numbers for different writes. So
-    /// the subscriptions of the copy only tell their readers that they must begin again.
+    /// Returns the ledger for a checkpoint or backup. The copy and the store will use the same sequence numbers for different
+    /// writes. So the copy's subscriptions are marked as lost, which tells their readers to start over.
     pub(crate) fn for_a_copy(&self) -> Ledger {
         let mut ledger = self.ledger.clone();
         ledger.lose_changes(Standing::Copied);
@@ -181,8 +183,8 @@ impl Retention {
         Ok(())
     }
 
-    /// Like [`amend`](Retention::amend), for a change after which fewer segments are needed. Removes these segments. If the
-    /// disk is full, removes them first, to make space for the file.
+    /// Like [`amend`](Retention::amend), but also removes the segments that `change` makes unnecessary. If the disk is full,
+    /// removes them first, to make space for the ledger file.
     pub(super) fn shrink(&mut self, store: &StoreContext, change: impl Fn(&mut Ledger)) -> Result<()> {
         match self.amend(store, &change) {
             Err(error) if error.is_out_of_space() => change(&mut self.ledger),
@@ -192,12 +194,13 @@ impl Retention {
         self.amend(store, |_| ())
     }
 
-    /// Like [`amend`](Retention::amend), for a line that must not stay in the file after an error.
+    /// Like [`amend`](Retention::amend), for a `change` that adds an entry. After an error, tries to restore the old file,
+    /// because the failed write may have left the entry there.
     pub(super) fn add(&mut self, store: &StoreContext, change: impl FnOnce(&mut Ledger)) -> Result<()> {
         self.amend(store, change).inspect_err(|_| drop(self.amend(store, |_| ())))
     }
 
-    /// The first mark among these sequence numbers whose change has happened.
+    /// Returns the first mark in `seqnos`, ignoring marks whose MANIFEST edit failed.
     pub(super) fn first_mark(&self, seqnos: RangeInclusive<SeqNo>) -> Option<(SeqNo, Mark)> {
         let mut marks = self.ledger.marks.range(seqnos);
         marks.find(|(seqno, _)| !self.in_doubt.contains(seqno)).map(|(seqno, mark)| (*seqno, mark.clone()))
@@ -295,8 +298,8 @@ impl Core {
         }
         apply().inspect_err(|_| {
             retention.in_doubt.insert(seqno);
-            // If this fails too, a reader may later be told of an ingest that did not happen. The reader then only reads the
-            // keyspace again without need.
+            // If this fails too, a feed may later report an ingest that did not happen. That only makes its reader reread the
+            // keyspace needlessly.
             let _ = retention.amend(&self.store, |_| ());
         })
     }

@@ -1,4 +1,4 @@
-//! [`Subscription`]: a named position from which a store keeps its changes, also over restarts.
+//! [`Subscription`]: a named position from which a store keeps its changes, even across restarts.
 
 use super::frontier::reserve_numbers;
 use super::ledger::{Anchor, Standing};
@@ -21,21 +21,21 @@ pub struct Subscription {
     pub since: u64,
     /// The size in bytes of the log files that it needs. Subscriptions share these files.
     pub bytes: u64,
-    /// Why its changes are gone, if they are. It then keeps nothing.
+    /// Why the subscription has lost its changes, or `None` if it has not. A subscription that has lost them retains no log.
     pub lost: Option<&'static str>,
 }
 
 impl Db {
-    /// Makes the store keep its changes from now on, for the reader with this name. Returns the position from which they are
-    /// kept. If the subscription exists, only returns its position. So a reader calls this at every start.
-    /// If the subscription was released, a new one begins now. To notice that, a reader stores its own position and passes it to
-    /// [`changes`](Db::changes).
+    /// Creates the subscription `name`, which makes the store keep all changes from now on. Returns the position from which
+    /// they are kept. If the subscription already exists, only returns its position, so a reader can call this at every start.
+    /// If the subscription was released, a new one begins now. To detect that gap, a reader should store its own position and
+    /// pass it to [`changes`](Db::changes).
     ///
     /// The subscription is durable, and holds for every program that opens the store. The log grows without a limit until the
     /// reader [confirms](Db::confirm_changes) changes or somebody [releases](Db::release_changes) them. Each flush also syncs
     /// the log. Versions of Esker without subscriptions can read the store, but refuse to write to it.
     ///
-    /// To begin with a store that has data: subscribe, take a [snapshot](Db::snapshot), read it, confirm its
+    /// To start on a store that already has data: subscribe, take a [snapshot](Db::snapshot), read it, confirm its
     /// [`seqno`](crate::Snapshot::seqno) plus 1, and read the [changes](Db::changes) from there on.
     ///
     /// # Errors
@@ -68,9 +68,10 @@ impl Db {
         find_or_subscribe(core, name).inspect(|&since| wait_for_earlier(core, since))
     }
 
-    /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it. An earlier position
-    /// changes nothing. The call waits for the device several times, so confirm every few seconds and not after each change.
-    /// If the disk is full, the call may fail, but it still frees the log of the flushed changes before `position`.
+    /// Moves a subscription forward to `position`, durably. The store may then remove the changes before it. An earlier
+    /// position changes nothing. The call waits for the device several times, so confirm every few seconds and not after each
+    /// change. If the disk is full, the call may fail, but it still frees the log space of changes before `position` that are
+    /// already flushed.
     ///
     /// # Errors
     /// `Invalid` if there is no such subscription. `ChangesGone` if it has lost its changes, or if the position is ahead of the
@@ -101,8 +102,8 @@ impl Db {
         retention.shrink(&core.store, |ledger| ledger.keep(name, anchor)).and(settled)
     }
 
-    /// Ends a subscription, and removes the changes that only it has kept. Returns whether it existed. This also works if
-    /// the disk is full.
+    /// Ends a subscription, and removes the changes that no other reader needs. Returns whether the subscription existed. This
+    /// also works if the disk is full.
     ///
     /// # Errors
     /// `ReadOnly` if the store was opened read-only. `Closed`, `Io`.
@@ -138,22 +139,22 @@ impl Db {
     }
 }
 
-/// Locks the retention of an open store. The store is not closed while the lock is held.
+/// Locks the store's `Retention`, or fails if the store is closed. The store cannot close while the lock is held.
 pub(super) fn lock_open(core: &Core) -> Result<MutexGuard<'_, Retention>> {
     let retention = std_lock(&core.retention);
     core.store.health.check_open().map(|()| retention)
 }
 
-/// The position of a subscription, or the error that it has lost its changes.
+/// Returns the position of a subscription, or `ChangesGone` if it has lost its changes.
 pub(super) fn intact(core: &Core, name: &str, (anchor, standing): (Anchor, Standing)) -> Result<Anchor> {
     let Some(why) = standing.loss() else { return Ok(anchor) };
     let what = format!("{why}; release the subscription `{name}`, subscribe again, and read the store anew");
     Err(Error::ChangesGone { path: core.store.dir.clone(), since: anchor.since, what })
 }
 
-/// Waits until the writes before `position` are visible. A write gets its number before it is visible. Without the wait, a write
-/// could be missing both from a feed that begins at `position` and from a later snapshot. The retention must not be locked,
-/// because an ingest takes that lock before it is visible.
+/// Waits until the writes before `position` are visible. A write gets its number before it is visible. Without the wait, a
+/// write could be missing both from a feed that begins at `position` and from a later snapshot. The caller must not hold the
+/// retention lock, because an ingest needs that lock to become visible.
 pub(super) fn wait_for_earlier(core: &Core, position: u64) {
     core.committer.wait_visible(position.saturating_sub(1));
 }

@@ -1,4 +1,4 @@
-//! [`Changes`]: what each key of a write will hold afterwards, for the ledger.
+//! [`Changes`]: computes the new size of each key that a write changes, so that the ledger can be updated.
 
 use super::ledger::{KeyId, Ledger, Pair, Size, charge};
 use crate::db::core::Core;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::{Arc, Mutex};
 
-/// A value up to this size is read after each operand, to learn its size.
+/// After each merge, a value of up to this size is read back to learn its exact size.
 const ALWAYS_READ: u64 = 64 << 10;
 
 /// The keys that a write changes. `None` means that the key is deleted.
@@ -31,7 +31,7 @@ struct Written<'a> {
 }
 
 impl<'a> Changes<'a> {
-    /// Follows the operations in their order. Nobody else may write until the changes are recorded.
+    /// Computes the changes that `ops` make, in order. No other write may run until the changes are recorded in the ledger.
     pub(super) fn of(core: &Core, ledger: &Mutex<Ledger>, ops: &Ops<'a>) -> Changes<'a> {
         let mut changes = Changes::default();
         for (position, op) in ops.iter().enumerate() {
@@ -58,7 +58,7 @@ impl<'a> Changes<'a> {
         changes
     }
 
-    /// The changes of an ingest: its keys, each with what it counts against the limit.
+    /// Creates the changes for an ingest. `keys` pairs each key with the bytes that it counts against the limit.
     pub(super) fn ingested(
         ledger: &Ledger,
         keyspace: KeyspaceId,
@@ -82,19 +82,19 @@ impl<'a> Changes<'a> {
         let bounds = Bounds::new(Included(range.key), Excluded(range.value));
         let mut stored = Vec::new();
         let note = |key: &[u8]| stored.push(std_lock(ledger).id(range.keyspace, key));
-        // A delete must work even if a value cannot be read. Searching the ledger takes longer.
+        // A delete must work even if the scan cannot read a value, so fall back to the slower search of the ledger.
         if scan(core, &keyspace, bounds, note).is_err() {
             stored = std_lock(ledger).ids_where(|entry| covers(entry.keyspace, &entry.key));
         }
         self.0.extend(stored.into_iter().map(|id| (id, None)));
     }
 
-    /// What the changed keys hold now.
+    /// Returns the sizes of the changed keys before the write.
     pub(super) fn before(&self, ledger: &Ledger) -> impl Iterator<Item = Size> {
         self.0.keys().filter_map(|&id| ledger.size(id))
     }
 
-    /// What they will hold.
+    /// Returns the sizes of the changed keys after the write.
     pub(super) fn after(&self) -> impl Iterator<Item = Size> {
         self.0.values().flatten().map(|written| written.pair.size)
     }
@@ -103,7 +103,7 @@ impl<'a> Changes<'a> {
         self.0.iter().filter(|(_, written)| written.is_none()).map(|(&id, _)| id)
     }
 
-    /// The keys that have a value now, in the order of the write. The write must be visible.
+    /// Returns the written keys with their sizes, in write order, without the deleted keys. The write must already be visible.
     pub(super) fn written(&self, core: &Core) -> Vec<Pair<'a>> {
         let mut written: Vec<&Written<'a>> = self.0.values().flatten().collect();
         written.sort_unstable_by_key(|written| written.position);
@@ -116,8 +116,9 @@ impl<'a> Changes<'a> {
     }
 }
 
-/// Whether to read a value that an operand seems to have grown from `before` to `after` bytes. A large one is read only after it
-/// has grown by a sixteenth at most. Otherwise appending to it would take quadratic time.
+/// Returns whether to read a value back after a merge, given that its estimated size grew from `before` to `after` bytes. A
+/// large value is read only when its size crosses a step of at most 1/16 of that size. Reading it after every append would take
+/// quadratic time.
 fn is_worth_reading(before: u64, after: u64) -> bool {
     let step = 1 << (before.ilog2() - 4);
     before <= ALWAYS_READ || before / step != after / step
@@ -127,7 +128,7 @@ fn keyspace_of(core: &Core, id: KeyspaceId) -> Option<Arc<KeyspaceState>> {
     core.keyspaces.read().by_id.get(&id).cloned()
 }
 
-/// Reads what a key holds. This is no use of the key.
+/// Reads the size and expiry of a key from the store. Does not count as a use for eviction.
 pub(super) fn stored_size(core: &Core, keyspace: &KeyspaceState, key: &[u8]) -> Result<Option<Size>> {
     let state = keyspace.read_state();
     let value = state.get_value(&LookupKey::new(key, core.committer.visible()), &Default::default())?;

@@ -1,29 +1,29 @@
-//! [`Ledger`]: the size, the expiry and the use of every key of a store with a limit. It chooses the keys to evict.
+//! [`Ledger`]: tracks the size, expiry and usage of every key in a store with a size limit, and chooses the keys to evict.
 
 use super::Eviction;
 use crate::manifest::KeyspaceId;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
-/// About the memory that the ledger and a table need for a pair, besides its bytes.
+/// The approximate memory overhead of one key-value pair in the ledger and in a table, in bytes.
 const OVERHEAD: u64 = 128;
 
 /// How many random keys compete for each eviction.
 const SAMPLES: usize = 16;
 
-/// The count of an unused key halves after this many uses for each key of the store.
+/// An idle key's use count halves after every `HALF_LIFE * n` uses of other keys, where `n` is the number of keys in the store.
 const HALF_LIFE: u64 = 10;
 
-/// What a pair counts against the limit. The ledger has a second copy of the key.
+/// Returns the bytes that a key-value pair counts against the limit. The key counts twice, because the ledger keeps a copy.
 pub(crate) fn charge(key: &[u8], value_len: usize) -> u64 {
     2 * key.len() as u64 + value_len as u64 + OVERHEAD
 }
 
-/// A hash of a keyspace and a key, with a secret seed. If two keys ever have the same one, only one of them is counted.
+/// A hash of a keyspace and a key, with a secret seed. If two keys collide, only one of them is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct KeyId(u64);
 
-/// What a key holds.
+/// The size and expiry time of a key-value pair.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Size {
     /// See [`charge`].
@@ -32,7 +32,7 @@ pub(super) struct Size {
     pub(super) expires_at: Option<u64>,
 }
 
-/// A key and what it holds after a write.
+/// A written key with its new size and expiry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pair<'a> {
     pub(super) id: KeyId,
@@ -50,27 +50,27 @@ pub(super) struct Entry {
     pub(super) size: Size,
     /// The [`Ledger::clock`] at its last use.
     used_at: u64,
-    /// The count of its uses at that time.
+    /// The key's use count as of `used_at`.
     uses: u8,
 }
 
 impl Entry {
-    /// The count of its uses now, in a store with this many keys.
+    /// Returns the use count, decayed up to the time `clock`. `keys` is the number of keys in the store.
     fn uses(&self, clock: u64, keys: usize) -> u8 {
         let halvings = (clock - self.used_at) / (HALF_LIFE * keys as u64);
         if halvings < 8 { self.uses >> halvings } else { 0 }
     }
 }
 
-/// See the head of this file.
+/// Tracks the size, expiry and usage of every key.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     seed: RandomState,
-    /// In no order, so that a random index is a random key.
+    /// Unordered. A random index picks a random key for eviction sampling.
     entries: Vec<Entry>,
     places: HashMap<KeyId, usize>,
     by_expiry: BTreeSet<(u64, KeyId)>,
-    /// Counts the uses of all keys.
+    /// A logical clock that ticks at each use of any key.
     clock: u64,
     dice: u64,
     /// The time of the last [`expire`](Ledger::expire).
@@ -92,7 +92,7 @@ impl Ledger {
         &self.entries
     }
 
-    /// About the memory that the ledger takes.
+    /// Returns the approximate memory use of the ledger, in bytes.
     pub(super) fn overhead(&self) -> u64 {
         self.entries.len() as u64 * OVERHEAD
     }
@@ -101,7 +101,7 @@ impl Ledger {
         self.places.get(&id).map(|&place| self.entries[place].size)
     }
 
-    /// Whether a pair counts against the limit. It may have expired before it is written.
+    /// Returns whether a pair counts against the limit. A pair that has already expired when it is written does not count.
     pub(super) fn counts(&self, size: Size) -> bool {
         size.expires_at.is_none_or(|at| at > self.now_millis)
     }
@@ -115,13 +115,13 @@ impl Ledger {
         (entry.uses, entry.used_at) = (entry.uses(self.clock, keys).saturating_add(1), self.clock);
     }
 
-    /// Records what a key holds. This is no use of the key.
+    /// Sets the size and expiry of a key. Does not count as a use.
     pub(super) fn set(&mut self, pair: &Pair<'_>) {
         let entry = self.take_resized(pair);
         self.insert(entry);
     }
 
-    /// Removes a key, and returns its entry with the new size. A key that was known keeps its uses.
+    /// Removes a key, and returns its entry with the new size. An existing key keeps its usage statistics.
     fn take_resized(&mut self, &Pair { id, keyspace, key, size }: &Pair<'_>) -> Entry {
         match self.remove(id) {
             Some(known) => Entry { size, ..known },
@@ -129,7 +129,7 @@ impl Ledger {
         }
     }
 
-    /// Adds a key that is not known.
+    /// Adds an entry. Its key must not be in the ledger yet.
     pub(super) fn insert(&mut self, entry: Entry) {
         self.bytes += entry.size.bytes;
         if let Some(at) = entry.size.expires_at {
@@ -154,7 +154,7 @@ impl Ledger {
         Some(entry)
     }
 
-    /// The keys for which a condition is true. Looks at all keys.
+    /// Returns the ids of all entries that match `is_wanted`. Scans the whole ledger.
     pub(super) fn ids_where(&self, is_wanted: impl Fn(&Entry) -> bool) -> Vec<KeyId> {
         self.entries.iter().filter(|entry| is_wanted(entry)).map(|entry| entry.id).collect()
     }
@@ -168,8 +168,8 @@ impl Ledger {
         }
     }
 
-    /// Enters a write: `written` are its keys in the order of their use, and what they hold. Removes and returns other keys until all
-    /// fit into `max_bytes`, as far as the policy allows.
+    /// Records a write. `written` lists its keys in write order, with their new sizes. Then removes other keys until the total
+    /// fits into `max_bytes`, as far as the policy `by` allows. Returns the removed entries, which the caller must evict.
     pub(super) fn enter(&mut self, written: &[Pair<'_>], by: Eviction, max_bytes: u64) -> Vec<Entry> {
         // The written keys are outside the ledger while the victims are chosen, so that they are not evicted.
         let entries: Vec<Entry> = written.iter().map(|pair| self.take_resized(pair)).collect();

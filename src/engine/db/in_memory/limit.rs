@@ -1,14 +1,15 @@
-//! [`Limit`]: keeps a store in memory within its size.
+//! [`Limit`]: enforces the size limit of an in-memory store.
 //!
-//! Writers take turns. In its turn, a writer
+//! Writers run one at a time, under the `turn` lock. While it holds that lock, a writer
 //!
 //! 1. does the compactions that are due, if the tables are large,
 //! 2. fails if the keys that may not be evicted leave no room for its write,
-//! 3. writes, and enters the write into the ledger,
+//! 3. writes, and records the new sizes in the ledger,
 //! 4. deletes other keys until the store is within its limit.
 //!
-//! So nobody writes a key between its choice and its eviction, and a write that fails evicts nothing. The turn comes before all
-//! other locks. Readers take only the lock of the ledger, which nobody holds while reading or writing the store.
+//! So no write can change a key between its selection as a victim and its eviction, and a failed write evicts nothing. `turn`
+//! is taken before all other locks. Readers take only the ledger's lock, which no thread holds while it reads or writes the
+//! store.
 
 use super::changes::{Changes, stored_size};
 use super::ledger::{Entry, KeyId, Ledger, Pair, Size};
@@ -27,13 +28,14 @@ use crate::write::{WriteBatch, WriteOptions};
 use esker_table::Kind;
 use std::sync::{Mutex, MutexGuard};
 
-/// A batch of evictions ends after this many bytes. The smallest memory budget takes such a batch.
+/// A batch of evictions ends after this many bytes. Such a batch fits even the smallest memory budget.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// How often a writer that must not wait asks for its turn. The other writer may be waiting for background work.
+/// How many times a `no_stall` writer tries to take the `turn` lock. It must not block, because the lock's holder may be
+/// waiting for background work.
 const TRIES: u32 = 100;
 
-/// See the head of this file.
+/// Enforces the size limit of an in-memory store. See the module documentation.
 #[derive(Debug)]
 pub(crate) struct Limit {
     max_bytes: u64,
@@ -42,7 +44,7 @@ pub(crate) struct Limit {
     ledger: Mutex<Ledger>,
 }
 
-/// What only the writer whose turn it is uses.
+/// The state that the `turn` lock guards.
 #[derive(Debug, Default)]
 struct Turn {
     /// The number of flushes at the last [`Limit::catch_up`].
@@ -56,8 +58,8 @@ impl Limit {
         Limit { max_bytes, eviction, turn: Mutex::default(), ledger: Mutex::default() }
     }
 
-    /// Gives a keyspace small tables, unless it has a strategy of its own. A merge holds its tables twice, so with large ones it
-    /// would double the memory.
+    /// Configures small tables, unless `options` has a non-default compaction strategy. A merge keeps its inputs and outputs in
+    /// memory together, so large tables would double the memory use.
     pub(crate) fn fit(&self, options: KeyspaceOptions) -> KeyspaceOptions {
         if options.compaction != CompactionStrategy::default() {
             return options;
@@ -66,7 +68,7 @@ impl Limit {
         options.compaction(CompactionStrategy::Leveled { l0_trigger: 2, ratio: 10, table_bytes })
     }
 
-    /// Refuses a fold, because it may change a value or undo an eviction without the ledger.
+    /// Rejects options with a fold, because a fold could change a value or undo an eviction without updating the ledger.
     pub(crate) fn check(options: &KeyspaceOptions) -> Result<()> {
         let what =
             "a store with a size limit cannot count what a fold keeps; use a merge operator, or no limit";
@@ -80,7 +82,7 @@ impl Limit {
         MemoryUsage { used_bytes: bytes, max_bytes: self.max_bytes, keys, evicted, expired }
     }
 
-    /// The ledger, without the keys that have expired.
+    /// Locks the ledger and removes its expired keys.
     fn current_ledger(&self, core: &Core) -> MutexGuard<'_, Ledger> {
         let mut ledger = std_lock(&self.ledger);
         ledger.expire(core.store.env.now_millis());
@@ -123,7 +125,8 @@ impl Limit {
         Ok(committed)
     }
 
-    /// Runs `add`, which adds these keys to the keyspace, within the limit. Each key comes with what it counts against the limit.
+    /// Runs `add`, which ingests `keys` into `keyspace`, and enforces the limit. `keys` pairs each key with the bytes that it
+    /// counts against the limit.
     pub(crate) fn ingest<T>(
         &self,
         core: &Core,
@@ -139,12 +142,12 @@ impl Limit {
         Ok(added)
     }
 
-    /// Refuses pairs of this many bytes if even an empty store has no room for them.
+    /// Fails with `Full` if `bytes` exceeds the whole limit.
     pub(crate) fn check_fits(&self, bytes: u64) -> Result<()> {
         if bytes > self.max_bytes { Err(Error::Full { needed: bytes, max: self.max_bytes }) } else { Ok(()) }
     }
 
-    /// Runs `drop_it`, which drops this keyspace, and frees its room.
+    /// Runs `drop_it`, which drops a keyspace and returns its id. Then removes that keyspace's keys from the ledger.
     pub(crate) fn drop_keyspace(&self, drop_it: impl FnOnce() -> Result<KeyspaceId>) -> Result<()> {
         let _turn = std_lock(&self.turn);
         let keyspace = drop_it()?;
@@ -172,16 +175,17 @@ impl Limit {
         Ok(turn)
     }
 
-    /// Compacts until tables and ledger exceed the limit by a quarter at most, or no compaction is due. The backpressure of the engine
-    /// is made for disks, and lets compactions fall behind by gigabytes. Without the quarter, the writers of a full store would wait
-    /// for every compaction, and each would free little.
+    /// Compacts until the tables and the ledger together take at most 125 % of the limit, or until no compaction is due. The
+    /// engine's backpressure is not enough: it is tuned for disks, and lets compactions fall behind by gigabytes. Without the
+    /// 25 % of slack, the writers of a full store would wait for every compaction, and each compaction would free little.
     fn catch_up(&self, core: &Core, no_stall: bool) -> Result<()> {
         let keyspaces = core.all_keyspaces();
         let ledger_bytes = std_lock(&self.ledger).overhead();
         let most = self.max_bytes.saturating_add(self.max_bytes / 4).saturating_sub(ledger_bytes);
         let are_large = || keyspaces.iter().map(|keyspace| keyspace.version().bytes()).sum::<u64>() > most;
         if are_large() {
-            // Evictions are small, so they hardly fill a memtable. But the evicted values stay until it is flushed.
+            // Evictions are small, so they hardly fill a memtable. But the evicted values take memory until that memtable is
+            // flushed, so seal it now.
             let deleting = keyspaces.iter().filter(|keyspace| deletes_much(keyspace, true));
             deleting.for_each(|keyspace| core.committer.seal(keyspace.id));
         }
@@ -225,7 +229,8 @@ impl Limit {
         self.check_fits(staying + after)
     }
 
-    /// Corrects the ledger for keyspaces whose entries background work removes or changes.
+    /// Refreshes the ledger from the store, for keyspaces in which background work can remove or change entries: those with a
+    /// time to live, a compaction filter or FIFO compaction.
     fn forget_vanished(&self, core: &Core, turn: &mut Turn) {
         let work = core.store.metrics.write.flushes.get() + core.store.metrics.write.compactions.get();
         if std::mem::replace(&mut turn.checked_at, work) == work {
@@ -252,7 +257,7 @@ impl Limit {
         }
     }
 
-    /// Enters a visible write into the ledger, and deletes other keys until the store is within its limit. If the deletes fail,
+    /// Records a visible write in the ledger, and deletes other keys until the store is within its limit. If the deletes fail,
     /// the next write tries again.
     fn record(&self, core: &Core, changes: &Changes<'_>, no_stall: bool) {
         let written = changes.written(core);
@@ -273,7 +278,7 @@ impl Limit {
     }
 }
 
-/// Deletes the last victims, as many as one batch takes. Returns their number.
+/// Deletes as many keys from the end of `victims` as fit into one batch. Returns how many it deleted.
 fn delete_last(core: &Core, victims: &[Entry], no_stall: bool) -> Result<usize> {
     let (mut batch, mut victims) = (WriteBatch::new(), victims.iter());
     while batch.byte_len() < BATCH_BYTES

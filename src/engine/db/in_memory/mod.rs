@@ -34,15 +34,16 @@ const LEAST_BUDGET: u64 = 4 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Eviction {
-    /// None. Writes that need more room fail.
+    /// Evicts nothing. Writes that need more room fail.
     #[default]
     None,
-    /// Of 16 random keys, the one whose last use is the oldest.
+    /// Evicts the least recently used of 16 randomly sampled keys.
     LeastRecentlyUsed,
-    /// Of 16 random keys, the one with the fewest uses. Up to 255 uses count. The count of an unused key halves each time that the
-    /// store has had ten uses for each of its keys.
+    /// Evicts the least frequently used of 16 randomly sampled keys. Use counts saturate at 255. In a store with `n` keys, an
+    /// idle key's count halves after every `10 * n` uses of other keys.
     LeastFrequentlyUsed,
-    /// The key that [expires](crate::Keyspace::put_expiring) first. Other keys stay, and writes fail if these fill the store.
+    /// Evicts the key that [expires](crate::Keyspace::put_expiring) first. Keys without an expiry are never evicted, and writes
+    /// fail once such keys fill the store.
     ByExpiry,
 }
 
@@ -54,7 +55,7 @@ pub struct MemoryUsage {
     pub used_bytes: u64,
     /// The limit in bytes.
     pub max_bytes: u64,
-    /// The keys of all keyspaces.
+    /// The number of keys in all keyspaces.
     pub keys: u64,
     /// How many keys were evicted.
     pub evicted: u64,
@@ -104,22 +105,23 @@ impl Builder {
         self.env(Arc::new(MemoryEnv::default())).open(DIRECTORY)
     }
 
-    /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. A pair counts with its
-    /// value, twice its key, and 128 bytes. Expired pairs do not count.
+    /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. Each key-value
+    /// pair counts as the length of its value, plus twice the length of its key, plus 128 bytes. Expired pairs do not count.
     ///
     /// A write that exceeds the limit evicts other keys before it returns. If that cannot make enough room, it fails with
-    /// [`Error::Full`] and changes nothing. Deletes, and other writes that need no more room, always work. An operand counts as if
-    /// it were appended, until the store reads the result: at once up to 64 KiB, and otherwise when the value seems to have grown by
-    /// up to a sixteenth. If a write with [`no_stall`](WriteOptions::no_stall) would have to wait for its evictions, it leaves them
-    /// to the next write.
+    /// [`Error::Full`] and changes nothing. Deletes, and other writes that need no more room, always work. A merge operand
+    /// counts as if it were appended to the value, until the store reads the value to learn its real size. The store reads
+    /// values of up to 64 KiB after every merge, and larger values at the latest when their estimated size has grown by a
+    /// sixteenth. If a write with [`no_stall`](WriteOptions::no_stall) would have to wait for its evictions, it leaves them to
+    /// the next write.
     ///
     /// An eviction is an ordinary delete. Snapshots still see the key, and a transaction that has read it conflicts.
     ///
     /// The process needs up to about 2.5 times the limit, because old values stay until a compaction. Snapshots, ranges,
     /// subscriptions and [`Slice`](crate::Slice)s keep more memory in use. A very large value may be in memory several times. A
-    /// keyspace with [`Fifo`](crate::CompactionStrategy::Fifo) keeps old values up to its own limit. The
-    /// [memory budget](Builder::memory_budget) is lowered to an eighth of the limit, or to 4 MiB if that is more. Writers take turns,
-    /// and lookups share one lock.
+    /// keyspace with [`Fifo`](crate::CompactionStrategy::Fifo) keeps old values up to its own limit. The [memory
+    /// budget](Builder::memory_budget) is lowered to an eighth of the limit, or to 4 MiB if that is more. Writers run one at a
+    /// time, and lookups share one lock.
     ///
     /// # Errors
     /// Those of [`in_memory`](Builder::in_memory). `Invalid` if `max_bytes` is 0. No keyspace of such a store can have a

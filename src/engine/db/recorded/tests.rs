@@ -1,4 +1,4 @@
-//! Tests that the options which one program chose apply to the next program, which can change them.
+//! Tests that keyspace options persist when another program opens the store, and that this program can change them.
 
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
@@ -170,7 +170,7 @@ fn hooks_that_are_given_later_are_recorded_by_name() {
     Db::builder().keyspace_options("k", folded.clone()).open(dir.path()).unwrap().close().unwrap();
     let refused = Db::open(dir.path()).unwrap_err().to_string();
     assert!(refused.contains("the fold `a`"), "{refused}");
-    // This rule chooses options by name for keyspaces of another kind, so it does not apply here.
+    // These options specify a kind that the keyspace does not have, so they do not apply.
     let by = move |_: &str| Some(folded.clone().kind("ledger"));
     assert!(Db::builder().keyspace_options_by(by).open(dir.path()).is_err());
 }
@@ -211,7 +211,7 @@ fn released(dir: &Path) {
     std::fs::write(dir.join("CURRENT"), encode_current(1)).unwrap();
 }
 
-/// The features that a program must know to write the store.
+/// Returns the MANIFEST's feature bits that a program must support to write the store.
 fn features(dir: &Path) -> u8 {
     let current = std::fs::read_to_string(dir.join("CURRENT")).unwrap();
     std::fs::read(dir.join(current.split(' ').next().unwrap())).unwrap()[20]

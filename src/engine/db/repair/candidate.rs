@@ -34,7 +34,7 @@ pub(super) struct Candidate {
     source: BlockSource,
     /// What is wrong. `None` if the whole table is intact.
     pub(super) damage: Option<String>,
-    /// For an ingested table: the sequence number that all its entries count as written with, instead of those in the file.
+    /// For an ingested table, the sequence number of all its entries. It overrides the numbers in the file.
     pub(super) seqno_override: Option<SeqNo>,
 }
 
@@ -114,8 +114,8 @@ impl Candidate {
         self.reader.is_some() || self.known.is_some()
     }
 
-    /// The intact entries of a damaged table, ascending. Includes blocks that the index no longer leads to. Appends to `what`
-    /// a description of each damage that it meets.
+    /// Returns the intact entries of a damaged table in ascending order, including those in blocks that the index no longer
+    /// points to. Appends a description of any damage to `what`.
     ///
     /// # Errors
     /// `Io`.
@@ -137,8 +137,8 @@ impl Candidate {
                 }
             };
             match format.salvage(self.source.clone(), &mut each) {
-                // The salvage ended at a sector that cannot be read. This is no failure here, because the entries of all intact
-                // blocks were already read by means of the index.
+                // The salvage stopped at an unreadable sector. That is not a failure here, because all intact blocks were
+                // already read through the index.
                 Err(error @ TableError::Io(_)) if self.reader.is_some() => what.push(error.to_string()),
                 salvaged => drop(salvaged.map_err(|e| Error::table(&self.path, e))?),
             }
@@ -157,7 +157,8 @@ impl Candidate {
         Stamp::of(self.properties()?).filter(|stamp| stamp.id <= HIGHEST_ID)
     }
 
-    /// For an ingested table that no MANIFEST knows: its entries are newer than this sequence number. `None` for other tables.
+    /// If this is an ingested table that no MANIFEST lists, returns a sequence number older than all its entries. Otherwise
+    /// returns `None`.
     pub(super) fn ingested_after(&self) -> Option<SeqNo> {
         let properties = self.properties().filter(|_| self.known.is_none())?;
         let bare = properties.max_seqno == 0 && !properties.is_empty();
@@ -175,7 +176,7 @@ impl Candidate {
         }
     }
 
-    /// Whether this table holds this entry of a key, or a newer one that hides it.
+    /// Returns whether this table holds the write of `key` at `seqno`, or a newer entry that hides that write.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -183,7 +184,8 @@ impl Candidate {
         self.has_entry(key, seqno, |oldest| oldest <= seqno)
     }
 
-    /// Whether this table has an entry of the key with this or a higher sequence number, or a newer range delete over it.
+    /// Returns whether this table has an entry for `key`, or a range delete that covers `key`, with sequence number `seqno` or
+    /// higher.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -191,7 +193,8 @@ impl Candidate {
         self.has_entry(key, seqno, |_| true)
     }
 
-    /// Like [`reaches`](Candidate::reaches), but an entry counts only if `counts` accepts the oldest write that it contains.
+    /// Like [`reaches`](Candidate::reaches), but considers an entry only if `counts` returns true for the entry's
+    /// `oldest_seqno`.
     fn has_entry(&self, key: &[u8], seqno: SeqNo, counts: impl Fn(SeqNo) -> bool) -> Result<bool> {
         let Some(reader) = &self.reader else { return Ok(false) };
         let inside = |meta: &Arc<FileMeta>| meta.smallest[..] <= *key && !meta.ends_before(key);
@@ -218,7 +221,7 @@ impl Candidate {
         Ok(deleted.is_some_and(|own| counts_as(own) >= seqno))
     }
 
-    /// Whether this table holds the first part of this range delete, or a newer range delete that hides that part.
+    /// Returns whether this table has a range delete that covers the start of `tombstone` and is at least as new.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -260,7 +263,8 @@ pub(super) fn describe(
         min_seqno,
         max_seqno,
         seqno_override: candidate.seqno_override,
-        // A stamp shows that the engine wrote the table. Only such tables may be mapped.
+        // A stamp (the table property that names the keyspace) shows that the engine wrote the table. Only such tables may be
+        // mapped.
         own: candidate.stamp().is_some(),
         ..meta
     })

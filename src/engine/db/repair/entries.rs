@@ -161,7 +161,8 @@ impl TableEntries {
         Ok(())
     }
 
-    /// Reads a part backwards from its end until an error, or until the last entry that was `reached` from its start.
+    /// Reads a part backwards from its end until an error, or until it meets `reached`, the last entry that the forward pass
+    /// read.
     fn backward(
         &mut self,
         from: Option<&[u8]>,
@@ -213,8 +214,8 @@ impl Stream {
     }
 }
 
-/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind.
-/// Drops an operand if another entry with the same key and sequence number contains more writes.
+/// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind. Drops an
+/// operand if another entry with the same key and sequence number already includes it, as a combined operand or a value does.
 pub(super) struct Merge {
     pub(super) streams: Vec<Stream>,
     heads: BinaryHeap<Head>,

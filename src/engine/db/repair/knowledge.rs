@@ -67,7 +67,7 @@ impl Knowledge {
         let mut any = false;
         for number in found {
             any = true;
-            // The newest MANIFEST may have been begun to replace the one before it, and still be empty.
+            // The newest MANIFEST may be an unfinished replacement that has no edits yet. In that case, try the previous one.
             if known.read_manifest(env, dir, number)? > 0 {
                 return Ok(known);
             }
@@ -114,7 +114,7 @@ impl Knowledge {
         let mut learnt = 0;
         while let Some(record) = salvage.next()? {
             if record.payload.is_empty() {
-                // A seal, which says nothing about the store.
+                // An empty record (a *seal*) only states how far the file was synced.
                 continue;
             }
             match VersionEdit::decode(&record.payload, &reclaim) {

@@ -37,7 +37,8 @@ pub(super) struct OldLog {
     pub(super) last_used: u64,
     /// Keyspaces that operations name.
     pub(super) keyspaces: BTreeSet<KeyspaceId>,
-    /// Whether an operation needs a marked segment.
+    /// Whether the log has merge operands or entries with an expiry. Copied segments then need the matching feature bit (the
+    /// *mark*).
     needs_mark: bool,
 }
 
@@ -96,7 +97,7 @@ impl OldLog {
         // If recovery accepts the log, any damage is a torn tail. It holds nothing that was acknowledged as synced.
         if !is_sound {
             log.damage = damage;
-            // If records were cut off without a trace, only the checks of recovery notice it.
+            // Add the damage that only the replay found. Salvaging cannot detect records that were truncated without a trace.
             log.damage.extend(refused.filter(|r| log.damage.iter().all(|part| part.path != r.path)));
         }
         Ok(log)
@@ -140,8 +141,8 @@ impl OldLog {
         Ok(damage)
     }
 
-    /// A keyspace's operations with sequence numbers in the inclusive range `seqnos`. Puts and deletes must also
-    /// have keys within `bounds`. Damaged tables may have lost these operations.
+    /// Returns the logged operations of `keyspace` with sequence numbers in the inclusive range `seqnos`. Puts and deletes must
+    /// also have keys within `bounds`. Damaged tables may have lost these operations.
     pub(super) fn entries(
         &self,
         env: &dyn Env,
@@ -200,7 +201,7 @@ struct Copy {
 }
 
 impl Copy {
-    /// Begins the copy of segment `old`. `previous` is the segment that it follows, and the end of that.
+    /// Begins the copy of segment `old`. `previous` is the number and end offset of the preceding new segment.
     fn begin(output: &Output<'_>, old: u64, previous: (u64, u64), is_marked: bool) -> Result<Copy> {
         let (number, io, features) = (output.number(), TableIo::Pread, segment_features(false, is_marked));
         let segment = wal::Segment::create_with(output.env, output.dir, number, previous, io, features)?;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// The keyspace that every store has.
 const DEFAULT: (KeyspaceId, &str) = (0, "default");
 
-/// Tables that are rewritten.
+/// The inputs of a rewrite: the entries and range tombstones to merge into new tables, and the damage found in them.
 #[derive(Default)]
 struct Rewrite {
     streams: Vec<Stream>,
@@ -96,7 +96,7 @@ fn overlap(a: &FileMeta, b: &FileMeta) -> bool {
 }
 
 impl Repair<'_> {
-    /// The old state, in which each damaged or missing table is replaced by its remaining entries.
+    /// Returns an edit that recreates `state`, with each damaged or missing table replaced by a table of its surviving entries.
     pub(super) fn in_place(&mut self, state: &StoreState) -> Result<VersionEdit> {
         let mut edit = state.snapshot();
         for keyspace in &mut edit.keyspaces {
@@ -114,8 +114,9 @@ impl Repair<'_> {
         Ok(edit)
     }
 
-    /// The entries of the log that belong into a damaged table of a keyspace with a merge operator. Each operand must end up in
-    /// exactly one table. The table's sequence numbers do not tell which, because an entry may contain older writes.
+    /// Returns the log entries that belong in the damaged table `file`, for a keyspace with a merge operator. Each operand must
+    /// end up in exactly one table. The table's range of sequence numbers is not enough to decide which one, because an entry
+    /// may include older operands.
     fn lost_operands(&self, id: KeyspaceId, file: &AddedFile, files: &[AddedFile]) -> Result<Vec<Entry>> {
         let (meta, Output { env, dir, .. }) = (&file.meta, &self.output);
         let (entries, tombstones) =
@@ -249,12 +250,12 @@ impl Repair<'_> {
     }
 
     /// Chooses sequence numbers for ingested tables. All entries of such a table have one sequence number, and only the
-    /// MANIFEST records it. Two facts say what its entries are newer than:
+    /// MANIFEST records it. Without the MANIFEST, there are two lower bounds for that number:
     /// - The table got its file number when it was added, after all older entries of the keyspace were flushed. So its
     ///   entries are newer than those in tables with lower file numbers.
     /// - Its properties record a sequence number that its entries are newer than.
     ///
-    /// The entries get the lowest number above all of these. Later writes have higher numbers. The tables of one ingest
+    /// The entries get the lowest sequence number above both bounds. Later writes have higher numbers. The tables of one ingest
     /// do not overlap, and get the same number.
     fn guess_ingested(&mut self) {
         let (mut newest, mut counts_as) = (0, 0);
@@ -345,8 +346,8 @@ impl Repair<'_> {
         records.contains_key(&id).then_some(id)
     }
 
-    /// Reports tables that are missing, and those that cannot be opened and that the MANIFEST does not know. Returns
-    /// whether there are any.
+    /// Reports two kinds of lost tables: missing ones, and unopenable ones that the MANIFEST does not list. Returns whether
+    /// there are any.
     fn report_unusable(&mut self) -> bool {
         let mut lost = Vec::new();
         for (number, (_, meta)) in &self.known.tables {
@@ -380,8 +381,8 @@ impl Repair<'_> {
     }
 
     /// Gives each table of a keyspace a run in L0. If their order cannot be restored, or if a table is damaged or the log has
-    /// entries that no table holds, merges all tables into one new run instead. `losses` is the result of
-    /// `report_unusable`.
+    /// entries that no table holds, merges all tables into one new run instead. `losses` says whether `report_unusable` found
+    /// lost tables.
     fn place(
         &mut self,
         id: KeyspaceId,
@@ -456,8 +457,8 @@ impl Repair<'_> {
     }
 }
 
-/// Sorts tables by age and gives each a run. If two tables overlap, the newer one gets the higher run. Returns `None` if
-/// the ages of entries interleave in two overlapping tables.
+/// Sorts tables by age and gives each a run. If two tables overlap, the newer one gets the higher run. Returns `None` if two
+/// overlapping tables have interleaved sequence numbers.
 fn layers(metas: &mut [Arc<FileMeta>]) -> Option<Vec<u64>> {
     metas.sort_by_key(|meta| (meta.max_seqno, meta.number));
     let mut layers: Vec<u64> = Vec::with_capacity(metas.len());
@@ -474,7 +475,7 @@ fn layers(metas: &mut [Arc<FileMeta>]) -> Option<Vec<u64>> {
     Some(layers)
 }
 
-/// Only the newest tombstone for each key range. Only snapshots need older ones, and a store under repair has none.
+/// Returns the newest tombstone for each key range. Only snapshots need older ones, and a store under repair has none.
 fn newest(tombstones: &[RangeTombstone]) -> Fragments {
     Fragments::seen_by(
         tombstones.iter().map(|t| (t.start.as_slice(), t.end.as_slice(), t.seqno)),

@@ -101,7 +101,7 @@ impl Store {
     }
 
     fn output(&self) -> Output<'_> {
-        // The version set has assigned the first number. No other is needed, because each output writes a single table.
+        // Reserve only one file number, because each output writes a single table.
         Output { env: &self.env, dir: Path::new(DIR), next_file: AtomicU64::new(self.set.new_file_number()) }
     }
 
@@ -213,7 +213,7 @@ fn all_entries(reader: &Arc<dyn esker_table::TableReader>) -> Vec<Entry> {
     found
 }
 
-/// Everything that a reader sees in this store: for each key, the entry in the first run that has it. Asserts that no
+/// Returns everything that a reader sees in the store: for each key, the entry in the first run that has it. Asserts that no
 /// later run has a newer entry.
 fn read(env: &SimEnv) -> Model {
     let (set, _) =

@@ -39,7 +39,7 @@ use std::time::Duration;
 pub struct TransactionOptions {
     /// The durability of the commit. `None`, the default, means that of the store.
     pub durability: Option<Durability>,
-    /// How long the transaction waits for one lock, and how long [`Db::transaction`] runs its closure again after the first
+    /// How long the transaction waits for one lock, and how long [`Db::transaction`] keeps retrying its closure after the first
     /// conflict. Default 10 seconds.
     pub timeout: Duration,
 }
@@ -80,7 +80,7 @@ impl TransactionOptions {
 ///   read. Writes outside of transactions count too. A transaction without writes, or without reads, never conflicts.
 /// - It also fails if a value that the transaction read has [expired](Keyspace::put_expiring) by then. Within a transaction, such a
 ///   value may vanish between two reads.
-/// - What a compaction filter, a keyspace's time to live or `Fifo` removes causes no conflict.
+/// - Entries that are removed by a compaction filter, a keyspace's time to live or `Fifo` cause no conflict.
 ///
 /// Methods that end in `_in` take a keyspace, and the others use the default one. A transaction holds a
 /// [snapshot](crate::Snapshot) and remembers every key that it read, so keep it short. The total size of its writes is limited to
@@ -101,7 +101,7 @@ impl TransactionOptions {
 /// ```
 #[must_use = "a transaction that is dropped writes nothing"]
 pub struct Transaction {
-    /// The keyspace of the methods that take none.
+    /// The keyspace for methods without a keyspace argument.
     default: Keyspace,
     options: TransactionOptions,
     /// In a cell, so that a program can write while it iterates over a range.
@@ -114,7 +114,7 @@ struct TransactionState {
     view: ReadOptions,
     reads: ReadSet,
     writes: OwnWrites,
-    /// Where the first write to a keyspace with a log begins.
+    /// The position in the batch of the first write to a logged keyspace.
     first_logged: Option<BatchPosition>,
     savepoints: Vec<BatchPosition>,
     locks: LockOwner,
@@ -123,8 +123,8 @@ struct TransactionState {
 }
 
 impl Db {
-    /// Begins a [`Transaction`] that the caller commits, and runs again after a conflict. [`transaction`](Db::transaction) does
-    /// both.
+    /// Begins a [`Transaction`]. The caller must commit it, and retry it after a conflict. [`transaction`](Db::transaction)
+    /// does both automatically.
     pub fn begin(&self) -> Transaction {
         self.begin_with(TransactionOptions::new())
     }
@@ -266,8 +266,8 @@ impl Transaction {
         Ok(Commit::submitted(&self.default.core().committer, committed, options))
     }
 
-    /// Writes the batch if there is one, and releases the locks. The next holder need not wait for the device: its own writes
-    /// follow these in the log.
+    /// Writes the batch if there is one, and releases the locks. The locks can be released before the sync, because the next
+    /// holder's writes come later in the log.
     fn make_visible(&mut self, options: WriteOptions) -> Result<Option<Committed>> {
         let (core, state) = (self.default.core(), self.state.get_mut());
         if state.writes.batch.is_empty() {

@@ -1,4 +1,4 @@
-//! [`OwnWrites`]: the batch of a transaction, and an index by which the transaction reads it.
+//! [`OwnWrites`]: the batch of a transaction, and an index that lets the transaction read its own writes.
 //!
 //! Operations are indexed only when a read follows them. So a transaction that reads first and then writes costs no more than
 //! its batch.
@@ -15,7 +15,7 @@ use esker_table::{Kind, Slice, Trailer};
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
 
-/// See the head of this file.
+/// The uncommitted writes of a transaction, with an index for reading them.
 #[derive(Debug, Default)]
 pub(super) struct OwnWrites {
     pub(super) batch: WriteBatch,
@@ -24,8 +24,9 @@ pub(super) struct OwnWrites {
     /// The positions of the operations on each key, ascending.
     by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
     range_deletes: Vec<BatchPosition>,
-    /// The value of a key after the operand at a position, for the newest operand of each key that was read. So a read applies only
-    /// the operands that came since. The stored value under them counts as read, and cannot change without a conflict.
+    /// Caches merge results, so that a read applies only the operands added since the last read. For each key that was read,
+    /// maps the position of its newest applied operand to the resulting value. The cache stays valid: the stored value under
+    /// the operands counts as read, so it cannot change without a conflict.
     merged: BTreeMap<BatchPosition, Slice>,
 }
 
@@ -63,7 +64,7 @@ impl OwnWrites {
         self.batch.truncate(end);
     }
 
-    /// The first or the last key within `range` that an indexed operation names.
+    /// Returns the first key in `range` that has an indexed operation, or the last such key if `forward` is false.
     pub(super) fn next_key(&self, keyspace: KeyspaceId, range: &ReadRange, forward: bool) -> Option<Slice> {
         let (keys, (lower, upper)) = (self.by_key.get(&keyspace)?, range.as_bytes());
         // One bound at a time, because a map panics at an inverted range.

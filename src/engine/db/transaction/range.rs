@@ -13,8 +13,9 @@ use std::ops::Bound::{Excluded, Included};
 /// Keys and values in order, from both ends, as a [`Transaction`] sees them. The transaction may write meanwhile. The range shows
 /// only the writes that were made before the range was created.
 ///
-/// Only the part that was iterated counts as read. So a transaction that takes the first entry of a queue does not conflict with
-/// writes behind that entry. After an error, the range returns nothing more. [`Transaction::get_expiring`] has the expiry of an entry.
+/// Only the part that was iterated counts as read. So a transaction that takes the first entry of a queue does not conflict
+/// with writes to later keys. After an error, the range returns nothing more. Use [`Transaction::get_expiring`] to get an
+/// entry's expiry.
 ///
 /// A range steps over each key that the transaction itself has deleted. So to take many entries in one transaction, iterate over
 /// one range instead of asking for the first entry again and again.
@@ -44,18 +45,18 @@ pub struct TransactionRange<'a> {
     rest: ReadRange,
     /// The range shows the transaction's operations before this position.
     own_end: BatchPosition,
-    /// The back, and then the front.
+    /// The state of each end of the iterator: index 0 is the back, and index 1 is the front.
     ends: [TransactionRangeEnd; 2],
     is_done: bool,
 }
 
 #[derive(Debug, Default)]
 struct TransactionRangeEnd {
-    /// The stored entries, and the sequence number at which they are read.
+    /// The sequence number at which this end reads, and its cursor over the stored entries.
     stored: Option<(SeqNo, Box<Cursor>)>,
     /// The key of the next stored entry, if the cursor stands on it already.
     next: Option<Slice>,
-    /// Where the read set has the keys that this end has passed.
+    /// The index, in the transaction's read set, of the key range that this end has passed.
     recorded: Option<usize>,
 }
 
@@ -100,9 +101,9 @@ impl<'a> TransactionRange<'a> {
             Some((_, cursor)) => cursor,
             none => {
                 let (layers, _) = self.keyspace.cursor_parts(&state.view)?;
-                // Use the shared gaps (known series of deletes that scans jump over) if possible. A snapshot's own list of gaps
-                // begins empty. With that list, each transaction that takes the first entry of a queue would step over all earlier
-                // deletes.
+                // Prefer the shared list of gaps (known series of deletes that scans skip) to the snapshot's own list, which
+                // starts empty. With an empty list, each transaction that takes the first entry of a queue would step over all
+                // earlier deletes.
                 let own_gaps = state.view.snapshot.clone().filter(|_| !layers.has_memtables_since(seqno));
                 let cursor = Cursor::new(layers, seqno, self.rest.bounds(), &state.view, own_gaps);
                 &mut none.insert((seqno, Box::new(cursor))).1
@@ -121,7 +122,7 @@ impl<'a> TransactionRange<'a> {
         end.stored.as_ref().map(|(_, cursor)| cursor.expiring_value())
     }
 
-    /// Records that an end has passed `key`, or everything if there is no key.
+    /// Records in the read set that one end has advanced past `key`, or over the whole range if `key` is `None`.
     fn pass(&mut self, state: &mut TransactionState, key: Option<&Slice>, forward: bool) {
         let mut passed = self.whole.clone();
         match key.cloned() {

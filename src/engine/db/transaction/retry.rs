@@ -6,10 +6,10 @@ use crate::error::{Error, Result};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-/// A closure is run again at once after this many conflicts. After more, it first waits a random time.
+/// The number of conflicts after which a transaction is still retried immediately. Later retries first wait for a random time.
 const QUICK_RETRIES: u32 = 2;
 
-/// The longest such wait, as a power of two of microseconds: about a millisecond.
+/// The longest wait before a retry is 2^`LONGEST_WAIT_BITS` microseconds, about a millisecond.
 const LONGEST_WAIT_BITS: u32 = 10;
 
 impl Db {
@@ -19,8 +19,8 @@ impl Db {
     ///
     /// # Errors
     /// The error of `body`. Those of [`Transaction::commit`]. `Conflict` or `Deadlock` only if no attempt succeeded within the
-    /// [time limit](TransactionOptions::timeout). That can happen to a long transaction whose keys are written all the time; let
-    /// all of their writers take [locks](Transaction::lock_in) then.
+    /// [time limit](TransactionOptions::timeout). That can happen to a long transaction whose keys are written all the time. To
+    /// avoid it, make all writers of those keys take [locks](Transaction::lock_in).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -70,7 +70,7 @@ impl Db {
     }
 }
 
-/// See [`Db::transaction`]. `default` is the keyspace of the methods that take none.
+/// See [`Db::transaction`]. `default` is the keyspace for methods without a keyspace argument.
 pub(super) fn run<T, E: From<Error>>(
     default: &Keyspace,
     options: TransactionOptions,

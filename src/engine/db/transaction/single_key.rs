@@ -10,11 +10,11 @@ use crate::error::Result;
 use crate::write::locks::{KeyLocks, LockOwner};
 use std::time::{Duration, SystemTime};
 
-/// A change takes a turn after this many attempts.
+/// After this many failed attempts, a change locks its key (takes a `Turn`) until it commits.
 const FREE_ATTEMPTS: u32 = 4;
 
-/// A change waits at most this long for its turn, and then proceeds without it. The holder's closure may be waiting for this
-/// change.
+/// A change waits at most this long for the `Turn` lock, and then proceeds without it. The limit avoids a deadlock if the lock
+/// holder's closure is waiting for this change.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
 /// A lock on a key, which only the changes of single keys use. Dropping this releases the lock if it is held.
@@ -92,10 +92,10 @@ impl Keyspace {
         Ok(self.compare_and_swap(key, None, Some(value.as_ref()))?.is_ok())
     }
 
-    /// Replaces the value of a key by what `change` makes of it, atomically, and returns the new value. `None` stands for no value.
-    /// `change` is called again if another thread writes the key meanwhile, and must not write the key itself. If one call keeps
-    /// conflicting, other atomic changes of the key wait for it. Other writes do not wait, so a steady stream of them can hold up a
-    /// slow `change`.
+    /// Atomically replaces the value of a key with the result of `change`, and returns the new value. `None` stands for no
+    /// value. `change` is called again if another thread writes the key meanwhile, and must not write the key itself. If one
+    /// call keeps conflicting, other atomic changes of the key wait for it. Other writes do not wait, so a steady stream of
+    /// them can hold up a slow `change`.
     ///
     /// # Errors
     /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).
@@ -133,8 +133,8 @@ impl Keyspace {
             if attempts > FREE_ATTEMPTS || turns.is_in_use() {
                 let _ = turns.acquire(owner, self.state.id, key, LONGEST_WAIT);
             }
-            // During its first attempts, a change waits for the turn but releases it at once. If it kept the turn, the queue would
-            // never end while the key is busy.
+            // In its first attempts, a change waits for the lock but releases it at once. If every change kept the lock, the
+            // queue of waiters on a busy key would never drain.
             if attempts <= FREE_ATTEMPTS {
                 turns.release(owner);
             }

@@ -75,7 +75,8 @@ impl Transaction {
         self.delete_range_in(&self.default, range)
     }
 
-    /// Deletes every key that is in a range at the commit. Later reads of the transaction look at each of its range deletes.
+    /// Deletes every key that is in a range at the commit. Each later read in the transaction must check all of the
+    /// transaction's range deletes.
     pub fn delete_range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Result<()> {
         keyspace.check_range_deletes()?;
         self.add(keyspace, |batch| keyspace.delete_range_to(batch, range))
