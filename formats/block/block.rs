@@ -1,4 +1,6 @@
-//! [`Block`]: searches and reads the body of a block in place. A body consists of columns.
+//! [`Block`]: searches and reads the body of a block in place. The body stores its entries in columns.
+//!
+//! After the prefix that all keys share, each key is split into a *head* (the next 8 bytes) and a *tail* (the rest).
 //!
 //! ```text
 //!    0  entries                 u32     n, at least 1
@@ -27,9 +29,9 @@
 //!   key(i) = common prefix ‖ head(i)[..head length(i)] ‖ tail(first of group)[..shared(i)] ‖ stored tail(i)
 //! ```
 //!
-//! In a sound block `(head, head length, tail)` has the same order as the keys. If two keys have equal padded
-//! heads and one head is shorter than eight bytes, that key is a prefix of the other. Only a full head has a
-//! tail. Every access is checked: a malformed block gives `Corruption` or a wrong answer, but never a panic.
+//! In a valid block, `(head, head length, tail)` sorts in the same order as the keys. If two keys have equal padded
+//! heads and one head is shorter than eight bytes, that key is a prefix of the other. Only a key with a full head has
+//! a tail. Every access is checked: a malformed block gives `Corruption` or a wrong answer, but never a panic.
 
 use esker_table::key::head;
 use esker_table::{Result, Run, TableError, Trailer};
@@ -40,13 +42,13 @@ use std::ops::Range;
 pub(crate) const HEADER: usize = 32;
 /// The number of key bytes in a head.
 pub(crate) const HEAD: usize = 8;
-/// The number of entries in a group. Their tails may share bytes with the tail of the first one.
+/// The number of entries in a group. A key's tail may share a prefix with the tail of the group's first key.
 pub(crate) const GROUP: usize = 16;
 /// A common prefix or a tail up to this length is copied as an array of this length.
 const SHORT: usize = 16;
 /// Header flag: the column `shared` exists.
 pub(crate) const FLAG_SHARED: u8 = 1;
-/// Head length in the header: the column `head lengths` exists.
+/// A special value of the header's head length: heads differ in length, and the column `head lengths` exists.
 pub(crate) const HEAD_LENGTHS: u8 = 255;
 /// The parts of a key: the common prefix, the head, the bytes shared with the group's first entry, and the
 /// stored tail.
@@ -78,10 +80,10 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Parses the header of a body of `len` bytes. `front` is the beginning of the body. `None` if the header
-    /// is malformed or does not fit the length.
+    /// Parses the header of a body of `len` bytes. `front` is the beginning of the body. Returns `None` if the header
+    /// is malformed or inconsistent with `len`.
     ///
-    /// Always inlined: a lookup uses few of these numbers, and the compiler then leaves out the others.
+    /// Always inlined, because a lookup uses few of the fields and the compiler can then skip computing the rest.
     #[inline(always)]
     pub(crate) fn parse(front: &[u8], len: usize) -> Option<Layout> {
         let header = front.first_chunk::<HEADER>()?;
@@ -141,15 +143,15 @@ impl Layout {
         })
     }
 
-    /// Where the values begin. The bytes before are enough to find an entry and the place of its value.
+    /// Returns the offset at which the values begin. The bytes before it suffice to find an entry and locate its value.
     pub(crate) fn values_at(&self) -> usize {
         self.values_at
     }
 }
 
-/// The body of a block, and its layout. Every column is known to have an element for each entry. The elements
-/// are checked at each access, which returns `None` if they are malformed. [`Block::ok`] turns that into an
-/// error.
+/// The body of a block, and its layout. Parsing has checked that every column has one element per entry. The elements
+/// themselves are checked on each access: an accessor returns `None` for a malformed element, and [`Block::ok`] turns
+/// that `None` into an error.
 #[derive(Clone, Copy)]
 pub(crate) struct Block<'a> {
     body: &'a [u8],
@@ -172,13 +174,13 @@ impl<'a> Block<'a> {
         }
     }
 
-    /// A block with a known layout. `None` if the layout does not fit the body.
+    /// Creates a block from a body whose `layout` was parsed earlier. Returns `None` if the layout does not fit the body.
     #[inline(always)]
     pub(crate) fn with_layout(body: &'a [u8], at: u64, layout: Layout) -> Option<Block<'a>> {
         if layout.body_len == body.len() { Block::of_front(body, at, layout) } else { None }
     }
 
-    /// A block whose body may lack some of the values. `None` if other parts are missing too.
+    /// Creates a block from the front of a body, which may be cut off within the values. Returns `None` if it is cut off earlier.
     #[inline(always)]
     pub(crate) fn of_front(body: &'a [u8], at: u64, layout: Layout) -> Option<Block<'a>> {
         if body.len() < layout.values_at {
@@ -211,7 +213,7 @@ impl<'a> Block<'a> {
         TableError::corruption(self.at, "an entry of a block lies outside the block")
     }
 
-    /// The `N` bytes at `at`. They must lie in a column.
+    /// Returns the `N` bytes at offset `at` of the body. They must lie within a column.
     #[inline]
     fn bytes<const N: usize>(&self, at: usize) -> [u8; N] {
         let mut bytes = [0; N];
@@ -219,7 +221,8 @@ impl<'a> Block<'a> {
         bytes
     }
 
-    /// The end of entry `i` in the tails or the values.
+    /// Returns the end offset of the tail or value of entry `i`. `column` is the position of the column of end
+    /// offsets, and `width` the bytes per offset. A width of 0 means that every item is `size` bytes long.
     #[inline]
     fn end(&self, column: usize, width: u8, size: usize, i: usize) -> usize {
         match width {
@@ -229,7 +232,7 @@ impl<'a> Block<'a> {
         }
     }
 
-    /// The range of entry `i` in the tails or the values.
+    /// Returns the range of the tail or value of entry `i`. The arguments are as for `end`.
     #[inline]
     fn range(&self, column: usize, width: u8, size: usize, i: usize) -> Range<usize> {
         let start = if i == 0 { 0 } else { self.end(column, width, size, i - 1) };
@@ -248,7 +251,7 @@ impl<'a> Block<'a> {
         self.layout.count
     }
 
-    /// The trailer of entry `i`. The entry must exist, here and below.
+    /// Returns the trailer of entry `i`. As in all accessors that follow, `i` must be less than `len()`.
     #[inline]
     pub(crate) fn trailer(&self, i: usize) -> Trailer {
         let at = self.layout.trailers_at + i * usize::from(self.layout.trailer_width);
@@ -288,7 +291,7 @@ impl<'a> Block<'a> {
         Some((self.stored_tail(i - i % GROUP)?.get(..shared)?, own))
     }
 
-    /// The key of entry `i` in parts.
+    /// Returns the key of entry `i` as four slices, which concatenate to the key.
     #[inline]
     pub(crate) fn key(&self, i: usize) -> Option<KeyParts<'a>> {
         let head = self.heads[i].get(..self.head_len(i))?;
@@ -310,9 +313,8 @@ impl<'a> Block<'a> {
         entries.saturating_mul(self.prefix.len() + HEAD + shared).saturating_add(tails)
     }
 
-    /// The start of a run of entries that ends before entry `to`. The run begins at `limit` or later, and its
-    /// keys are at most `max_keys` bytes long together. It has at least one entry, however long its key is.
-    /// `to` must be above 0.
+    /// Returns the first entry of the longest run that ends just before entry `to`, starts at `limit` or later, and has at most
+    /// `max_keys` bytes of keys. The run has at least one entry, however long its key is. `to` must be above 0.
     pub(crate) fn fitting_backwards(&self, to: usize, limit: usize, max_keys: usize) -> Option<usize> {
         let (mut from, mut bytes) = (to - 1, self.key_len(to - 1)?);
         while from > limit {
@@ -348,9 +350,8 @@ impl<'a> Block<'a> {
         self.body.get(self.value_range(i)?)
     }
 
-    /// Adds the entries `from..limit` to `run`, which must have been started over this body. Stops early if
-    /// the keys together would be longer than `max_keys`, but adds at least one. Returns the number of the
-    /// next entry.
+    /// Adds the entries `from..limit` to `run`, which must have been started over this body. Stops early if the keys would exceed
+    /// `max_keys` bytes in total, but adds at least one entry. Returns the index of the first entry not added.
     ///
     /// This is the hot loop of a scan. It remembers where the next tail and the next value begin, and joins
     /// short keys in an array of fixed length.
@@ -379,7 +380,7 @@ impl<'a> Block<'a> {
                 return Some(i);
             }
             let (trailer, value) = (self.trailer(i), (values_at + value_start, value_end - value_start));
-            // Copies a short tail as a whole array. The bytes behind the tail do not count.
+            // Copy a short tail as a fixed-size array. The extra bytes after the tail are ignored.
             let padded =
                 self.body.get(tails_at + tail_start..).and_then(|bytes| bytes.first_chunk::<SHORT>());
             match padded {
@@ -395,8 +396,8 @@ impl<'a> Block<'a> {
         Some(limit)
     }
 
-    /// The bytes of `user_key` after the common prefix. If the key does not begin with the prefix, then
-    /// either all entries or none are before the key. `Err` has the number of entries before the key.
+    /// Strips the block's common prefix from `user_key`. If the key lacks that prefix, it sorts before or after all
+    /// entries. In that case, returns `Err` with the number of entries before the key: 0 or all.
     #[inline]
     fn rest<'k>(&self, user_key: &'k [u8]) -> Result<&'k [u8], usize> {
         if let Some(rest) = user_key.strip_prefix(self.prefix) {
@@ -405,11 +406,11 @@ impl<'a> Block<'a> {
         Err(if user_key < self.prefix { 0 } else { self.len() })
     }
 
-    /// The number of heads below `bound`. Has no branch that depends on the heads.
+    /// Counts the heads that are less than `bound`, without branching on their values.
     ///
-    /// A binary search waits for memory at each step. So this search stops halving when at most 32 cache
-    /// lines are left. Then it reads one head of each line, and these reads do not wait for each other.
-    /// Finally it reads the heads of one line.
+    /// A binary search waits for memory at each step. So this search stops halving when at most 32 cache lines are
+    /// left. It then reads the last head of each line; these reads are independent, so they can overlap. Finally it
+    /// scans the one line that holds the boundary.
     #[inline]
     fn heads_below(&self, bound: u64) -> usize {
         const LINE: usize = 64 / HEAD;
@@ -428,8 +429,8 @@ impl<'a> Block<'a> {
         low + lines * LINE + rest[..rest.len().min(LINE)].iter().map(below).sum::<usize>()
     }
 
-    /// Compares the user key of entry `i` with a key that has the same common prefix and the same head.
-    /// `rest` is that key without the prefix.
+    /// Compares the user key of entry `i` with a search key that has the same common prefix and the same head. `rest`
+    /// is the search key without the common prefix.
     #[inline]
     fn compare_behind_head(&self, i: usize, rest: &[u8]) -> Option<Ordering> {
         let by_head = self.head_len(i).cmp(&rest.len().min(HEAD));
@@ -445,8 +446,7 @@ impl<'a> Block<'a> {
         Some(shared.cmp(front).then_with(|| own.cmp(back)))
     }
 
-    /// The number of entries before `(user_key, trailer)`, and whether the entry with this number has this
-    /// user key.
+    /// Finds the first entry at or after `(user_key, trailer)`. Returns its index, and whether its user key equals `user_key`.
     #[inline]
     pub(crate) fn search(&self, user_key: &[u8], trailer: Trailer) -> Option<(usize, bool)> {
         let rest = match self.rest(user_key) {
@@ -466,7 +466,7 @@ impl<'a> Block<'a> {
         self.search_among_equal_heads(first + 1, wanted, rest, trailer)
     }
 
-    /// Completes a search from entry `low` on, if several entries may have the head `wanted`.
+    /// Continues `search` from entry `low`, for the case that several entries may have the head `wanted`.
     fn search_among_equal_heads(
         &self,
         mut low: usize,

@@ -11,8 +11,8 @@ use esker_table::{ReadOptions, Result, Run, Slice, TableCursor, TableError, Trai
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A run ends early if its keys together would be longer than this. A block may have many long keys that take
-/// little space because of their common prefix.
+/// A run ends early if its keys would exceed this many bytes in total. A run holds keys in full, so a small block of
+/// keys with a long common prefix could otherwise expand to a huge run.
 const MAX_RUN_KEYS: usize = 256 << 10;
 
 /// [`BlockCursor::find`] returns this instead of a number of entries if the block is damaged and skipped.
@@ -27,7 +27,7 @@ pub(crate) struct BlockCursor {
     walk: IndexWalk,
     body: Slice,
     at: u64,
-    /// For a run: the numbers of its entries in the block.
+    /// The cursor's position. The range holds the indexes, within the block, of the current run's entries.
     position: Position<Range<usize>>,
 }
 
@@ -130,7 +130,7 @@ impl BlockCursor {
         }
     }
 
-    /// Goes to the block of `(user_key, trailer)`. Returns the number of its entries before that key,
+    /// Loads the block for `(user_key, trailer)`. Returns the number of entries in that block before the key,
     /// [`SKIPPED`] if the block is damaged and skipped, or `None` if the table is empty.
     fn find(&mut self, user_key: &[u8], trailer: Trailer, direction: Direction) -> Result<Option<usize>> {
         let table = self.table.clone();
@@ -150,7 +150,7 @@ impl BlockCursor {
     }
 }
 
-/// Moves the cursor. Clears the run and the position first, and again after an error.
+/// Runs `$body`, which moves the cursor. Clears the run and the position beforehand, and again if `$body` fails.
 macro_rules! moving {
     ($cursor:ident, $run:ident, $body:block) => {{
         $run.clear();

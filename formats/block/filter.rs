@@ -7,8 +7,8 @@ use esker_table::layout::sections::Section;
 use esker_table::layout::verified::Verified;
 use esker_table::{BlockSource, Result, TableError};
 
-/// Divides the lines of a built filter into pages. Returns the pages and the `extra` number of the section:
-/// lines and probes.
+/// Divides the lines of a built filter into pages. Returns the pages and the section's `extra` field, which holds the
+/// number of lines in its low 32 bits and the number of probes above them.
 pub(crate) fn pages_of(built: &[u8]) -> (Vec<u8>, u64) {
     let Some((&probes, lines)) = built.split_last() else { return (Vec::new(), 0) };
     (paginate(lines), (lines.len() / LINE) as u64 | u64::from(probes) << 32)

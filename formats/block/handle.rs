@@ -1,4 +1,4 @@
-//! [`Handle`]: the place of a stored block in the file, and its number.
+//! [`Handle`]: the location of a stored block in the file, and the block's number.
 //!
 //! ```text
 //!    0  offset of the stored block       u64
@@ -10,7 +10,7 @@
 /// The length of an encoded handle.
 pub(crate) const HANDLE_LEN: usize = 16;
 
-/// The place of a stored block, and its number.
+/// The location of a stored block in the file, and the block's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Handle {
     /// The offset in the file.

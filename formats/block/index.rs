@@ -1,11 +1,12 @@
 //! The index. It has an entry for each data block: a separator and the block's [`Handle`].
 //!
-//! An index block has the same layout as a data block. The key of an entry is a *separator*: it is above the
-//! last entry of the block before, and not above the first entry of its own block. If the two blocks meet
-//! between different user keys, the separator is the shortest prefix of the second key that is above the
-//! first, with the trailer that sorts before all others. If they meet between versions of one user key, it is
-//! the key and trailer of the second block's first entry. The separator of the first block is the table's
-//! first user key, with the trailer that sorts before all others.
+//! An index block has the same layout as a data block. The key of an index entry is a *separator*: it is greater than
+//! the last entry of the previous block, and not greater than the first entry of its own block. The separator is:
+//!
+//! - for the first block: the table's first user key, with `Trailer::FIRST` (which sorts before all other trailers);
+//! - if the block starts a new user key: the shortest prefix of that key that is greater than the previous key, with
+//!   `Trailer::FIRST`;
+//! - if the block continues the versions of a user key: the key and trailer of the block's first entry.
 //!
 //! ```text
 //!   one level     root ─► data blocks               if all separators fit into one index block
@@ -18,8 +19,7 @@ use crate::handle::{HANDLE_LEN, Handle};
 use crate::reader::BlockTable;
 use esker_table::{ReadOptions, Result, Slice, TableError, Trailer};
 
-/// The separator of a block that begins with `(key, trailer)`. `last` is the last user key of the block
-/// before.
+/// Returns the separator for a block that begins with `(key, trailer)`. `last` is the last user key of the previous block.
 pub(crate) fn separator<'k>(last: Option<&[u8]>, key: &'k [u8], trailer: Trailer) -> (&'k [u8], Trailer) {
     match last {
         None => (key, Trailer::FIRST),
@@ -88,8 +88,8 @@ pub(crate) fn handle_at(block: &Block<'_>, i: usize, at: u64) -> Result<Handle> 
 
 /// A position in the index, which can move from data block to data block in both directions.
 ///
-/// After a method that returned a handle, `pos` is the entry of that handle in `body`. Otherwise there is no
-/// position, and only `seek`, `first` and `last` may be called.
+/// When a method has returned a handle, `pos` is the index of that handle's entry in `body`. After any other result,
+/// the walk has no position, and only `seek`, `first` and `last` may be called.
 pub(crate) struct IndexWalk {
     /// The number of the current partition, if there are two levels.
     partition: usize,
@@ -103,8 +103,8 @@ impl IndexWalk {
         IndexWalk { partition: 0, body: Slice::new(), at: 0, pos: 0 }
     }
 
-    /// Goes to the block that may hold the first entry at or after `(user_key, trailer)`. If all entries of
-    /// that block come before `(user_key, trailer)`, the entry is the first of the next block.
+    /// Moves to the block that may hold the first entry at or after `(user_key, trailer)`. If all entries of that
+    /// block are smaller, the wanted entry is the first one of the next block.
     pub(crate) fn seek(
         &mut self,
         table: &BlockTable,

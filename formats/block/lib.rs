@@ -33,11 +33,11 @@ use std::sync::Arc;
 /// The version of the format that this crate writes, and the newest that it reads.
 pub const VERSION: u32 = 1;
 
-/// Incompatible feature: a block is compressed with zstd. So a build without zstd refuses the table when it
-/// is opened, and not later during a scan.
+/// The incompatible feature bit for a table with a zstd-compressed block. It makes a build without zstd reject the
+/// table on opening, instead of failing later during a scan.
 pub const FEATURE_ZSTD: u32 = 1;
 
-/// What this build can open.
+/// Returns the format, version and features that this build can open.
 fn expected() -> Expected {
     let zstd = esker_table::codec::Compression::Zstd(1).is_available();
     let incompatible = if zstd { FEATURE_ZSTD } else { 0 };
@@ -55,8 +55,8 @@ impl BlockFormat {
         BlockFormat(())
     }
 
-    /// Has no effect, and exists for compatibility. Lookups are no faster with a hash index, so writers add
-    /// none, and readers skip those of older tables.
+    /// Does nothing; kept for compatibility. A hash index does not speed up lookups, so writers never add one, and
+    /// readers skip it in older tables.
     #[must_use]
     pub const fn with_hash_index(self, _yes: bool) -> BlockFormat {
         self
@@ -64,7 +64,7 @@ impl BlockFormat {
 }
 
 impl BlockFormat {
-    /// Opens a table as its own type, for callers that know the format at compile time.
+    /// Opens a table and returns the concrete reader type, for callers that know the format at compile time.
     ///
     /// # Errors
     /// As [`TableFormat::open`].

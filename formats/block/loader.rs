@@ -1,22 +1,21 @@
 //! [`BlockLoader`]: loads the blocks of a table.
 //!
-//! A block comes from the block cache, from the file's map, or by a read at its position. Only the loader
-//! decides which.
+//! A block comes from the block cache, from the file's memory map, or from a read by position (`pread`). Only the
+//! loader decides which.
 //!
-//! | the file | without a cached block the loader | the cache holds |
+//! | the file | on a cache miss, the loader | the cache holds |
 //! |---|---|---|
-//! | is mapped | uses the map | the blocks that are compressed in the file, decoded |
-//! | is mapped, but the tables are larger than memory | reads by position | all blocks, compressed ones as they are |
+//! | is mapped | uses the map | decoded copies of compressed blocks |
+//! | is mapped, but the tables are larger than memory | reads by position | all blocks; compressed ones stay compressed |
 //! | is not mapped | reads by position | all blocks, decoded |
 //!
-//! If the tables are larger than memory, the cache holds compressed blocks, because about twice as many fit.
-//! That saves more time than decoding costs. The tables may outgrow memory, or fit again, while a table is
-//! open. So the cache may hold blocks in both forms. Once the tables fit again, the loader replaces a
-//! compressed block with the decoded one when the block is next read.
+//! If the tables are larger than memory, the cache keeps blocks compressed, because about twice as many then fit. The
+//! extra cache hits save more time than decoding costs. The tables may outgrow memory, or fit again, while a table is
+//! open. So the cache may hold blocks in both forms. Once the tables fit again, the loader replaces a compressed
+//! block with the decoded one when the block is next read.
 //!
-//! The loader verifies a block of a map only at the first read. It verifies a block that it reads by position
-//! at every read. The cache holds only verified blocks. With [`Verify::Always`] it verifies every block at
-//! every read and does not use the cache.
+//! The loader verifies a mapped block only on its first read, and a block read by position on every read. The cache holds only
+//! verified blocks. With [`Verify::Always`], the loader verifies every block on every read and bypasses the cache.
 
 use crate::handle::Handle;
 use esker_table::codec::compression::{MAX_PLAIN_LEN, TAG_NONE};
@@ -29,7 +28,7 @@ use esker_table::{BlockSource, CachedBlock, ReadOptions, Result, Slice, TableErr
 pub(crate) enum Access<'a> {
     /// A single block.
     Single,
-    /// The blocks of a cursor, which may turn out to scan.
+    /// Blocks read by a cursor. Read-ahead starts if the cursor is found to be scanning.
     Cursor(&'a mut Foresight),
     /// All blocks from front to back. The loader does not use the cache for them.
     Sequential(&'a mut Readahead),
@@ -38,12 +37,12 @@ pub(crate) enum Access<'a> {
 /// Loads the blocks of one table.
 pub(crate) struct BlockLoader {
     source: BlockSource,
-    /// If the file is mapped: a bit for each block and for each page of the filter.
+    /// Records which blocks and filter pages have had their checksum verified. Empty if the file is not mapped.
     verified: Verified,
     /// Where the data blocks end.
     data_end: u64,
-    /// Whether the loader always asks the cache for data blocks. If not, the file is mapped and its data
-    /// blocks are not compressed. The loader then asks the cache only while it reads by position.
+    /// Whether the loader always looks for data blocks in the cache. False for a mapped file without compressed
+    /// blocks: for such a file, the loader uses the cache only while it reads by position.
     is_always_cached: bool,
 }
 
@@ -83,9 +82,9 @@ impl BlockLoader {
         }
     }
 
-    /// Loads an index partition. Returns its body. Partitions are never compressed, so the loader uses the
-    /// map even if the tables are larger than memory. Without a map it offers partitions to the cache even if
-    /// `options` forbid that for data blocks, since partitions are small and used often.
+    /// Loads an index partition and returns its body. Partitions are never compressed, so the loader uses the map
+    /// even if the tables are larger than memory. If the file is not mapped, the loader offers the partition to the
+    /// cache even when `options.fill_cache` is false, because partitions are small and used often.
     #[inline]
     pub(crate) fn partition(&self, handle: Handle, options: &ReadOptions) -> Result<Slice> {
         if self.source.is_mapped() {
@@ -94,8 +93,8 @@ impl BlockLoader {
         self.body(handle, &options.with_fill_cache(true), Access::Single)
     }
 
-    /// Loads a data block. Returns the decoded block if the cache holds it, or if this call inserts it into the
-    /// cache. Otherwise returns a compressed block as it is stored, because a lookup needs only a part of it.
+    /// Loads a data block. A compressed block comes back decoded only if the cache already holds it decoded, or this call adds it
+    /// to the cache decoded. Otherwise it comes back as stored, because a lookup needs to decompress only a part of it.
     #[inline]
     pub(crate) fn load(
         &self,
@@ -116,8 +115,8 @@ impl BlockLoader {
         self.fetch(handle, options, access, uses_cache)
     }
 
-    /// Returns a block that the cache holds compressed. If the tables fit into memory again and the caller
-    /// may fill the cache, decodes the block and replaces it in the cache.
+    /// Handles a cache hit on a compressed block. If the tables fit into memory again and the caller may fill the
+    /// cache, decodes the block and replaces the cached copy. Otherwise returns the block still compressed.
     fn decode_if_roomy(&self, handle: Handle, stored: Slice, options: &ReadOptions) -> Result<CachedBlock> {
         if !options.fill_cache || self.source.prefers_positions() {
             return Ok(CachedBlock::Compressed(stored));
@@ -135,8 +134,8 @@ impl BlockLoader {
         access: Access<'_>,
         uses_cache: bool,
     ) -> Result<CachedBlock> {
-        // Only a mapped file counts as larger than memory. Without a map all reads are by position anyway, and
-        // the cache holds decoded blocks.
+        // The "larger than memory" mode applies only to mapped files. An unmapped file is always read by position,
+        // and its blocks are cached decoded.
         let is_larger_than_memory = self.source.is_mapped() && self.source.prefers_positions();
         if is_larger_than_memory
             && uses_cache
@@ -149,7 +148,7 @@ impl BlockLoader {
         let stored =
             if by_position { self.read(handle, access)? } else { self.view(handle, options, access)? };
         let is_compressed = stored::tag(&stored) != Some(TAG_NONE);
-        // A plain block of a map needs no cache.
+        // An uncompressed block in the memory map needs no caching.
         let may_keep = uses_cache && options.fill_cache && (by_position || is_compressed);
         let keep = may_keep
             && if is_larger_than_memory { self.source.wants_too(handle.offset) } else { self.source.wants() };

@@ -1,9 +1,8 @@
-//! [`Packing`]: decides where data blocks end. It can place them within pages.
+//! [`Packing`]: decides where each data block ends, optionally so that blocks do not cross page boundaries.
 //!
-//! If a block crosses the boundary between two pages, a read needs both pages from the device and in the page
-//! cache. Compressed blocks have about half the size of a page, and about half of them would cross a
-//! boundary. So the writer of a table that will be read from the device estimates the stored length of each
-//! block, ends a block before each boundary, and fills the rest of the page with zeros.
+//! A block that crosses a page boundary costs two pages of device reads and of page cache. Compressed blocks are about half a
+//! page long, so about half of them would cross a boundary. To avoid that in a table that will be read from the device, the
+//! writer estimates the stored length of each block, ends a block before each boundary, and pads the rest of the page with zeros.
 //!
 //! ```text
 //!   page                             page                             page
@@ -12,20 +11,20 @@
 //!   └──────────────┴──────────────┴─┴──────────────┴──────────────┴──┴───
 //! ```
 //!
-//! The zeros take about half the length of an entry in each page, and at most an eighth of the page. If entries
-//! are long, the rest of a page may be longer than that. Then a small block crosses the boundary.
+//! The padding takes about half the length of an entry per page, and at most an eighth of the page. With long entries, the space
+//! left in a page may exceed that limit. The writer then lets a small block cross the boundary instead of padding.
 
 use esker_table::layout::gap::{self, MIN_GAP, PAGE};
 use esker_table::layout::stored::FRAME;
 
-/// The length of a stored block without its compressed body: the field with the plain length, and the frame.
+/// The overhead of a stored compressed block, in bytes: the uncompressed-length field and the frame.
 const AROUND: u64 = FRAME as u64 + 4;
 
-/// A block that should end before a boundary is planned to end at least this many bytes earlier, because its
-/// stored length is only an estimate.
+/// The minimum safety margin, in bytes, between a block's planned end and a page boundary. A margin is needed because
+/// the stored length is only an estimate.
 const MARGIN: u64 = 8;
 
-/// The ratio 1 as a fixed-point number.
+/// The value 1.0 in the fixed-point format of `ratio` and `spread`.
 const ONE: u64 = 1 << 16;
 
 /// Decides where the data blocks of one table end.
@@ -41,27 +40,29 @@ pub(crate) struct Packing {
     end: End,
 }
 
-/// When the current block is closed.
+/// The rule for closing the current block.
 enum End {
-    /// Before it would be longer than planned.
+    /// Close the block before it exceeds the planned length.
     Below,
-    /// As near to the planned length as entries permit.
+    /// Close the block at the entry that brings it nearest to the planned length.
     Near,
-    /// The rest of the page, which is the planned length, is too short for a block of the usual size. If the
-    /// block has a quarter of the block size or more when the next entry would cross the boundary, it is closed
-    /// before that entry. Its body then has at most this many bytes. Otherwise it crosses the boundary. It is
-    /// closed as soon as it has the planned length, or before it would exceed 1.5 times the block size.
+    /// The rest of the page is too short for a normal block, and the planned length is that rest. The number is the
+    /// largest body that safely ends before the page boundary.
+    ///
+    /// If the next entry would exceed that number and the block has reached a quarter of the block size, close the
+    /// block. Otherwise let the block cross the boundary. Then close it as soon as it reaches the planned length, or
+    /// before it exceeds 1.5 times the block size.
     Beyond(u64),
 }
 
 impl Packing {
-    /// For blocks of about `block_size` bytes before compression.
+    /// Creates a planner for blocks of about `block_size` bytes before compression.
     pub(crate) fn new(block_size: usize, fit_pages: bool) -> Packing {
         let goal = block_size as u64;
         Packing { block_size: goal, fit_pages, ratio: None, spread: 0, goal, end: End::Below }
     }
 
-    /// The number of zeros between a block that ends at `offset` and the next one.
+    /// Returns how many zero bytes of padding to write after a block that ends at `offset`.
     pub(crate) fn gap(&self, offset: u64) -> usize {
         if self.fit_pages { gap::after(offset) } else { 0 }
     }
@@ -105,8 +106,8 @@ impl Packing {
         self.end = if blocks == 1 { End::Below } else { End::Near };
     }
 
-    /// Whether to close the current block. Its body has about `now` bytes, and the next entry would make it
-    /// `then`.
+    /// Returns whether to close the current block before the next entry. `now` is the estimated length of the body,
+    /// and `then` is the estimate with the next entry added.
     pub(crate) fn is_full(&self, now: usize, then: usize) -> bool {
         let (now, then) = (now as u64, then as u64);
         match self.end {
@@ -119,7 +120,8 @@ impl Packing {
         }
     }
 
-    /// Learns from a finished block. `body` is the estimated length of its body, `stored` its stored length.
+    /// Updates the estimated compression ratio from a finished block. `body` is the estimated length of its body, and
+    /// `stored` its actual length in the file.
     pub(crate) fn learn(&mut self, body: usize, stored: u32) {
         let (body, stored) = (body as u64, u64::from(stored));
         // A block with an unusual length, because of a large value for example, says little about the others.
@@ -133,8 +135,9 @@ impl Packing {
         self.ratio = Some(self.ratio.map_or(seen, |ratio| (ratio * 7 + seen) / 8));
     }
 
-    /// Whether a copied block of `len` bytes may be written now. The last written block ends at `offset`.
-    /// `before` is the length of the current block's body, which must be written first.
+    /// Returns whether a block of `len` bytes, copied from another table, fits the page layout if it is written now.
+    /// The last written block ends at `offset`. `before` is the body length of the unfinished current block, if any,
+    /// which must be written first.
     pub(crate) fn suits(&self, offset: u64, before: Option<usize>, len: usize) -> bool {
         if !self.fit_pages || len as u64 > PAGE {
             return true;
@@ -142,8 +145,8 @@ impl Packing {
         let behind_gap = |end: u64| end + self.gap(end) as u64;
         let end = before.map_or(offset, |body| behind_gap(offset) + self.stored(body as u64));
         let start = behind_gap(end);
-        // The copy would end the current block early. If that block is still short, the copy is only
-        // worthwhile if it begins at a page boundary, because the blocks after it can then be copied too.
+        // Copying forces the current block to close early. If that block is still short, copying pays off only if the
+        // copied block starts at a page boundary, because the blocks after it can then be copied too.
         let is_small = before.is_some_and(|body| (body as u64) < self.block_size / 2);
         start % PAGE + len as u64 <= PAGE && (!is_small || start.is_multiple_of(PAGE))
     }
@@ -185,7 +188,7 @@ mod tests {
         (found, bodies)
     }
 
-    /// Returns how many bytes of a thousand lie in blocks that cross a boundary, and how many in gaps.
+    /// Returns the bytes in blocks that cross a page boundary, and the bytes in gaps, each per 1000 stored bytes.
     fn across(blocks: &[(u64, u64)]) -> (u64, u64) {
         let len = |(start, end): &(u64, u64)| end - start;
         let stored: u64 = blocks.iter().map(len).sum();
@@ -231,7 +234,7 @@ mod tests {
         for block_size in [64, 1000, 4096, 10_000, 64 << 10, 1 << 20, 16 << 20] {
             for percent in [1, 10, 50, 100] {
                 let mut packing = Packing::new(block_size, true);
-                // The packing learns the ratio first.
+                // Warm up, so that `packing` learns the compression ratio.
                 pack_blocks(&mut packing, 16, percent, 0, 8);
                 let body = pack_blocks(&mut packing, 16, percent, 0, 50).1 / 50;
                 assert!(body * 10 >= block_size * 8 - 200, "{block_size} at {percent}: {body}");
@@ -248,7 +251,7 @@ mod tests {
         assert!(!packing.suits(1000, None, 3097));
         assert!(packing.suits(3700, None, 4096), "behind the gap");
         assert!(packing.suits(1000, None, 5000), "none lies within a page");
-        // After a body of 2100 bytes.
+        // The current block has a body of 2100 bytes and must be written first.
         assert!(packing.suits(0, Some(2100), 1900));
         assert!(!packing.suits(0, Some(2100), 2000));
         assert!(!packing.suits(0, Some(1000), 2000), "the block before would be small");

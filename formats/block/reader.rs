@@ -86,8 +86,7 @@ impl BlockTable {
             sections.get(sections::FILTER).map(|section| Filter::open(&section, blocks)).transpose()?;
         let pages = filter.map_or(0, |filter| filter.pages());
         let data = data.unwrap_or_default();
-        // Lookups read data blocks in random order. The index and the filter are not part of the hint, because every
-        // lookup uses them.
+        // Lookups read data blocks in random order. The advice excludes the index and the filter, because every lookup uses them.
         source.advise(Advice::Random, 0, data.end());
         let has_compressed = data.extra & sections::SOME_COMPRESSED != 0;
         Ok(BlockTable {
@@ -135,8 +134,8 @@ impl BlockTable {
         }
     }
 
-    /// The data block that may hold the first entry at or after `(user_key, trailer)`. If all its entries
-    /// come before `(user_key, trailer)`, the entry is the first of the next block.
+    /// Returns the data block that may hold the first entry at or after `(user_key, trailer)`. If all entries of that
+    /// block are smaller, the wanted entry is the first one of the next block.
     #[inline]
     fn locate(&self, user_key: &[u8], trailer: Trailer, options: &ReadOptions) -> Result<Option<Handle>> {
         let Some(root) = self.root()? else { return Ok(None) };
@@ -164,8 +163,8 @@ impl BlockTable {
         Ok(lookup.map(|(trailer, value)| Found { trailer, value: body.into_part(value) }))
     }
 
-    /// Continues a lookup whose block has only smaller entries. The next block can have the entry only if it
-    /// begins with the same user key.
+    /// Continues a lookup in the next block, after all entries of the first block sorted before `key`. The next block
+    /// can hold the entry only if it begins with the same user key.
     #[cold]
     fn get_behind(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>> {
         let mut walk = IndexWalk::new();
@@ -190,7 +189,7 @@ impl BlockTable {
 enum Lookup<T> {
     /// The block has the entry.
     Found(T),
-    /// The table does not have it.
+    /// The table does not have the entry.
     Absent,
     /// Every entry of the block is before the key. The next block may have the entry.
     Behind,
@@ -207,7 +206,7 @@ impl<T> Lookup<T> {
     }
 }
 
-/// Looks `key` up in a compressed data block. Decodes no more than the front of the block up to the value.
+/// Looks up `key` in a compressed data block. Decompresses the block only as far as the end of the value.
 fn look_up_in_front(
     mut front: stored::Decoding<'_>,
     handle: Handle,
@@ -308,8 +307,8 @@ impl TableReader for BlockTable {
                 points.offer(handle.offset, || Ok(walk.separator()?.0))?;
             }
         }
-        // The separator of the first block is its first user key. If the versions of that key need several blocks, the
-        // next separators have the same key, which does not divide the table.
+        // The first separator is the table's first user key. If the versions of that key span several blocks, later
+        // separators repeat the key. Drop them, because that key does not split the table.
         let first = root.key_vec(0)?;
         Ok(points.above(&first))
     }

@@ -1,9 +1,9 @@
 //! Salvage: finds the intact data blocks of a damaged file, without its index.
 //!
-//! A stored block does not contain its length. The index does, but it may be lost. A block ends with its
-//! checksum, so the search computes the checksum byte by byte until the next four bytes are equal to it. A
-//! block follows the one before directly or after a gap of zeros. After a damaged block the search tries
-//! every byte as the start of the next.
+//! A stored block does not contain its own length. The index has the lengths, but the index may be lost. However,
+//! every block ends with its checksum. So the search extends a running checksum byte by byte, until the next four
+//! bytes match it. The next block starts directly after that, or after a gap of zeros. After a damaged block, the
+//! search tries every byte as the start of the next block.
 
 use crate::block::Block;
 use crate::handle::Handle;
@@ -17,11 +17,10 @@ use std::ops::Range;
 /// bytes. No data block is longer.
 const EXPECTED_LIMIT: usize = 80 << 20;
 
-/// At any other place, the search looks for the end of a block within this many bytes.
+/// While resynchronising after damage, the search looks for the end of a block within this many bytes.
 const SEARCH_LIMIT: usize = 64 << 10;
 
-/// The search ends when it has computed checksums over this many bytes: the first number times the length of
-/// the file, plus the second.
+/// Limits the work of a search. It gives up after checksumming `BUDGET.0 × file length + BUDGET.1` bytes.
 const BUDGET: (u64, u64) = (64, 1 << 30);
 
 /// The table for computing CRC32C one byte at a time. The polynomial has its bits reversed.
@@ -64,8 +63,8 @@ pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
     Ok(())
 }
 
-/// The length of the gap at the beginning of `bytes`, or 0. `at` is the offset of `bytes`. No block begins with
-/// as many zeros as a gap has, so the zeros of a gap cannot belong to the next block.
+/// Returns the length of the zero padding at the start of `bytes`, or 0 if there is none. `at` is the file offset of `bytes`. No
+/// block begins with as many zeros as the shortest gap, so the zeros cannot be the start of the next block.
 fn gap_len(bytes: &[u8], at: usize) -> usize {
     let len = gap::after(at as u64);
     let zeros = bytes.iter().take(len).take_while(|&&byte| byte == 0).count();
@@ -92,7 +91,8 @@ fn stored_len(bytes: &[u8], limit: usize, budget: &mut u64) -> Option<usize> {
     None
 }
 
-/// Calls `each` for the entries of the block at `range` if it is a data block. Returns whether it is a block of any kind.
+/// Calls `each` for every entry of the block at `range`, if it is a data block. Returns whether `range` holds a valid
+/// block of any kind.
 fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool {
     let at = range.start as u64;
     let Ok(body) = stored::body(file.slice(range), at) else { return false };
@@ -114,10 +114,12 @@ fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool 
     true
 }
 
-/// Whether these entries of a block are separators of an index. Index blocks have the same layout as data blocks. But their
-/// values are handles, and most separators have a trailer that no entry has. A separator between two versions of one key
-/// has the trailer of an entry, so a part of the index can have only such trailers. Then the blocks that the handles
-/// refer to decide.
+/// Returns whether the entries `found` come from an index block. Index blocks have the same layout as data blocks, so
+/// this needs a heuristic.
+///
+/// In an index block, all values are handles, and most keys have `Trailer::FIRST`, which no real entry has. But a
+/// separator between two versions of one key has a real trailer, and an index partition may hold only such
+/// separators. So a block also counts as an index if its handles ascend and at least one points to an intact block.
 fn is_index(found: &[(Vec<u8>, Trailer, &[u8])], file: &Slice) -> bool {
     let handles: Option<Vec<Handle>> = found.iter().map(|(_, _, value)| Handle::decode(value)).collect();
     let is_block = |handle: &Handle| {
@@ -189,7 +191,7 @@ mod tests {
         }
     }
 
-    /// The index of a key with many versions has parts whose separators all have the trailers of entries.
+    /// If one key has many versions, some index partitions hold only separators whose trailers look like those of data entries.
     #[test]
     fn the_index_of_many_versions_is_not_taken_for_data() {
         let options = WriteOptions::default().with_block_size(512).with_index_block_size(256);

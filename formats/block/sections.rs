@@ -1,10 +1,10 @@
-//! The kinds of sections.
+//! The kinds of sections in a table. "Extra" describes the `extra` field of the section's record.
 
-/// All data blocks. Extra: their number; bit 63 says whether one of them is compressed.
+/// All data blocks. Extra: the number of blocks; bit 63 is set if any block is compressed.
 pub(crate) const DATA: u32 = 1;
-/// All index partitions, if there are two levels. Extra: their number.
+/// All index partitions, if the index has two levels. Extra: the number of partitions.
 pub(crate) const PARTITIONS: u32 = 2;
-/// The pages of the filter. Extra: the number of lines of 64 bytes, and from bit 32 on the number of probes.
+/// The pages of the filter. Extra: the number of 64-byte lines in the low 32 bits, and the number of probes above them.
 pub(crate) const FILTER: u32 = 3;
 /// The block with the range tombstones.
 pub(crate) const TOMBSTONES: u32 = 4;

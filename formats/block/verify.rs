@@ -14,7 +14,7 @@ use esker_table::layout::tail::{self, check_tiling, read_section};
 use esker_table::layout::tombstones;
 use esker_table::{Properties, ReadOptions, Result, TableError, TableReader, Trailer, Verify};
 
-/// Checks every byte that has a meaning. See [`TableReader::verify`].
+/// Verifies every meaningful byte of the table. See [`TableReader::verify`].
 pub(crate) fn verify(table: &BlockTable) -> Result<()> {
     check_tiling(table.source(), &table.sections, |kind| kind == sections::FILTER)?;
     for kind in [sections::ROOT, sections::PROPERTIES, sections::TOMBSTONES] {

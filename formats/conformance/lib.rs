@@ -71,7 +71,7 @@ pub fn properties_tell_the_truth(subject: &Subject<'_>) {
     promises::properties::check(subject);
 }
 
-/// A filter never denies an existing key.
+/// A filter never rules out a key that is in the table.
 ///
 /// # Panics
 /// If the format breaks the promise.
@@ -87,7 +87,7 @@ pub fn sources_agree(subject: &Subject<'_>) {
     promises::sources_agree::check(subject);
 }
 
-/// A file that was cut at any length gives an error or right answers.
+/// A file truncated to any length gives either an error or correct answers.
 ///
 /// # Panics
 /// If the format breaks the promise.
@@ -127,8 +127,8 @@ pub fn no_other_file_is_recognized(subject: &Subject<'_>) {
     promises::damage::foreign(subject);
 }
 
-/// A format that supports salvage returns every entry of an intact file, and from a damaged one only entries
-/// that were written.
+/// If the format supports salvage, it recovers every entry of an intact file. From a damaged file, it returns only
+/// entries that were really written.
 ///
 /// # Panics
 /// If the format breaks the promise.
@@ -152,8 +152,7 @@ pub fn a_full_disk_is_told(subject: &Subject<'_>) {
     promises::device_failures::writing(subject);
 }
 
-/// Estimated offsets and sizes are near the true ones, and estimated offsets never decrease from a key to a
-/// greater one.
+/// Estimated offsets and sizes are close to the true ones, and a greater key never gets a smaller estimated offset.
 ///
 /// # Panics
 /// If the format breaks the promise.

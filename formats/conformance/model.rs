@@ -1,5 +1,4 @@
-//! The model: a sorted list of entries. The functions here ask a reader questions and compare the answers
-//! with the model.
+//! The reference model: a sorted list of entries. The functions here query a reader and compare its answers with the model.
 
 use crate::subject::{Content, Entry};
 use esker_table::key;
@@ -32,7 +31,7 @@ pub(crate) fn entries_of(run: &Run) -> Vec<Entry> {
 /// Looks a key up, with and without the filter.
 ///
 /// # Errors
-/// The reader's. A wrong answer panics.
+/// Returns the reader's error. Panics on a wrong answer.
 pub(crate) fn ask_get(
     reader: &Arc<dyn TableReader>,
     entries: &[Entry],
@@ -42,7 +41,7 @@ pub(crate) fn ask_get(
 ) -> Result<()> {
     let key = LookupKey::new(user_key, snapshot);
     let expected = get(entries, user_key, snapshot).map(|entry| (entry.trailer, entry.value.as_slice()));
-    // Checks each answer before the next question, which may fail.
+    // Check each answer at once, because the next lookup may fail and return early.
     let hold = |found: Option<&Found>, what: &str| {
         let found = found.map(|found| (found.trailer, found.value.as_bytes()));
         assert!(
@@ -61,7 +60,7 @@ pub(crate) fn ask_get(
 /// Reads the table from front to back and then backwards, and compares every entry with the model.
 ///
 /// # Errors
-/// The reader's. A wrong answer panics.
+/// Returns the reader's error. Panics on a wrong answer.
 pub(crate) fn ask_scan(
     reader: &Arc<dyn TableReader>,
     entries: &[Entry],
@@ -115,10 +114,10 @@ fn ask_scan_back(
     Ok(())
 }
 
-/// Moves a cursor to entry `at` and reads on.
+/// Seeks `cursor` to entry `at`, reads two runs, and compares them with the model.
 ///
 /// # Errors
-/// The cursor's. A wrong answer panics.
+/// Returns the cursor's error. Panics on a wrong answer.
 pub(crate) fn ask_seek(cursor: &mut dyn TableCursor, entries: &[Entry], at: usize) -> Result<()> {
     let (mut run, entry) = (Run::new(), &entries[at]);
     cursor.seek(&entry.key, entry.trailer, &mut run, 3)?;
@@ -131,7 +130,7 @@ pub(crate) fn ask_seek(cursor: &mut dyn TableCursor, entries: &[Entry], at: usiz
     Ok(())
 }
 
-/// Moves a cursor before entry `at`.
+/// Calls `seek_before` with entry `at`, and compares the run with the model.
 fn ask_seek_before(cursor: &mut dyn TableCursor, entries: &[Entry], at: usize) -> Result<()> {
     let (mut run, entry) = (Run::new(), &entries[at]);
     cursor.seek_before(&entry.key, entry.trailer, &mut run, 3)?;
@@ -140,10 +139,10 @@ fn ask_seek_before(cursor: &mut dyn TableCursor, entries: &[Entry], at: usize) -
     Ok(())
 }
 
-/// Asks for everything in `content`: lookups, tombstones, scans in both directions, and absent keys.
+/// Checks `reader` against all of `content`: lookups, tombstones, scans in both directions, and absent keys.
 ///
 /// # Errors
-/// The reader's first error. A wrong answer panics.
+/// Returns the reader's first error. Panics on a wrong answer.
 pub(crate) fn ask_everything(
     reader: &Arc<dyn TableReader>,
     content: &Content,
@@ -153,12 +152,11 @@ pub(crate) fn ask_everything(
     ask_each(reader, content, options, collected, &mut |answer| answer)
 }
 
-/// Asks the questions of [`ask_everything`] one by one. `told` gets each result, and the next question
-/// follows unless `told` returns an error. Lookups come first, so that they cannot use what a scan has
-/// loaded.
+/// Runs the checks of [`ask_everything`] one by one, and passes each result to `told`. Stops when `told` returns an
+/// error. Lookups run first, so that they cannot rely on blocks that a scan has loaded.
 ///
 /// # Errors
-/// Those of `told`. A wrong answer panics.
+/// Returns the first error from `told`. Panics on a wrong answer.
 pub(crate) fn ask_each(
     reader: &Arc<dyn TableReader>,
     content: &Content,
@@ -188,7 +186,7 @@ pub(crate) fn ask_each(
     told(ask_scan_back(reader, entries, options, 7))
 }
 
-/// Panics unless a damaged file may cause this error.
+/// Asserts that `error` is `Corruption` or `Unsupported`, the only errors that a damaged file may cause.
 pub(crate) fn assert_typed(error: &TableError) {
     assert!(
         matches!(error, TableError::Corruption { .. } | TableError::Unsupported { .. }),

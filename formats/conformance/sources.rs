@@ -122,7 +122,7 @@ impl ByteSource for Mapped {
     }
 }
 
-/// A mapped file that asks for reads by position at every other call.
+/// A mapped file that keeps switching modes: `by_position` returns `Some` on every other call.
 struct Undecided {
     map: Arc<Mapped>,
     file: Positioned,
@@ -152,7 +152,7 @@ impl ByteSource for Undecided {
     }
 }
 
-/// A number that no call reaches.
+/// A value for `fail_at` that means "never fail".
 pub(crate) const NEVER: usize = usize::MAX;
 
 pub(crate) fn positioned(bytes: &[u8], fail_at: usize) -> BlockSource {

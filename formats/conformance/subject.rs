@@ -111,7 +111,7 @@ impl Subject<'_> {
         self.open(BlockSource::from_memory(bytes))
     }
 
-    /// Tables of every kind that the format can hold.
+    /// Returns test contents of many shapes, restricted to what the format can hold.
     pub(crate) fn contents(&self) -> Vec<Content> {
         let mut random = Random::new(1);
         let mut contents = vec![
@@ -197,7 +197,7 @@ fn delete(key: &[u8], seqno: u64) -> Entry {
     Entry { key: key.to_vec(), trailer: Trailer::new(seqno, Kind::Delete), value: Vec::new() }
 }
 
-/// Keys that have entries of every kind with a value.
+/// Returns entries of every kind that carries a value: puts, merge operands and expiring puts.
 fn all_kinds() -> Vec<Entry> {
     let kinds = [Kind::Put, Kind::Merge, Kind::Combined, Kind::PutExpiry, Kind::Merge];
     let entry = |i: u64| {

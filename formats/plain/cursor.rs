@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// A run covers at most this many bytes of data, because it stores positions in 32 bits. A multiple of [`UNIT`].
 const MAX_RUN_BYTES: u64 = 256 << 20;
 
-/// A run that is filled backwards joins groups of the ordered index up to this many bytes.
+/// When the cursor moves backwards, one run combines groups of the ordered index up to this many bytes.
 const BACKWARDS_BYTES: u64 = 256 << 10;
 
 /// Ordered iteration over a table's entries.
@@ -22,13 +22,14 @@ pub(crate) struct PlainCursor {
     table: Arc<PlainTable>,
     options: ReadOptions,
     window: Window,
-    /// For a run: the range of the data that its entries take.
+    /// The cursor's position. The range holds the data offsets of the current run's entries.
     position: Position<Range<u64>>,
-    /// The last group that begins before the run, or a later one. `None` if nothing is known.
+    /// Where to start searching the ordered index when moving backwards: the last group that begins before the
+    /// current run, or any later group. `None` if unknown.
     hint: Option<u32>,
 }
 
-/// The parts of a cursor that a movement works with.
+/// The cursor's state, borrowed for the duration of one movement.
 struct Walk<'a> {
     table: &'a PlainTable,
     body: &'a Body,
@@ -44,8 +45,8 @@ impl PlainCursor {
         PlainCursor { table, options: *options, window, position: Position::Nowhere, hint: None }
     }
 
-    /// Moves the cursor. After an error it has no run and no position. If the table has no entries, the position is
-    /// always `empty`.
+    /// Runs `movement`, which moves the cursor. If it fails, clears the run and the position. If the table has no
+    /// entries, only sets the position to `empty`.
     fn walk(
         &mut self,
         run: &mut Run,
@@ -71,7 +72,7 @@ impl PlainCursor {
 }
 
 impl Walk<'_> {
-    /// Fills the run with at most `want` entries from `from` on, or finds that there are none.
+    /// Fills the run with up to `want` entries, starting at data offset `from`. If there are none, moves to `Position::End`.
     fn forwards(&mut self, from: u64, run: &mut Run, want: usize) -> Result<()> {
         let data = &self.body.data;
         if from >= data.len() {
@@ -79,7 +80,7 @@ impl Walk<'_> {
             return Ok(());
         }
         let (want, limit) = (want.max(1), from.saturating_add(MAX_RUN_BYTES));
-        // This may replace the bytes of the window, so the run is started only afterwards.
+        // This call may replace the window's bytes, so start the run only afterwards.
         self.window.entry(data, from, &self.reads)?;
         run.begin_borrowed(self.window.bytes_from(from));
         let mut end = self.window.fill(run, from, from, limit, want);
@@ -95,7 +96,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Fills the run with the entries directly before `to`, at most `want`, or finds that there are none.
+    /// Fills the run with up to `want` entries that end at data offset `to`. If there are none, moves to `Position::Begin`.
     fn backwards(&mut self, to: u64, run: &mut Run, want: usize) -> Result<()> {
         if to == 0 {
             *self.position = Position::Begin;
@@ -110,7 +111,7 @@ impl Walk<'_> {
             from = self.table.group(self.body, group)?.1;
         }
         self.fill_between(from, to, run)?;
-        // Whole groups were joined, so there may be more entries at the front than the caller wants.
+        // The run was filled with whole groups, so it may hold more than `want` entries. Drop the extra ones from the front.
         let surplus = run.len().saturating_sub(want);
         if surplus > 0 {
             from += run.value_range(surplus - 1).end.next_multiple_of(UNIT) as u64;
@@ -126,7 +127,7 @@ impl Walk<'_> {
     /// there must be at least one entry.
     fn fill_between(&mut self, from: u64, to: u64, run: &mut Run) -> Result<()> {
         let astray = || TableError::corruption(from, "the index does not lead to the entries");
-        // An intact index never asks for more than a run can hold, because a group has at most one long entry.
+        // With an intact index, the range always fits into a run, because a group has at most one long entry.
         if from >= to || to - from > MAX_RUN_BYTES {
             return Err(astray());
         }

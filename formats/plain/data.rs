@@ -23,10 +23,10 @@ pub(crate) const PAGE: usize = 4096;
 /// The number of checksums in a line.
 pub(crate) const LINE_SUMS: usize = LINE / 4;
 
-/// A read of more pages than this does not use the cache. It is for a long value or a sequential scan.
+/// A read of more pages than this bypasses the cache. Such a read comes from a long value or a sequential scan.
 const CACHED_PAGES: u64 = 16;
 
-/// The data of an open table. Its pages use the first bits of [`Verified`].
+/// The section of an open table that holds the entries. Page `n` of the data uses bit `n` of [`Verified`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Data {
     len: u64,
@@ -38,7 +38,7 @@ pub(crate) fn pages_of(len: u64) -> u64 {
     len.div_ceil(PAGE as u64)
 }
 
-/// Arranges the checksums of pages in lines.
+/// Serialises the page checksums, padded with zeros to a whole number of 64-byte lines.
 pub(crate) fn sum_lines(sums: &[u32]) -> Vec<u8> {
     let mut out: Vec<u8> = sums.iter().flat_map(|sum| sum.to_le_bytes()).collect();
     out.resize(out.len().next_multiple_of(LINE), 0);
@@ -46,7 +46,7 @@ pub(crate) fn sum_lines(sums: &[u32]) -> Vec<u8> {
 }
 
 impl Data {
-    /// `len` bytes of data with the checksums in `sums`. There must be at least one byte.
+    /// Describes `len` bytes of data whose page checksums are in `sums`. `len` must be at least 1.
     pub(crate) fn new(len: u64, sums: Lines) -> Data {
         Data { len, sums }
     }
@@ -65,8 +65,8 @@ impl Data {
         start..self.len.min(start + PAGE as u64)
     }
 
-    /// For a mapped file: verifies the pages in `range` that are not verified yet, or all of them if every
-    /// read must verify.
+    /// Verifies the pages of a mapped file that overlap `range`. Skips pages that are already verified, except with
+    /// `Verify::Always`.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -109,8 +109,8 @@ impl Data {
         Err(TableError::corruption(page * PAGE as u64, what))
     }
 
-    /// The pages that cover `range`, verified, and their offset. They come from the map, the cache or the
-    /// file.
+    /// Loads and verifies the pages that cover `range`, from the memory map, the cache or the file. Returns the
+    /// offset of the first page, and the bytes.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -142,7 +142,7 @@ impl Data {
         Ok((start, Slice::from(bytes)))
     }
 
-    /// For a file that is not mapped: a page from the cache, or from the file and verified.
+    /// Returns a page of an unmapped file. On a cache miss, reads the page from the file and verifies it.
     fn cached_page(&self, page: u64, reads: &Reads<'_>) -> Result<Slice> {
         let range = self.page_range(page);
         if let Some(bytes) = reads.source.cached(range.start) {
@@ -156,8 +156,8 @@ impl Data {
         Ok(bytes)
     }
 
-    /// The entry at `at`, and verified bytes that contain all of it, with their offset. The positions in the
-    /// entry count from the beginning of these bytes.
+    /// Loads the entry at offset `at`. Returns its layout, the file offset of a verified buffer that holds the whole
+    /// entry, and that buffer. The positions in the layout are relative to the buffer.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -186,13 +186,13 @@ impl Data {
     }
 }
 
-/// The error for an index that leads to a place without an entry.
+/// Returns the error for an offset `at` that should hold an entry but does not.
 #[cold]
 pub(crate) fn no_entry(at: u64) -> TableError {
     TableError::corruption(at, "no entry lies here that ends within the data")
 }
 
-/// How to read the data: the file, the verified pages, and the options.
+/// The context for reading data: the file, the bitmap of verified pages, and the read options.
 #[derive(Clone, Copy)]
 pub(crate) struct Reads<'a> {
     pub(crate) source: &'a BlockSource,
@@ -207,7 +207,7 @@ impl<'a> Reads<'a> {
         Reads { source, verified, always: options.verify == Verify::Always, fill_cache: options.fill_cache }
     }
 
-    /// The same, but if `keep` is false, nothing is inserted into the cache.
+    /// Returns a copy that does not fill the cache if `keep` is false.
     pub(crate) fn keeping(self, keep: bool) -> Reads<'a> {
         Reads { fill_cache: self.fill_cache && keep, ..self }
     }

@@ -1,4 +1,5 @@
-//! The hash index. It leads from a user key to its newest entry, and is the table's filter too.
+//! The hash index. It maps a user key to its newest entry, and also serves as the table's filter. The index is an
+//! array of 64-byte *lines* (buckets), each with ten *places* (slots).
 //!
 //! ```text
 //!   a line     0  tags           10 × u16   the low 16 bits of the hash
@@ -17,7 +18,7 @@
 use esker_table::filter::bloom::line_of;
 use esker_table::layout::lines::LINE;
 
-/// Places in a line.
+/// The number of places (slots) in a line.
 const PLACES: usize = 10;
 /// The average number of keys in a line.
 const KEYS_A_LINE: usize = 6;
@@ -26,13 +27,13 @@ const LOCATIONS: usize = 2 * PLACES;
 const USED: usize = LOCATIONS + 4 * PLACES;
 const OVERFLOWED: usize = USED + 1;
 
-/// The line in which a search begins.
+/// Returns the line (bucket) in which a search for `hash` begins, in an index of `lines` lines.
 #[inline]
 pub(crate) fn first_line(hash: u64, lines: u32) -> u32 {
     line_of(hash, lines)
 }
 
-/// The places of a line whose tags match a hash.
+/// An iterator over the places (slots) of one line whose tags match a hash. It yields their entry locations.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Places {
     /// A bit for each matching place.

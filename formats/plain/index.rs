@@ -1,8 +1,8 @@
 //! The ordered index: a search tree without pointers.
 //!
-//! Neighbouring entries form a *group*. The index has the location of each group's first entry, and the head
-//! of its key: the eight bytes after the common prefix of all keys. If several groups have the head of the
-//! wanted key, a search compares that key with their first entries.
+//! Consecutive entries form a *group*. For each group, the index stores the location of the first entry and the
+//! *head* of its key: the eight bytes after the common prefix of all keys. If several groups have the same head as
+//! the search key, the search compares the full key with the first entry of those groups.
 //!
 //! ```text
 //!   a leaf      0  heads        5 × u64   of groups 5n, 5n + 1, ...; beyond the last group: 2^64 − 1
@@ -21,14 +21,14 @@ use esker_table::layout::lines::LINE;
 
 /// The number of groups in a leaf.
 pub(crate) const LEAF_GROUPS: usize = 5;
-/// The number of children of an inner line.
+/// The number of children of an inner node. Each node is one 64-byte line.
 const CHILDREN: usize = 9;
 
 const LOCATIONS: usize = 8 * LEAF_GROUPS;
 
 /// A group is closed when it has this many entries.
 pub(crate) const GROUP_ENTRIES: usize = 4;
-/// A group is also closed when the next entry begins this many units of four bytes after its start, or more.
+/// A group is also closed once its entries take at least this many four-byte units (1 KiB).
 const GROUP_UNITS: u32 = 1024 / crate::entry::UNIT as u32;
 
 /// Where the levels of an index begin, and how many lines they have.
@@ -41,7 +41,7 @@ pub(crate) struct Levels {
 }
 
 impl Levels {
-    /// The levels of an index with `groups` groups. There must be at least one.
+    /// Computes the levels of an index with `groups` groups. `groups` must be at least 1.
     pub(crate) fn of(groups: u32) -> Levels {
         let mut counts = vec![groups.div_ceil(LEAF_GROUPS as u32)];
         while let Some(&below) = counts.last()
@@ -77,14 +77,16 @@ impl Levels {
         (self.starts.len() + self.counts.len()) * size_of::<u32>()
     }
 
-    /// The inner levels from the root: the first line of each, and the number of lines of the level below.
+    /// Iterates over the inner levels, starting at the root. Yields each level's first line, and the line count of
+    /// the next level down.
     #[inline]
     pub(crate) fn inner(&self) -> impl Iterator<Item = (u32, u32)> + '_ {
         self.starts.iter().copied().zip(self.counts.iter().skip(1).copied())
     }
 }
 
-/// The child in which a search for `head` continues. `below` is the number of lines of the child's level.
+/// Returns the child in which a search for `head` continues, as an index within the next level. `inner` is the
+/// current node, `node` is its index within its level, and `below` is the number of nodes in the next level.
 #[inline]
 pub(crate) fn child_of(inner: &[u8; LINE], node: u32, head: u64, below: u32) -> u32 {
     let (heads, _) = inner.as_chunks::<8>();
@@ -99,7 +101,7 @@ pub(crate) fn below_in(leaf: &[u8; LINE], head: u64) -> u32 {
     heads.iter().map(|bytes| u32::from(u64::from_le_bytes(*bytes) < head)).sum()
 }
 
-/// The head and the location of the group at `place` in a leaf.
+/// Returns the head and the location of the group in slot `place` of `leaf`.
 #[inline]
 pub(crate) fn group_in(leaf: &[u8; LINE], place: usize) -> (u64, u32) {
     let (heads, _) = leaf[..LOCATIONS].as_chunks::<8>();
@@ -119,8 +121,8 @@ struct Group {
 
 /// Collects entries, divides them into groups, and builds the index at the end.
 ///
-/// The common prefix can only become shorter. The bytes that it loses are the same in all earlier keys, so
-/// the builder takes them from the first key and puts them before the bytes that it kept of each group.
+/// The common prefix shrinks as keys are added, which changes the heads of earlier groups. The bytes that drop out of the prefix
+/// are the same in all earlier keys. So `build` takes them from the first key, and prepends them to each group's saved head.
 #[derive(Debug, Default)]
 pub(crate) struct IndexBuilder {
     groups: Vec<Group>,

@@ -27,13 +27,13 @@ use std::sync::Arc;
 /// The version of the format that this crate writes, and the newest that it reads.
 pub const VERSION: u32 = 1;
 
-/// What this build can open.
+/// Returns the format, version and features that this build can open.
 fn expected() -> Expected {
     Expected { format: FormatId::PLAIN, name: "plain", version: VERSION, features: Features::default() }
 }
 
-/// The format `plain`. It compresses nothing. Of the options for writing it uses only the filter bits: if
-/// they are 0, the table has no hash index, and lookups use the ordered index.
+/// The `plain` format, which does not compress. The only write option that it uses is `filter_bits`. If that is 0,
+/// the table has no hash index, and lookups use the ordered index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlainFormat;
 
@@ -43,7 +43,7 @@ impl PlainFormat {
         PlainFormat
     }
 
-    /// Opens a table as its own type, for callers that know the format at compile time.
+    /// Opens a table and returns the concrete reader type, for callers that know the format at compile time.
     ///
     /// # Errors
     /// As [`TableFormat::open`].

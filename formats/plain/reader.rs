@@ -1,9 +1,8 @@
 //! [`PlainTable`]: an open table.
 //!
-//! A reader keeps in memory: the section table, the properties, the common prefix of all keys, the range
-//! tombstones once they are read, and for a mapped file a bit for each page. A lookup with the hash index
-//! usually reads one of its lines and the entry. A lookup with the ordered index reads a line of each level
-//! and a group of neighbouring entries.
+//! A reader keeps in memory: the section table, the properties, the common prefix of all keys, the range tombstones once they are
+//! read, and for a mapped file a bit for each page. A lookup through the hash index usually reads one cache line of the index,
+//! and the entry. A lookup through the ordered index reads one cache line per level, and a group of consecutive entries.
 
 use crate::cursor::PlainCursor;
 use crate::data::{Data, LINE_SUMS, Reads, no_entry, pages_of};
@@ -27,7 +26,7 @@ use esker_table::{
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// After this many versions of a key that are too new for its snapshot, a lookup switches to the ordered index.
+/// A hash lookup skips at most this many versions that are too new for its snapshot. Then it switches to the ordered index.
 const PATIENCE: usize = 8;
 
 /// An open table.
@@ -66,7 +65,7 @@ impl PlainTable {
             return Err(TableError::corruption(tail.sections.at, "the sections contradict the properties"));
         }
         let pages = if source.is_mapped() { body.as_ref().map_or(0, Body::pages) } else { 0 };
-        // Lookups read the data in random order. The indexes are not part of the hint, because every lookup uses them.
+        // Lookups read the data in random order. The advice excludes the indexes, because every lookup uses them.
         source.advise(Advice::Random, 0, body.as_ref().map_or(0, |body| body.data.len()));
         Ok(PlainTable {
             source,
@@ -79,13 +78,13 @@ impl PlainTable {
         })
     }
 
-    /// How to read the data with these options.
+    /// Returns the context for reading this table's data with `options`.
     #[inline]
     pub(crate) fn reads(&self, options: &ReadOptions) -> Reads<'_> {
         Reads::new(&self.source, &self.verified, options)
     }
 
-    /// The head of a group and its offset in bytes.
+    /// Looks up group `number` in the ordered index. Returns the head of its first key, and its byte offset in the data.
     #[inline]
     pub(crate) fn group(&self, body: &Body, number: u32) -> Result<(u64, u64)> {
         let (leaf, place) = (number / LEAF_GROUPS as u32, number as usize % LEAF_GROUPS);
@@ -113,7 +112,7 @@ impl PlainTable {
         match front.cmp(&body.prefix[..shared]) {
             Ordering::Less => return Ok(0),
             Ordering::Greater => return Ok(body.groups - 1),
-            // The key is only the beginning of the prefix, so it sorts before all keys of the table.
+            // The key is a proper prefix of the common prefix, so it sorts before all keys of the table.
             Ordering::Equal if shared < body.prefix.len() => return Ok(0),
             Ordering::Equal => {}
         }
@@ -171,7 +170,8 @@ impl PlainTable {
         Ok((at, group))
     }
 
-    /// The last group that begins before `at`. `at` must be above 0. `hint` is that group or a later one.
+    /// Returns the last group that begins before offset `at`, which must be above 0. If given, `hint` must be that
+    /// group or a later one; the search walks backwards from it.
     pub(crate) fn group_before(&self, body: &Body, at: u64, hint: Option<u32>) -> Result<u32> {
         if let Some(hint) = hint {
             let mut group = hint.min(body.groups - 1);
@@ -192,8 +192,8 @@ impl PlainTable {
         Ok(low.saturating_sub(1))
     }
 
-    /// Looks at the entry at `at` and the ones after it until the lookup is decided, but at no more than
-    /// [`PATIENCE`] entries.
+    /// Searches for the newest version of `key` that its snapshot sees, starting with the entry at offset `at`. Gives
+    /// up after [`PATIENCE`] entries and returns `At::Newer`.
     #[inline]
     fn newest_at(&self, body: &Body, at: u64, key: &LookupKey<'_>, reads: &Reads<'_>) -> Result<At> {
         let mut at = at;
@@ -341,7 +341,7 @@ impl Body {
         Ok(Some(Body { data: Data::new(data.len, sums), hash, index, levels, groups, prefix }))
     }
 
-    /// The number of pages that are verified one by one.
+    /// Returns the total number of checksummed pages in the data, the checksum section and the indexes.
     fn pages(&self) -> usize {
         let lines = self.data.sums().pages() + self.hash.map_or(0, |hash| hash.pages()) + self.index.pages();
         pages_of(self.data.len()) as usize + lines as usize

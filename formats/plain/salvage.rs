@@ -3,9 +3,9 @@
 //! Pages have checksums, entries do not. An entry is intact if all its pages are. After a damaged page nothing in the
 //! data says where the next entry begins, so the search continues at the next group of the ordered index.
 //!
-//! If the end of the file is lost, nothing says where the checksums are. The search finds them, because they
-//! begin at a multiple of 64 bytes and match the first pages of data. The data ends before them. The leaves
-//! of the ordered index are behind them and can be told from other lines.
+//! If the end of the file is lost, so is the section table that locates the checksums. Salvage then searches for
+//! them: they begin at a multiple of 64 bytes, and must match the first pages of data. The data ends before the
+//! checksums. The leaves of the ordered index come after the checksums, and can be recognised by their content.
 
 use crate::data::{LINE_SUMS, PAGE};
 use crate::entry::{EntryLayout, UNIT};
@@ -17,7 +17,7 @@ use esker_table::layout::tail::Tail;
 use esker_table::{BlockSource, EachEntry, Kind, Result, TableError};
 use std::ops::Range;
 
-/// Calls `each` for every entry in intact pages, except those between a damaged page and the next group.
+/// Calls `each` for every entry in intact pages. After a damaged page, skips entries up to the start of the next group.
 pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<()> {
     let len = source.len();
     source.populate(0, usize::try_from(len).unwrap_or(usize::MAX))?;
@@ -40,7 +40,7 @@ pub(crate) fn salvage(source: &BlockSource, each: &mut EachEntry<'_>) -> Result<
 fn whole_entry(data: &[u8], at: usize, intact: &[bool]) -> Option<EntryLayout> {
     let is_intact =
         |from: usize, to: usize| (from / PAGE..to.div_ceil(PAGE)).all(|page| intact.get(page) == Some(&true));
-    // Checks the first page before it decodes the header, which may reach into the next page.
+    // Check the first page before decoding the header. The header may extend into the next page, which is checked below.
     if !is_intact(at, at + 1) {
         return None;
     }
@@ -80,14 +80,14 @@ impl Layout {
         Ok(Some(Layout::new(file, data.end, sums.start, index)))
     }
 
-    /// The layout of a file whose end is lost.
+    /// Reconstructs the layout of a file whose footer or section table is lost, by searching for the page checksums.
     fn searched(file: &[u8]) -> Option<Layout> {
         let first: Vec<u32> = file.chunks_exact(PAGE).take(LINE_SUMS).map(crc32c).collect();
         let sums = (LINE..file.len()).step_by(LINE).find(|&at| {
             // At least half of the first pages must match. A single match may be chance, and some of the pages may be damaged.
             let whole = first.len().min(at / PAGE);
             let right = (0..whole).filter(|&page| sum_in(file, at, page) == Some(first[page])).count();
-            // If there is little data, the last page counts too. It may be the only one.
+            // In a small table, a match of the last, partial page is enough. That page may be the only one.
             let is_short = at <= LINE_SUMS * PAGE;
             (right > 0 && 2 * right >= whole) || (is_short && end_of_data(file, at, LINE).is_some())
         })?;
@@ -107,17 +107,16 @@ impl Layout {
     }
 }
 
-/// The checksum of a page, from the lines at `sums`. The lines need no check of their own, because a number
-/// that equals the checksum of its page is right in any case.
+/// Reads the stored checksum of data page `page`, from the checksum section at offset `sums`. The section itself need
+/// not be verified: if a stored checksum matches its page, both are intact.
 fn sum_in(file: &[u8], sums: usize, page: usize) -> Option<u32> {
     let line = page / LINE_SUMS;
     let at = sums + line / PAGE_LINES * LINES_PAGE + line % PAGE_LINES * LINE + page % LINE_SUMS * 4;
     file.get(at..)?.first_chunk().map(|bytes| u32::from_le_bytes(*bytes))
 }
 
-/// Where the data ends if its checksums begin at `sums`. `None` if the last page is damaged. Fewer than
-/// `padding` zeros lie between the data and the checksums. So this tries each possible end, until the checksum
-/// of the last page is right.
+/// Returns the end offset of the data, given that the checksums begin at `sums`. Fewer than `padding` zeros lie between the two.
+/// So this function tries each possible end until the last page matches its checksum. Returns `None` if the last page is damaged.
 fn end_of_data(file: &[u8], sums: usize, padding: usize) -> Option<usize> {
     let ends = sums.saturating_sub(padding) / UNIT + 1..=sums / UNIT;
     ends.rev().map(|units| units * UNIT).find(|&end| {
@@ -126,7 +125,8 @@ fn end_of_data(file: &[u8], sums: usize, padding: usize) -> Option<usize> {
     })
 }
 
-/// The offsets of groups in the intact leaves in `bytes`, ascending. `bytes` must begin at a line.
+/// Finds the intact leaves of the ordered index in `bytes`, and returns the data offsets of their groups in ascending
+/// order. `bytes` must start at a 64-byte line boundary.
 fn groups_in(bytes: &[u8]) -> Vec<usize> {
     let (mut lines, _) = bytes.as_chunks::<LINE>();
     let mut groups = Vec::new();
@@ -139,8 +139,8 @@ fn groups_in(bytes: &[u8]) -> Vec<usize> {
     groups
 }
 
-/// The lines of the first page in `lines`, if it is intact. A page ends with the first line that has only a
-/// checksum.
+/// Returns the lines of the first page in `lines`, if that page is intact. A page ends at the first line that holds
+/// only a checksum and zeros.
 fn page_of_lines(lines: &[[u8; LINE]]) -> Option<&[[u8; LINE]]> {
     let is_last = |line: &[u8; LINE]| line[..4] != [0; 4] && line[4..].iter().all(|&byte| byte == 0);
     let count = lines.iter().take(PAGE_LINES + 1).position(is_last)?;
@@ -148,9 +148,11 @@ fn page_of_lines(lines: &[[u8; LINE]]) -> Option<&[[u8; LINE]]> {
     (last[..4] == crc32c(page.as_flattened()).to_le_bytes()).then_some(page)
 }
 
-/// The locations in a line if it is a leaf. In a leaf the locations ascend, and four zeros follow. An inner
-/// line that ends with four zeros has only heads below 2^32. Every second 32-bit number in it is then zero,
-/// so these numbers do not ascend. A line of the hash index that ends with four zeros is empty.
+/// Returns the group locations in `line`, if it is a leaf of the ordered index.
+///
+/// A leaf has ascending locations and ends with four zero bytes. Other lines fail this test. If an inner line ends
+/// with four zero bytes, all its heads are below 2^32, so every second 32-bit word is zero and the words do not
+/// ascend. If a line of the hash index ends with four zero bytes, it is empty.
 fn locations_in(line: &[u8; LINE]) -> Option<impl Iterator<Item = u32> + use<>> {
     let locations: [u32; LEAF_GROUPS] = std::array::from_fn(|place| index::group_in(line, place).1);
     let count = locations.iter().position(|&location| location == u32::MAX).unwrap_or(LEAF_GROUPS);
@@ -233,8 +235,8 @@ mod tests {
             self.sums + 4 * self.data_len().div_ceil(PAGE)
         }
 
-        /// The entries that are left if these bytes are damaged: those outside, except the rest of each group
-        /// that has a damaged entry.
+        /// Returns the entries that salvage should recover if the bytes in `damaged` are corrupt. A damaged entry is
+        /// lost, and so is the rest of its group.
         fn left_without(&self, damaged: &Range<usize>) -> Vec<Entry> {
             let mut broken = None;
             let mut left = Vec::new();
@@ -268,7 +270,7 @@ mod tests {
         found
     }
 
-    /// The file with its last bytes cut off, and with them overwritten in several ways.
+    /// Returns variants of `file` in which the last `len` bytes are cut off, or overwritten in various ways.
     fn without_end(file: &[u8], len: usize) -> Vec<Vec<u8>> {
         let kept = &file[..file.len() - len];
         let overwritten = |by: &dyn Fn(usize) -> u8| [kept, &(0..len).map(by).collect::<Vec<u8>>()].concat();
@@ -325,8 +327,8 @@ mod tests {
                     assert!(salvaged(&bad) == table.entries, "{len} of {} are lost", table.file.len());
                 }
             }
-            // Even a file that is cut after the last checksum gives all entries. Going from entry to entry needs no
-            // index, and a checksum that matches its page is right.
+            // A file cut off right after the last checksum still yields all entries. Walking the entries needs no
+            // index, and a checksum that matches its page needs no verification of its own.
             assert!(salvaged(&table.file[..table.sums_end()]) == table.entries);
         }
     }
@@ -349,7 +351,7 @@ mod tests {
     #[test]
     fn an_index_is_found_behind_a_large_hash_index() {
         let table = write(entries(24_000), 10);
-        // A hash index of this size begins on a page of memory, with zeros before it.
+        // A hash index of this size is page-aligned, so zero padding precedes it.
         assert!(table.entries.len() / 3 / 6 * LINE > 16 * LINES_PAGE);
         let page = 40 * PAGE..41 * PAGE;
         let mut bad = table.file.clone();

@@ -17,10 +17,10 @@ use esker_table::{BlockSource, Result, TableError, TableReader};
 /// The number of bytes that are read at once. A multiple of a page.
 const CHUNK: usize = 64 * PAGE;
 
-/// Checks every byte that has a meaning. See [`TableReader::verify`].
+/// Verifies every meaningful byte of the table. See [`TableReader::verify`].
 ///
-/// Checksums, indexes and properties follow from the data. So this builds them again and compares them with
-/// the file.
+/// Checksums, indexes and properties are all derived from the data. So this function rebuilds them and compares them
+/// with the stored ones.
 pub(crate) fn verify(table: &PlainTable) -> Result<()> {
     let source = &table.source;
     check_tiling(source, &table.sections, |kind| {
@@ -109,7 +109,7 @@ struct Walked<'a> {
 }
 
 impl Walked<'_> {
-    /// The entry at `at`. All of it is in `bytes`.
+    /// Decodes the entry at offset `at`, reading more data until `self.bytes` holds the whole entry.
     fn entry(&mut self, at: u64) -> Result<EntryLayout> {
         loop {
             let end = self.start + self.bytes.len() as u64;

@@ -10,7 +10,7 @@ use esker_table::layout::readahead::{Foresight, Readahead};
 use esker_table::{Result, Run, Slice};
 use std::ops::Range;
 
-/// The most bytes that are read at once, by a scan that may end anywhere and by one that reads the whole table.
+/// The maximum size of one read, in bytes: `.0` for an ordinary cursor, `.1` for a sequential cursor that reads the whole table.
 const MOST: (u64, u64) = (64 << 10, 256 << 10);
 
 /// The part of the data that is in memory, and how much to read next.
@@ -19,7 +19,7 @@ pub(crate) struct Window {
     /// Where `bytes` begin in the file.
     start: u64,
     bytes: Slice,
-    /// Whether `bytes` are all of the data, in the map.
+    /// Whether `bytes` covers all of the data, through the memory map.
     is_whole: bool,
     /// The part of the file that is in `bytes` and verified.
     ready: Range<u64>,
@@ -30,7 +30,7 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// An empty window. `sequential`: the table will be read from front to back.
+    /// Creates an empty window. Set `sequential` if the table will be read from front to back.
     pub(crate) fn new(data: Option<&Data>, sequential: bool) -> Window {
         let ahead = data.filter(|_| sequential).map(|data| Readahead::new(data.len()));
         let step = if sequential { MOST.1 } else { PAGE as u64 };
@@ -38,7 +38,8 @@ impl Window {
         Window { start: 0, bytes: Slice::new(), is_whole: false, ready: 0..0, step, ahead, foresight }
     }
 
-    /// Prepares for a new position. If every read must verify the data, the pages count as unverified again.
+    /// Prepares for a seek. Resets the read size, unless the cursor is sequential. With `Verify::Always`, also marks
+    /// the window as unverified.
     pub(crate) fn rewind(&mut self, reads: &Reads<'_>) {
         if reads.always() {
             self.ready = 0..0;
@@ -93,11 +94,11 @@ impl Window {
         data.decode(&self.bytes, at, self.start)
     }
 
-    /// Adds entries to `run`, which begins at `run_start`, from the entry at `at` on. Stops when the run has `want`
-    /// entries, at `limit`, or where the data is not verified yet. Returns the offset of the next entry.
+    /// Adds entries to `run`, starting with the entry at offset `at`. The run's buffer begins at offset `run_start`. Stops when
+    /// the run has `want` entries, at offset `limit`, or at the end of the verified data. Returns the offset of the next entry.
     ///
-    /// This is the hot loop of a scan. `run_start` and `at` must be verified, and `limit` a multiple of
-    /// [`UNIT`](crate::entry::UNIT).
+    /// This is the hot loop of a scan. `run_start` and `at` must lie in verified data, and `limit` must be a multiple
+    /// of [`UNIT`](crate::entry::UNIT).
     pub(crate) fn fill(&self, run: &mut Run, run_start: u64, at: u64, limit: u64, want: usize) -> u64 {
         let ready = (run_start - self.start) as usize..(self.ready.end.min(limit) - self.start) as usize;
         let bytes = &self.bytes[ready];
@@ -123,8 +124,8 @@ impl Window {
             return Ok(());
         }
         let page = PAGE as u64;
-        // If the window covers the whole map, it grows: the part that is ready is not verified again, whether it
-        // lies before or after `wanted`.
+        // If the window covers the whole map, extend the verified range `ready` instead of replacing it. That avoids
+        // verifying it again, whether it lies before or after `wanted`.
         let (follows, precedes) = (
             self.ready.contains(&wanted.start) || self.ready.end == wanted.start,
             self.ready.contains(&wanted.end) || self.ready.start == wanted.end,

@@ -4,8 +4,8 @@
 //!   data │ checksums │ hash index │ ordered index │ prefix │ range tombstones │ properties │ section table │ footer
 //! ```
 //!
-//! The writer holds until the end: sixteen bytes for each user key if there is a hash index, sixteen for each
-//! group of entries, four for each page, and the range tombstones.
+//! Until the table is finished, the writer keeps in memory: 16 bytes per user key if there is a hash index, 16 bytes
+//! per group of entries, 4 bytes per page, and the range tombstones.
 
 use crate::data::{LINE_SUMS, PAGE, pages_of, sum_lines};
 use crate::entry::{EntryLayout, UNIT};
@@ -31,7 +31,7 @@ const BUFFER: usize = 16 * PAGE;
 /// Writes one table.
 pub(crate) struct PlainWriter<'a> {
     out: Output<'a>,
-    /// The data that is not written yet. It begins at a page.
+    /// The data that is not written yet. It starts at a page boundary.
     buffer: Vec<u8>,
     sums: Vec<u32>,
     has_hash: bool,

@@ -1,8 +1,8 @@
-//! [`TableCursor`] and [`Run`]: ordered iteration with one dynamic call for many entries.
+//! [`TableCursor`] and [`Run`]: ordered iteration in batches, so that one dynamic call returns many entries.
 //!
-//! A *run* is a sequence of neighbouring entries of one block. A cursor fills a run, and the caller reads the
-//! entries from it without a dynamic call. At the end of the run the caller asks for the next run, and at its
-//! front for the previous one. Changing the direction inside a run costs nothing.
+//! A *run* is a batch of consecutive entries from one block. A cursor fills a run, and the caller reads the entries
+//! from it without a dynamic call. When the caller moves past either end of the run, it asks the cursor for the next
+//! or the previous run. Changing direction inside a run costs nothing.
 //!
 //! ```text
 //!   table   a a b c d | e f g h | i j k          | = block boundary
@@ -20,46 +20,46 @@ use crate::{Result, SeqNo, Slice, Trailer};
 ///
 /// After an error the cursor has no position, and the caller must position it again.
 pub trait TableCursor: Send + Sync {
-    /// Fills with the first entries at or after `(user_key, trailer)`.
+    /// Fills `run` with the first entries at or after `(user_key, trailer)`.
     ///
     /// # Errors
     /// `Corruption` or `Io`. `Unsupported` if this build cannot decompress a block.
     fn seek(&mut self, user_key: &[u8], trailer: Trailer, run: &mut Run, want: usize) -> Result<()>;
 
-    /// Fills with the last entries strictly before `(user_key, trailer)`.
+    /// Fills `run` with the last entries strictly before `(user_key, trailer)`.
     ///
     /// # Errors
     /// As [`seek`](TableCursor::seek).
     fn seek_before(&mut self, user_key: &[u8], trailer: Trailer, run: &mut Run, want: usize) -> Result<()>;
 
-    /// Fills with the first entries of the table.
+    /// Fills `run` with the first entries of the table.
     ///
     /// # Errors
     /// As [`seek`](TableCursor::seek).
     fn first(&mut self, run: &mut Run, want: usize) -> Result<()>;
 
-    /// Fills with the last entries of the table.
+    /// Fills `run` with the last entries of the table.
     ///
     /// # Errors
     /// As [`seek`](TableCursor::seek).
     fn last(&mut self, run: &mut Run, want: usize) -> Result<()>;
 
-    /// Fills with the entries after the last run. If the cursor is already after the last entry of the table,
-    /// the run is empty. If it is before the first entry, the run gets the first entries.
+    /// Fills `run` with the entries that follow the most recent run. If the cursor is past the last entry of the
+    /// table, `run` is left empty. If the cursor is before the first entry, `run` gets the first entries.
     ///
     /// # Errors
     /// As [`seek`](TableCursor::seek).
     fn next(&mut self, run: &mut Run, want: usize) -> Result<()>;
 
-    /// Fills with the entries before the last run. If the cursor is already before the first entry of the
-    /// table, the run is empty. If it is after the last entry, the run gets the last entries.
+    /// Fills `run` with the entries that precede the most recent run. If the cursor is before the first entry of the
+    /// table, `run` is left empty. If the cursor is past the last entry, `run` gets the last entries.
     ///
     /// # Errors
     /// As [`seek`](TableCursor::seek).
     fn prev(&mut self, run: &mut Run, want: usize) -> Result<()>;
 }
 
-/// Neighbouring entries of one block. Values are borrowed from the block. Keys are borrowed too, or copied.
+/// A batch of consecutive entries from one block. Values are borrowed from the block. Keys are either borrowed or copied.
 ///
 /// The caller owns the run and the format fills it. A run keeps its buffers, so a scan allocates no memory
 /// once they are large enough.
@@ -107,7 +107,7 @@ impl Run {
         &bytes[e.key_start as usize..e.key_start as usize + e.key_len as usize]
     }
 
-    /// The length of all copied keys together. A format ends a run early if this grows large.
+    /// Returns the total length of the keys copied into this run. A format ends a run early if the total grows large.
     #[inline]
     pub fn key_bytes(&self) -> usize {
         self.keys.len()
@@ -153,8 +153,8 @@ impl Run {
         self.borrowed = false;
     }
 
-    /// For formats whose blocks hold whole keys: starts a run over `block`. Each key must lie in it, directly
-    /// followed by its value. Entries are added by [`push_borrowed`](Run::push_borrowed) only.
+    /// For formats whose blocks store keys in full: starts a run that borrows its keys from `block`. Each key must
+    /// lie in `block`, directly followed by its value. Add entries with [`push_borrowed`](Run::push_borrowed) only.
     pub fn begin_borrowed(&mut self, block: Slice) {
         self.begin(block);
         self.borrowed = true;
@@ -199,8 +199,8 @@ impl Run {
         self.push_entry(key_start, trailer, value_start, value_len);
     }
 
-    /// As [`push`](Run::push), for a short key: the first `key_len` bytes of `key`. Copying a whole array
-    /// takes a few instructions. Copying a length that is only known at run time takes a call.
+    /// Like [`push`](Run::push), but faster for a short key. The key is the first `key_len` bytes of `key`. Copying a
+    /// fixed-size array takes a few instructions, whereas a variable-length copy needs a function call.
     ///
     /// # Panics
     /// If the value does not lie within the block, or the key is longer than the array.
@@ -222,7 +222,7 @@ impl Run {
         self.push_entry(key_start, trailer, value_start, value_len);
     }
 
-    /// As [`push`](Run::push), for a key in three parts, each at the front of an array.
+    /// Like [`push`](Run::push), for a key in three parts. Each part is given as an array and the number of bytes to use from it.
     ///
     /// # Panics
     /// If the value does not lie within the block.
@@ -249,8 +249,8 @@ impl Run {
         });
     }
 
-    /// Sets the sequence number of every entry. For ingested tables: the MANIFEST has one number for all their
-    /// entries.
+    /// Sets the sequence number of every entry to `seqno`. This is for ingested tables, whose entries all share one
+    /// sequence number, stored in the MANIFEST.
     pub fn override_seqno(&mut self, seqno: SeqNo) {
         for entry in &mut self.entries {
             entry.trailer = entry.trailer.with_seqno(seqno);
@@ -281,7 +281,7 @@ impl Run {
     }
 }
 
-/// Key bytes at the front of a longer array: the array, and how many of its bytes count.
+/// A part of a key in a fixed-size array: the array, and the number of leading bytes that belong to the key.
 pub type Padded<'a, const N: usize> = (&'a [u8; N], usize);
 
 #[cfg(test)]

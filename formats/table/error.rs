@@ -32,22 +32,22 @@ pub enum TableError {
 }
 
 impl TableError {
-    /// The bytes at `offset` are damaged.
+    /// Creates a `Corruption` error for damage at `offset`.
     pub fn corruption(offset: u64, what: impl Into<String>) -> TableError {
         TableError::Corruption { offset, what: what.into() }
     }
 
-    /// This program does not support something.
+    /// Creates an `Unsupported` error. `what` names the unsupported feature or operation.
     pub fn unsupported(what: impl Into<String>) -> TableError {
         TableError::Unsupported { what: what.into() }
     }
 
-    /// The caller broke a rule.
+    /// Creates an `Invalid` error. `what` describes the rule that the caller broke.
     pub fn invalid(what: impl Into<String>) -> TableError {
         TableError::Invalid { what: what.into() }
     }
 
-    /// Whether this is damage in the file.
+    /// Returns whether this error reports a damaged file.
     pub fn is_corruption(&self) -> bool {
         matches!(self, TableError::Corruption { .. })
     }

@@ -44,10 +44,10 @@ pub struct Features {
 }
 
 impl Features {
-    /// Compares a file's features with the known ones. Returns whether the file may only be read.
+    /// Checks a file's features against the `known` features. Returns `true` if the file may be read but not written.
     ///
     /// # Errors
-    /// `Unsupported` with the bits, if an incompatible feature is unknown.
+    /// `Unsupported` if the file has an unknown incompatible feature. The message lists the unknown bits.
     pub fn check(&self, known: &Features) -> Result<bool> {
         let unknown = self.incompatible & !known.incompatible;
         if unknown != 0 {

@@ -6,8 +6,8 @@ use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
 
-/// The number of a table format. The MANIFEST stores it for every table. A table that ends with the common
-/// [`crate::footer`] has it there too.
+/// The number that identifies a table format. The MANIFEST stores it for every table. The common [`crate::footer`]
+/// stores it too, in tables that use that footer.
 ///
 /// Numbers below 1000 are reserved for Esker. Third-party formats choose a random larger number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,8 +30,8 @@ impl fmt::Display for FormatId {
     }
 }
 
-/// What a format can store and do. If it cannot store something, the engine stores that elsewhere or refuses
-/// it. The tables of a keyspace need a format that has `write`, `deletes` and `versions`.
+/// Describes what a format can store and do. Data that a format cannot store is either stored elsewhere by the
+/// engine, or rejected. The tables of a keyspace need a format with `write`, `deletes` and `versions`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Capabilities {
@@ -44,14 +44,14 @@ pub struct Capabilities {
     /// A table can hold range tombstones. If not, the MANIFEST holds them. If the MANIFEST is lost, a repair
     /// cannot restore them.
     pub range_tombstones: bool,
-    /// A table can hold [`crate::Properties`], with the bytes of collectors, which are hooks of the engine that
-    /// see each entry. If not, the MANIFEST holds them, and readers may return empty properties. The writer's
-    /// [`crate::TableSummary`] has the counts and the bounds in any case.
+    /// A table can hold [`crate::Properties`], including the output of collectors (engine hooks that see each entry
+    /// of a new table). If false, the MANIFEST holds the properties, and readers may return empty ones. Either way,
+    /// the writer's [`crate::TableSummary`] has the counts and the key bounds.
     pub properties: bool,
     /// [`TableWriter::add_raw_block`] and [`TableReader::raw_block_at`] work.
     pub block_copy: bool,
-    /// A table can hold entries of the kinds `Merge`, `Combined` and `PutExpiry`. It stores them like puts. If not, the
-    /// engine writes tables that may have such entries in the format `block`.
+    /// A table can hold entries of the kinds `Merge`, `Combined` and `PutExpiry`, stored like puts. If false, the
+    /// engine uses the `block` format for any table that may contain such entries.
     pub all_kinds: bool,
 }
 
@@ -66,8 +66,8 @@ impl Capabilities {
         block_copy: true,
         all_kinds: true,
     };
-    /// A format that can only read tables, which have one put for each user key and nothing else. Start from
-    /// this value and add capabilities, so that your code compiles when later versions add more.
+    /// No capabilities: the format is read-only, and its tables hold only one put per user key. Start from this value
+    /// and add capabilities, so that your code still compiles when later versions define more.
     pub const NONE: Capabilities = Capabilities {
         write: false,
         deletes: false,
@@ -141,10 +141,9 @@ pub struct WriteOptions {
     /// An index block is closed when it reaches this size in bytes. A table that needs several index blocks
     /// gets a second index level. Default 4096.
     pub index_block_size: usize,
-    /// Whether the writer places data blocks within the pages of the page cache, as far as their size
-    /// permits. Use it for a table that is mostly read from the device. Most blocks then have between 0.75
-    /// and 1.5 times the block size. The table takes a few per cent more space, 12.5 % at most. Default
-    /// false.
+    /// Whether the writer tries to keep each data block within one page of the OS page cache. Use this for a table
+    /// that is mostly read from the device. Most blocks are then 0.75 to 1.5 times `block_size`. Padding makes the
+    /// table a few per cent larger, 12.5 % at most. Default false.
     pub fit_pages: bool,
 }
 
@@ -189,7 +188,7 @@ impl WriteOptions {
         self
     }
 
-    /// Sets whether data blocks are placed within pages.
+    /// Sets whether the writer pads data blocks so that they avoid crossing page boundaries.
     #[must_use]
     pub fn with_fit_pages(mut self, yes: bool) -> Self {
         self.fit_pages = yes;
@@ -238,9 +237,9 @@ pub trait TableFormat: Send + Sync + fmt::Debug {
     /// - `Io` if the device failed.
     fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>>;
 
-    /// For repair: reads the intact parts of a damaged file, even if [`open`](TableFormat::open) refuses it.
-    /// Calls `each` for every entry in every part that is known to be intact. Returns whether the format
-    /// supports this; by default it does not.
+    /// Reads what it can from a damaged file, even if [`open`](TableFormat::open) rejects the file. Repair uses this.
+    /// Calls `each` for every entry in the parts that are known to be intact. Returns `false` if the format does not
+    /// support salvage, which is the default.
     ///
     /// # Errors
     /// `Io` if the device failed.

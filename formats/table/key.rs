@@ -31,14 +31,14 @@ pub enum Kind {
     Delete = 0,
     /// The key has this value.
     Put = 1,
-    /// An operand, which the engine applies to the older value of the key.
+    /// A merge operand, which the engine applies to the older value of the key.
     Merge = 2,
     /// A value, followed by the time at which it expires: a little-endian `u64` in milliseconds since 1970.
     PutExpiry = 3,
     /// Reserved: a pointer to a value that is kept elsewhere.
     ValuePointer = 4,
-    /// One operand that replaces several. The sequence number of the oldest one follows it, as a little-endian `u64`. Only
-    /// tables have such entries.
+    /// A merge operand that combines several others. It is followed by the sequence number of the oldest combined
+    /// operand, as a little-endian `u64`. Only tables have such entries.
     Combined = 5,
     /// Every key from the entry's key (inclusive) to its value (exclusive) is deleted. Only logs and
     /// memtables have such entries. In tables a range delete is a [`crate::RangeTombstone`].
@@ -75,7 +75,7 @@ pub struct Trailer(pub u64);
 impl Trailer {
     /// The trailer that sorts before every entry of its user key.
     pub const FIRST: Trailer = Trailer(u64::MAX);
-    /// No entry of its user key sorts after this trailer.
+    /// The trailer that sorts last among all trailers of a user key.
     pub const LAST: Trailer = Trailer(0);
 
     /// Joins a sequence number (at most [`MAX_SEQNO`]) and a kind.
@@ -85,8 +85,8 @@ impl Trailer {
         Trailer(seqno << 8 | kind as u64)
     }
 
-    /// The trailer to which a lookup at `snapshot` seeks. It sorts after the entries of its user key that the
-    /// snapshot does not see, and before those that it sees.
+    /// Returns the seek target for a lookup at `snapshot`. Among the entries of one user key, it sorts after those
+    /// that are too new for the snapshot, and before those that the snapshot sees.
     #[inline]
     pub fn lookup(snapshot: SeqNo) -> Trailer {
         Trailer(snapshot << 8 | 0xff)
@@ -151,7 +151,7 @@ pub fn filter_hash(user_key: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(user_key)
 }
 
-/// A user key to look up. Its head and its hash are computed once for all tables.
+/// A user key to look up. Its head (first eight bytes) and its hash are computed once and reused for every table.
 #[derive(Clone, Copy, Debug)]
 pub struct LookupKey<'a> {
     /// The key that is looked up.

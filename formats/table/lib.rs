@@ -7,18 +7,18 @@
 //! | part | what it is |
 //! |---|---|
 //! | [`key`] | sequence numbers, kinds, internal keys and their order |
-//! | [`Slice`] | shared bytes of a map, a cached block or the heap |
+//! | [`Slice`] | reference-counted bytes in a memory map, a cached block or the heap |
 //! | [`TableFormat`] | a format: its number, what it can store, how to write and open its tables |
 //! | [`TableWriter`] | writes a table from entries in order |
 //! | [`TableReader`] | an open table: lookups, cursors, estimates, verification |
-//! | [`TableCursor`], [`Run`] | ordered iteration, many entries for each dynamic call |
+//! | [`TableCursor`], [`Run`] | ordered iteration, in batches of entries |
 //! | [`BlockSource`] | a table's file, mapped, read by position or in memory, with the block cache |
 //! | [`range_tombstone`] | range tombstones, cut into fragments for searching |
 //! | [`codec`], [`filter`] | varints, checksums, compression; Bloom filters |
 //! | [`layout`] | parts that Esker's own formats share |
 //!
-//! The conformance suite (crate `esker-table-conformance`) tests a new format in about twenty lines. The
-//! package `examples/third-party-format` in Esker's repository is a complete format, written as an example.
+//! A new format needs about twenty lines of test code to run the conformance suite (crate `esker-table-conformance`).
+//! The package `examples/third-party-format` in Esker's repository is a complete format, written as an example.
 
 pub mod codec;
 pub mod cursor;

@@ -1,4 +1,4 @@
-//! [`Properties`]: what a table says about itself.
+//! [`Properties`]: the metadata of a table.
 //!
 //! The encoding is tag, length, value, so that a reader can skip the properties of later versions:
 //!
@@ -12,11 +12,11 @@
 use crate::codec::varint::{self, Reader};
 use crate::{RangeTombstone, Result, SeqNo, TableError, Trailer, key::Kind};
 
-/// Counts, bounds and collected bytes of a table.
+/// The metadata of a table: counts, key bounds, and the output of the engine's collector hooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Properties {
-    /// The number of entries, deletes included, range tombstones not.
+    /// The number of entries, including deletes but excluding range tombstones.
     pub entries: u64,
     /// The number of entries of kind `Delete`.
     pub deletes: u64,
@@ -70,7 +70,7 @@ impl Properties {
         self.smallest.len() + self.largest.len() + collected
     }
 
-    /// The collected bytes with this name.
+    /// Returns the bytes stored by the collector called `name`, if any.
     pub fn collected(&self, name: &str) -> Option<&[u8]> {
         self.collected.iter().find(|(n, _)| n == name).map(|(_, bytes)| bytes.as_slice())
     }
@@ -98,7 +98,8 @@ impl Properties {
         self.range_tombstones += 1;
     }
 
-    /// For writers: adds the counts of the entries in `part`, and their sequence numbers. Does not change the bounds.
+    /// For writers: adds the entry counts of `part`, and extends the range of sequence numbers to cover it. Does not
+    /// change the key bounds.
     pub fn count_part(&mut self, part: &Properties) {
         if part.entries == 0 {
             return;
@@ -121,7 +122,7 @@ impl Properties {
         }
     }
 
-    /// For writers: takes the bytes that collectors return at the end, with their names.
+    /// For writers: stores the output of the collectors, as pairs of name and bytes.
     ///
     /// # Errors
     /// `Invalid` if two collectors have the same name.
@@ -135,9 +136,8 @@ impl Properties {
         Ok(())
     }
 
-    /// For writers: extends the bounds to the range from `smallest` to `largest`. `exclusive` says that
-    /// `largest` itself is not part of the range. The first call sets both bounds. It must come before you
-    /// count any entry.
+    /// For writers: extends the key bounds to cover the range from `smallest` to `largest`. If `exclusive` is true, `largest`
+    /// itself is not part of the range. The first call sets both bounds, and must come before any entry is counted.
     pub fn widen(&mut self, smallest: &[u8], largest: &[u8], exclusive: bool) {
         let unbounded =
             self.smallest.is_empty() && self.largest.is_empty() && !self.largest_exclusive && self.is_empty();

@@ -49,7 +49,7 @@ pub struct Fragments {
     fragments: Vec<Fragment>,
 }
 
-/// The largest range around a key that lies within one fragment, or outside of all fragments.
+/// The largest key range around a given key that lies either within one fragment or outside all fragments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span<'a> {
     /// Inclusive. `None`: the range begins before all keys.
@@ -63,20 +63,21 @@ pub struct Span<'a> {
 impl Fragments {
     /// Cuts tombstones into fragments. The tombstones may come in any order. Empty and inverted ranges are ignored.
     ///
-    /// Keeps every sequence number, so n tombstones that all overlap become fragments with up to n² numbers
-    /// in total. If the readers are known, [`seen_by`](Fragments::seen_by) keeps fewer.
+    /// Keeps every sequence number, so n tombstones that all overlap become fragments with up to n² numbers in total.
+    /// If you know the readers' snapshots, [`seen_by`](Fragments::seen_by) keeps fewer numbers.
     pub fn new(tombstones: impl IntoIterator<Item = RangeTombstone>) -> Fragments {
         let tombstones: Vec<RangeTombstone> = tombstones.into_iter().collect();
         cut(tombstones.iter().map(|t| (t.start.as_slice(), t.end.as_slice(), t.seqno)), &[], false)
     }
 
-    /// Cuts ranges (start, end, sequence number) into fragments. The ranges may come in any order. Keeps only
-    /// the sequence numbers that make a difference to some reader. `readers` has the snapshots of the readers
-    /// in ascending order. Any number above the last of them may be a reader's snapshot too. Neighbouring
-    /// fragments with the same sequence numbers are joined.
+    /// Cuts ranges (start, end, sequence number) into fragments, and drops the sequence numbers that no reader needs.
+    /// The ranges may come in any order. Joins neighbouring fragments that have the same sequence numbers.
     ///
-    /// Takes O(n log n) time and O(n) memory for each reader. Sequence numbers above the last reader are all
-    /// kept, as by [`new`](Fragments::new).
+    /// `readers` lists the readers' snapshots in ascending order. For each snapshot, a fragment keeps the newest
+    /// sequence number that the snapshot sees.
+    ///
+    /// Sequence numbers above the last snapshot are all kept, as by [`new`](Fragments::new), because any of them may
+    /// be a reader's snapshot too. Takes O(n log n) time and O(n) memory for each reader.
     pub fn seen_by<'a>(
         ranges: impl IntoIterator<Item = (&'a [u8], &'a [u8], SeqNo)>,
         readers: &[SeqNo],
@@ -84,8 +85,8 @@ impl Fragments {
         cut(ranges, readers, true)
     }
 
-    /// Takes fragments as they are. `None` if they overlap or do not ascend, or if a fragment is empty, has
-    /// no numbers, or has numbers that do not descend.
+    /// Wraps fragments that are already sorted. Returns `None` if they overlap or are out of order, or if a fragment
+    /// has an empty range, no sequence numbers, or sequence numbers that do not descend.
     pub fn from_sorted(fragments: Vec<Fragment>) -> Option<Fragments> {
         let whole =
             |f: &Fragment| f.start < f.end && !f.seqnos.is_empty() && f.seqnos.is_sorted_by(|a, b| a > b);
@@ -109,7 +110,7 @@ impl Fragments {
         &self.fragments
     }
 
-    /// A tombstone for each fragment and sequence number: by start, then newest first.
+    /// Yields one tombstone for each sequence number of each fragment, ordered by start key and then newest first.
     pub fn iter(&self) -> impl Iterator<Item = RangeTombstone> + '_ {
         self.fragments.iter().flat_map(|f| {
             f.seqnos.iter().map(|&seqno| RangeTombstone { start: f.start.clone(), end: f.end.clone(), seqno })
@@ -147,8 +148,8 @@ impl Fragments {
         }
     }
 
-    /// The same ranges, each with the sequence numbers that `keep` returns. `keep` must return them newest
-    /// first. Omits ranges for which `keep` returns no number.
+    /// Returns a copy in which each fragment has only the sequence numbers that `keep` returns for it. `keep` must
+    /// return them newest first. Omits a fragment if `keep` returns none.
     pub fn thinned(&self, mut keep: impl FnMut(&Fragment) -> Vec<SeqNo>) -> Fragments {
         let thin = |f: &Fragment| {
             let seqnos = keep(f);
@@ -173,7 +174,7 @@ impl Fragments {
         {
             last.end = end.to_vec();
         }
-        // Inverted bounds hold nothing.
+        // If `start` is not below `end`, clipping leaves an empty or inverted fragment. Drop it.
         fragments.retain(|f| f.start < f.end);
         Fragments { fragments }
     }
@@ -192,7 +193,7 @@ fn cut<'a>(
     }
     sides.sort_unstable_by_key(|side| side.0);
     let mut fragments: Vec<Fragment> = Vec::new();
-    // The numbers of the ranges that cover the current place, and how many ranges have each number.
+    // The sequence numbers of the ranges that cover the current key, each with the count of ranges that have it.
     let mut active: BTreeMap<SeqNo, usize> = BTreeMap::new();
     let mut at = 0;
     while let Some(&(start, ..)) = sides.get(at) {
@@ -218,13 +219,13 @@ fn cut<'a>(
     Fragments { fragments }
 }
 
-/// The numbers that make a difference to some reader, newest first.
+/// Returns the sequence numbers in `active` that are the newest visible one for some reader, newest first.
 fn told_apart(active: &BTreeMap<SeqNo, usize>, readers: &[SeqNo]) -> Vec<SeqNo> {
     let mut seqnos = Vec::new();
     let mut unseen = Some(SeqNo::MAX);
     while let Some((&seqno, _)) = unseen.and_then(|most| active.range(..=most).next_back()) {
         seqnos.push(seqno);
-        // The newest reader that does not see this number. Above `readers`, every number may have a reader.
+        // Continue with the newest snapshot that cannot see `seqno`. Above the last of `readers`, any number may be a snapshot.
         unseen = if readers.last().is_none_or(|&last| last < seqno) {
             seqno.checked_sub(1)
         } else {

@@ -8,12 +8,12 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Verify {
-    /// At the first read of a block from the map of the file, and at every read by position. The cache holds
-    /// only verified blocks.
+    /// A block in a memory map is verified the first time it is read. A block read by position (`pread`) is verified
+    /// on every read. The cache holds only verified blocks.
     #[default]
     FirstTouch,
-    /// Each time a reader loads a block. It then loads the block from the file and not from the cache. Filters,
-    /// and the indexes of the format `plain`, are still verified as with [`FirstTouch`](Verify::FirstTouch).
+    /// A block is verified every time it is loaded, and it is always loaded from the file instead of the cache.
+    /// Filters, and the indexes of the `plain` format, are still verified as with [`FirstTouch`](Verify::FirstTouch).
     Always,
 }
 
@@ -83,15 +83,14 @@ pub trait TableReader: Send + Sync {
     /// The table's properties. The reader has them in memory.
     fn properties(&self) -> &Properties;
 
-    /// The newest entry of the key that the lookup's snapshot sees. It may be a delete. Range tombstones are not
-    /// applied. Asks the filter first.
+    /// Returns the newest entry for `key` that is visible at `key.snapshot`. The entry may be a delete. Checks the
+    /// filter first. Does not apply range tombstones.
     ///
     /// # Errors
     /// `Corruption` or `Io`. `Unsupported` if this build cannot decompress a block.
     fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>>;
 
-    /// As [`get`](TableReader::get), but need not ask the filter. For callers that have called
-    /// [`may_contain`](TableReader::may_contain).
+    /// Like [`get`](TableReader::get), but may skip the filter. Use it after calling [`may_contain`](TableReader::may_contain).
     ///
     /// # Errors
     /// As [`get`](TableReader::get).
@@ -115,8 +114,8 @@ pub trait TableReader: Send + Sync {
     /// As [`get`](TableReader::get).
     fn range_tombstones(&self) -> Result<Arc<Fragments>>;
 
-    /// An estimate of the number of bytes in the file before the first entry of `user_key`. It never
-    /// decreases from a key to a greater one.
+    /// Estimates the number of bytes in the file before the first entry of `user_key`. A greater key never gets a
+    /// smaller estimate.
     fn estimated_offset(&self, user_key: &[u8]) -> u64;
 
     /// Up to `parts - 1` user keys that divide the table into parts of similar size. They are strictly
@@ -126,9 +125,9 @@ pub trait TableReader: Send + Sync {
     /// As [`get`](TableReader::get).
     fn split_points(&self, parts: usize) -> Result<Vec<Vec<u8>>>;
 
-    /// The data block that begins with the first entry at or after `(user_key, trailer)`, for copying. `None`
-    /// if no block begins with that entry, if there is no such entry, or if the format does not support block
-    /// copy.
+    /// Finds the first entry at or after `(user_key, trailer)`. If a data block begins with that entry, returns the
+    /// block as stored, for copying into another table. Returns `None` if there is no such entry, if the entry does
+    /// not begin a block, or if the format does not support block copy.
     ///
     /// # Errors
     /// As [`get`](TableReader::get).
@@ -137,8 +136,8 @@ pub trait TableReader: Send + Sync {
         Ok(None)
     }
 
-    /// Reads every byte that has a meaning, without any cache, and checks everything: checksums, order,
-    /// counts, and that index and filter agree with the data.
+    /// Verifies the whole table, bypassing all caches. Reads every meaningful byte, and checks the checksums, the
+    /// order, the counts, and that the index and the filter agree with the data.
     ///
     /// # Errors
     /// `Corruption` for the first damage found. `Io` and `Unsupported` as in [`get`](TableReader::get).

@@ -32,8 +32,8 @@ use std::sync::Arc;
 /// The value that keeps a slice's bytes alive.
 pub type Owner = Arc<dyn Send + Sync>;
 
-/// An owner, or bytes on the heap. The reference count of bytes on the heap lies directly before them, mostly
-/// in the same cache line as their first bytes.
+/// The reference that keeps a slice's memory alive: an arbitrary owner, or a heap buffer. A heap buffer stores its
+/// reference count directly before its bytes, usually in the same cache line as the first bytes.
 #[derive(Clone)]
 enum Holder {
     Owner(#[allow(dead_code, reason = "it is held and not looked at")] Owner),
@@ -41,10 +41,10 @@ enum Holder {
     Lines(#[allow(dead_code, reason = "it is held and not looked at")] Lines),
 }
 
-/// The unit in which memory for new bytes is allocated.
+/// The allocation unit of a `Growing` buffer, in bytes.
 const LINE: usize = 64;
 
-/// Memory whose last bytes may stay uninitialised.
+/// A buffer of 64-byte units whose end may stay uninitialised.
 type Lines = Arc<[MaybeUninit<[u8; LINE]>]>;
 
 /// Immutable bytes with a reference count. Cloning and sub-slicing copy no bytes.
@@ -72,12 +72,12 @@ unsafe impl Send for Slice {}
 unsafe impl Sync for Slice {}
 
 impl Slice {
-    /// No bytes.
+    /// Creates an empty slice.
     pub const fn new() -> Slice {
         Slice::from_static(&[])
     }
 
-    /// Bytes that live as long as the program.
+    /// Creates a slice of static `bytes`, without copying them.
     pub const fn from_static(bytes: &'static [u8]) -> Slice {
         // SAFETY: a reference is never null.
         let data = unsafe { NonNull::new_unchecked(bytes.as_ptr().cast_mut()) };
@@ -92,7 +92,7 @@ impl Slice {
         Slice::from(Arc::<[u8]>::from(bytes))
     }
 
-    /// All the bytes of `owner`. The slice keeps the owner alive.
+    /// Creates a slice of all the bytes of `owner`. The slice keeps the owner alive.
     pub fn from_owner<T>(owner: Arc<T>) -> Slice
     where
         T: AsRef<[u8]> + Send + Sync + 'static,
@@ -114,7 +114,7 @@ impl Slice {
     /// The bytes.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
-        // SAFETY: see the head of this file.
+        // SAFETY: see the top of this file.
         unsafe { std::slice::from_raw_parts(self.data.as_ptr(), self.len) }
     }
 
@@ -138,7 +138,7 @@ impl Slice {
         Slice { data: NonNull::from(part).cast(), len: part.len(), owner: self.owner.clone() }
     }
 
-    /// As [`slice`](Slice::slice), but consumes this slice, which saves a change of the reference count.
+    /// Like [`slice`](Slice::slice), but consumes `self` and so avoids updating the reference count.
     ///
     /// # Panics
     /// If the range does not lie within the slice.
@@ -160,11 +160,11 @@ impl Slice {
     }
 }
 
-/// The LZ4 decoder copies in whole steps, so it may write up to this many bytes beyond the capacity of a
-/// [`Growing`]. They never become part of the slice.
+/// The LZ4 decoder copies in fixed-size steps, so it may write up to this many bytes beyond the capacity of a
+/// [`Growing`]. These extra bytes never become part of the slice.
 pub(crate) const SLACK: usize = 32;
 
-/// Bytes on the heap that are written once, from front to back, and then become a slice.
+/// A fixed-capacity heap buffer that is filled once, from front to back, and then frozen into a slice.
 pub(crate) struct Growing {
     lines: Lines,
     capacity: usize,
@@ -179,7 +179,7 @@ impl Growing {
         Growing { lines, capacity, len: 0 }
     }
 
-    /// The number of bytes that there is room for.
+    /// Returns the capacity in bytes, not counting `SLACK`.
     pub(crate) fn capacity(&self) -> usize {
         self.capacity
     }
@@ -195,9 +195,9 @@ impl Growing {
         unsafe { std::slice::from_raw_parts(self.lines.as_ptr().cast(), self.len) }
     }
 
-    /// The address of the first byte. From there, as many bytes as the capacity plus [`SLACK`] may be written.
+    /// Returns a pointer to the first byte. The caller may write up to `capacity` + [`SLACK`] bytes there.
     pub(crate) fn as_mut_ptr(&mut self) -> *mut u8 {
-        // A `Growing` shares its memory with nobody.
+        // A `Growing` is the only owner of its buffer, so `get_mut` always succeeds.
         match Arc::get_mut(&mut self.lines) {
             Some(lines) => lines.as_mut_ptr().cast(),
             None => unreachable!("memory that is being written is shared"),
@@ -216,7 +216,7 @@ impl Growing {
     /// Allocates `len` zero bytes, and calls `fill` to overwrite them.
     ///
     /// # Errors
-    /// Those of `fill`.
+    /// Returns any error from `fill`.
     pub(crate) fn filled<E>(len: usize, fill: impl FnOnce(&mut [u8]) -> Result<(), E>) -> Result<Growing, E> {
         let mut growing = Growing::with_capacity(len);
         let base = growing.as_mut_ptr();

@@ -31,7 +31,7 @@ pub trait ByteSource: Send + Sync {
         self.len() == 0
     }
 
-    /// The `len` bytes at `offset`. A source that is [mapped](ByteSource::is_mapped) copies nothing.
+    /// Reads `len` bytes at `offset`. A [mapped](ByteSource::is_mapped) source returns them without copying.
     ///
     /// # Errors
     /// `UnexpectedEof` if the file ends before the range does. Any error of the device.
@@ -41,21 +41,22 @@ pub trait ByteSource: Send + Sync {
     /// cache. The answer never changes.
     fn is_mapped(&self) -> bool;
 
-    /// The whole file, if it is mapped in one piece. [`populate`](ByteSource::populate) must bring a part
-    /// into memory before anybody reads it.
+    /// Returns the whole file, if it is mapped in one piece. Call [`populate`](ByteSource::populate) on a range
+    /// before you read it.
     fn whole(&self) -> Option<Slice> {
         None
     }
 
-    /// The same bytes, read by position. `Some` if the file is mapped but reads by position are faster at
-    /// present, because the tables are larger than memory. The answer may change at any time.
+    /// Returns a source that reads the same file by position (`pread`), if that is currently faster than the memory
+    /// map. That is the case when the store's tables are larger than memory. The answer may change at any time.
+    /// Returns `None` for a file that is not mapped.
     fn by_position(&self) -> Option<&dyn ByteSource> {
         None
     }
 
-    /// Brings a range into memory, so that a failure of the device is an error and not a signal. The caller
-    /// must do so before it first reads a range of a mapped file, unless it knows that the range is in
-    /// memory. For other files this need not do anything.
+    /// Faults a range of a mapped file into memory, so that a device failure becomes an error instead of a signal.
+    /// Call this before the first read of a range, unless you know that the range is in memory. For a file that is
+    /// not mapped, this method may do nothing.
     ///
     /// # Errors
     /// The error of the device.
@@ -97,26 +98,27 @@ pub trait BlockCache: Send + Sync {
     /// Inserts a decoded block that the cache [wants](BlockCache::wants).
     fn insert(&self, table: u64, offset: u64, block: Slice);
 
-    /// As [`get`](BlockCache::get), in the form in which the block was inserted.
+    /// Like [`get`](BlockCache::get), but returns the block as it was inserted: decoded or compressed.
     fn get_block(&self, table: u64, offset: u64) -> Option<CachedBlock> {
         self.get(table, offset).map(CachedBlock::Decoded)
     }
 
-    /// As [`insert`](BlockCache::insert), in any form. By default only decoded blocks are kept.
+    /// Like [`insert`](BlockCache::insert), but also accepts a compressed block. The default implementation keeps
+    /// only decoded blocks.
     fn insert_block(&self, table: u64, offset: u64, block: CachedBlock) {
         if let CachedBlock::Decoded(block) = block {
             self.insert(table, offset, block);
         }
     }
 
-    /// Whether the cache would keep a block now. A reader asks before it decodes a block for the cache. Each answer is
-    /// for one block. If it is yes, the reader inserts that block.
+    /// Returns whether the cache would admit one more block now. A reader calls this once per block, before it
+    /// decodes the block for the cache. If the answer is `true`, the reader inserts that block.
     fn wants(&self) -> bool {
         true
     }
 
-    /// As [`wants`](BlockCache::wants), for a block that the operating system probably holds in its page cache as well.
-    /// Asking counts as an offer: the cache may want only blocks that it was offered before.
+    /// Like [`wants`](BlockCache::wants), for a block that is probably also in the OS page cache. The cache may
+    /// remember each call, and admit a block only if it has been asked about that block before.
     fn wants_too(&self, table: u64, offset: u64) -> bool {
         let _ = (table, offset);
         self.wants()
@@ -127,8 +129,8 @@ pub trait BlockCache: Send + Sync {
 #[derive(Clone)]
 pub struct BlockSource {
     bytes: Arc<dyn ByteSource>,
-    /// The file, if it is mapped in one piece. Reading from here needs no dynamic call, and a borrowed
-    /// [`view`](BlockSource::view) does not change a reference count.
+    /// The whole file, if it is mapped in one piece. Reading from this slice needs no dynamic call, and a borrowed
+    /// [`view`](BlockSource::view) does not touch a reference count.
     whole: Option<Slice>,
     /// Whether the file is mapped, which never changes.
     is_mapped: bool,
@@ -190,8 +192,7 @@ impl BlockSource {
         self.bytes.read(offset, len).map_err(TableError::Io)
     }
 
-    /// Whether reads by position are faster at present although the file is mapped: see
-    /// [`ByteSource::by_position`].
+    /// Returns whether the file is mapped but currently faster to read by position. See [`ByteSource::by_position`].
     #[inline]
     pub fn prefers_positions(&self) -> bool {
         self.bytes.by_position().is_some()
@@ -204,8 +205,8 @@ impl BlockSource {
     pub fn read_at(&self, offset: u64, len: usize) -> Result<Slice> {
         let Some(file) = self.bytes.by_position() else {
             if self.is_mapped {
-                // The caller expected a read by position, so it has not called `populate`. But the source may
-                // have stopped preferring such reads in the meantime.
+                // The caller expected a read by position, so it has not called `populate`. But the source may have
+                // switched back to the memory map since the caller checked.
                 self.populate(offset, len)?;
             }
             return self.read(offset, len);
@@ -214,9 +215,8 @@ impl BlockSource {
         file.read(offset, len).map_err(TableError::Io)
     }
 
-    /// The `len` bytes at `offset`, borrowed, if the file is mapped in one piece. `None` otherwise, and if
-    /// the range does not lie within the file. [`populate`](BlockSource::populate) must have brought the
-    /// range into memory before anybody reads it.
+    /// Borrows `len` bytes at `offset` from the memory map. Returns `None` if the file is not mapped in one piece, or
+    /// if the range lies outside the file. Call [`populate`](BlockSource::populate) on the range before you read it.
     #[inline]
     pub fn view(&self, offset: u64, len: usize) -> Option<&[u8]> {
         let whole = self.whole.as_ref()?;
@@ -289,9 +289,9 @@ impl BlockSource {
 
     /// Inserts a block that the cache [wants](BlockSource::wants).
     pub fn insert_block(&self, offset: u64, block: CachedBlock) {
-        // Does not cache a part of the map: the map has it already, and the cache would keep the whole map
-        // alive. A reader passes such a block if the source stopped preferring reads by position after the
-        // reader had decided to cache the block.
+        // Never cache bytes that point into the memory map. They need no caching, and the cache would keep the whole
+        // map alive. This case arises when a reader decides to cache a block, and the source then switches from reads
+        // by position back to the map.
         let is_mapped = |whole: &Slice| whole.as_ptr_range().contains(&block.bytes().as_ptr());
         if self.whole.as_ref().is_some_and(is_mapped) {
             return;

@@ -24,7 +24,7 @@ pub struct RawBlock {
 pub struct TableSummary {
     /// The length of the file in bytes.
     pub file_size: u64,
-    /// The table's properties. A format that does not store them must count them too, because the engine
+    /// The table's properties. Even a format that does not store properties must compute them, because the engine
     /// takes the table's bounds, sequence numbers and counts from here.
     pub properties: Properties,
 }
@@ -48,9 +48,9 @@ pub trait TableWriter: Send {
     /// As [`add`](TableWriter::add); `Unsupported` if the format cannot hold range tombstones.
     fn add_range_tombstone(&mut self, tombstone: &RangeTombstone) -> Result<()>;
 
-    /// Adds a whole block of another table of the same format. Returns whether it did. If not, nothing has
-    /// changed, and the caller adds the entries one by one. The order must be as for
-    /// [`add`](TableWriter::add).
+    /// Appends a whole block from another table of the same format. Its entries must follow the same order as for
+    /// [`add`](TableWriter::add). Returns `false` if the writer declines the block. In that case nothing has changed,
+    /// and the caller adds the entries one by one.
     ///
     /// # Errors
     /// As [`add`](TableWriter::add).
@@ -65,11 +65,11 @@ pub trait TableWriter: Send {
     /// The number of entries added so far.
     fn entries(&self) -> u64;
 
-    /// Completes the table. `collected` are named bytes that readers find in [`Properties::collected`]. Names
-    /// must be unique.
+    /// Completes the table. `collected` holds named byte strings, which readers later find in
+    /// [`Properties::collected`]. The names must be unique.
     ///
     /// # Errors
-    /// `Io` if writing failed; `Unsupported` if there are collected bytes and the format cannot hold them;
-    /// `Invalid` if two of them have the same name, or if they are too long.
+    /// `Io` if writing failed; `Unsupported` if `collected` is not empty and the format cannot store it; `Invalid` if
+    /// two items of `collected` have the same name, or if the items are too long.
     fn finish(self: Box<Self>, collected: Vec<(String, Vec<u8>)>) -> Result<TableSummary>;
 }

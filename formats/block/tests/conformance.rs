@@ -23,8 +23,8 @@ conformance!(
     WriteOptions::default().with_fit_pages(true).with_compression(Compression::Lz4)
 );
 
-/// With the smallest blocks nearly every entry has a block of its own. With large ones the table may be a
-/// single block; such a table cannot be divided evenly, so only some of the promises are tested.
+/// With the smallest block size, nearly every entry gets its own block. With a large block size, the table may be a
+/// single block, which cannot be split evenly. So this test runs only part of the suite.
 #[test]
 fn the_smallest_and_large_blocks() {
     for (block_size, fit_pages) in [(64, false), (64, true), (1 << 20, false), (1 << 20, true)] {

@@ -97,7 +97,7 @@ impl ByteSource for Counted {
     }
 }
 
-/// A cache that keeps everything. Counts the calls of `wants_too`: offers of blocks that the page cache has too.
+/// A cache that keeps everything. It counts the calls of `wants_too`, which offers a block that is also in the OS page cache.
 #[derive(Default)]
 struct KeepAll(Mutex<HashMap<u64, CachedBlock>>, AtomicU64);
 
@@ -211,7 +211,7 @@ fn large_values_have_a_block_to_themselves_and_versions_stay_together() {
     assert_eq!(writer.finish(Vec::new()).unwrap().properties.data_blocks, 2, "twenty versions are one block");
 }
 
-/// The start and the end of each data block. No user key may have entries in two blocks.
+/// Returns the start and end offset of each data block. Requires that no user key spans two blocks.
 fn blocks(file: &[u8]) -> Vec<(u64, u64)> {
     let reader = BlockFormat::new().open(BlockSource::from_memory(file)).unwrap();
     let (mut cursor, mut run) = (reader.clone().cursor(&ReadOptions::default()), esker_table::Run::new());
@@ -229,7 +229,7 @@ fn blocks(file: &[u8]) -> Vec<(u64, u64)> {
     found
 }
 
-/// The number of blocks in a thousand that cross the boundary of a page, and the number of bytes in gaps.
+/// Returns how many blocks per 1000 cross a page boundary, and the total bytes of padding between blocks.
 fn in_pages(file: &[u8]) -> (usize, u64) {
     let blocks = blocks(file);
     let across = blocks.iter().filter(|(start, end)| start / 4096 != (end - 1) / 4096).count();
@@ -250,7 +250,7 @@ impl Values {
     }
 }
 
-/// A table of 20,000 entries. Their values have these lengths in turn.
+/// Writes a table of 20,000 entries, whose value lengths cycle through `lengths`.
 fn table_of(lengths: &[usize], options: &WriteOptions) -> Vec<u8> {
     let out = Shared::default();
     let mut writer = BlockFormat::new().writer(Box::new(out.clone()), options).unwrap();
@@ -335,8 +335,8 @@ fn the_end_of_a_long_common_prefix_makes_no_large_block() {
         let options = WriteOptions::default().with_block_size(block_size);
         let mut writer = BlockFormat::new().writer(Box::new(out.clone()), &options).unwrap();
         for group in 0..4 {
-            // These keys take only a few KiB because of their long common prefix. With the key after them in
-            // the same block, they would take hundreds of KiB.
+            // These keys take only a few KiB, because of their long common prefix. If the next key, which lacks the
+            // prefix, joined the block, they would take hundreds of KiB.
             for i in 0..300 {
                 let key = format!("{group}{}{i:05}", "p".repeat(2000));
                 writer.add(key.as_bytes(), Trailer::new(1, Kind::Put), b"v").unwrap();
@@ -386,7 +386,7 @@ fn positioned_reads_hold_little_and_read_little() {
     assert_eq!(source.read.load(Ordering::Relaxed), 0, "the second time everything is cached");
 }
 
-/// An open table, its file and its cache. The test decides whether the file is larger than memory.
+/// An open table, its file and its cache. The test can switch the file's "larger than memory" mode on and off.
 struct Opened {
     source: Arc<Switched>,
     cache: Arc<KeepAll>,

@@ -306,8 +306,8 @@ fn a_reader_written_from_the_specification_finds_everything() {
     }
 }
 
-/// Compares the data block of a table with known bytes, and the length of the file with a known one. This finds a change of
-/// the layout even if both readers have changed with it.
+/// Compares a table's data block and file length with fixed expected values. This catches a layout change even if
+/// both the crate's reader and this file's reader were changed to match.
 #[test]
 fn a_small_table_has_these_bytes() {
     let entries = [
@@ -327,6 +327,6 @@ fn a_small_table_has_these_bytes() {
     let crc = crc32c(&expected);
     expected.extend_from_slice(&crc.to_le_bytes());
     assert_eq!(file[..expected.len()], expected);
-    // Data block 79, root 65, properties 61, section table 101, footer 64.
+    // The file's parts, in bytes: data block 79, root 65, properties 61, section table 101, footer 64.
     assert_eq!(file.len(), 370);
 }

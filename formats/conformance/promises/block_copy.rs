@@ -34,8 +34,8 @@ pub(crate) fn check(subject: &Subject<'_>) {
     refused(subject);
 }
 
-/// Copies about `copied_of_ten` of ten blocks and adds the others entry by entry. Returns the number of
-/// copied blocks.
+/// Copies the table of `reader`, and checks the copy. About `copied_of_ten` in ten blocks are copied whole, and the
+/// rest entry by entry. Returns the number of blocks copied whole.
 fn copy(
     subject: &Subject<'_>,
     reader: &Arc<dyn TableReader>,
@@ -78,7 +78,7 @@ fn copy(
     copied
 }
 
-/// Checks that a writer refuses a block that is not above its last entry.
+/// Checks that a writer rejects a block that does not sort after the last entry written.
 fn refused(subject: &Subject<'_>) {
     let content = subject.large();
     let written = subject.write(&content);

@@ -1,5 +1,5 @@
-//! A cursor moves as the model does: to entries and between them, to the first and the last, and by any
-//! sequence of steps in both directions, over both ends and back.
+//! A cursor agrees with the model (a sorted list) through random movements: seeks to entries and between them, jumps
+//! to the first and last entry, and steps in both directions, including past either end and back.
 
 use crate::model::{entries_of, lower_bound};
 use crate::random::Random;
@@ -24,7 +24,7 @@ pub(crate) fn check(subject: &Subject<'_>) {
     }
 }
 
-/// A cursor, and the range of the model that its run must equal.
+/// A cursor under test. `window` is the range of `entries` that the cursor's run must equal.
 struct Walk<'e> {
     cursor: Box<dyn TableCursor>,
     run: Run,
@@ -79,7 +79,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// A key of an entry or a similar one, with a trailer near the entry's.
+    /// Picks a random seek target, usually at or near an existing entry's key and trailer.
     fn target(&self, random: &mut Random) -> (Vec<u8>, Trailer) {
         if self.entries.is_empty() || random.below(10) == 0 {
             return (random.bytes(12, 256), Trailer(random.next()));

@@ -1,6 +1,5 @@
-//! A file that was cut, or that has a changed byte, gives right answers or the errors `Corruption` and
-//! `Unsupported`, but never a panic or a wrong value. If arbitrary bytes do not open, the error is one of
-//! these two. Unfinished tables do not open.
+//! A truncated file, or a file with a changed byte, gives correct answers or fails with `Corruption` or `Unsupported`. It never
+//! causes a panic or a wrong value. Opening arbitrary bytes may fail only with these two errors. Unfinished tables do not open.
 
 use crate::model::{ask_each, assert_typed};
 use crate::random::Random;
@@ -91,7 +90,7 @@ pub(crate) fn foreign(subject: &Subject<'_>) {
     }
 }
 
-/// Asks a damaged table everything, question by question. Every result must be right, `Corruption` or `Unsupported`.
+/// Runs every kind of read on a damaged table. Each must return the correct answer, `Corruption` or `Unsupported`.
 fn interrogate(subject: &Subject<'_>, bytes: &[u8], content: &Content) {
     let collected = subject.capabilities().properties;
     let plain = ReadOptions::default();

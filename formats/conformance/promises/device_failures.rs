@@ -31,8 +31,8 @@ pub(crate) fn reading(subject: &Subject<'_>) {
     }
 }
 
-/// Returns whether the failure happened. If a cursor returned the error, moves that cursor to the same place
-/// again, which must succeed.
+/// Seeks through the table, and returns whether the injected device failure occurred. Repeats a failed seek on the
+/// same cursor; the retry must succeed.
 fn cursor_fails_once(
     subject: &Subject<'_>,
     source: BlockSource,
@@ -58,7 +58,8 @@ fn cursor_fails_once(
     failed
 }
 
-/// Returns whether the failure happened. If so, asks everything again, which must succeed.
+/// Reads the whole table, and returns whether the injected device failure occurred. If it did, reads everything
+/// again, which must succeed.
 fn fails_once(subject: &Subject<'_>, source: BlockSource, content: &Content) -> bool {
     let collected = subject.capabilities().properties;
     let mut opened = None;
@@ -80,7 +81,7 @@ fn fails_once(subject: &Subject<'_>, source: BlockSource, content: &Content) -> 
     true
 }
 
-/// A file on a device with room for this many bytes. A write that does not fit fails.
+/// A file on a device that has `room` bytes left. A write that does not fit fails.
 struct Full {
     room: usize,
     out: Shared,

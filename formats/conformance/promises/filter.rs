@@ -1,4 +1,4 @@
-//! A filter never denies an existing key.
+//! A filter never rules out a key that is in the table.
 
 use crate::sources;
 use crate::subject::Subject;

@@ -1,5 +1,5 @@
-//! The properties agree with the content of the table. This applies to those that the writer returns, and to
-//! those in the file if the format stores them.
+//! The properties agree with the content of the table. This checks the properties that the writer returns, and also
+//! the properties in the file if the format stores them.
 
 use crate::subject::{Content, Shared, Subject};
 use esker_table::{Properties, TableError};

@@ -1,5 +1,5 @@
-//! A format that supports salvage returns every entry of an intact file, and from a damaged one only entries
-//! that were written.
+//! If the format supports salvage, it recovers every entry of an intact file. From a damaged file, it returns only
+//! entries that were really written.
 
 use crate::random::Random;
 use crate::sources::{self, NEVER};

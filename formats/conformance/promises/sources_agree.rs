@@ -1,5 +1,5 @@
 //! A table gives the same answers from memory, from a mapped file and by positioned reads, with several read
-//! options, and to several threads. A scan that may not fill the cache adds no data to it.
+//! options, and in several threads at once. A scan with `fill_cache` off adds no data blocks to the cache.
 
 use crate::model::{ask_everything, ask_scan};
 use crate::sources::{self, KeepAll, NEVER};
@@ -52,8 +52,8 @@ fn many_threads(subject: &Subject<'_>) {
     }
 }
 
-/// A scan that may not fill the cache adds only pages of the index and the filter. Lookups of all keys add
-/// these and the data.
+/// Checks that a scan with `fill_cache` off caches only index and filter pages. It must cache at most half as many
+/// blocks as lookups of all keys, which also cache the data.
 fn unfilled(subject: &Subject<'_>) {
     let content = subject.large();
     let written = subject.write(&content);
@@ -79,8 +79,8 @@ fn unfilled(subject: &Subject<'_>) {
     );
 }
 
-/// Every byte of a map that a reader uses was brought in by `populate`. So a failing device causes an error
-/// and not a signal.
+/// Checks that a reader calls `populate` on every mapped byte before using it. That call turns a device failure into
+/// an error instead of a signal.
 fn populated(subject: &Subject<'_>) {
     let content = subject.large();
     let written = subject.write(&content);

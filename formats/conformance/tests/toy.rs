@@ -1,5 +1,5 @@
-//! Tests of the suite itself. A small format that declares few capabilities passes. Then it gets one deliberate
-//! defect at a time. Each breaks a promise, and the suite must find it.
+//! Tests of the conformance suite itself. A small format with few capabilities must pass. The tests then give that
+//! format one deliberate defect at a time, and the suite must detect each one.
 //!
 //! ```text
 //!   entries: key length u32 │ value length u32 │ trailer u64 │ key │ value        repeated
@@ -123,7 +123,7 @@ impl TableFormat for Toy {
         Ok(Arc::new(ToyTable { entries, len, right, toy: *self, properties }))
     }
 
-    /// The file is a single part, so it is salvaged whole or not at all.
+    /// One checksum covers the whole file, so salvage recovers either everything or nothing.
     fn salvage(&self, source: BlockSource, each: &mut EachEntry<'_>) -> Result<bool> {
         let toy = match self.defect {
             Defect::SalvagesDamage => Toy { defect: Defect::ChecksumUnchecked, ..*self },
@@ -283,7 +283,7 @@ impl TableReader for ToyTable {
     }
 }
 
-/// A cursor around the entries `from..to`. An empty range is one of the two ends.
+/// A cursor whose current run is the entries `from..to`. An empty range means that the cursor is at an end of the table.
 struct ToyCursor {
     table: Arc<ToyTable>,
     from: usize,
@@ -355,7 +355,7 @@ impl TableCursor for ToyCursor {
 conformance!(toy, TOY, WriteOptions::default());
 conformance!(without_versions, Toy { versions: false, ..TOY }, WriteOptions::default());
 
-/// A defect, the promise that it breaks, and the name of that promise.
+/// A defect, the conformance check that must detect it, and a name for that check.
 type Case = (Defect, fn(&Subject<'_>), &'static str);
 
 #[test]

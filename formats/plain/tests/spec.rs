@@ -300,8 +300,7 @@ fn group_of(parsed: &Parsed, key: &[u8], trailer: u64) -> usize {
     (first..parsed.groups).take_while(begins_at_or_below).last().unwrap_or(first.saturating_sub(1))
 }
 
-/// Checks the parts of the indexes that a search does not read: the writer's choices, and the padding of
-/// lines.
+/// Checks what a search does not exercise: how the writer formed groups and filled the indexes, and the padding of lines.
 fn check_writer(parsed: &Parsed) {
     let mut starts: Vec<usize> = Vec::new();
     let mut in_group = 0;
@@ -419,7 +418,7 @@ fn tables() -> Vec<Vec<Entry>> {
         (0..40).map(|i| put(format!("few{i:02}").as_bytes(), i, b"keys")).collect(),
         versions(mixed),
         versions(alike),
-        // More lines than fit into a page, and sections that begin on a page of memory.
+        // The indexes span several pages, and are large enough to be page-aligned.
         many.collect(),
         // More checksums than fit into a page of lines.
         long.collect(),
@@ -500,7 +499,7 @@ fn check_hash(parsed: &Parsed) {
     assert!((0..1000u32).all(|i| find(parsed, &[b"no", &i.to_be_bytes()[..]].concat()).is_none()));
 }
 
-/// Checks that the ordered index finds each entry, and for a target between two entries the second.
+/// Checks that the ordered index finds each entry. For a target between two entries, it must find the later entry.
 fn check_order(parsed: &Parsed) {
     let expected = |key: &[u8], trailer: u64| {
         let below = |(_, (other, other_trailer, _)): &(usize, Entry)| {
@@ -533,7 +532,8 @@ fn a_table_without_entries_may_have_range_tombstones() {
     assert!(parsed.entries.is_empty() && parsed.hash.is_none() && parsed.index.is_empty());
 }
 
-/// Compares a table with known bytes. This finds a change of the layout even if both readers have changed with it.
+/// Compares a table with fixed expected bytes. This catches a layout change even if both the crate's reader and this
+/// file's reader were changed to match.
 #[test]
 fn a_small_table_has_these_bytes() {
     let entries = [
@@ -566,12 +566,12 @@ fn a_small_table_has_these_bytes() {
     hash.resize(60, 0);
     hash.push(2);
     assert_eq!(file[320..448], page_of(&hash));
-    // One group. Its head is that of `1` after the prefix `key`.
+    // There is one group. Its head is `1`, the rest of `key1` after the common prefix `key`.
     let leaf = [b"\0\0\0\0\0\0\x001", &[0xff; 32][..], &[0; 4], &[0xff; 16]].concat();
     assert_eq!(file[448..576], page_of(&leaf));
     assert_eq!(file[576..580], *b"key\0");
     assert_eq!(file[584..591], *b"\x01x\x01y\x01\x05\0");
-    // Prefix 8, range tombstones 11, properties 60, section table 229, footer 64.
+    // The remaining parts, in bytes: prefix 8, range tombstones 11, properties 60, section table 229, footer 64.
     assert_eq!(file.len(), 948);
     assert_eq!(crc32c(&file), 0x04b3_6208);
 }

@@ -7,7 +7,7 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc32c::crc32c(bytes)
 }
 
-/// Continues a checksum. If `crc` is the CRC32C of some bytes, returns that of the same bytes followed by `bytes`.
+/// Continues a checksum. Given the CRC32C `crc` of some data, returns the CRC32C of that data followed by `bytes`.
 #[inline]
 pub fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc, bytes)

@@ -1,7 +1,7 @@
 //! Compression of blocks: none, LZ4 or Zstandard. `lz4_flex` compresses LZ4 blocks, and `lz4.rs` decompresses
 //! them.
 //!
-//! A compressed block begins with its plain length, so that a reader allocates memory once:
+//! A compressed block begins with its plain (uncompressed) length, so that a reader allocates memory only once:
 //!
 //! ```text
 //!   ┌─────────────────────┬─────────────────────────────────────────┐
@@ -43,9 +43,10 @@ pub const MAX_PLAIN_LEN: usize = (64 << 20) + (16 << 20);
 const LEN_BYTES: usize = 4;
 
 impl Compression {
-    /// Clears `out` and compresses `plain` into it. Returns the compression byte. For `None`, and if
-    /// compression fails, is missing from this build or saves less than an eighth, `out` stays empty and the
-    /// byte is [`TAG_NONE`]. The caller then stores the plain bytes.
+    /// Clears `out`, compresses `plain` into it, and returns the compression byte.
+    ///
+    /// Returns [`TAG_NONE`] and leaves `out` empty if `self` is `None`, or if the compression fails, is missing from
+    /// this build, or saves less than an eighth. The caller then stores `plain` uncompressed.
     pub fn compress(self, plain: &[u8], out: &mut Vec<u8>) -> u8 {
         out.clear();
         let Ok(plain_len) = u32::try_from(plain.len()) else { return TAG_NONE };
@@ -138,7 +139,7 @@ impl<'a> Decoding<'a> {
         Ok(Decoding { rest, out: Growing::with_capacity(plain_len) })
     }
 
-    /// The length of the whole plain block.
+    /// Returns the length of the whole block after decompression.
     pub fn plain_len(&self) -> usize {
         self.out.capacity()
     }
@@ -174,7 +175,7 @@ impl<'a> Decoding<'a> {
         Ok(self.out.written())
     }
 
-    /// The bytes that were decompressed.
+    /// Returns the bytes decompressed so far.
     pub fn finish(self) -> Slice {
         self.out.freeze()
     }

@@ -1,8 +1,7 @@
 //! [`Lz4`]: decompresses an LZ4 block from the front, only as far as the caller needs it.
 //!
-//! A lookup needs the front of a block and one value, and this decoder can stop after the value. It also
-//! copies short repetitions sixteen bytes at a time. Tables are full of them: padding, counters, repeated
-//! words.
+//! A lookup needs only the front of a block and one value, and this decoder can stop after that value. It also copies short
+//! repetitions sixteen bytes at a time. Such repetitions are common in tables: padding, counters, repeated words.
 //!
 //! ```text
 //!   a block is a list of sequences             ┌───────┬──────────────┬──────────┬───────────┬──────────────┐
@@ -16,8 +15,8 @@
 //!
 //! This file has `unsafe` code. It is sound for these reasons:
 //!
-//! - Every copy writes at `len` of a [`Growing`], after a check that the written bytes fit into the capacity.
-//!   A copy in whole steps writes up to [`SLACK`] bytes more, and the memory has these.
+//! - Every copy writes at position `len` of a [`Growing`] buffer, after checking that the bytes fit into its capacity.
+//!   A copy in whole 16-byte steps may write up to [`SLACK`] extra bytes, and the buffer has room for them.
 //! - A match reads only bytes that were written before: its offset is at most `len`.
 //! - Literals are read in whole steps only if the input has enough bytes.
 //!
@@ -35,8 +34,8 @@ const _: () = assert!(SLACK >= 2 * STEP);
 /// The length of the shortest match.
 const SHORTEST: usize = 4;
 
-/// For each offset below [`STEP`]: its smallest multiple that is at least 8, and the smallest that is at
-/// least 16. Bytes that repeat at an offset also repeat at its multiples.
+/// For each match offset below [`STEP`], row 0 holds its smallest multiple that is at least 8, and row 1 its smallest multiple
+/// that is at least 16. Bytes that repeat at an offset also repeat at its multiples, so a copy can read from farther back.
 const FARTHER: [[u8; STEP]; 2] = {
     let mut table = [[0; STEP]; 2];
     let mut offset = 1;
@@ -70,7 +69,7 @@ impl<'a> Lz4<'a> {
         matches!(self.input.get(self.at..), Some([] | [0]))
     }
 
-    /// Reads the rest of a length that begins with 15.
+    /// Reads the extra length bytes that follow when a token's length field is 15. Returns their sum.
     #[inline]
     fn more(input: &[u8], at: &mut usize) -> Result<usize, Damage> {
         let mut sum = 0usize;
@@ -105,8 +104,7 @@ impl<'a> Lz4<'a> {
             if literals > capacity - len {
                 return Err("lz4: it has more bytes than it says");
             }
-            // SAFETY: the input has `literals` more bytes, and `out` has room for them. See the head of this
-            // file.
+            // SAFETY: the input has `literals` more bytes, and `out` has room for them. See the top of this file.
             unsafe { copy_literals(&input[at..], base.add(len), literals) };
             (at, len) = (at + literals, len + literals);
             if at == input.len() {
@@ -125,8 +123,8 @@ impl<'a> Lz4<'a> {
             if matched > capacity - len {
                 return Err("lz4: it has more bytes than it says");
             }
-            // SAFETY: `out` has room for `matched` bytes, and the match begins in bytes that were written.
-            // See the head of this file.
+            // SAFETY: `out` has room for `matched` bytes, and the match begins in bytes that were written. See the
+            // top of this file.
             unsafe { copy_match(base.add(len), offset, matched) };
             len += matched;
         }
@@ -157,7 +155,7 @@ unsafe fn copy_literals(from: &[u8], to: *mut u8, n: usize) {
     }
 }
 
-/// Writes `n` bytes at `to`: the `offset` bytes before `to`, repeated.
+/// Fills `n` bytes at `to` by repeating the `offset` bytes that precede `to`.
 ///
 /// # Safety
 /// The `offset` bytes before `to` were written. `offset` is not 0. `n + 2 * STEP` bytes may be written at
@@ -199,7 +197,7 @@ mod tests {
         (*seed >> 33) as usize % below
     }
 
-    /// Bytes that repeat earlier bytes at many distances and lengths, so that they cover all cases.
+    /// Generates `len` bytes with repetitions of many distances and lengths, to exercise every case of the decoder.
     fn repetitive(seed: &mut u64, len: usize) -> Vec<u8> {
         let mut bytes: Vec<u8> = Vec::new();
         while bytes.len() < len {

@@ -3,7 +3,7 @@
 
 use super::compression::DecompressError;
 
-/// Compresses `plain` into `out` from `at` on. `out` is empty if that failed.
+/// Compresses `plain` into `out`, starting at index `at`. Leaves `out` empty on failure.
 #[cfg(feature = "zstd")]
 pub(super) fn compress(plain: &[u8], level: i32, out: &mut Vec<u8>, at: usize) {
     static IDLE: Idle<zstd::bulk::Compressor<'static>> = Idle::new();
@@ -31,13 +31,13 @@ pub(super) fn decompress(_frame: &[u8], _out: &mut [u8]) -> Result<usize, Decomp
     Err(DecompressError::Unavailable("zstd was left out of this build (feature `zstd`)".into()))
 }
 
-/// Contexts that no thread uses at the moment. A context for decompression takes about 100 KiB.
+/// A pool of idle zstd contexts. A decompression context takes about 100 KiB.
 #[cfg(feature = "zstd")]
 struct Idle<T>(std::sync::Mutex<Vec<T>>);
 
 #[cfg(feature = "zstd")]
 impl<T> Idle<T> {
-    /// The number of contexts that are kept.
+    /// The maximum number of contexts in the pool.
     const MAX: usize = 16;
 
     const fn new() -> Idle<T> {

@@ -29,7 +29,7 @@ impl BloomBuilder {
         BloomBuilder::default()
     }
 
-    /// Adds a key by its [`crate::key::filter_hash`]. The same key twice in a row counts once.
+    /// Adds a key, given as its [`crate::key::filter_hash`]. Ignores a hash that equals the previous one.
     #[inline]
     pub fn add(&mut self, hash: u64) {
         if self.hashes.last() != Some(&hash) {
@@ -83,20 +83,21 @@ fn lines(keys: usize, bits_per_key: u32) -> usize {
     (keys as u64 * u64::from(bits_per_key)).div_ceil(LINE as u64 * 8).clamp(1, u64::from(u32::MAX)) as usize
 }
 
-/// The number of probes. The optimum is bits × ln 2, and slightly fewer for a line of 512 bits.
+/// Returns the number of probes per key. The optimum is `bits_per_key` × ln 2 for a classic Bloom filter, and
+/// slightly less when all probes fall into one 512-bit line.
 fn probes(bits_per_key: u32) -> u32 {
     (bits_per_key * 6 / 10).clamp(1, MAX_PROBES)
 }
 
-/// The number of the line of a key with this hash, if there are `lines` lines. For formats that store the
-/// lines in pages.
+/// Returns which line holds the key with `hash`, in a filter of `lines` cache lines. This is for formats that store
+/// the lines in pages.
 #[inline]
 pub fn line_of(hash: u64, lines: u32) -> u32 {
     (((hash >> 32) * u64::from(lines)) >> 32) as u32
 }
 
-/// Whether a key with this hash may have been added. `line` is the key's line. `true` if there are more
-/// probes than a builder uses.
+/// Returns whether a key with `hash` may have been added. `line` is the filter line that `line_of` chose for the
+/// hash. Always returns `true` if `probes` is larger than any builder would use.
 #[inline]
 pub fn line_may_contain(line: &[u8; LINE], probes: u32, hash: u64) -> bool {
     if probes > MAX_PROBES {

@@ -11,15 +11,16 @@ pub struct Cuts {
 }
 
 impl Cuts {
-    /// Divides `total` bytes into `parts` parts.
+    /// Creates a chooser that divides `total` bytes into `parts` parts.
     pub fn new(parts: usize, total: u64) -> Cuts {
         Cuts { parts, total, keys: Vec::new() }
     }
 
-    /// Takes the key at `offset` as a split point if the part before it is large enough.
+    /// Offers the key at file position `offset` as a split point. Accepts it if the part before it is large enough.
+    /// Calls `key` to get the key only in that case.
     ///
     /// # Errors
-    /// Those of `key`.
+    /// Returns any error from `key`.
     pub fn offer(&mut self, offset: u64, key: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
         let cut = self.keys.len() + 1;
         if cut >= self.parts
@@ -39,8 +40,8 @@ impl Cuts {
         self.keys.len() + 1 >= self.parts
     }
 
-    /// The split points above `first`, the table's first user key. A split at the first key is useless,
-    /// because all entries would lie on one side.
+    /// Returns the chosen split points that are greater than `first`, the table's first user key. A split at the
+    /// first key is useless, because all entries would lie on one side.
     pub fn above(mut self, first: &[u8]) -> Vec<Vec<u8>> {
         self.keys.retain(|key| key.as_slice() > first);
         self.keys

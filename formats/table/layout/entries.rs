@@ -1,10 +1,10 @@
-//! [`Entries`]: checks and counts the entries that a writer gets.
+//! [`Entries`]: validates and counts the entries added to a table writer.
 
 use crate::key::{self, Kind, MAX_KEY_LEN, MAX_VALUE_LEN};
 use crate::{Properties, RangeTombstone, Result, TableError, Trailer};
 use std::cmp::Ordering;
 
-/// The entries that a writer got so far.
+/// Tracks the entries added to a writer so far: their counts, and the first and last key.
 #[derive(Debug)]
 pub struct Entries {
     first_key: Option<Vec<u8>>,
@@ -63,7 +63,7 @@ impl Entries {
         }
     }
 
-    /// Whether an entry is the first of its user key. It must have passed [`check`](Entries::check).
+    /// Returns whether `user_key` differs from the previous entry's key. The entry must have passed [`check`](Entries::check).
     pub fn is_new_key(&self, user_key: &[u8]) -> bool {
         self.first_key.is_none() || self.last_key != user_key
     }
@@ -91,7 +91,7 @@ impl Entries {
         self.last_trailer = last_trailer;
     }
 
-    /// The table's properties without the collected bytes.
+    /// Returns the table's properties, computed from the entries and `tombstones`. The collectors' output is not included.
     pub fn properties(&self, tombstones: &[RangeTombstone]) -> Properties {
         let mut whole = Properties::default();
         if let Some(first_key) = &self.first_key {

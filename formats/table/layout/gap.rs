@@ -1,4 +1,4 @@
-//! The gap of zeros that a table may have between two blocks, so that the second begins at a page boundary.
+//! Gaps: zero padding between two blocks, which makes the second block begin at a page boundary.
 //!
 //! ```text
 //!   ┌────────────────┬──────┐┌─────
@@ -6,8 +6,8 @@
 //!   └────────────────┴──────┘└─────
 //! ```
 //!
-//! [`PAGE`] is 4096 bytes on every system, so that equal tables have equal files. Where the system's pages
-//! are larger, they begin at multiples of 4096 too.
+//! [`PAGE`] is 4096 bytes on every system, so the same entries produce the same file everywhere. On systems with
+//! larger pages, every page boundary is still a multiple of 4096.
 
 use super::lines;
 use crate::{BlockSource, Result, TableError};
@@ -30,17 +30,17 @@ pub fn after(end: u64) -> usize {
     if (MIN_GAP..=MAX_GAP).contains(&left) { left } else { 0 }
 }
 
-/// Whether a block at `start` can be the next after one that ends at `end`, with or without a gap.
+/// Returns whether a block at offset `start` can directly follow a block that ends at `end`, with or without a gap.
 #[inline]
 pub fn is_next(end: u64, start: u64) -> bool {
     start == end || start.checked_sub(end) == Some(after(end) as u64)
 }
 
-/// Checks that a block at `start` is the next after one that ends at `end`, and that the gap between them has
-/// only zeros.
+/// Checks that the block at offset `start` directly follows the block that ends at `end`, and that any gap between
+/// them holds only zeros.
 ///
 /// # Errors
-/// `Corruption` if not, `Io` if the device failed.
+/// `Corruption` if either check fails, `Io` if the device failed.
 pub fn check(source: &BlockSource, end: u64, start: u64) -> Result<()> {
     if !is_next(end, start) {
         return Err(TableError::corruption(start, "blocks overlap or leave a hole"));

@@ -10,8 +10,8 @@
 //!             └──────────────┘
 //! ```
 //!
-//! A lookup reads one cache line. So it needs only the page of that line: from the map, the block cache or a
-//! read of 4 KiB. The reader itself holds no pages.
+//! A lookup reads one cache line, so it needs only the page that holds that line. The page comes from the memory map,
+//! the block cache or a 4 KiB read. The reader itself keeps no pages.
 
 use super::verified::Verified;
 use crate::codec::checksum::crc32c;
@@ -24,8 +24,8 @@ pub const PAGE_LINES: usize = 63;
 /// The distance from page to page in bytes.
 pub const PAGE: usize = (PAGE_LINES + 1) * LINE;
 
-/// If all pages together have at least this length, they begin at a multiple of [`PAGE`], so that each is one
-/// page of memory.
+/// An array of at least this many bytes starts at a multiple of [`PAGE`] in the file, so that each of its pages
+/// occupies exactly one memory page.
 const ALIGN_TO_PAGE_FROM: usize = 16 * PAGE;
 
 /// Divides lines into pages and adds the checksums.
@@ -40,17 +40,17 @@ pub fn paginate(lines: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The alignment of pages that take `pages` bytes together.
+/// Returns the file alignment for a paginated array of lines. `pages` is the array's length in bytes.
 pub fn alignment(pages: usize) -> u64 {
     if pages >= ALIGN_TO_PAGE_FROM { PAGE as u64 } else { LINE as u64 }
 }
 
-/// The length of `lines` lines with their checksums.
+/// Returns the stored length in bytes of `lines` lines, including the page checksums.
 pub fn paged_len(lines: u64) -> u64 {
     lines.saturating_add(lines.div_ceil(PAGE_LINES as u64)).saturating_mul(LINE as u64)
 }
 
-/// Lines of an open table.
+/// An array of 64-byte lines in an open table, such as a filter. Its pages are read and verified on demand.
 #[derive(Clone, Copy, Debug)]
 pub struct Lines {
     offset: u64,
@@ -60,8 +60,8 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// `count` lines in `len` bytes from `offset` on. `ordinal` is the number of the first page's bit in
-    /// [`Verified`].
+    /// Opens an array of `count` lines that occupies `len` bytes at `offset`. `ordinal` is the index of the first
+    /// page's bit in [`Verified`].
     ///
     /// # Errors
     /// `Corruption` if there is no line, or the length is wrong.

@@ -1,4 +1,4 @@
-//! Parts that Esker's own formats share: frames, a section table, pages of lines, reading ahead.
+//! Building blocks shared by Esker's own formats: block frames, a section table, pages of cache lines, and read-ahead.
 //!
 //! Other formats may use them too, but the contract does not require any of them. A table that uses them ends
 //! like this:
@@ -15,8 +15,8 @@
 //! | [`lines`] | cache lines in pages that are verified one at a time |
 //! | [`tombstones`] | the block with a table's range tombstones |
 //! | [`verified`] | which blocks are verified |
-//! | [`entries`] | checks and counts the entries that a writer gets |
-//! | [`output`] | the file that a writer writes |
+//! | [`entries`] | validates and counts the entries added to a writer |
+//! | [`output`] | a table writer's output file |
 //! | [`tail`] | the end of a file, which a reader reads first |
 //! | [`readahead`] | reading ahead in scans |
 //! | [`gap`] | zeros between blocks, so that blocks begin at page boundaries |

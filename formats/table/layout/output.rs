@@ -1,4 +1,4 @@
-//! [`Output`]: the file that a writer writes, from front to back. After a failure it takes no more bytes.
+//! [`Output`]: the append-only output file of a table writer. After one failure, it rejects all further writes.
 
 use super::sections::{self, Section, Sections};
 use super::stored;
@@ -18,7 +18,7 @@ pub struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
-    /// An empty file.
+    /// Creates an output that writes a new table to `out`.
     pub fn new(out: Box<dyn Write + Send + 'a>) -> Output<'a> {
         Output { out, offset: 0, failed: false, framed: Vec::new() }
     }
@@ -74,11 +74,10 @@ impl<'a> Output<'a> {
         Ok(Section { kind, offset, len: u64::from(len), extra })
     }
 
-    /// Writes the section of properties, with the `collected` bytes.
+    /// Stores the collectors' output, `collected`, in `properties`, and writes the properties as a section of this `kind`.
     ///
     /// # Errors
-    /// `Invalid` if two collectors have the same name or left too many bytes; otherwise as
-    /// [`write`](Output::write).
+    /// `Invalid` if two collectors have the same name or their output is too long; otherwise as [`write`](Output::write).
     pub fn write_properties(
         &mut self,
         kind: u32,
@@ -125,5 +124,5 @@ impl<'a> Output<'a> {
     }
 }
 
-/// The buffer for stored blocks is kept from block to block up to this size.
+/// The maximum capacity that the block buffer retains between blocks, in bytes.
 const KEPT: usize = 64 << 10;

@@ -1,16 +1,15 @@
-//! Reading ahead. [`Readahead`] is for a cursor that reads the table from front to back. [`Foresight`] is for
-//! any other cursor, which may turn out to scan.
+//! Read-ahead. [`Readahead`] serves a cursor that is known to read the whole table in order. [`Foresight`] serves
+//! every other cursor: it starts to read ahead once it detects a scan.
 //!
-//! A [`Readahead`] works in windows of many blocks. If the file is mapped, it brings each window into memory
-//! with one call, asks the system for the next one, and releases those behind. Otherwise it reads a window
-//! with one call and cuts the blocks out of it.
+//! A [`Readahead`] reads in windows of many blocks. For a mapped file, it faults in each window with one call, asks
+//! the OS to prefetch the next window, and releases the windows already read. For other files, it reads each window
+//! with one call and slices the blocks out of it.
 //!
-//! The formats advise the system that data is read in random order, so it reads no pages around those that
-//! are asked for. That is right for lookups, but a scan would wait for each block. So a [`Foresight`] counts
-//! how many neighbouring blocks its cursor has loaded. After a few of them it asks the system for the next
-//! ones, and for more each time. These are hints, and nothing waits for them. A forward scan of a mapped file
-//! also brings many blocks into memory with one call. If the file is read by position, a long forward scan
-//! reads many blocks with one call.
+//! The formats advise the OS that data is read in random order, which turns off the OS's own read-ahead. That suits
+//! lookups, but a scan would wait for each block. So a [`Foresight`] counts how many consecutive blocks its cursor
+//! has loaded. After a few, it asks the OS to prefetch the next blocks, and it asks for more each time. Nothing waits
+//! for these prefetch hints. A forward scan of a mapped file also faults in many blocks with one call. If the file is
+//! read by position (`pread`), a long forward scan reads many blocks with one call.
 
 use super::gap;
 use crate::{Advice, BlockSource, Result, Slice};
@@ -19,7 +18,7 @@ use std::ops::Range;
 /// The length of a window.
 const WINDOW: u64 = 256 << 10;
 
-/// Memory that the cursor has passed is released when it has at least this many bytes.
+/// Memory behind the cursor is released once this many bytes have accumulated.
 const BEHIND: u64 = 1 << 20;
 
 /// The read-ahead of one sequential cursor.
@@ -50,12 +49,12 @@ impl Readahead {
         self.window = block.start..block.end.max(self.limit.min(block.start.saturating_add(WINDOW)));
     }
 
-    /// For a file that is read from its map: brings the window of `block` into memory.
+    /// Brings the window that contains `block` into memory. Use this when the file is read through its memory map.
     ///
     /// # Errors
     /// `Corruption` if the block begins after the end of the file, `Io` if the device failed.
     pub fn populate(&mut self, source: &BlockSource, block: &Range<u64>) -> Result<()> {
-        // If there are bytes, the window was read by position, and its part of the map may not be in memory.
+        // Non-empty `bytes` mean that the window was read by position, so that part of the map may not be in memory.
         if self.covers(block) && self.bytes.is_empty() {
             return Ok(());
         }
@@ -76,7 +75,7 @@ impl Readahead {
         Ok(())
     }
 
-    /// Asks the system for the next window.
+    /// Asks the OS to prefetch the next window.
     fn ask_ahead(&self, source: &BlockSource) {
         let ahead = WINDOW.min(self.limit.saturating_sub(self.window.end));
         if ahead > 0 {
@@ -84,7 +83,7 @@ impl Readahead {
         }
     }
 
-    /// For a file that is read by position: the stored block.
+    /// Returns the stored bytes of `block`, reading a new window if needed. Use this when the file is read by position.
     ///
     /// # Errors
     /// `Corruption` if the block lies outside the file, `Io` if the device failed.
@@ -107,30 +106,30 @@ impl Readahead {
     }
 }
 
-/// After this many neighbouring blocks a cursor counts as a scan.
+/// A cursor counts as scanning once it has loaded this many consecutive blocks.
 const STREAK: u32 = 3;
 
-/// After this many neighbouring blocks a scan counts as long. It then no longer fills the cache.
+/// A scan counts as long after this many consecutive blocks. A long scan no longer fills the block cache.
 const FAR: u32 = 32;
 
-/// The length of the first hint of a scan. Each one is twice as long as the one before, up to [`MOST`].
+/// The length of a scan's first prefetch hint, in bytes. Each later hint doubles in length, up to [`MOST`].
 const FIRST: u64 = 16 << 10;
 
-/// The longest hint. It keeps the device busy while the scan decodes earlier blocks.
+/// The length of the longest prefetch hint, in bytes. It keeps the device busy while the scan decodes earlier blocks.
 const MOST: u64 = 1 << 20;
 
-/// The length of a read by position in a long scan. A value that the caller keeps may keep this much memory
-/// alive.
+/// The number of bytes that a long scan reads at once by position. A value shares the buffer that it was read into,
+/// so holding one value can keep this much memory alive.
 const FAR_READ: u64 = 64 << 10;
 
-/// The read-ahead of one cursor that may turn out to scan.
+/// Detects when a cursor starts to scan, and then reads ahead for it.
 #[derive(Debug, Default)]
 pub struct Foresight {
     /// The range of the block that was loaded last.
     last: Range<u64>,
     forwards: bool,
     streak: u32,
-    /// The end of the last hint, in the direction of the scan.
+    /// The file offset up to which prefetching was requested, in the direction of the scan.
     asked: u64,
     step: u64,
     /// The range that was last brought into memory, if the file is mapped.
@@ -157,17 +156,18 @@ impl Foresight {
         self.streak += 1;
     }
 
-    /// Whether the cache may keep the blocks that the cursor loads. The blocks of a long scan would evict
-    /// blocks that are used more often. The memory of a block that is not kept can also be reused for the next
-    /// one, which is faster than new memory.
+    /// Returns whether the cursor's blocks may enter the cache. Returns `false` in a long scan, whose blocks would
+    /// evict blocks that are used more often. Also, the memory of an uncached block can be reused for the next block,
+    /// which is faster than using new memory.
     pub fn shall_keep(&self) -> bool {
         self.streak < FAR
     }
 
-    /// To be called when the cache does not have the block. In a scan, asks the system for the next blocks
-    /// between 0 and `limit`. A forward scan of a map also brings many blocks into memory with one call.
-    /// Returns `true` if it has brought the current block into memory. Does not report a failure of the
-    /// device: the read that needs the block does.
+    /// Reads ahead if the cursor is scanning. Call this after a cache miss.
+    ///
+    /// Asks the OS to prefetch the next blocks, but nothing beyond offset `limit`. A forward scan of a mapped file
+    /// also brings many blocks into memory with one call. Returns `true` if that has put the current block in memory.
+    /// Ignores device errors: the read that needs the block will report them.
     pub fn bring_in(&mut self, source: &BlockSource, limit: u64) -> bool {
         if self.streak < STREAK {
             return false;
@@ -187,8 +187,8 @@ impl Foresight {
         is_there
     }
 
-    /// Reads the current block by position. In a scan, asks for the next blocks between 0 and `limit`. A long
-    /// forward scan reads many blocks with one call.
+    /// Reads the current block by position. In a scan, also asks the OS to prefetch the next blocks, but nothing
+    /// beyond offset `limit`. A long forward scan reads many blocks with one call.
     ///
     /// # Errors
     /// As [`BlockSource::read`].
@@ -203,7 +203,7 @@ impl Foresight {
             (self.window, self.bytes) = (0..0, Slice::new());
             let end = block.end.max(limit.min(block.start.saturating_add(FAR_READ)));
             let Ok(bytes) = source.read_at(block.start, (end - block.start) as usize) else {
-                // The block that cannot be read may be a later one. The read that needs it will report the error.
+                // The failure may be in a later block, so read only the current one. A later read will report that error.
                 return source.read_at(block.start, len);
             };
             (self.window, self.bytes) = (block.start..end, bytes);
@@ -212,8 +212,7 @@ impl Foresight {
         Ok(self.bytes.slice(start..start + len))
     }
 
-    /// Gives the next hint as soon as less than `step / 2` bytes of the last one lie ahead of the cursor. The
-    /// new hint has the length `step`.
+    /// Asks the OS to prefetch `step` more bytes, if fewer than `step / 2` prefetched bytes remain ahead of the cursor.
     fn ask(&mut self, source: &BlockSource, limit: u64) {
         let near = self.step / 2;
         if self.forwards {
@@ -340,7 +339,7 @@ mod tests {
         }
     }
 
-    /// The hints of a cursor that loads these blocks of 4 KiB.
+    /// Returns the byte ranges that a cursor prefetches when it loads the 4 KiB blocks with these numbers.
     fn asked_for(blocks: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
         let bytes = Recorded::new(true);
         let source = BlockSource::new(bytes.clone());
@@ -444,7 +443,7 @@ mod tests {
     #[test]
     fn single_places_and_short_walks_ask_for_nothing() {
         assert!(asked_for([5, 90, 91, 92, 7, 6, 300, 301, 300, 301, 300].into_iter()).is_empty());
-        // After a turn the cursor gives hints in the other direction.
+        // When the cursor reverses, it prefetches in the new direction.
         let turned = asked_for((100..120).chain((80..119).rev()));
         assert!(turned.iter().any(|r| r.end <= 100 * 4096) && turned.iter().any(|r| r.start >= 120 * 4096));
     }

@@ -73,7 +73,7 @@ impl Sections {
     /// Decodes the body of the section table. `at` is its offset.
     ///
     /// # Errors
-    /// `Corruption` if it is malformed, or if a section does not lie before the table.
+    /// `Corruption` if the body is malformed, or if a section does not lie before the section table.
     pub fn decode(body: &[u8], at: u64) -> Result<Sections> {
         let bad = |what: &str| TableError::corruption(at, format!("section table: {what}"));
         let (records, rest) = body.as_chunks::<RECORD>();

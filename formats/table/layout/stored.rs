@@ -1,4 +1,4 @@
-//! Stored blocks: a payload in a frame.
+//! Stored blocks: a block as it lies in the file. The payload is followed by a *frame*: a compression byte and a checksum.
 //!
 //! ```text
 //!   ┌──────────────────────┬─────────────────┬────────────┐
@@ -56,7 +56,8 @@ pub fn tag(stored: &[u8]) -> Option<u8> {
     stored.len().checked_sub(FRAME).map(|i| stored[i])
 }
 
-/// The body of a stored block. Shares the memory of the stored block if that is not compressed.
+/// Returns the decompressed body of the stored block at offset `at`. The body of an uncompressed block shares the
+/// memory of `stored`.
 ///
 /// # Errors
 /// `Corruption` if the block is malformed, `Unsupported` if this build cannot decompress it.
@@ -115,7 +116,7 @@ impl Decoding<'_> {
         self.inner.reach(end).map_err(|error| refused(error, at))
     }
 
-    /// The bytes that were decompressed.
+    /// Returns the bytes decompressed so far.
     pub fn finish(self) -> Slice {
         self.inner.finish()
     }

@@ -7,7 +7,7 @@ use crate::codec::compression::MAX_PLAIN_LEN;
 use crate::footer::{FOOTER_LEN, Features, Footer};
 use crate::{BlockSource, FormatId, Properties, Result, Slice, TableError};
 
-/// If a file is not mapped, this many bytes of its end are read at once.
+/// Opening a file that is not mapped reads this many bytes from its end in one call.
 const TAIL: u64 = 16 << 10;
 
 /// The end of a table: its footer, its section table, and the bytes that were read for them.
@@ -23,7 +23,7 @@ pub struct Tail {
     pub read_only: bool,
 }
 
-/// What this build can open.
+/// The format, version and features that a reader accepts when it opens a table.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected {
     /// The number of the format.
@@ -69,7 +69,8 @@ impl Tail {
         Ok(tail)
     }
 
-    /// The body of a block. Reads the file only if the block is not in the tail.
+    /// Returns the verified body of the stored block at `offset`. Reads the file only if the block lies outside the
+    /// buffered tail.
     ///
     /// # Errors
     /// `Corruption` if the block is damaged, `Unsupported` if this build cannot decompress it, `Io` if the device
@@ -80,7 +81,7 @@ impl Tail {
             .zip(usize::try_from(len).ok())
             .and_then(|(from, len)| self.bytes.get(from..from.checked_add(len)?));
         match part {
-            // A copy, because a part would keep the whole tail in memory.
+            // Copy the block, because a sub-slice would keep the whole tail in memory.
             Some(stored) => {
                 stored::check(stored, offset)?;
                 stored::body(Slice::copy_from(stored), offset)
@@ -104,7 +105,7 @@ impl Tail {
     }
 }
 
-/// Reads, checks and decompresses a block that is a section, without the cache.
+/// Reads a section that consists of one stored block, verifies it and returns its body. Bypasses the cache.
 ///
 /// # Errors
 /// `Corruption` if the block is damaged, `Unsupported` if this build cannot decompress it, `Io` if the device
@@ -146,11 +147,11 @@ pub fn describe(
     line(format!("{footer_at:>12} {FOOTER_LEN:>12}  footer: format {name}, version {}", footer.version));
 }
 
-/// Checks that the sections fill the file up to the section table without overlap. Zeros may precede a section
-/// for whose kind `is_aligned` returns `true`.
+/// Checks that the sections cover the file up to the section table, with no overlaps or holes. Zero padding is
+/// allowed before a section if `is_aligned` returns `true` for its kind.
 ///
 /// # Errors
-/// `Corruption` if they do not, `Io` if the device failed.
+/// `Corruption` if the check fails, `Io` if the device failed.
 pub fn check_tiling(
     source: &BlockSource,
     sections: &Sections,

@@ -16,7 +16,7 @@ use crate::range_tombstone::Fragment;
 use crate::{BlockSource, Fragments, RangeTombstone, Result, TableError};
 use std::sync::{Arc, OnceLock};
 
-/// The range tombstones that a writer got so far.
+/// Collects the range tombstones added to a table writer.
 #[derive(Debug, Default)]
 pub struct Tombstones {
     list: Vec<RangeTombstone>,
@@ -71,7 +71,7 @@ impl Tombstones {
 pub struct Loaded(OnceLock<Arc<Fragments>>);
 
 impl Loaded {
-    /// The range tombstones in `section`; none without a section.
+    /// Returns the range tombstones in `section`, reading them on the first call. The result is empty if `section` is `None`.
     ///
     /// # Errors
     /// As [`read_section`] and [`decode`].
@@ -163,8 +163,7 @@ mod tests {
         encode(&list, &mut bytes);
         assert_eq!(decode(&bytes, 0).unwrap().iter().collect::<Vec<_>>(), list);
         for cut in 1..bytes.len() {
-            // If the cut lies between two ranges, the rest is a valid list. The block's checksum finds such
-            // damage.
+            // A cut between two ranges leaves a valid, shorter list. Only the block's checksum detects such damage.
             if let Ok(fragments) = decode(&bytes[..cut], 0) {
                 assert!(fragments.len() < 3);
             }

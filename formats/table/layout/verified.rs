@@ -1,7 +1,7 @@
 //! [`Verified`]: a bit for each block of an open table that says whether its checksum was verified.
 //!
-//! A bit is set only after the checksum was verified, and it is never cleared. The blocks never change, so no
-//! access to them has to be ordered with the bits, and relaxed atomics are enough. If two threads read an
+//! A bit is set only after the checksum was verified, and it is never cleared. Blocks never change, so reading a
+//! block needs no memory ordering relative to its bit, and relaxed atomics are enough. If two threads read an
 //! unverified block at the same time, both verify it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,12 +13,12 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// `blocks` bits, none of them set.
+    /// Creates a bitmap for `blocks` blocks, all unverified.
     pub fn new(blocks: usize) -> Verified {
         Verified { words: (0..blocks.div_ceil(64)).map(|_| AtomicU64::new(0)).collect() }
     }
 
-    /// Whether the block is verified. `false` for a number that is too large.
+    /// Returns whether block number `ordinal` is verified. Returns `false` if `ordinal` is out of range.
     #[inline]
     pub fn get(&self, ordinal: u32) -> bool {
         let word = self.words.get(ordinal as usize / 64);

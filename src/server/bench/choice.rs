@@ -1,4 +1,4 @@
-//! Random choices of records. All of them follow from a seed.
+//! Random generators that choose which record an operation uses. All are deterministic for a given seed.
 
 /// A small and fast generator (xorshift64*). Each thread has its own.
 #[derive(Clone, Debug)]
@@ -13,7 +13,7 @@ pub fn mix(mut x: u64) -> u64 {
 }
 
 impl Random {
-    /// Creates a generator. Every seed is valid, also 0.
+    /// Creates a generator. Any seed is valid, including 0.
     pub fn new(seed: u64) -> Random {
         Random(mix(seed) | 1)
     }
@@ -39,8 +39,8 @@ impl Random {
     }
 }
 
-/// A pseudo-random permutation of `0..len`: a Feistel network over the next power of four. Results outside of the range are
-/// permuted again.
+/// A pseudo-random permutation of `0..len`. It runs a Feistel network over the next power of four, and reapplies the
+/// network until the result is below `len` (cycle walking).
 #[derive(Clone, Debug)]
 pub struct Permutation {
     len: u64,
@@ -84,7 +84,7 @@ pub struct Zipfian {
 }
 
 const THETA: f64 = 0.99;
-/// How many terms of zeta are added one by one. The rest is approximated by an integral, which is precise enough.
+/// The number of terms of the zeta sum that are added exactly. An integral approximates the rest, which is precise enough.
 const EXACT_TERMS: u64 = 1 << 16;
 
 fn zeta(len: u64) -> f64 {
@@ -97,7 +97,7 @@ fn zeta(len: u64) -> f64 {
 }
 
 impl Zipfian {
-    /// Numbers in `0..len`; `len` must not be 0.
+    /// Creates a distribution over `0..len`. `len` must not be 0.
     pub fn new(len: u64) -> Zipfian {
         let zeta_len = zeta(len);
         Zipfian {
@@ -123,13 +123,12 @@ impl Zipfian {
         (x as u64).min(self.len - 1)
     }
 
-    /// The next number. The frequent numbers are scattered over `0..len`.
+    /// Draws a number like `next`, but hashes it, so that the frequent numbers are scattered over `0..len`.
     pub fn scrambled(&self, random: &mut Random) -> u64 {
         mix(self.next(random)) % self.len
     }
 
-    /// Returns a number below `len`. The highest numbers are the most frequent. `len` may be larger than the length that
-    /// [`Zipfian::new`] got.
+    /// Draws a number below `len`, favouring the highest numbers. `len` may be larger than the length passed to [`Zipfian::new`].
     pub fn latest(&self, random: &mut Random, len: u64) -> u64 {
         len.saturating_sub(1).saturating_sub(self.next(random))
     }

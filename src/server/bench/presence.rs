@@ -1,16 +1,18 @@
-//! [`Presence`]: which records must exist. This detects lost records and deleted ones that come back.
+//! [`Presence`]: tracks which records must exist. The benchmarks use it to detect lost records, and deleted records
+//! that reappear.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A bit for each record that tells whether the record must exist. It is set after a write of the record, and cleared before a
-/// delete. `Records::absent` uses the bits for records that must not exist: there they are set after a delete, and cleared before
-/// a write.
+/// A bitmap with one bit per record. `Records` has two such bitmaps:
+///
+/// - In `present`, a set bit means that the record must exist. It is set after a write, and cleared before a delete.
+/// - In `absent`, a set bit means that the record must not exist. It is set after a delete, and cleared before a write.
 pub(crate) struct Presence {
     words: Vec<AtomicU64>,
 }
 
 impl Presence {
-    /// Creates bits for the records below `capacity`. Those of the records below `present` are set.
+    /// Creates a bitmap for `capacity` records, with the first `present` bits set.
     pub(crate) fn new(capacity: u64, present: u64) -> Presence {
         let words = (0..capacity.div_ceil(64))
             .map(|w| {
@@ -53,7 +55,7 @@ impl Presence {
         self.words.iter().map(|w| u64::from(w.load(Ordering::Acquire).count_ones())).sum()
     }
 
-    /// The first record from `number` on whose bit is set.
+    /// Returns the first record at or after `number` whose bit is set.
     pub(crate) fn first_from(&self, number: u64) -> Option<u64> {
         let start = usize::try_from(number / 64).ok()?;
         for (i, word) in self.words.iter().enumerate().skip(start) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// Resident memory in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// Memory that no file backs.
+    /// Anonymous resident memory, which is not backed by a file.
     pub anon: u64,
     /// All resident memory, with mapped files.
     pub rss: u64,
@@ -51,11 +51,11 @@ pub struct MemoryWatch {
 
 /// The shortest time between two samples.
 const PERIOD: Duration = Duration::from_millis(5);
-/// In long measurements the time between two samples is the elapsed time divided by this, so that sampling costs little.
+/// The sampling interval is at least the elapsed time divided by this number, which keeps sampling cheap in long runs.
 const PART: u32 = 1000;
 
 impl MemoryWatch {
-    /// Starts to measure. If no thread can be created, there are only samples at the start and at the end.
+    /// Starts measuring. If the sampling thread cannot be created, memory is sampled only at the start and at the end.
     pub fn start() -> MemoryWatch {
         let mut watch = MemoryWatch {
             stop: Arc::new(AtomicBool::new(false)),
@@ -82,7 +82,7 @@ impl MemoryWatch {
         sample_into(&self.anon, &self.rss);
     }
 
-    /// The peaks since the start. `None` if they are unknown.
+    /// Stops measuring, and returns the peak memory use since the start. Returns `None` if it is unknown.
     pub fn finish(mut self) -> Option<Memory> {
         self.sample();
         self.stop.store(true, Ordering::Release);

@@ -1,4 +1,5 @@
-//! Keys and values of the workloads. A value can be checked with only its key, without knowing who wrote it and when:
+//! Keys and values of the workloads. A reader can validate a value from its key alone, without knowing who wrote it
+//! or when. Each value starts with a *stamp*, a number that differs for each write:
 //!
 //! ```text
 //!   key    16 decimal digits of the record's number; a missing key has a letter after them
@@ -66,7 +67,7 @@ pub fn fill_value(number: u64, stamp: u64, len: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// Whether a workload wrote this value for record `number`.
+/// Returns whether `value` is a value that `fill_value` can produce for record `number`.
 pub fn is_value_of(number: u64, value: &[u8]) -> bool {
     let (stamp, mut at) = match value.first_chunk::<8>() {
         Some(stamp) => (u64::from_le_bytes(*stamp), 8),
@@ -87,7 +88,7 @@ pub fn is_value_of(number: u64, value: &[u8]) -> bool {
 struct Words {
     state: u64,
     word: u64,
-    /// From this offset, the previous word repeats.
+    /// From this offset on, the value repeats the previous word, which makes it compressible.
     repeat_from: usize,
 }
 

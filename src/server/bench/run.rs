@@ -14,7 +14,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// What to run.
+/// The settings of a benchmark run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BenchPlan {
     pub(crate) num: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Runner<'a> {
     dir: &'a Path,
 }
 
-/// Latencies in nanoseconds, to three figures.
+/// A histogram of latencies in nanoseconds, accurate to three significant figures.
 type Latencies = Histogram<u64>;
 
 /// The longest latency that is recorded: an hour. Longer ones count as an hour.
@@ -57,11 +57,11 @@ pub(crate) struct Report {
     cpu: Option<Duration>,
 }
 
-/// Why a workload has no measurements.
+/// The reason why a workload failed.
 pub(crate) enum BenchError {
-    /// It read something that was not written, or missed something that was.
+    /// A read returned data that was never written, or missed data that was written.
     Wrong(String),
-    /// It could not continue.
+    /// The workload could not continue because of an error.
     Failed(Failure),
 }
 
@@ -72,7 +72,7 @@ impl<E: Into<Failure>> From<E> for BenchError {
 }
 
 impl<'a> Runner<'a> {
-    /// Creates a runner for these workloads. Reads from the store how many records it has.
+    /// Creates a runner for `workloads`. Reads the number of existing records from a marker key in the store.
     pub(crate) fn new(
         db: Db,
         keyspace: Keyspace,
@@ -97,7 +97,7 @@ impl<'a> Runner<'a> {
         Ok(Runner { db, records, plan, dir })
     }
 
-    /// Runs a workload. If the workload needs records and the store has too few, they are written first. This is not done if the
+    /// Runs `workload`. If it needs existing records and the store has too few, fills the store first, unless this
     /// process has already written or deleted records.
     pub(crate) fn run(&self, workload: Workload) -> Result<Report, BenchError> {
         if workload.needs_records()
@@ -162,7 +162,8 @@ impl<'a> Runner<'a> {
         let stop = AtomicBool::new(false);
         let bar = steps(&workload.name(), num);
         let background = u64::from(workload == Workload::ReadWhileWriting);
-        // The threads begin to work when this is unlocked: once all of them exist, or one cannot be created.
+        // A start barrier. The workers wait for this lock, which is released once all of them exist, or when one
+        // cannot be created.
         let gate = RwLock::new(());
         let (ready, those_ready) = channel();
         let results = thread::scope(|scope| {

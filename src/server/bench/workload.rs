@@ -63,7 +63,7 @@ impl Workload {
         !matches!(self, Workload::FillSeq | Workload::FillRandom)
     }
 
-    /// Whether it adds new records.
+    /// Returns whether the workload adds new records.
     pub(crate) fn inserts(self) -> bool {
         matches!(self, Workload::YcsbD | Workload::YcsbE)
     }
@@ -74,7 +74,7 @@ impl Workload {
 pub(crate) enum OperationError {
     /// The store returned an error.
     Error(esker::Error),
-    /// It read something that was not written, or missed something that was.
+    /// A read returned data that was never written, or missed data that was written.
     Wrong(String),
 }
 
@@ -97,11 +97,11 @@ fn wrong<T>(what: impl Into<String>) -> Result<T, OperationError> {
     Err(OperationError::Wrong(what.into()))
 }
 
-/// The key of the marker. The value of the marker is a number, and all records below that number were written. The key sorts
-/// after the keys of all records.
+/// The key of the marker entry. Its value is a count: all records with a lower number have been written. This key
+/// sorts after the keys of all records.
 pub(crate) const MARKER: &[u8] = b"records";
 
-/// What the threads of all workloads share.
+/// The state shared by the threads of all workloads: the keyspace, and which records it should contain.
 pub(crate) struct Records {
     pub(crate) keyspace: Keyspace,
     pub(crate) write: WriteOptions,
@@ -126,7 +126,7 @@ impl Records {
         Ok(marker.and_then(|m| std::str::from_utf8(&m).ok()?.parse().ok()).unwrap_or(0))
     }
 
-    /// Writes the marker.
+    /// Stores in the marker that the first `records` records have been written.
     pub(crate) fn mark(&self, records: u64) -> Result<(), esker::Error> {
         self.keyspace.put_with(MARKER, records.to_string(), self.write)
     }
@@ -154,8 +154,8 @@ impl Records {
         match value {
             Some(value) => {
                 self.check(number, &value)?;
-                // A writer clears this bit before it writes, and no workload deletes during gets. So if the bit is set, the value
-                // was deleted and has come back.
+                // A writer clears the `absent` bit before it writes, and no workload deletes while gets run. So if
+                // the bit is set, a deleted value has reappeared.
                 if self.absent.has(number) {
                     return wrong(format!("record {number} was deleted, and came back"));
                 }
@@ -182,7 +182,7 @@ impl Records {
         wrong(format!("record {number} has a value of {} bytes that was never written to it", value.len()))
     }
 
-    /// Checks an entry of a cursor and returns the number of its record. `None` for the marker.
+    /// Validates an entry returned by a cursor. Returns its record number, or `None` for the marker entry.
     fn entry(&self, key: &[u8], value: &[u8]) -> Result<Option<u64>, OperationError> {
         match number_of(key) {
             Some(number) => self.check(number, value).map(|()| Some(number)),
@@ -195,7 +195,7 @@ impl Records {
 /// The part of a workload that runs in one thread.
 pub(crate) struct Worker<'a> {
     records: &'a Records,
-    /// This thread does `count` operations, from number `first` on.
+    /// The number of this thread's first operation. The thread runs `count` operations from there.
     first: u64,
     count: u64,
     random: Random,
@@ -218,7 +218,7 @@ enum Op {
 }
 
 impl<'a> Worker<'a> {
-    /// Creates the worker for thread number `thread` of `threads`. Together they do `count` operations.
+    /// Creates worker number `thread` out of `threads`. `count` is the total number of operations of all workers.
     pub(crate) fn new(
         records: &'a Records,
         workload: Workload,
@@ -302,12 +302,12 @@ impl<'a> Worker<'a> {
     }
 }
 
-/// Where part `i` begins if `count` is divided into `parts`.
+/// Returns where part `i` begins when `count` operations are split into `parts` equal parts.
 fn part(count: u64, i: u64, parts: u64) -> u64 {
     (u128::from(count) * u128::from(i) / u128::from(parts)) as u64
 }
 
-/// Seeks to record `number`. The cursor must be at that record or at the next one that exists.
+/// Seeks to record `number`, and checks that the cursor lands on that record or on the next one that exists.
 fn seek(records: &Records, cursor: &mut Cursor, number: u64) -> Result<(), OperationError> {
     let expected = records.present.first_from(number);
     let found = if cursor.seek(key(number))? { records.entry(cursor.key(), cursor.value())? } else { None };
@@ -322,8 +322,8 @@ fn seek(records: &Records, cursor: &mut Cursor, number: u64) -> Result<(), Opera
     }
 }
 
-/// Reads the next record of a scan over the records `bounds.0..bounds.1`, in either direction. Returns an error if the scan skips
-/// a record that must exist, and `false` at the end.
+/// Advances a scan over the records `bounds.0..bounds.1` by one record, in either direction. Returns `false` at the
+/// end of the scan. Fails if the scan skips a record that must exist.
 fn walk(
     records: &Records,
     cursor: &mut Cursor,

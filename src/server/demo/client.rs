@@ -83,7 +83,7 @@ impl Reply {
         }
     }
 
-    /// The elements of an array, or the reply itself if it is not one.
+    /// Returns the elements of an array reply. Any other reply becomes a single element.
     pub(super) fn items(self) -> Vec<Reply> {
         match self {
             Reply::List(replies) => replies,

@@ -19,7 +19,7 @@ pub(super) struct LoadStats {
 }
 
 impl LoadStats {
-    /// The latency within which this fraction of the requests was answered.
+    /// Returns the latency quantile `part`, for example 0.99 for the 99th percentile.
     pub(super) fn quantile(&mut self, part: f64) -> Duration {
         self.took.sort_unstable();
         let at = (self.took.len().saturating_sub(1) as f64 * part) as usize;
@@ -40,7 +40,7 @@ struct Seen {
     acknowledged: Vec<(String, String)>,
 }
 
-/// The clients.
+/// Client threads that put continuous load on the cluster.
 #[derive(Debug)]
 pub(super) struct LoadClients {
     seen: Arc<Mutex<Seen>>,
@@ -52,10 +52,10 @@ pub(super) struct LoadClients {
 const PAUSE: Duration = Duration::from_millis(20);
 
 impl LoadClients {
-    /// Starts a client for each port. The clients write keys of their own, and read the given keys.
+    /// Starts one client for each port. Each client writes its own new keys, and reads existing ones from `keys`.
     ///
     /// # Errors
-    /// If the system provides no thread.
+    /// If a thread cannot be created.
     pub(super) fn start(ports: &[u16], keys: &Arc<Vec<String>>) -> io::Result<LoadClients> {
         let mut traffic = LoadClients { seen: Arc::default(), stop: Arc::default(), threads: Vec::new() };
         for (number, &port) in ports.iter().enumerate() {
@@ -66,7 +66,7 @@ impl LoadClients {
         Ok(traffic)
     }
 
-    /// What was done since the last call.
+    /// Returns the statistics collected since the previous call, and resets them.
     pub(super) fn take(&self) -> LoadStats {
         std::mem::take(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner).second)
     }

@@ -26,7 +26,7 @@ pub(crate) struct Ports {
     pub(crate) http: u16,
 }
 
-/// The processes.
+/// The server processes of the demo cluster.
 #[derive(Debug)]
 pub(crate) struct Nodes {
     binary: PathBuf,
@@ -43,7 +43,7 @@ struct Running {
 }
 
 impl Nodes {
-    /// Prepares nodes that run this binary, with their data below `dir`. Starts none.
+    /// Prepares `count` nodes that will run this binary, with their data under `dir`. Does not start them.
     pub(crate) fn new(dir: &Path, count: usize) -> io::Result<Nodes> {
         let running = Running { children: (0..count).map(|_| None).collect(), over: false };
         Ok(Nodes {
@@ -62,7 +62,7 @@ impl Nodes {
         self.ports.get(node).copied().ok_or_else(|| format!("there is no node {}", node + 1))
     }
 
-    /// Starts a node. All nodes except the first join the first.
+    /// Starts `node`. Every node except node 0 joins the cluster through node 0.
     pub(super) fn start(&self, node: usize) -> Result<(), String> {
         let (ports, first) = (self.port(node)?, self.port(0)?);
         let log = self.log_of(node);
@@ -70,7 +70,7 @@ impl Nodes {
         fs::create_dir_all(&self.dir).map_err(error_text)?;
         let log = File::options().create(true).append(true).open(log).map_err(error_text)?;
         let mut command = Command::new(&self.binary);
-        // The user may have variables for another server. They must not affect these nodes.
+        // The user's `ESKER_*` environment variables may be meant for another server. They must not affect these nodes.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("ESKER_") {
                 command.env_remove(name);
@@ -86,7 +86,7 @@ impl Nodes {
         if node > 0 {
             command.arg(format!("--join=127.0.0.1:{}", first.peer));
         }
-        // A node in a process group of its own does not receive Ctrl-C. The demonstration receives it, and then stops the nodes.
+        // Put the node in its own process group, so that Ctrl-C reaches only the demo. The demo then stops the nodes.
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(error_text)?)
@@ -135,7 +135,8 @@ impl Nodes {
         self.dir.join(format!("node-{}.log", node + 1))
     }
 
-    /// The part `node` of a node's `/status`. `None` if the node does not answer, or is still opening its store.
+    /// Fetches `/status` from a node and returns its `node` field. Returns `None` if the node does not answer, or is
+    /// still opening its store.
     pub(super) fn status(&self, node: usize) -> Option<Value> {
         let http = self.ports.get(node)?.http;
         let response = request(&format!("127.0.0.1:{http}"), None, "GET", "/status", None).ok()?;
@@ -143,7 +144,7 @@ impl Nodes {
         Some(document.get_mut("node")?.take()).filter(Value::is_object)
     }
 
-    /// Waits until the status of a node fulfils a condition.
+    /// Polls the status of `node` until `wanted` accepts it. Fails if the node exits or the wait times out.
     pub(super) fn until(&self, node: usize, wanted: impl Fn(&Value) -> bool) -> Result<Value, String> {
         let began = Instant::now();
         loop {
@@ -184,8 +185,8 @@ fn last_line(log: &Path) -> String {
     text.lines().last().unwrap_or("nothing").trim_start_matches("esker: ").to_owned()
 }
 
-/// Returns free ports. They are below the range that the system gives to outgoing connections, so that they are still free when a
-/// node restarts.
+/// Finds free ports for `count` nodes. The ports lie below the ephemeral range that the OS uses for outgoing
+/// connections, so they are still free when a node restarts.
 fn free_ports(count: usize) -> io::Result<Vec<Ports>> {
     let count = u16::try_from(count).map_err(|_| io::ErrorKind::InvalidInput)?;
     let start = (std::process::id() % 64) as u16;

@@ -7,13 +7,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The data: a line for each character of Unicode, with its name and properties after a tab.
+/// The demo data: one line per Unicode character, with its code point, a tab, and its name and properties.
 const CHARACTERS: &str = include_str!("../data/unicode.tsv");
 
 /// Pairs per `MSET`.
 const PAIRS_AT_ONCE: usize = 256;
 
-/// Seconds of load before the node is killed, and after that.
+/// Seconds of load before the node is killed (`BEFORE`), and while it is down (`OUTAGE`).
 const BEFORE: u32 = 1;
 const OUTAGE: u32 = 6;
 const SECOND: Duration = Duration::from_secs(1);
@@ -112,7 +112,7 @@ impl Scenario<'_> {
         ))
     }
 
-    /// Writes the characters through all nodes concurrently, and reads one. Returns the keys.
+    /// Writes the Unicode data through all nodes concurrently, and reads one key back. Returns all keys.
     fn load(&mut self) -> StepResult<Vec<String>> {
         self.step("The characters of Unicode are written, by way of all nodes at once")?;
         let pairs: Vec<(&str, &str)> = CHARACTERS.lines().filter_map(|line| line.split_once('\t')).collect();
@@ -169,8 +169,8 @@ impl Scenario<'_> {
         self.connect(node)?.ask(words).map_err(failed)
     }
 
-    /// Two clients write the same key without knowledge of each other. Both values are kept until a client that has read them
-    /// writes again.
+    /// Shows siblings: two clients write the same key, and neither has seen the other's write. The cluster keeps both
+    /// values until a client that has read both writes again.
     fn siblings(&mut self) -> StepResult<()> {
         self.step("Two clients change the same cart at the same time, and neither change is lost")?;
         self.ask(0, &["EK.SET", "cart", "milk"])?;
@@ -309,7 +309,7 @@ impl Scenario<'_> {
         }
     }
 
-    /// How many of these pairs a node does not return at this consistency level.
+    /// Reads the pairs in `written` through `node` at consistency `level`. Returns how many are missing or have another value.
     fn missing(&self, node: usize, level: &str, written: &[(String, String)]) -> StepResult<usize> {
         let failed = |error: io::Error| DemoError::Wrong(format!("node {} does not read: {error}", node + 1));
         let mut client = self.connect(node)?;

@@ -1,12 +1,11 @@
-//! Backslash escapes: any bytes as one line of UTF-8 without control characters.
+//! Backslash escapes, which encode arbitrary bytes as one line of UTF-8 without control characters.
 //!
 //! ```text
 //!   \t tab   \n newline   \r carriage return   \\ backslash   \xNN the byte with this hexadecimal number
 //! ```
 //!
-//! When writing, valid UTF-8 stays as it is, except for control characters (C0, DEL and C1) and backslashes. These are escaped,
-//! and so is every byte that is not valid UTF-8. When reading, any bytes are accepted, with these escapes and no others.
-//! Databases use more escapes; see [`Dialect::Dump`].
+//! Writing escapes backslashes, control characters (C0, DEL and C1) and bytes that are not valid UTF-8. It leaves all other text
+//! unchanged. Reading accepts any bytes, but only the escapes above. Database dumps use more escapes; see [`Dialect::Dump`].
 
 use super::Malformed;
 use std::borrow::Cow;
@@ -17,18 +16,18 @@ fn push_hex(byte: u8, out: &mut Vec<u8>) {
     out.extend_from_slice(&[b'\\', b'x', HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]]);
 }
 
-/// Which escapes are read.
+/// The set of escapes that is accepted when reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// Those that this module writes, and no others.
+    /// Only the escapes that this module writes.
     Own,
-    /// Also those of PostgreSQL's `COPY` and of `mysqldump --tab`: `\b \f \v \0 \Z`. Before any character
-    /// other than an ASCII letter or digit, the backslash is dropped, and the character stays.
+    /// Also the escapes of PostgreSQL's `COPY` and of `mysqldump --tab`: `\b \f \v \0 \Z`. A backslash followed by
+    /// any character other than an ASCII letter or digit stands for that character.
     Dump,
 }
 
-/// Appends `bytes` with `\xNN` for every control character, backslash, double quote, byte-order mark and byte that is not UTF-8.
-/// Unlike the output of [`escape_into`], this cannot be mistaken for text in which backslashes or quotes mean something else.
+/// Appends `bytes`, using `\xNN` for every control character, backslash, double quote, byte-order mark and invalid UTF-8 byte.
+/// Unlike the output of [`escape_into`], the result cannot be mistaken for a Windows path, JSON or a quoted cell.
 pub(crate) fn escape_as_hex_into(bytes: &[u8], out: &mut Vec<u8>) {
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {

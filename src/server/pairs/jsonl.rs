@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// A field's name and value as JSON.
+/// Returns the JSON name and value for a field. If `bytes` is not UTF-8, the name gets the suffix `_b64` and the value is base64.
 pub(crate) fn member(name: &str, bytes: &[u8]) -> (String, serde_json::Value) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (name.to_owned(), text.into()),
@@ -17,7 +17,7 @@ fn write_field(name: &str, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(format!("\"{name}\":{value}").as_bytes());
 }
 
-/// Appends the canonical line.
+/// Appends a pair to `out` as one JSON line.
 pub(crate) fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     out.push(b'{');
     write_field("key", key, out);

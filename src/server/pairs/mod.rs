@@ -1,4 +1,4 @@
-//! Pairs as text: the input of `load`, the output of `scan`, and arguments of the command line.
+//! Key-value pairs as text: the input of `load`, the output of `scan`, and command-line arguments.
 //!
 //! `tsv` separates key and value by the first tab and escapes with backslashes. `jsonl` has one object per line. `resp` has
 //! commands for a server. [`read`] accepts many more formats.
@@ -34,7 +34,7 @@ impl PairFormat {
             PairFormat::Jsonl => jsonl::write(key, value, out),
             PairFormat::Resp => match List::of(value) {
                 None => write_command(&[b"SET", key, value], out),
-                // A server refuses the stored form of a list as a string.
+                // A server rejects `SET` with a value in the list encoding, so recreate the list with `DEL` and `RPUSH`.
                 Some(list) => {
                     write_command(&[b"DEL", key], out);
                     write_command(&[b"RPUSH", key].into_iter().chain(list.elements).collect::<Vec<_>>(), out);
@@ -53,7 +53,7 @@ fn write_command(parts: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
-/// Why a text is invalid: half a sentence that fits after "line 7: ".
+/// A parse error. The message is a sentence fragment, written to follow a prefix such as "line 7: ".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed(pub(crate) String);
 
@@ -161,7 +161,7 @@ mod tests {
                 format.write(k, v, &mut line);
                 assert_eq!(line.iter().filter(|b| **b == b'\n').count(), 1, "{format:?} {k:?} {v:?}");
                 assert!(std::str::from_utf8(&line).is_ok(), "{format:?} {k:?} {v:?}");
-                // Each line separately, because a single line gives the fewest hints about its format, and then all together.
+                // Read each line alone, which gives format detection the fewest hints. Afterwards, read all lines together.
                 let pair = (k.clone(), v.clone());
                 assert_eq!(read(&line, i % 2 == 0), std::slice::from_ref(&pair), "{}", line.escape_ascii());
                 all.0.extend_from_slice(&line);

@@ -15,7 +15,7 @@ pub(crate) fn split_number(text: &str) -> (String, &str) {
     (text[..end].replace('_', ""), text[end..].trim_start())
 }
 
-/// A number times a unit. A number with a fraction needs a unit above 1, and the result is rounded.
+/// Parses `number` and multiplies it by `unit`. A fraction is allowed only if `unit` is above 1; the product is then rounded.
 fn times(number: &str, unit: u64) -> Option<u64> {
     if let Ok(whole) = number.parse::<u64>() {
         return whole.checked_mul(unit);
@@ -64,7 +64,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, Malformed> {
     times(&number, base.pow(power)).ok_or_else(bad)
 }
 
-/// A parser for flags that accepts counts within bounds.
+/// Returns a parser for a command-line flag that accepts a count from `least` to `most`, inclusive.
 pub(crate) fn count_within<T: TryFrom<u64>>(
     least: u64,
     most: u64,

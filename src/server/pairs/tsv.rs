@@ -16,11 +16,11 @@ pub(crate) fn split(line: &[u8], dialect: Dialect) -> Result<(&[u8], &[u8]), Mal
 
 /// Appends a pair in the canonical form.
 pub(crate) fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-    // Escapes the quotes around a key. If all fields were quoted, `load` would take them for cells of a spreadsheet.
+    // Escape the quotes around a key. If all fields were quoted, `load` would mistake them for spreadsheet cells.
     if inside_quotes(key).is_some() {
         escape_as_hex_into(key, out)
     } else if value.is_empty() && key.eq_ignore_ascii_case(b"sep=") {
-        // Escapes the `=`. Otherwise `load` could take this line for the one in which Excel names the separator.
+        // Escape the `=`. Otherwise `load` could mistake this line for Excel's `sep=` line, which names the separator.
         out.extend_from_slice(&key[..3]);
         out.extend_from_slice(b"\\x3d");
     } else {

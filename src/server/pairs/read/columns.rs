@@ -1,4 +1,4 @@
-//! Rows of a table, and which columns are the key and the value.
+//! Rows of tabular input such as CSV, and the choice of the columns that hold the key and the value.
 
 use super::super::Malformed;
 use super::super::escape::escaped;
@@ -56,11 +56,11 @@ pub(super) struct Columns {
     /// How many rows must still be skipped: the header, and titles above it.
     to_pass: usize,
     titles: usize,
-    /// Whether there are spaces around separators, which are not part of the fields.
+    /// Whether the file puts spaces around its separators. If so, fields are trimmed.
     is_spaced: bool,
-    /// Whether the first line could be a header, but was not taken for one.
+    /// Whether the first line could be a header, but is being read as data.
     is_doubtful: bool,
-    /// Pairs whose value was NULL.
+    /// The number of pairs whose value was NULL.
     pub(super) nulls: u64,
 }
 
@@ -203,7 +203,8 @@ impl Columns {
     }
 }
 
-/// How many rows are above the header with the chosen names, or with `key` and `value`: titles and notes of an export.
+/// Counts the rows above the header, such as the titles and notes of an export. The header is the first row that
+/// contains the column names chosen by the user, or `key` and `value` by default.
 fn rows_above_names(rows: &[Row], choices: &Choices) -> usize {
     const MOST: usize = 20;
     let chosen =
@@ -220,7 +221,8 @@ fn rows_above_names(rows: &[Row], choices: &Choices) -> usize {
     found.filter(|_| choices.header != Some(false)).unwrap_or(0)
 }
 
-/// Whether there is a space after the separators. Quoted cells do not have one, so not every separator needs it.
+/// Returns whether the file puts a space after its separators. A majority of the fields is enough, because quoted
+/// cells lack the space.
 fn is_spaced(rows: &[Row]) -> bool {
     let Some((first, _)) = rows.split_first() else { return false };
     let has_space = |field: &&[u8]| field.starts_with(b" ");
@@ -230,7 +232,7 @@ fn is_spaced(rows: &[Row]) -> bool {
         && 2 * others().filter(has_space).count() > others().count()
 }
 
-/// The index of a column that is given by its number.
+/// Parses a 1-based column number into a 0-based index. Returns `None` if `column` is not such a number.
 fn position(column: &str) -> Option<usize> {
     column.trim().parse::<usize>().ok()?.checked_sub(1)
 }
@@ -262,8 +264,8 @@ fn say_which(names: &[String]) -> Malformed {
     ))
 }
 
-/// Whether the first row is a header: it has only words, and one of them is `key`, `value` or an id. Returns an error if it has
-/// words above numbers, because it may then be a header or a pair.
+/// Returns whether the first row is a header: all its fields are words, and one of them is `key`, `value`, `id`, `_id` or `uuid`.
+/// Returns an error in the ambiguous case that the row has only other words, and a column below it is numeric.
 pub(super) fn is_header(rows: &[Row]) -> Result<bool, Malformed> {
     let Some((first, others)) = rows.split_first() else { return Ok(false) };
     let text = |field: &[u8]| String::from_utf8_lossy(field.trim_ascii()).to_lowercase();

@@ -22,7 +22,7 @@ impl Charset {
     }
 }
 
-/// Parses the name of an encoding, as it is used on the web, or without hyphens.
+/// Parses the name of an encoding. Accepts the labels used on the web, and retries with spaces, hyphens and underscores removed.
 pub(crate) fn parse_charset(name: &str) -> Result<Charset, Malformed> {
     let plain = name.trim().to_lowercase();
     if matches!(plain.as_str(), "binary" | "bytes") {
@@ -37,8 +37,8 @@ pub(crate) fn parse_charset(name: &str) -> Result<Charset, Malformed> {
     })
 }
 
-/// Detects the encoding of a text by its byte-order mark, and returns the length of the mark too. UTF-16 is also detected without
-/// a mark, by its many zero bytes.
+/// Detects the encoding of a text from its byte-order mark. Returns the encoding and the length of the mark. Also
+/// detects UTF-16 without a mark, by its many zero bytes.
 pub(super) fn of(start: &[u8]) -> Option<(&'static Encoding, usize)> {
     if let Some(marked) = Encoding::for_bom(start) {
         return Some(marked);
@@ -49,7 +49,8 @@ pub(super) fn of(start: &[u8]) -> Option<(&'static Encoding, usize)> {
     // In UTF-16, the high byte of a Latin letter is zero. A few other characters have a zero low byte, so some low bytes may be
     // zero too.
     let is_most = |count: usize, other: usize| count > 1 && count * 4 >= start.len() / 2 && count > 4 * other;
-    // In UTF-16, tabs and line feeds have a zero byte too. If half of them or more have none, the zeros belong to binary values.
+    // In UTF-16, each tab and line feed is paired with a zero byte. If half or more are not, the text is not UTF-16,
+    // and its zeros come from binary values.
     let has_ends = |is_end: &dyn Fn(usize) -> bool| {
         let (all, ends) = memchr::memchr2_iter(b'\t', b'\n', start)
             .fold((0, 0), |(all, ends), at| (all + 1, ends + usize::from(is_end(at))));

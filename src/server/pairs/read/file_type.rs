@@ -7,7 +7,7 @@ pub(super) enum FileType {
     Text,
     Gzip,
     Zstd,
-    /// A file that `load` cannot read: what it is, and what to do instead.
+    /// A file that `load` cannot read. Holds a description of the file type, and advice for the user.
     Foreign(&'static str, &'static str),
 }
 
@@ -18,8 +18,8 @@ const UNPACK: &str = "unpack it and load what is in it";
 const EXPORT: &str = "export it as CSV and load that";
 const PIPE: &str = "start `esker serve` and send it the file with `redis-cli --pipe`";
 
-/// Signatures of files that are not text. Text can begin with `PAR1` or `REDIS0011` too, so one more byte is checked for these
-/// files.
+/// The magic bytes of files that `load` cannot read, each with a description and advice. A text file could also begin
+/// with `PAR1` or `REDIS0011`, so detection checks one byte beyond those two signatures.
 const MARKS: [(&[u8], &str, &str); 15] = [
     (b"PK\x03\x04", "a zip archive", "unpack it; if it is a spreadsheet (.xlsx, .ods), save that as CSV"),
     (b"PK\x05\x06", "an empty zip archive", UNPACK),

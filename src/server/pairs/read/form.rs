@@ -28,7 +28,7 @@ pub(super) struct Sample<'a> {
     pub(super) separator: Option<u8>,
 }
 
-/// The separator from a first line such as `sep=;`, and the length of that line with its line feed.
+/// Parses an Excel first line such as `sep=;`. Returns the separator, and the length of the line including its line feed.
 pub(super) fn named_separator(text: &[u8]) -> Option<(u8, usize)> {
     let end = memchr::memchr(b'\n', text)?;
     match text[..end].strip_suffix(b"\r").unwrap_or(&text[..end]) {
@@ -38,7 +38,7 @@ pub(super) fn named_separator(text: &[u8]) -> Option<(u8, usize)> {
 }
 
 impl<'a> Sample<'a> {
-    /// The byte at the end of lines. Files of old Macintoshes have only CR.
+    /// Returns the byte that ends a line: LF, or CR for files from classic Mac OS.
     pub(super) fn terminator(&self) -> u8 {
         let has = |byte| memchr::memchr(byte, self.text).is_some();
         if has(b'\r') && !has(b'\n') { b'\r' } else { b'\n' }
@@ -57,7 +57,7 @@ impl<'a> Sample<'a> {
             .filter(|line| !line.iter().all(|b| *b == b' '))
     }
 
-    /// Detects the format, as far as the user has not chosen it.
+    /// Detects the format. Anything that the user set in `choices` overrides detection.
     pub(super) fn form(&self, choices: &Choices) -> Form {
         match choices.form {
             Some(FormName::Tsv) => self.tabs(choices.marks),
@@ -95,7 +95,7 @@ impl<'a> Sample<'a> {
         Form::Objects { is_by_line: !is_array && lines.any(is_object) }
     }
 
-    /// Detects how the fields of lines with tabs are written, unless the user has chosen it.
+    /// Chooses how to read tab-separated fields: literal, escaped or quoted. Uses the user's choice `marks`, if there is one.
     fn tabs(&self, marks: Option<Quoting>) -> Form {
         let quoted = Form::Table(Style { delimiter: b'\t', has_quotes: true, has_backslashes: false });
         match marks {
@@ -126,8 +126,8 @@ impl<'a> Sample<'a> {
         if !is_open {
             return is_certain || are_all && widest > 1;
         }
-        // A quoted cell may contain a tab or a line end. If all rows have the same number of columns when they are read with
-        // quotes, the cells are quoted.
+        // A field has an unmatched quote, perhaps because a quoted cell contains a tab or a line break. Parse the
+        // sample with quoting enabled. If all rows then have the same number of columns, the cells are quoted.
         let style = Style { delimiter: b'\t', has_quotes: true, has_backslashes: false };
         let rows = style.rows(self.text, self.is_whole);
         let width = rows.first().map_or(0, |first| first.ends.len());
@@ -135,7 +135,7 @@ impl<'a> Sample<'a> {
         width > 1 && is_broken && rows.iter().all(|row| row.ends.len() == width)
     }
 
-    /// What backslashes mean. The majority of the fields with backslashes decides.
+    /// Detects whether backslashes are literal text or escapes, by a majority vote of the fields that contain one.
     pub(super) fn backslashes(&self) -> Backslashes {
         let (mut plain, mut escaped, mut is_dump) = (0, 0, false);
         let mut lines = self.lines().peekable();
@@ -168,7 +168,7 @@ impl<'a> Sample<'a> {
     fn style(&self, marks: Option<Quoting>) -> Style {
         let style =
             |delimiter| Style { delimiter, has_quotes: marks != Some(Quoting::Raw), has_backslashes: false };
-        // The best separator gives the most rows the same number of columns. If several are equal, the first is used.
+        // Pick the separator that gives the most rows the same number of columns. On a tie, pick the first.
         let mut candidates: Vec<u8> = self.separator.into_iter().collect();
         if candidates.is_empty() {
             self.lines().take(20).flat_map(separators).for_each(|one| {
@@ -201,7 +201,7 @@ fn is_json(line: &[u8]) -> bool {
     matches!(line.trim_ascii_start().first(), Some(b'{' | b'['))
 }
 
-/// The possible separators in a line outside of quotes, in order.
+/// Returns the distinct candidate separators that occur in `line` outside quotes, in order of first occurrence.
 fn separators(line: &[u8]) -> Vec<u8> {
     let mut found = Vec::new();
     let mut is_in_quotes = false;

@@ -1,14 +1,14 @@
 //! [`Lines`]: splits a stream into lines.
 //!
-//! A caller that acknowledges pairs must not wait for more input while it has complete lines. So [`Lines::next`] returns only
-//! lines that have arrived, and never blocks. Only [`Lines::fill`] blocks, and the caller can act on its lines before that. The
-//! longest accepted line limits the memory. Longer lines are skipped.
+//! A caller that acknowledges pairs must not wait for more input while it has complete lines to process. So [`Lines::next`] never
+//! blocks: it returns only lines that have already arrived. Only [`Lines::fill`] blocks, and the caller can process its lines
+//! before calling it. Memory use is bounded by the maximum line length; longer lines are skipped.
 
 use std::io::{self, Read};
 
 const CHUNK: usize = 256 << 10;
 
-/// The longest line: the largest pair, with every byte escaped in the longest way.
+/// The maximum line length. It fits the largest key and value, even if every byte needs the longest escape.
 pub(super) const MAX_LINE: usize = 6 * (esker::MAX_KEY_LEN + esker::MAX_VALUE_LEN) + 256;
 
 /// Splits a stream into lines.
@@ -17,10 +17,10 @@ pub(crate) struct Lines<R> {
     /// The byte that ends a line.
     terminator: u8,
     buffer: Vec<u8>,
-    /// The part of the buffer that was not returned yet.
+    /// `start..end` is the part of the buffer that has not been returned yet.
     start: usize,
     end: usize,
-    /// Where to continue the search for a line end. There is none between `start` and this.
+    /// Where to resume the search for a line end. `start..searched` contains none.
     searched: usize,
     max_line: usize,
     /// Whether the current line is too long, and its beginning was dropped.
@@ -32,7 +32,7 @@ pub(crate) struct Lines<R> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Consumed {
     pub(super) bytes: usize,
-    /// Whether that completes what the parser reads: a row or an object.
+    /// Whether the consumed bytes completed a row or a JSON object.
     pub(super) is_complete: bool,
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum Line<'a> {
 }
 
 impl<R: Read> Lines<R> {
-    /// Returns lines of at most `max_line` bytes, which end with `terminator`.
+    /// Creates a splitter for lines that end with `terminator` and have at most `max_line` bytes.
     pub(crate) fn new(input: R, terminator: u8, max_line: usize) -> Lines<R> {
         Lines {
             input,
@@ -112,12 +112,12 @@ impl<R: Read> Lines<R> {
         Some(Line::Whole(&self.buffer[line]))
     }
 
-    /// The input that was not returned yet, for callers that do not read lines.
+    /// Returns the buffered input that has not been consumed yet. This is for parsers that do not work line by line.
     pub(crate) fn available(&self) -> &[u8] {
         &self.buffer[self.start..self.end]
     }
 
-    /// Marks the first bytes of the available input as returned.
+    /// Consumes the first `bytes` bytes of the `available` input.
     pub(crate) fn consume(&mut self, bytes: usize) {
         self.start += bytes;
         self.searched = self.searched.max(self.start);

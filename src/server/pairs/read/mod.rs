@@ -45,11 +45,11 @@ pub(crate) enum Quoting {
     Raw,
     /// Backslashes begin escapes.
     Escaped,
-    /// Quotes are around cells.
+    /// Quotes enclose cells, as in CSV.
     Quoted,
 }
 
-/// What the user has chosen. Everything else is detected.
+/// The input options that the user has set. The reader detects the options that are `None`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Choices {
     pub(crate) form: Option<FormName>,
@@ -71,7 +71,7 @@ pub(crate) struct Reader<'a> {
     records: Records,
     /// The compression and encoding of the file, for the summary.
     wrapping: Vec<&'static str>,
-    /// Lines before the first one that is read: 1 if the file begins with a line such as `sep=;`.
+    /// The number of lines skipped before parsing starts: 1 if the file begins with a line such as `sep=;`, otherwise 0.
     lines_before: u64,
 }
 
@@ -86,7 +86,7 @@ enum Records {
 pub(crate) enum Unreadable {
     /// The system returned an error.
     Io(io::Error),
-    /// It has no pairs that can be read.
+    /// The content cannot be read as pairs.
     Content(Malformed),
 }
 
@@ -97,8 +97,8 @@ impl From<io::Error> for Unreadable {
 }
 
 impl<'a> Reader<'a> {
-    /// Detects the format of `input` from its beginning. From a file (`is_file`) it reads a large part. From a stream it does not
-    /// wait for more than it needs, because the sender may wait until the first pair is stored.
+    /// Opens `input`, and detects its format from its first bytes. If `is_file` is true, inspects a large sample. For
+    /// a stream, waits only for the first pair, because the sender may not send more until that pair is stored.
     pub(crate) fn open(
         input: impl Read + 'a,
         is_file: bool,
@@ -186,8 +186,8 @@ impl<'a> Reader<'a> {
         self.lines_before + line
     }
 
-    /// Describes how the file was read, for the summary. Empty for uncompressed tab-separated UTF-8 that could be read in only
-    /// one way.
+    /// Describes how the file was read, for the summary that `load` prints. Returns an empty string if the file was
+    /// uncompressed, tab-separated UTF-8 and nothing in it was ambiguous.
     pub(crate) fn description(&self) -> String {
         let (form, notes, nulls) = match &self.records {
             Records::Tabs(tabs) => describe_tabs(tabs),
@@ -236,8 +236,8 @@ impl Records {
                 let not_utf8 = if keep { NotUtf8::Keep } else { NotUtf8::RefuseText };
                 let is_decided = choices.marks.is_some() || sample.text.contains(&b'\\');
                 let mut tabs = Tabs::new(backslashes, is_decided, columns.transpose()?, not_utf8);
-                // The first line is taken for a pair, because the output of `scan` has no header. If it looks like a header, the
-                // summary says so.
+                // Treat the first line as data, because the output of `scan` has no header. If the line looks like a
+                // header, the summary mentions that.
                 tabs.seen.names = !is_chosen
                     && choices.header.is_none()
                     && is_header(&style.rows(sample.text, sample.is_whole)).unwrap_or(true);
@@ -247,7 +247,7 @@ impl Records {
     }
 }
 
-/// Whether a stream has sent a line that shows its format: one with a tab, or JSON.
+/// Returns whether `seen` has a complete line that reveals the format: a line with a tab, or one that starts like JSON.
 fn has_first_pair(seen: &[u8]) -> bool {
     let mut lines = seen.split_inclusive(|b| *b == b'\n').filter(|line| line.ends_with(b"\n"));
     lines.any(|line| line.contains(&b'\t') || matches!(line.trim_ascii_start().first(), Some(b'{' | b'[')))

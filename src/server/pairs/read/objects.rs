@@ -1,4 +1,4 @@
-//! Reads JSON objects with one pair each. They are one per line, one after the other, or in an array.
+//! Reads JSON objects that hold one pair each. The objects may be one per line, concatenated, or in an array.
 
 use super::super::Malformed;
 use super::super::escape::escaped;
@@ -51,7 +51,7 @@ impl Objects {
         read.map(|read| read.map(|is_null| self.nulls += u64::from(is_null)))
     }
 
-    /// The pair of the next line. Returns whether its value was null.
+    /// Reads the next line's pair into `key` and `value`. Returns whether the value was null.
     fn next_line(
         &mut self,
         input: &mut Lines<impl Read>,
@@ -70,7 +70,8 @@ impl Objects {
         }
     }
 
-    /// The pair of the next object, which may span several lines. Returns whether the value of the pair was null.
+    /// Reads the next object's pair into `key` and `value`. The object may span several lines. Returns whether the
+    /// value was null.
     fn next_value(
         &mut self,
         input: &mut Lines<impl Read>,
@@ -112,7 +113,7 @@ struct Values {
 }
 
 impl Values {
-    /// Takes input until a value is complete.
+    /// Consumes `input` until `self.text` holds a complete JSON value, or the input runs out.
     fn take(&mut self, input: &[u8]) -> Consumed {
         for (at, byte) in input.iter().enumerate() {
             self.line += u64::from(*byte == b'\n');
@@ -251,7 +252,8 @@ impl Object<'_> {
         }
     }
 
-    /// Reads `key` and `value`. Refuses other fields, so that no data is dropped unnoticed.
+    /// Reads an object in Esker's own layout, with the fields `key` and `value` or their `_b64` variants. Rejects
+    /// other fields, so that no data is dropped unnoticed.
     fn read_own(&self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<bool, Malformed> {
         const OWN: [&str; 4] = ["key", "key_b64", "value", "value_b64"];
         if let Some((other, _)) = self.0.iter().find(|(name, _)| !OWN.contains(&name.as_str())) {
@@ -286,8 +288,8 @@ impl Object<'_> {
     }
 }
 
-/// Appends a value: the content of a string, and anything else as JSON. Returns whether it was null, for which nothing is
-/// appended.
+/// Appends a JSON value to `out`: a string without its quotes and escapes, and any other value as JSON text. For
+/// null, appends nothing and returns `true`.
 fn push(value: &RawValue, out: &mut Vec<u8>) -> Result<bool, Malformed> {
     let text = value.get();
     match text.as_bytes().first() {

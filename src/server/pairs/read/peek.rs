@@ -35,7 +35,7 @@ impl<R: Read> PeekReader<R> {
         Ok(&self.seen)
     }
 
-    /// What is in the buffer and was not read.
+    /// Returns the buffered bytes that have not been read yet.
     pub(super) fn unread(&self) -> &[u8] {
         &self.seen[self.read..]
     }

@@ -1,4 +1,4 @@
-//! Reads rows with separators and quotes: CSV, and text with tabs from spreadsheets.
+//! Reads rows with separators and quotes: CSV, and tab-separated text exported by spreadsheets.
 
 use super::super::Malformed;
 use super::columns::{Columns, Row};
@@ -6,11 +6,11 @@ use super::lines::{Consumed, Lines, MAX_LINE};
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 use std::io::Read;
 
-/// How a table is written.
+/// The CSV dialect of a file: its delimiter and quoting rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Style {
     pub(super) delimiter: u8,
-    /// Whether quotes have a meaning.
+    /// Whether quotes enclose fields. If false, they are ordinary characters.
     pub(super) has_quotes: bool,
     /// Whether a quote within quotes is written `\"` instead of `""`.
     pub(super) has_backslashes: bool,
@@ -50,7 +50,7 @@ impl Style {
 struct RowReader {
     csv: Reader,
     row: Row,
-    /// How much of the row's buffers is filled, while the row is incomplete.
+    /// The filled lengths of `row.text` and `row.ends`, while the row is incomplete.
     text: usize,
     ends: usize,
 }
@@ -60,7 +60,7 @@ impl RowReader {
         RowReader { csv: style.reader(), row: Row::default(), text: 0, ends: 0 }
     }
 
-    /// Takes input until `row` is complete. An empty input means the end.
+    /// Consumes `input` until `self.row` is complete. An empty `input` signals the end of the file.
     fn read(&mut self, input: &[u8]) -> Consumed {
         if self.is_between() {
             self.row.text.resize(self.row.text.capacity().max(256), 0);
@@ -68,7 +68,7 @@ impl RowReader {
         }
         let mut taken = 0;
         loop {
-            // The parser would take an empty input for the end.
+            // All input is consumed. Return now, because the CSV parser treats an empty slice as the end of the file.
             if taken == input.len() && taken > 0 {
                 return Consumed { bytes: taken, is_complete: false };
             }
@@ -169,7 +169,7 @@ impl Table {
         self.columns.pair(&self.rows.row, key, value)
     }
 
-    /// Completes the last row, which may have no line end. If it is still incomplete, a quote is missing.
+    /// Completes the last row, which may lack a line end. If adding one does not complete the row, a closing quote is missing.
     fn finish(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Option<Result<(), Malformed>> {
         self.is_finished = true;
         if self.rows.read(b"\n").is_complete {

@@ -7,7 +7,7 @@ use super::form::Sample;
 use super::lines::{Line, Lines, MAX_LINE};
 use std::io::Read;
 
-/// What backslashes mean.
+/// Whether backslashes start escapes or are literal text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Backslashes {
     Escapes(Dialect),
@@ -19,7 +19,8 @@ pub(super) enum Backslashes {
 pub(super) enum NotUtf8 {
     /// Keeps its bytes unchanged.
     Keep,
-    /// Refuses text in another encoding. A line with control characters is not text: it is accepted, and so are all later lines.
+    /// Rejects the line as text in another encoding, unless it has control characters. Those indicate binary data, so
+    /// such a line is kept, and so are all later lines.
     RefuseText,
 }
 
@@ -31,7 +32,7 @@ pub(super) struct Tabs {
     /// The columns of the key and the value. If `None`, the key is the first column and the value is the rest of the line.
     pub(super) columns: Option<Columns>,
     not_utf8: NotUtf8,
-    /// The number of the last line, and of the line in which the last pair began.
+    /// The number of the line that was read last. `line` is the number of the line in which the last pair began.
     number: u64,
     pub(super) line: u64,
     /// The beginning of a pair that continues on the next line.
@@ -42,7 +43,7 @@ pub(super) struct Tabs {
     pub(super) seen: Seen,
 }
 
-/// What the file has that could also be read in another way.
+/// The ambiguous features found in the file, which the user might want read differently. The summary reports them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Seen {
     pub(super) backslashes: bool,
@@ -137,14 +138,14 @@ impl Tabs {
         }
     }
 
-    /// Removes the CR of a Windows line end. If lines end with only LF, a CR after binary data belongs to the data.
+    /// Strips the CR of a Windows line end. If the file's lines end with LF alone, keeps a trailing CR on a line of binary data.
     fn without_return<'a>(&mut self, line: &'a [u8]) -> &'a [u8] {
         let Some(text) = line.strip_suffix(b"\r") else { return line };
         self.has_returns |= self.number == 1;
         if self.has_returns || is_text(text) { text } else { line }
     }
 
-    /// The pair of a line. `None` for a header or an empty line.
+    /// Parses `line` into `key` and `value`. Returns `None` for a header or an empty line.
     fn pair(&mut self, line: &[u8], key: &mut Vec<u8>, value: &mut Vec<u8>) -> Option<Result<(), Malformed>> {
         if std::str::from_utf8(line).is_err() {
             if self.not_utf8 == NotUtf8::RefuseText && !has_controls(line) {
