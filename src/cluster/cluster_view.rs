@@ -9,8 +9,8 @@ use crate::store::{KeyspaceDefinition, KeyspaceId, add_leaves};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Each node sends a *clear digest* in its gossip. This bit says that the node supports `Message::Clear`, which deletes a whole
-/// keyspace. The upper bits are a digest of all such clears that the node knows.
+/// The bit of a *clear digest* that says the sender supports `Message::Clear`, which deletes a whole keyspace. Each node sends a
+/// clear digest in its gossip. The upper bits are a hash of all the clears that the node knows.
 pub(crate) const SUPPORTS_CLEAR: u64 = 1;
 
 /// The state of a member.
@@ -26,31 +26,31 @@ pub(crate) struct MemberView {
     pub(crate) ready: bool,
     /// Whether it reports that it accepts writes.
     pub(crate) writable: bool,
-    /// Whether it started with an empty directory, joined a cluster with data, and is not rebuilt yet. The cluster may then have
-    /// lost data that only this member had.
+    /// Whether the member started with an empty directory, joined a cluster with data, and is not rebuilt yet. If so, the cluster
+    /// may have lost data that only this member had.
     pub(crate) empty: bool,
-    /// Its progress towards settled periods. A period is settled when all members have all writes from before it. `None` if it
-    /// has not sent gossip to this node yet, or does not support anti-entropy: nodes of the first release do not.
+    /// The member's progress towards settled periods. A period is settled when all members have all writes from before it. `None`
+    /// if the member has not sent gossip to this node yet, or does not support anti-entropy (the first release does not).
     pub(crate) periods: Option<PeriodReport>,
 }
 
 /// The replicas of a key, in order of preference.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyReplicas {
-    /// Those of the ring.
+    /// The key's replicas in the current ring.
     pub(crate) ring: Vec<NodeId>,
-    /// Those of the previous ring, if they differ, until a majority has stored the end of the move. Reads and writes need enough
-    /// replicas of both rings.
+    /// The key's replicas in the previous ring, if they differ from `ring`. Set while keys move between nodes, until a majority
+    /// has stored the end of the move. Meanwhile reads and writes need enough replicas of both rings.
     previous: Option<Vec<NodeId>>,
 }
 
 impl KeyReplicas {
-    /// The replicas of each ring.
+    /// Returns one list of replicas for each ring in use.
     pub(crate) fn by_ring(&self) -> impl Iterator<Item = &Vec<NodeId>> {
         [&self.ring].into_iter().chain(&self.previous)
     }
 
-    /// The replicas of both rings. Those that only the previous ring has come last.
+    /// Returns the replicas of both rings in one list. Nodes that are only in the previous ring come last.
     pub(crate) fn into_all(self) -> Vec<NodeId> {
         let KeyReplicas { ring: mut all, previous } = self;
         for node in previous.into_iter().flatten() {
@@ -62,19 +62,21 @@ impl KeyReplicas {
     }
 }
 
-/// How many nodes of each row store a keyspace: the first ones. A row is the list of nodes of one partition.
+/// A keyspace's number of replicas in each ring. The ring lists the nodes of each partition in a *row*, and a keyspace with n
+/// replicas is stored on the first n nodes of each row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Copies {
-    /// In the ring.
+    /// The number of replicas in the current ring.
     ring: u8,
-    /// In the other ring. While the number of copies changes, this is the [other number](crate::Resize::other_replicas).
+    /// The number in `ClusterView::other_ring`. While the keyspace is resized, this is the [other
+    /// number](crate::Resize::other_replicas) of that change.
     other: u8,
-    /// In the former ring.
+    /// The number in `ClusterView::former_ring`.
     former: u8,
 }
 
 impl Copies {
-    /// All places of each row.
+    /// Selects every node of a row, however long the row is.
     const ALL: Copies = Copies { ring: u8::MAX, other: u8::MAX, former: u8::MAX };
 }
 
@@ -95,19 +97,20 @@ pub(crate) struct ClusterView {
     pub(crate) ring: Option<Ring>,
     /// See [`ClusterState::other_ring`](crate::ClusterState::other_ring).
     pub(crate) other_ring: Option<Ring>,
-    /// The ring that counted until the last move ended or was taken back. Kept until all members know the state after that.
+    /// The ring that went out of use when the last move of keys ended or was cancelled. Kept until all members know the resulting
+    /// cluster state.
     pub(crate) former_ring: Option<Ring>,
-    /// The keyspace that has another number of copies in the former ring, and that number.
+    /// The keyspace whose number of copies was different in `former_ring`, and that earlier number.
     pub(crate) former_replicas: Option<(KeyspaceId, u8)>,
-    /// Whether a majority has stored this epoch. Until then another member could take the lead with the state of the epoch
-    /// before, so requests need enough replicas of the former ring too.
+    /// Whether a majority has stored this epoch. Until then, another member could become leader with the state of the previous
+    /// epoch. So requests also need enough replicas of the former ring.
     pub(crate) is_decided: bool,
     /// Whether all members know this epoch.
     pub(crate) is_agreed: bool,
-    /// Whether only the replicas of the ring count, which loses writes while keys move. Set only in tests of the checkers.
+    /// Whether quorums ignore the previous ring, which loses writes while keys move. Set only to test the consistency checkers.
     pub(crate) ignores_previous: bool,
-    /// Whether this node may remove the keys that it gave up: all members know this epoch, the requests that this node
-    /// coordinated before it have ended, and no hints are left.
+    /// Whether this node may remove the keys that it no longer stores as a replica. True once all members know this epoch, the
+    /// requests that this node began in earlier epochs have ended, and no hints are left.
     pub(crate) may_remove: bool,
     /// The member that is [joining](crate::ClusterState::joining).
     pub(crate) joining: Option<NodeId>,
@@ -124,8 +127,8 @@ pub(crate) struct ClusterView {
     pub(crate) settled: Period,
     /// The highest counter of a write from before the settled period.
     pub(crate) watermark: u64,
-    /// The leaves (ranges of keys) that this node and another one both store. The map's key consists of the keyspace's numbers of
-    /// copies and the other node.
+    /// Caches the leaves (small key ranges) that this node shares with each other node. The map's key is a keyspace's numbers of
+    /// copies and the other node's id.
     pub(crate) shared_leaves: BTreeMap<(Copies, NodeId), Vec<Range<u32>>>,
 }
 
@@ -188,7 +191,7 @@ impl ClusterView {
         self.replicas_of(ring.partition_of(Token::of_key(key)), self.copies(keyspace))
     }
 
-    /// The numbers of copies of a keyspace.
+    /// Returns the number of replicas that `keyspace` has in each ring.
     fn copies(&self, keyspace: &KeyspaceDefinition) -> Copies {
         let resize = self.resize.filter(|resize| resize.keyspace == keyspace.id);
         let former = self.former_replicas.filter(|(id, _)| *id == keyspace.id);
@@ -199,7 +202,7 @@ impl ClusterView {
         }
     }
 
-    /// The replicas of a partition, in a keyspace with these numbers of copies.
+    /// Returns the replicas of `partition`. `copies` gives the keyspace's number of replicas in each ring.
     fn replicas_of(&self, partition: Partition, copies: Copies) -> KeyReplicas {
         let row = |ring: &Ring, count| row(ring, partition, count).collect();
         let ring: Vec<NodeId> = self.ring.as_ref().map(|ring| row(ring, copies.ring)).unwrap_or_default();
@@ -213,17 +216,18 @@ impl ClusterView {
         KeyReplicas { previous: previous.filter(counts), ring }
     }
 
-    /// The ring for which [`Copies::other`] counts. While a keyspace's number of copies changes, that is the ring itself.
+    /// Returns the ring that [`Copies::other`] applies to: `other_ring` if there is one. While only a keyspace's number of copies
+    /// changes, there is just one ring, and that ring is returned.
     fn changed_ring(&self) -> Option<&Ring> {
         self.other_ring.as_ref().or(self.ring.as_ref())
     }
 
-    /// Whether keys are moving, and both their previous and their next replicas count.
+    /// Whether keys are moving between nodes, so that requests need both the previous and the next replicas.
     pub(crate) fn is_moving(&self) -> bool {
         (self.other_ring.is_some() || self.resize.is_some()) && !self.is_copying
     }
 
-    /// If the state `next` ends a move or takes it back: keeps the ring that does not count any more, as the former one.
+    /// Saves the ring that goes out of use in `former_ring`, if the state `next` ends or cancels a move of keys.
     pub(crate) fn note_former(&mut self, next: &ClusterState) {
         if !self.is_moving() {
             return;
@@ -236,14 +240,14 @@ impl ClusterView {
             self.former_replicas = former.map(|replicas| (resize.keyspace, replicas));
             self.former_ring = self.ring.take();
         } else if self.other_ring.is_some() && next.other_ring.is_none() {
-            // If the move was taken back, the other ring holds again.
+            // If the move was cancelled, `other_ring` becomes the current ring again.
             let was_taken_back = next.ring == self.other_ring;
             let former = if was_taken_back { &mut self.ring } else { &mut self.other_ring };
             self.former_ring = former.take();
         }
     }
 
-    /// Forgets what held before the last move.
+    /// Drops the ring and the number of copies from before the last move of keys.
     pub(crate) fn forget_former(&mut self) {
         let had_former = self.former_ring.take().is_some();
         if self.former_replicas.take().is_some() || had_former {
@@ -252,18 +256,18 @@ impl ClusterView {
         }
     }
 
-    /// The change for which nodes that already store data are copying further keys, if there is one.
+    /// Returns the departure or resize for which existing members are now copying additional keys, if there is one.
     pub(crate) fn copied_change(&self) -> Option<Reshaping> {
         let resizes = self.resize.map(Reshaping::Resizes);
         self.leaving.map(Reshaping::Leaves).or(resizes).filter(|_| self.is_copying)
     }
 
-    /// Whether this member leaves, and the others copy its data.
+    /// Whether `node` is leaving, and the other members are copying its data.
     pub(crate) fn is_copied_from(&self, node: NodeId) -> bool {
         self.copied_change() == Some(Reshaping::Leaves(node))
     }
 
-    /// The leaves that this node and another one both store, as ranges in ascending order.
+    /// Returns the leaves (small key ranges) of `keyspace` that both this node and `other` store, in ascending order.
     pub(crate) fn shared_leaves(&self, keyspace: KeyspaceId, other: NodeId) -> &[Range<u32>] {
         let copies = self.keyspace(keyspace).map(|keyspace| self.copies(keyspace));
         copies.and_then(|copies| self.shared_leaves.get(&(copies, other))).map_or(&[], Vec::as_slice)
@@ -303,12 +307,12 @@ impl ClusterView {
         leaves
     }
 
-    /// Whether a node stores a key: it is a replica, or copies the key.
+    /// Whether `node` stores `key`: it is a replica, or is copying the key in order to become one.
     pub(crate) fn is_replica(&self, keyspace: KeyspaceId, key: &[u8], node: NodeId) -> bool {
         self.counts(keyspace, key, node) || self.next_replicas(keyspace, key).contains(&node)
     }
 
-    /// Whether a node is a replica of a key, so that its answers count.
+    /// Whether `node` is a replica of `key` whose answers count towards quorums.
     pub(crate) fn counts(&self, keyspace: KeyspaceId, key: &[u8], node: NodeId) -> bool {
         let (Some(ring), Some(keyspace)) = (&self.ring, self.keyspace(keyspace)) else { return false };
         let (partition, copies) = (ring.partition_of(Token::of_key(key)), self.copies(keyspace));
@@ -317,8 +321,8 @@ impl ClusterView {
             || self.is_moving() && self.changed_ring().is_some_and(|other| has(other, copies.other))
     }
 
-    /// Whether this node answers questions about a key. After a move it also answers nodes that do not know yet
-    /// that it gave the key up.
+    /// Whether this node serves other nodes' requests for `key`. Just after the key has moved away, this is still true, because
+    /// some nodes may not know of the move yet.
     pub(crate) fn answers_for(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
         let had = |ring: &Ring| {
             let count = self.keyspace(keyspace).map_or(0, |keyspace| self.copies(keyspace).former);
@@ -327,7 +331,8 @@ impl ClusterView {
         self.is_replica(keyspace, key, self.me) || self.former_ring.as_ref().is_some_and(had)
     }
 
-    /// The nodes that copy a partition now and will count later, in a keyspace with these numbers of copies.
+    /// Returns the nodes that are copying `partition` and will become its replicas. `copies` gives the keyspace's number of
+    /// replicas in each ring.
     fn copiers(&self, partition: Partition, copies: Copies) -> Vec<NodeId> {
         let Some(ring) = self.ring.as_ref().filter(|_| self.is_copying) else { return Vec::new() };
         if self.joins_all() {
@@ -338,7 +343,8 @@ impl ClusterView {
             .map_or(Vec::new(), |next| row(next, partition, copies.other).filter(is_new).collect())
     }
 
-    /// Whether a member joins as a replica of every partition. It then counts as soon as it has all data.
+    /// Whether a member is joining as a replica of every partition. Such a member counts towards quorums as soon as it has copied
+    /// all data.
     pub(crate) fn joins_all(&self) -> bool {
         self.joining.is_some() && self.other_ring.is_none()
     }
@@ -362,7 +368,7 @@ impl ClusterView {
         further.chain(ring.fallbacks(partition)).filter(|node| !replicas.contains(node)).collect()
     }
 
-    /// How many of these replicas a level needs.
+    /// Returns the quota for `level`: how many of `replicas` must answer. While keys move, the quota covers both rings.
     pub(crate) fn quota(&self, level: Level, replicas: &KeyReplicas) -> Result<Quota, Impossible> {
         let quota = self.quota_among(level, &replicas.ring)?;
         match &replicas.previous {
@@ -371,7 +377,8 @@ impl ClusterView {
         }
     }
 
-    /// The data centre of a replica. A replica that is gone for good is no member any more, but still in a ring.
+    /// Returns the data centre of `node`. Falls back to the rings, because a permanently lost node is no longer a member but may
+    /// still be in a ring.
     fn dc_of(&self, node: NodeId) -> &str {
         let rings = [&self.ring, &self.other_ring, &self.former_ring];
         let in_ring =
@@ -379,20 +386,21 @@ impl ClusterView {
         self.members.get(&node).map(|member| &member.dc).or_else(in_ring).map_or("", String::as_str)
     }
 
-    /// How many of these nodes a level needs.
+    /// Returns the quota for `level` if exactly `nodes` are the replicas.
     pub(crate) fn quota_among(&self, level: Level, nodes: &[NodeId]) -> Result<Quota, Impossible> {
         let with_dc: Vec<(NodeId, &str)> = nodes.iter().map(|node| (*node, self.dc_of(*node))).collect();
         Quota::new(level, &with_dc, self.my_dc())
     }
 
-    /// The distinct sets of replicas of a keyspace. Most partitions share theirs with others. Empty without a ring.
+    /// Returns the distinct replica sets among the partitions of `keyspace`. Many partitions have the same set. Empty without a
+    /// ring.
     pub(crate) fn replica_sets(&self, keyspace: &KeyspaceDefinition) -> Vec<KeyReplicas> {
         let copies = self.copies(keyspace);
         distinct(self.partitions().map(|partition| self.replicas_of(partition, copies)))
     }
 
-    /// The distinct lists of replicas of a keyspace that contain this node, for each ring in use. This node counts as the last
-    /// replica of the partitions that it copies.
+    /// Returns the distinct replica lists of `keyspace` that contain this node, for each ring in use. If this node is still
+    /// copying a partition, it is appended to that partition's lists.
     pub(crate) fn my_replica_lists(&self, keyspace: &KeyspaceDefinition) -> Vec<Vec<NodeId>> {
         let copies = self.copies(keyspace);
         let lists = |partition| {
@@ -416,12 +424,13 @@ impl ClusterView {
         (0..self.ring.as_ref().map_or(0, Ring::partitions)).map(Partition)
     }
 
-    /// Whether the complete replicas among `others`, which lack none of their data, have every write that a quorum with `node`
-    /// acknowledged. `others` are all replicas of the key except `node`.
+    /// Whether the other replicas of a key are sure to have every write that was acknowledged by a quorum that included `node`.
     ///
-    /// At least N − Q + 1 of the N replicas must be complete, where Q is a quorum. LOCAL levels count only one data
-    /// centre, so the same must hold among the replicas in the data centre of `node`, unless all others there were read.
-    /// If `node` is the only replica there, no other one acknowledged such a write with it.
+    /// `others` are all replicas of the key except `node`. `is_complete` says whether a replica has all its data, and `is_read`
+    /// whether it was read. At least N − Q + 1 of the N replicas must be complete, where Q is a quorum.
+    ///
+    /// LOCAL levels count only one data centre. So the same rule must hold within the data centre of `node`, unless all other
+    /// replicas there were read. If `node` is the only replica there, no other replica took part in such a LOCAL quorum.
     pub(crate) fn have_acknowledged_writes(
         &self,
         others: &[NodeId],
@@ -449,7 +458,7 @@ impl ClusterView {
     }
 }
 
-/// The nodes that store a partition by this ring, in a keyspace with `count` replicas.
+/// Returns the nodes that store `partition` in `ring`, for a keyspace with `count` replicas.
 fn row(ring: &Ring, partition: Partition, count: u8) -> impl Iterator<Item = NodeId> {
     ring.preference_list(partition).take(usize::from(count))
 }

@@ -17,12 +17,12 @@ pub(crate) enum Component {
 /// The number of low bits that contain the component.
 const COMPONENT_BITS: u32 = 3;
 
-/// Adds the component to a number.
+/// Returns `number` with `component` appended as its low bits.
 pub(crate) fn with_component(number: u64, component: Component) -> u64 {
     number << COMPONENT_BITS | component as u64
 }
 
-/// The component in a number.
+/// Extracts the component from the low bits of `number`.
 pub(crate) fn component_of(number: u64) -> Component {
     match number & ((1 << COMPONENT_BITS) - 1) {
         0 => Component::Replica,

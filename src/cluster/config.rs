@@ -12,8 +12,8 @@ pub struct NodeConfig {
     pub resp_address: String,
     /// The address of the HTTP server. Empty if there is none.
     pub http_address: String,
-    /// The peer addresses of a cluster to join. Empty for a node that starts a new cluster. If all nodes have the same list,
-    /// which contains them all, the one with the smallest address starts the cluster.
+    /// The peer addresses of a cluster to join. Empty for a node that starts a new cluster. You can also give every node the same
+    /// list of all nodes. Then the node with the smallest address starts the cluster.
     pub join: Vec<String>,
     /// The node's zone: machines that fail together, such as a rack.
     pub zone: String,
@@ -29,7 +29,7 @@ pub struct NodeConfig {
     pub partitions: u32,
     /// How the keyspace `default` resolves concurrent writes. Only the node that starts the cluster uses it.
     pub mode: crate::causality::ConflictMode,
-    /// The largest pair that is accepted: the length of key and value together, in bytes. Default 10 KiB.
+    /// The limit on the combined length of a key and its value, in bytes. Default 10 KiB.
     pub max_pair_bytes: usize,
     /// The largest number of client requests in progress. Further ones are rejected as overload. Default 10,000.
     pub max_requests: usize,
@@ -41,9 +41,9 @@ pub struct NodeConfig {
     /// How long a member's heartbeat may stay the same before this node suspects the member. At least 3 ×
     /// `gossip_interval`, or the node stops. Default 2 s.
     pub suspect_after: Duration,
-    /// How long at most a restarted node waits for gossip from all other members before it answers reads and creates versions as
-    /// a replica. The gossip may show that its directory is an older copy. Default 2 s. A cluster of one node, or without data,
-    /// does not wait.
+    /// The longest time that a restarted node waits for gossip from all other members. The gossip may reveal that the node's
+    /// directory is an older copy. Meanwhile the node neither answers reads nor creates versions as a replica. Default 2 s. The
+    /// node does not wait if it is the only member, or if the cluster has no data.
     pub settle_after: Duration,
     /// How long the remaining replicas may take to acknowledge a write after the client has its answer. A replica that takes
     /// longer gets a hint. Default 1 s.
@@ -66,14 +66,14 @@ pub enum Protection {
     /// A store that may have lost synced writes takes a new actor (the store's id in the ids of writes), and answers no reads
     /// until it is rebuilt.
     Incarnations,
-    /// A store is also rebuilt under a new actor if other members remember a higher mark than it had at its opening. The mark
-    /// grows with each write.
+    /// A store is also rebuilt under a new actor if other members remember a higher mark than the store had when it was opened.
+    /// The mark is a number that grows with each write.
     Marks,
     /// A write without a context replaces everything that the coordinating replica has of the key.
     LocalContext,
     /// The context that a write returns does not cover siblings that the client has not seen.
     SeenContexts,
-    /// A record that a replica cannot read is replaced by what enough other replicas have.
+    /// An unreadable record is replaced by the joined records of enough other replicas.
     Healing,
     /// Hints are delivered as sibling sets, which the target joins with its own.
     MergedHints,
@@ -85,7 +85,7 @@ pub enum Protection {
     WholeBeforeNext,
     /// Replicas compare their data, and exchange the keys that differ.
     AntiEntropy,
-    /// A member that restarts at another address is recorded there.
+    /// The cluster records the new address of a member that restarts at another address.
     Moves,
     /// Tombstones are dropped only after the replicas have compared their data.
     Verification,
@@ -93,9 +93,9 @@ pub enum Protection {
     Watermarks,
     /// When the engine merges two records of a key, the result keeps the `prev` of the older one; see `store/RECORD.md`.
     OldestPrev,
-    /// A node that joins a cluster with data counts only once it has copied the data.
+    /// A node that joins a cluster with data counts towards quorums only after it has copied the data.
     CopyBeforeJoin,
-    /// In partitions that a store has just gained, a missing write does not count as replaced.
+    /// If a store lacks a write in a partition that it has just gained, it does not assume that the write was replaced.
     GainedLeaves,
     /// A replica of a linearizable keyspace syncs a vote before it answers.
     DurableVotes,

@@ -48,23 +48,24 @@ pub enum Event {
         /// The request.
         request: Request,
     },
-    /// The driver is about to write to the store without a [`Request`](Self::Request). This needs a sealed ring, so the node has
-    /// the ring sealed.
+    /// The driver is about to write to the store directly, without a [`Request`](Self::Request). Writing needs a sealed ring
+    /// (keys assigned to nodes), so the node asks the leader to seal the ring.
     Seal,
-    /// An operator removes a member of a cluster without data, one that is still joining, or one that is down and gone for good.
-    /// A member that is leaving stays instead.
+    /// An operator removes a member. This works if the cluster has no data yet, if the member is still joining, or if it is down
+    /// for good. If the member is leaving, the event cancels the departure instead.
     Forget(crate::id::NodeId),
-    /// An operator accepts a node at another address as this member, although it runs on a copy of the member's directory.
+    /// An operator lets a node at another address take over this member's identity, even though the node runs on a copy of the
+    /// member's directory.
     AllowMove(crate::id::NodeId),
     /// An operator lets a new node replace a member that is down. The new node has an empty directory and asks to join.
     Replace {
         /// The member.
         member: crate::id::NodeId,
-        /// The peer address of the new node. If it is empty, the only node that asks to join is meant.
+        /// The peer address of the new node. May be empty if exactly one node is asking to join.
         address: String,
     },
-    /// An operator changes a keyspace. What is `None` stays as it is. Has no effect if the cluster cannot make the change now, for
-    /// example because a member is down or runs an earlier release.
+    /// An operator changes a keyspace. Fields that are `None` stay unchanged. Has no effect if the cluster cannot make the change
+    /// now, for example because a member is down or runs an earlier release.
     ChangeKeyspace {
         /// Its name.
         name: String,
@@ -73,16 +74,17 @@ pub enum Event {
         /// The number of copies of each key.
         replicas: Option<u8>,
     },
-    /// An operator requests that this node compares one keyspace, or all, with all other replicas now, and exchanges
-    /// the keys that differ.
+    /// An operator tells this node to compare its data with all other replicas now, and to exchange the keys that differ. `None`
+    /// selects all keyspaces.
     Repair(Option<KeyspaceId>),
     /// An operator asks this node to leave the cluster. It first gives its data to the others.
     Drain,
-    /// Like [`Drain`](Self::Drain), but the node stays if its departure [would cost copies](crate::ClusterState::loses_copies_with).
-    /// The node repeats this check while it waits for its turn, because other members may leave first.
+    /// Like [`Drain`](Self::Drain), but the node stays if leaving [would cost copies](crate::ClusterState::loses_copies_with).
+    /// The node repeats this check while it waits to leave, because other members may leave first.
     DrainKeepingCopies,
-    /// An operator accepts losses: data that a rebuild cannot find on other nodes, and [promises](crate::formation::Promise) of
-    /// this node that only members that are down remember.
+    /// An operator tells the node to stop waiting for what may be lost. This covers data that a rebuild cannot find on other
+    /// nodes. It also covers this node's forgotten [promises](crate::formation::Promise), if the members that remember them are
+    /// down.
     AcceptLoss,
     /// A message arrived.
     Received(Envelope),
@@ -93,7 +95,7 @@ pub enum Event {
         /// Its outcome.
         outcome: StoreOutcome,
     },
-    /// The writes of a store operation are as durable as it asked, or failed to become so. Follows the `Stored` event
+    /// The writes of a store operation have reached the requested durability, or failed to. This event follows the `Stored` event
     /// of every successful [`StoreOperation::Mint`], [`Join`](StoreOperation::Join), [`Heal`](StoreOperation::Heal),
     /// [`Clear`](StoreOperation::Clear) and [`KeepMarks`](StoreOperation::KeepMarks).
     Durable {
@@ -104,8 +106,7 @@ pub enum Event {
     },
     /// The store was read-only and accepts writes again. All visible writes are durable.
     Recovered,
-    /// The node is about to stop. It tells the other members, so that they send no new requests, and finishes those in
-    /// progress.
+    /// The node is about to stop. It tells the other members to send no new requests, and finishes the requests in progress.
     Leave,
     /// A connection to this address was lost or refused. Messages that were sent may not have arrived.
     PeerLost(Address),
@@ -147,8 +148,7 @@ pub enum Effect {
 pub enum Notice {
     /// The node cannot continue. The text says why, and what to do. The driver ends the process.
     Fatal(String),
-    /// This node and another one have different cluster states of the same epoch. If the other one leads, this
-    /// node stops.
+    /// This node and `other` have different cluster states for the same epoch. If `other` is the leader, this node stops.
     Divided {
         /// The epoch.
         epoch: u64,

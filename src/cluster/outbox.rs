@@ -1,4 +1,4 @@
-//! [`Outbox`]: collects the effects of one step, and assigns numbers to questions and store operations.
+//! [`Outbox`]: collects the effects of one step, and numbers the questions (requests to other nodes) and store operations.
 
 use crate::component::{Component, with_component};
 use crate::event::{Effect, Moment, Notice, RequestId, Ticket};
@@ -32,7 +32,7 @@ impl Outbox<'_> {
         with_component(*self.last_number, component)
     }
 
-    /// A number for a question.
+    /// Returns a new id for a request to another node. The answer will be routed to `component`.
     pub(crate) fn question(&mut self, component: Component) -> QuestionId {
         QuestionId(self.number(component))
     }
@@ -59,7 +59,7 @@ impl Outbox<'_> {
         self.effects.push(Effect::Send { to: to.clone(), envelope });
     }
 
-    /// Forwards a message of another node. The answer goes to that node.
+    /// Forwards another node's message to `to`. The answer goes to `reply_to`, the address of the original sender.
     pub(crate) fn pass_on(&mut self, to: &Address, reply_to: Address, message: Message) {
         let Sender { cluster, me, .. } = *self.sender;
         let envelope = Envelope { cluster, from: me, reply_to, message };

@@ -1,4 +1,4 @@
-//! [`Random`]: random numbers that follow from a seed, so that a run can be repeated.
+//! [`Random`]: a seeded random number generator, so that a run can be repeated.
 //!
 //! The generator is SplitMix64. It is not suitable for secrets.
 

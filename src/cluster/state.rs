@@ -26,11 +26,13 @@ pub struct MemberRecord {
 pub struct Resize {
     /// The keyspace.
     pub keyspace: KeyspaceId,
-    /// The next number of copies if [`is_copying`](Self::is_copying) is set. Otherwise the previous number.
+    /// The number of copies that is not in the keyspace's definition: the next number while [`is_copying`](Self::is_copying) is
+    /// set, and the previous number afterwards.
     pub other_replicas: u8,
-    /// Whether new replicas copy the keyspace, and do not count yet.
+    /// Whether new replicas are still copying the keyspace. Meanwhile they do not count towards quorums.
     pub is_copying: bool,
-    /// The mode that the keyspace gets at the end. If only the mode changes, both numbers of copies are equal.
+    /// The conflict mode that the keyspace will have when the change ends. If only the mode changes, `other_replicas` equals the
+    /// keyspace's current number of copies.
     pub next_mode: Option<ConflictMode>,
 }
 
@@ -41,7 +43,7 @@ impl Resize {
     }
 }
 
-/// A change for which nodes that already store data may have to copy further keys. The join of a new member is not one.
+/// A change that may make existing members copy additional keys. A join is not such a change: only the new member copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reshaping {
     /// This member leaves, and the others get its partitions.
@@ -50,8 +52,8 @@ pub enum Reshaping {
     Resizes(Resize),
 }
 
-/// The last 32 bits of the id of a cluster in which Redis commands read the newest of several siblings. Nodes of the first
-/// release chose the whole id at random, but accept any id. So they can join clusters of both kinds.
+/// A marker in the last 32 bits of a cluster id. In a marked cluster, Redis commands read the newest of several siblings. Nodes
+/// of the first release choose the whole id at random and accept any id, so they can join both marked and unmarked clusters.
 const SHOWS_NEWEST: u32 = 0x5e1f_0002;
 
 /// What all members of a cluster agree on. One member creates the next epoch, and the others adopt any newer one.
@@ -63,8 +65,8 @@ pub struct ClusterState {
     pub founder: NodeId,
     /// Grows with each change. A new cluster begins at 1.
     pub epoch: u64,
-    /// The highest replication factor N of the keyspaces. While the N of a keyspace changes, the higher of its two numbers
-    /// counts.
+    /// The highest replication factor N among the keyspaces. While a keyspace's N changes, both its old and its new N are
+    /// considered.
     pub replicas: u8,
     /// The number of partitions of the ring.
     pub partitions: u32,
@@ -74,35 +76,38 @@ pub struct ClusterState {
     pub keyspaces: Vec<KeyspaceDefinition>,
     /// Which nodes own which partitions. Set when the first write seals the ring.
     pub ring: Option<Ring>,
-    /// The other ring while partitions move to a new member, or from one that leaves: the next ring while their new replicas
-    /// [copy](Self::is_copying) them, and the previous one afterwards, until the move is complete.
+    /// The second ring while partitions move to a new member or away from a leaving one. While the new replicas
+    /// [copy](Self::is_copying) the partitions, this is the next ring. From then until the move ends, it is the previous ring.
     pub other_ring: Option<Ring>,
     /// The keyspace whose number of copies or mode changes.
     pub resize: Option<Resize>,
 }
 
 impl ClusterState {
-    /// The new member that is not in the ring yet. It copies the data that it will store, and also gets the new writes to it.
+    /// Returns the new member that is not in the ring yet. That member copies its future partitions, and also receives new writes
+    /// to them.
     pub fn joining(&self) -> Option<NodeId> {
         let ring = self.ring.as_ref()?;
         let joins = |member: &&MemberRecord| member.weight > 0 && ring.member(member.id).is_none();
         self.members.iter().find(joins).map(|member| member.id)
     }
 
-    /// The node whose partitions go to others. It remains a member meanwhile, unless it is [lost](Self::lost).
+    /// Returns the node whose partitions are moving to other nodes. It remains a member meanwhile, unless it is
+    /// [lost](Self::lost).
     pub fn leaving(&self) -> Option<NodeId> {
         let leaver = self.members.iter().find(|member| member.weight == 0);
         leaver.map(|member| member.id).or_else(|| self.lost())
     }
 
-    /// The former member whose partitions others copy from their other replicas, because it is gone for good.
+    /// Returns the former member that is permanently lost but still in a ring. Other nodes copy its partitions from the remaining
+    /// replicas.
     pub fn lost(&self) -> Option<NodeId> {
         let rings = self.ring.iter().chain(Some(self.other_ring.as_ref()?));
         let mut nodes = rings.flat_map(Ring::members).map(|member| member.id);
         nodes.find(|id| !self.is_member(*id))
     }
 
-    /// The number of copies of each key in the keyspace with the fewest.
+    /// Returns the lowest replication factor among the keyspaces.
     pub fn fewest_copies(&self) -> u8 {
         self.keyspaces.iter().map(|keyspace| keyspace.replicas).min().unwrap_or(self.replicas)
     }
@@ -112,7 +117,7 @@ impl ClusterState {
         self.members.iter().any(|member| member.id == node)
     }
 
-    /// Whether new replicas copy their partitions, and do not count yet.
+    /// Whether new replicas are still copying their partitions. Meanwhile they do not count towards quorums.
     pub fn is_copying(&self) -> bool {
         let is_in_ring = |node| self.ring.as_ref().is_some_and(|ring| ring.member(node).is_some());
         self.joining().is_some()
@@ -126,12 +131,12 @@ impl ClusterState {
         self.members.iter().map(|member| member.id).filter(move |id| joining != Some(*id))
     }
 
-    /// Whether a change of the ring, or of a keyspace's number of copies, is under way. There is one at a time.
+    /// Whether the ring or a keyspace's number of copies is changing. Only one such change runs at a time.
     pub fn is_changing(&self) -> bool {
         self.joining().is_some() || self.other_ring.is_some() || self.resize.is_some()
     }
 
-    /// Whether a node is the new member for which the ring is changing. Until the change is complete, it can be taken out again.
+    /// Whether the ring is changing in order to add `node`. Until the change is complete, the node can be removed again.
     pub fn is_new(&self, node: NodeId) -> bool {
         let is_previous = |ring: &Ring| ring.member(node).is_some();
         match self.joining() {
@@ -141,24 +146,26 @@ impl ClusterState {
         }
     }
 
-    /// Whether this member can be taken out at once: the cluster has no data yet, or has the data of this member elsewhere too.
+    /// Whether `node` can be removed at once: the cluster has no data yet, or `node` is new and its data is also on other
+    /// members.
     pub fn can_remove(&self, node: NodeId) -> bool {
         self.ring.is_none() || self.is_new(node)
     }
 
-    /// Whether keys would have fewer copies than [`replicas`](Self::replicas) without this member. A member that is leaving does
-    /// not count, and one that is joining does.
+    /// Whether keys would have fewer than [`replicas`](Self::replicas) copies if `node` left. The remaining members include a
+    /// joining member, but not a leaving one.
     pub fn loses_copies_with(&self, node: NodeId) -> bool {
         let others = self.members.iter().filter(|member| member.id != node && member.weight > 0);
         self.is_member(node) && !self.can_remove(node) && others.count() < usize::from(self.replicas)
     }
 
-    /// Whether a further member takes partitions from others, instead of becoming a replica of every one.
+    /// Whether the next member to join would take partitions from other members, instead of becoming a replica of every
+    /// partition.
     pub fn moves_partitions(&self) -> bool {
         self.ring.as_ref().is_some_and(|ring| ring.members().len() >= usize::from(self.replicas))
     }
 
-    /// The change for which nodes that already store data copy further keys, if there is one.
+    /// Returns the departure or resize in progress, if any. Such a change may make existing members copy additional keys.
     pub fn reshaping(&self) -> Option<Reshaping> {
         self.leaving().map(Reshaping::Leaves).or(self.resize.map(Reshaping::Resizes))
     }
@@ -176,38 +183,41 @@ impl ClusterState {
         resize.and_then(|resize| resize.next_mode).unwrap_or(keyspace.mode)
     }
 
-    /// Whether a keyspace has this number of copies, or is getting it.
+    /// Whether `keyspace` has `replicas` copies, or is changing to that number.
     pub fn is_resized(&self, keyspace: &KeyspaceDefinition, replicas: u8) -> bool {
         self.resizing(keyspace).map_or(keyspace.replicas, |(_, next)| next) == replicas
     }
 
-    /// Whether this number of copies undoes a change that is under way.
+    /// Whether asking for `replicas` copies would cancel the resize of `keyspace` that is in progress.
     pub fn takes_back(&self, keyspace: &KeyspaceDefinition, replicas: u8) -> bool {
         self.resizing(keyspace).is_some_and(|(previous, _)| previous == replicas)
     }
 
-    /// Whether a keyspace can get this number of copies now, or has it.
+    /// Whether `keyspace` already has `replicas` copies, or can change to that number now.
     pub fn can_resize(&self, keyspace: &KeyspaceDefinition, replicas: u8) -> bool {
         self.is_resized(keyspace, replicas) || self.takes_back(keyspace, replicas) || !self.is_changing()
     }
 
-    /// How many nodes of a row (the list of a partition's replicas) store a keyspace: in [`ring`](Self::ring), and in
-    /// [`other_ring`](Self::other_ring). While the number of copies changes, there is only one ring, and the second number is the
-    /// [other one](Resize::other_replicas).
+    /// Returns the number of replicas that `keyspace` has in [`ring`](Self::ring) and in [`other_ring`](Self::other_ring). While
+    /// the keyspace is resized there is only one ring, and the second number is the [other one](Resize::other_replicas) of that
+    /// change.
     pub fn replicas_of(&self, keyspace: &KeyspaceDefinition) -> (u8, u8) {
         let resize = self.resize.filter(|resize| resize.keyspace == keyspace.id);
         (keyspace.replicas, resize.map_or(keyspace.replicas, |resize| resize.other_replicas))
     }
 
-    /// The leaves (small ranges of keys) that a node gains in the [reshaping](Self::reshaping) that is under way. If none is
-    /// under way, the result is empty or `None`. It is empty if `before` is `None`, or if the reshaping in the state `before`
-    /// was completed. `None` means that the node may still lack writes of leaves that it gained earlier.
+    /// Returns the leaves (small key ranges) that `node` gains in the current [reshaping](Self::reshaping). `before` is the
+    /// node's previous cluster state.
+    ///
+    /// If no reshaping is under way, the result is:
+    /// - empty, if `before` is `None` or the reshaping in `before` has completed;
+    /// - `None` otherwise, because the node may still lack writes in leaves that it gained earlier.
     pub fn gained_since(&self, before: Option<&ClusterState>, node: NodeId) -> Option<KeyspaceLeaves> {
         let copies = |keyspace: &KeyspaceDefinition| (keyspace.id, keyspace.replicas);
         let has_ended = |before: &ClusterState| {
             let holds = match before.reshaping() {
                 Some(Reshaping::Leaves(_)) => before.ring == self.ring,
-                // The ring may have fewer places now, but the first ones of each row are the same.
+                // Compare the numbers of copies, not the rings: rows may be shorter now, but they begin with the same nodes.
                 Some(Reshaping::Resizes(_)) => {
                     before.keyspaces.iter().map(copies).eq(self.keyspaces.iter().map(copies))
                 }
@@ -231,7 +241,8 @@ impl ClusterState {
         gained
     }
 
-    /// The leaves that a node gains, or that it will store if it is joining, by the member that it copies them from.
+    /// Returns the leaves (small key ranges) that `node` gains, grouped by the member to copy them from. For a joining node,
+    /// these are all the leaves that it will store.
     pub(crate) fn gained_by_source(&self, node: NodeId) -> BTreeMap<NodeId, KeyspaceLeaves> {
         let mut sources: BTreeMap<NodeId, KeyspaceLeaves> = BTreeMap::new();
         self.each_gain(node, |keyspace, partition, source| {
@@ -259,7 +270,7 @@ impl ClusterState {
                 if had.contains(&node) || !will_have {
                     continue;
                 }
-                // If a replica gives its place up, it sends the keys. So each node sends as much as it gives up.
+                // Prefer a replica that gives up the partition as the source. Then each node sends as much as it gives up.
                 let there = || had.iter().filter(|had| self.is_member(**had));
                 if let Some(source) = there().find(|had| !next.contains(had)).or(there().next()) {
                     visit(keyspace.id, partition, *source);
@@ -268,7 +279,7 @@ impl ClusterState {
         }
     }
 
-    /// Whether this member can leave by giving its partitions to others.
+    /// Whether `node` can leave now by moving its partitions to other members.
     pub fn can_give_up(&self, node: NodeId) -> bool {
         let is_in_ring = self.ring.as_ref().is_some_and(|ring| ring.member(node).is_some());
         is_in_ring && self.members.len() > 1 && !self.is_changing() && !self.can_shrink()

@@ -4,17 +4,17 @@ use crate::causality::{Actor, Dot, MILLIS_SHIFT, Sibling, SiblingSet};
 use std::borrow::Cow;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The number of a proposal. It is on the scale of the counters of dots, and close to the proposer's wall clock. Correctness
-/// does not depend on that clock.
+/// The number of a Paxos proposal. Ballots use the same scale as the counters in dots (write ids), and stay close to the
+/// proposer's wall clock. Correctness does not depend on that clock.
 ///
 /// Two proposers may try the same ballot. A replica promises it only once, so only one of them can use it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ballot(pub u64);
 
-/// The distance between two ballots. The counters in between are for the writes of the lower one.
+/// The distance between successive ballots. The writes of a ballot use the counters between that ballot and the next.
 pub(super) const STEP: u64 = 1024;
 
-/// The first of the actors that the writes of ballots have, and their number.
+/// Writes made under a ballot get their actor from a reserved range: `ACTORS` ids, starting at `FIRST_ACTOR`.
 const FIRST_ACTOR: u64 = u64::MAX - 127;
 const ACTORS: u64 = 64;
 
@@ -22,7 +22,7 @@ const ACTORS: u64 = 64;
 const VOTED: Actor = Actor(u64::MAX);
 
 impl Ballot {
-    /// The ballot of a time, in milliseconds since 1970.
+    /// Returns the ballot for a wall clock time, given in milliseconds since 1970.
     pub(crate) fn at(wall_millis: u64) -> Ballot {
         Ballot(wall_millis << MILLIS_SHIFT)
     }
@@ -36,34 +36,34 @@ impl Ballot {
         Ballot::above(self.0)
     }
 
-    /// The dot of the write with this index among the writes of the ballot.
+    /// Returns the dot (write id) for this ballot's write number `index`, which writes `key`.
     ///
-    /// Digests add up dots without their keys. So the writes of a ballot have different counters, and hashes separate the dots
-    /// of groups that use the same ballot.
+    /// Anti-entropy digests sum up dots and ignore keys, so dots should be distinct. Each write of a ballot therefore gets its
+    /// own counter. The hashes of the group and the key keep the dots apart when several groups use the same ballot.
     pub(crate) fn dot(self, group_hash: u64, index: usize, key: &[u8]) -> Dot {
         let offset = group_hash.wrapping_add(index as u64) % STEP;
         Dot { actor: Actor(FIRST_ACTOR + xxh3_64(key) % ACTORS), counter: self.0 | offset }
     }
 }
 
-/// Whether a write was made by a proposal, and not by a single node or in another conflict mode.
+/// Whether the write `dot` came from a Paxos proposal, rather than from a single node or another conflict mode.
 pub(crate) fn is_of_ballot(dot: Dot) -> bool {
     dot.actor.0 >= FIRST_ACTOR
 }
 
-/// A set with this write, and the vote for it.
+/// Returns a sibling set that holds the write `sibling` and this store's vote for it.
 pub(crate) fn vote_for(sibling: Sibling) -> SiblingSet {
     let vote = Dot { actor: VOTED, counter: sibling.dot.counter };
     SiblingSet::from_parts([vote].into_iter().collect(), vec![sibling])
 }
 
-/// Whether the store of this set has voted for its newest write. A watermark counts as a vote: all replicas have compared their
-/// data since the write, so no proposal that missed it can appear any more.
+/// Whether the store that holds `set` has voted for the newest write in `set`. A write that the clock's watermark covers counts
+/// as voted for. All replicas have compared their data since such a write, so no proposal that missed it can still appear.
 pub(crate) fn has_voted(set: &SiblingSet) -> bool {
     set.newest().is_none_or(|newest| set.clock().counter(VOTED) >= newest.dot.counter)
 }
 
-/// The set of another store without that store's vote.
+/// Returns `set`, which came from another store, with that store's vote removed.
 pub(crate) fn without_vote(set: &SiblingSet) -> Cow<'_, SiblingSet> {
     match set.clock().entries().split_last() {
         Some((last, others)) if last.actor == VOTED => {

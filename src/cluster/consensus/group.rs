@@ -10,7 +10,7 @@ pub const MAX_KEYS: usize = 1000;
 // Each key and the journal need a counter.
 const _: () = assert!((MAX_KEYS as u64) < super::ballot::STEP);
 
-/// The end of a journal's key. The key begins with `{` and the hash tag.
+/// The suffix of a journal's key. The whole key is `{`, the hash tag, and this suffix.
 const JOURNAL: &[u8] = b"}\0esker.journal";
 
 /// The keys with one hash tag, or one key without a tag.
@@ -33,18 +33,19 @@ impl Group {
         })
     }
 
-    /// The group of all these keys. `None` if they are of several groups, or if there are none.
+    /// Returns the group that all `keys` belong to. `None` if they span several groups, or if there are no keys.
     pub fn of_all<'k>(keys: impl IntoIterator<Item = &'k [u8]>) -> Option<Group> {
         let mut groups = keys.into_iter().map(Group::of);
         groups.next().filter(|first| groups.all(|other| other == *first))
     }
 
-    /// A key that stands for the group: the journal's, or the only key.
+    /// Returns the key that represents the group: the journal's key, or the group's only key if it has no hash tag.
     pub(crate) fn key(&self) -> &Slice {
         &self.0
     }
 
-    /// The key of the journal. A key without a hash tag needs none.
+    /// Returns the key of the journal, the hidden record that makes a change of several keys atomic. `None` for a key without a
+    /// hash tag, which needs no journal.
     pub(crate) fn journal(&self) -> Option<&Slice> {
         is_journal(&self.0).then_some(&self.0)
     }
@@ -54,7 +55,8 @@ impl Group {
     }
 }
 
-/// Whether this is the key of a journal. Clients cannot use such keys in linearizable keyspaces, and scans leave them out.
+/// Whether `key` names a journal, a group's hidden record of an atomic change. Clients cannot use such keys in linearizable
+/// keyspaces, and scans skip them.
 pub fn is_journal(key: &[u8]) -> bool {
     key.ends_with(JOURNAL) && hash_tag(key).is_some_and(|tag| 1 + tag.len() + JOURNAL.len() == key.len())
 }

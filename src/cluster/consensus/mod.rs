@@ -10,21 +10,24 @@
 //! ```
 //! A value is *chosen* once a majority has voted for it. Clients see only chosen values.
 //!
-//! **Accepted values are ordinary records**, with the ballot as the counter of their dot. The highest one wins a join. So
-//! scans, expiry, anti-entropy, rebuilds and moves of partitions need no rules of their own. A replica may get a value from
-//! anti-entropy although it has promised a higher ballot. This is safe, because a vote is never copied.
+//! **Accepted values are ordinary records**, with the ballot as the counter of their dot. When two records are joined, the
+//! highest ballot wins. So scans, expiry, anti-entropy, rebuilds and moves of partitions need no special rules. Anti-entropy may
+//! give a replica a value although the replica has promised a higher ballot. This is safe, because votes are never copied.
 //!
 //! **A read takes one round trip** if a majority has voted for the newest value. Otherwise the proposer writes that value again.
 //! An expired value is deleted before a client sees that it is gone, because the clocks of the nodes differ.
 //!
-//! **Promises need no sync**; see `promises.rs`. A store that lost its data asks the other replicas for theirs while it is rebuilt.
+//! **Promises need no sync**; see `promises.rs`. A store that lost its data fetches the other replicas' promises during its
+//! rebuild.
 //!
-//! **The proposer is a replica, and stores each write first.** So the comparisons that end a change of the ring, or settle a
-//! period, find every value that was proposed. Replicas vote only for proposers that have the same epoch.
+//! **The proposer is a replica, and stores each write before it sends it.** So comparing the replicas finds every value that was
+//! proposed. Such comparisons run before a change of the ring ends, and before a period is settled. Replicas vote only for
+//! proposers that have the same epoch.
 //!
 //! **Several keys change together through a journal**, a hidden key of their group. The proposer writes all changes into the
-//! journal, then into the keys, and then deletes the journal. The first step decides. Every request reads the journal, and completes
-//! what it finds there. A write of one key deletes the journal too, so that an earlier one that was not chosen cannot return.
+//! journal, then into the keys, and then deletes the journal. The first step is the commit point. Every request reads the
+//! journal, and completes any changes that it finds there. A write of a single key also deletes the journal, so that an earlier
+//! journal that was never chosen cannot reappear.
 
 mod ballot;
 mod group;

@@ -3,14 +3,14 @@
 use super::Ballot;
 use std::collections::BTreeMap;
 
-/// The number of groups in a generation of promises.
+/// The number of groups in `recent` at which that map replaces `older`.
 const GENERATION: usize = 1 << 15;
 
 /// The ballots that a replica has promised, by a hash of the group.
 ///
-/// A replica may always refuse more than it has promised to. So it need not remember each promise, only a bound. Old promises
-/// are replaced by the highest of them, the *floor*. Only a *ceiling* above all promises is durable. It is the floor after a
-/// restart.
+/// It is always safe for a replica to refuse more ballots than it has promised to refuse. So the replica needs only an upper
+/// bound on each promise. Old promises are replaced by their maximum, the *floor*. Only a *ceiling* above all promises is stored
+/// durably. After a restart, the ceiling becomes the floor.
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
     recent: BTreeMap<u64, Ballot>,
@@ -22,7 +22,7 @@ pub(crate) struct Promises {
 }
 
 impl Promises {
-    /// The promises after a restart.
+    /// Creates the state after a restart, in which every group is treated as having promised `ceiling`.
     pub(crate) fn below(ceiling: Ballot) -> Promises {
         Promises { floor: ceiling, highest: ceiling, ceiling, ..Promises::default() }
     }
@@ -48,7 +48,7 @@ impl Promises {
         self.highest = self.highest.max(ballot);
     }
 
-    /// Promises at least this ballot for all groups.
+    /// Raises the promise of every group to at least `ballot`.
     pub(crate) fn promise_all(&mut self, ballot: Ballot) {
         let bounds = [&mut self.floor, &mut self.highest];
         for promised in self.recent.values_mut().chain(self.older.values_mut()).chain(bounds) {

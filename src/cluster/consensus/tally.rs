@@ -38,7 +38,7 @@ impl Tally {
         self.joined[key].newest()
     }
 
-    /// The newest write of a key at one replica.
+    /// Returns the dot of the newest write that `node` reported for the key at index `key`.
     pub(crate) fn newest_at(&self, node: NodeId, key: usize) -> Option<Dot> {
         self.answers.iter().find(|(other, _)| *other == node).and_then(|(_, sets)| newest_dot(&sets[key]))
     }

@@ -1,9 +1,11 @@
 //! [`CatchUp`]: fetches the exceptions of a context that this node's store does not know.
 //!
 //! An *exception* is a write that the context's clock covers, although the client has not seen it. This store may never have
-//! received that write. If the store accepted a new write with that context, the key's clock would cover the missing write, and
-//! every replica would drop the missing write's value as replaced. So before the new version is created, the coordinator reads
-//! the key from the other replicas until their answers cover all exceptions, and joins the result into this node's store.
+//! received that write. Suppose the store accepted a new write with that context. The key's clock would then cover the missing
+//! write, and every replica would drop the missing write's value as replaced.
+//!
+//! So the coordinator first reads the key from the other replicas, until their answers cover all exceptions. It joins the result
+//! into this node's store, and only then creates the new version.
 
 use super::Reply;
 use super::task::TaskEnv;
@@ -13,7 +15,7 @@ use crate::message::Message;
 use crate::store::KeyspaceId;
 use esker::{Durability, Slice};
 
-/// The fetch that precedes one write.
+/// Fetches, before a write, the siblings that the client's context lists and this node's store lacks.
 #[derive(Debug)]
 pub(super) struct CatchUp {
     keyspace: KeyspaceId,
@@ -28,11 +30,11 @@ pub(super) struct CatchUp {
     sent: bool,
     /// The durability of the write. The joined answers need it too, because they become part of the same record.
     durability: Durability,
-    /// The absent replica whose copy gets the write, if this node acts as a fallback.
+    /// If this node acts as a fallback: the absent replica for which it stores the write.
     stands_in_for: Option<NodeId>,
 }
 
-/// How far the fetch has come.
+/// The progress of a `CatchUp`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CatchUpState {
     /// Answers are outstanding.

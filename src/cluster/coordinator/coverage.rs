@@ -1,4 +1,4 @@
-//! [`Coverage`]: whether a set of nodes covers a whole keyspace.
+//! [`Coverage`]: checks whether a set of nodes includes enough replicas of every partition of a keyspace.
 
 use crate::cluster_view::{ClusterView, KeyReplicas};
 use crate::id::NodeId;

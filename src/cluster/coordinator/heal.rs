@@ -1,9 +1,9 @@
 //! [`HealTask`]: replaces a record that a replica cannot read.
 //!
-//! A quorum that acknowledged a write may include the damaged replica. So the task reads enough other replicas to find every
-//! acknowledged write: N − Q + 1 of the N replicas, where Q is a quorum. Because LOCAL levels count only one data centre, the
-//! same rule must hold among the replicas in the damaged replica's data centre, if that data centre has other replicas. Other
-//! reachable replicas are read too. The joined result replaces the record.
+//! The damaged replica may have been part of the quorum that acknowledged a write. To find every acknowledged write, the task
+//! must read N − Q + 1 of the N replicas, where Q is a quorum. LOCAL levels count only one data centre. So the same rule applies
+//! within the damaged replica's data centre, if that has other replicas. The task also reads all other reachable replicas. The
+//! joined result replaces the record.
 
 use super::Reply;
 use super::task::{Progress, TaskEnv};
@@ -14,7 +14,7 @@ use crate::store::KeyspaceId;
 use esker::Slice;
 use std::time::Duration;
 
-/// The time for the reads, and then for the write.
+/// The timeout for the reads, and separately for the write that follows them.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A record that cannot be read.
@@ -31,7 +31,7 @@ pub(crate) struct DamagedRecord {
 pub(super) struct HealTask {
     damaged: DamagedRecord,
     mode: ConflictMode,
-    /// The other replicas of the key, for each ring in use in which the damaged replica has the key.
+    /// The other replicas of the key. There is one list for each current ring that assigns the key to the damaged replica.
     others: Vec<Vec<NodeId>>,
     /// Replicas whose answer is outstanding.
     waiting: Vec<NodeId>,

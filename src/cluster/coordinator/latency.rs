@@ -24,7 +24,7 @@ const MIN_HEDGE_MICROS: u64 = 2_000;
 const MAX_HEDGE_MICROS: u64 = 100_000;
 /// The estimate for a node that has not answered yet.
 const DEFAULT_MICROS: u64 = 1_000;
-/// The largest estimate. It is bounded so that a slow node is tried again.
+/// The cap on an estimate. Without a cap, a slow node might never be tried again.
 const MAX_MICROS: u64 = 2_000_000;
 
 impl Latencies {
@@ -37,19 +37,20 @@ impl Latencies {
         estimate.deviation = (estimate.deviation * 3 + difference) / 4;
     }
 
-    /// Records that an answer is overdue. This raises the node's estimate, so that equally near nodes are asked first.
+    /// Records that `node` is late with an answer. This raises its estimate, so that other nodes at the same distance are asked
+    /// first.
     pub(crate) fn record_overdue(&mut self, node: NodeId) {
         let estimate =
             self.by_node.entry(node).or_insert(Estimate { mean: DEFAULT_MICROS, deviation: DEFAULT_MICROS });
         estimate.mean = (estimate.mean * 2 + DEFAULT_MICROS).min(MAX_MICROS);
     }
 
-    /// The smoothed response time in microseconds. It orders replicas that are equally near.
+    /// Returns the smoothed response time of `node`, in microseconds. It breaks ties between replicas at the same distance.
     pub(crate) fn response_time(&self, node: NodeId) -> u64 {
         self.by_node.get(&node).map_or(DEFAULT_MICROS, |estimate| estimate.mean)
     }
 
-    /// How long to wait for this node before another one is asked too. About 95 of 100 answers take less.
+    /// Returns how long to wait for `node` before also asking another replica. About 95 % of answers arrive sooner.
     pub(crate) fn hedge_delay(&self, node: NodeId) -> Duration {
         let micros = self.by_node.get(&node).map_or(MIN_HEDGE_MICROS * 5, |e| e.mean + 3 * e.deviation);
         Duration::from_micros(micros.clamp(MIN_HEDGE_MICROS, MAX_HEDGE_MICROS))

@@ -1,11 +1,11 @@
 //! The coordinator: runs client requests. Any node can coordinate any request.
 //!
-//! Each request is a task, which is a small state machine. A task sends questions to replicas, including this node's
-//! own replica, and handles their answers, refusals, lost connections and its timer.
+//! Each request is a task, which is a small state machine. A task sends *questions* (requests with an id that the answer repeats)
+//! to replicas, including this node's own replica. It reacts to answers, refusals, lost connections and its timer.
 //!
-//! - A read asks as many replicas as its level needs. One of them sends all values, the others only the short ones that
-//!   are part of their records. The answers are joined, and stale replicas are repaired. The client is answered once enough
-//!   replicas are current (`read`).
+//! - A read asks as many replicas as its level needs. One replica sends all values. The others send only the short values that
+//!   are stored inside their records. The task joins the answers and repairs stale replicas. It answers the client once enough
+//!   replicas are up to date (`read`).
 //! - A write is coordinated by a replica of the key: this node, or one that the request is forwarded to (`forward`).
 //!   That replica creates the new version and sends it to all others. Replicas that do not acknowledge it get a hint
 //!   (`write`). If no replica accepts writes, a fallback (a node that is no replica of the key) may coordinate the write
@@ -66,7 +66,7 @@ pub struct Counters {
     pub forwarded: u64,
     /// Replicas repaired by reads.
     pub read_repairs: u64,
-    /// Unreadable records that were replaced by what the other replicas have.
+    /// Unreadable records that were restored from other replicas.
     pub healed: u64,
     /// Additional replicas asked because others were slow.
     pub hedges: u64,
@@ -106,7 +106,7 @@ impl Task {
     }
 }
 
-/// What a task receives from a replica or a node.
+/// An input of a task: an answer from a node or from the local store, or a lost connection.
 #[derive(Debug)]
 enum Reply {
     /// What a replica knows of a key, or which writes it has in a keyspace that is being cleared.
@@ -150,7 +150,7 @@ pub(crate) struct Coordinator {
     shared: Shared,
 }
 
-/// A task and the time of its timer.
+/// A task, and the time at which its timer is due.
 #[derive(Debug)]
 struct ScheduledTask {
     /// Boxed because a task is large and the map moves its entries.
@@ -170,7 +170,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// Everything that the task `id` can use while it runs.
+    /// Builds the environment in which the task `id` runs.
     fn task_env<'a, 'b>(
         &'a mut self,
         id: TaskId,
@@ -215,7 +215,7 @@ impl Coordinator {
         self.last_task
     }
 
-    /// Whether all tasks up to this number have ended.
+    /// Whether all tasks with ids up to and including `task` have ended.
     pub(crate) fn has_ended(&self, task: u64) -> bool {
         self.tasks.first_key_value().is_none_or(|(first, _)| first.0 > task)
     }
@@ -276,8 +276,8 @@ impl Coordinator {
         self.begin_healing(node_env, out);
     }
 
-    /// Begins to heal the records that were found damaged. Records beyond the limit are dropped: the next read finds
-    /// them again.
+    /// Starts healing the records that were reported as damaged. Skips records beyond `MAX_HEALING`: the next read reports them
+    /// again.
     fn begin_healing(&mut self, node_env: &mut NodeEnv<'_>, out: &mut Outbox<'_>) {
         for damaged in std::mem::take(&mut self.shared.damaged) {
             if !protected!(node_env.config, Healing)
@@ -325,7 +325,7 @@ impl Coordinator {
         });
     }
 
-    /// Runs a step of a task, and then the proposals whose turn has come.
+    /// Runs one step of a task, and then the proposals that have reached the front of their queue.
     fn run_task(
         &mut self,
         id: TaskId,
@@ -396,8 +396,8 @@ impl Coordinator {
         out: &mut Outbox<'_>,
     ) {
         let Some(asked) = self.shared.questions.remove(&question) else { return };
-        // Only reads of a key measure a replica's response time. Writes wait for its disk, forwarded requests for other nodes,
-        // and clearing a keyspace reads all records.
+        // Only key reads measure a replica's response time. A write also waits for the disk, a forwarded request waits for other
+        // nodes, and clearing a keyspace reads all records.
         let is_clear = |scheduled: &ScheduledTask| matches!(*scheduled.task, Task::Clear(_));
         if matches!(reply, Reply::Read(Ok(_))) && !self.tasks.get(&asked.task).is_some_and(is_clear) {
             self.shared.latencies.record_answer(asked.node, out.now.monotonic.saturating_sub(asked.at));
@@ -445,7 +445,7 @@ impl Coordinator {
         self.answer(question, Reply::Page(result), node_env, out);
     }
 
-    /// Handles what this node's own store reports of a new version, before it is durable.
+    /// Handles the local store's result of creating a version. The result arrives before the version is durable.
     pub(crate) fn on_version_result(
         &mut self,
         result: VersionResult,
@@ -469,7 +469,7 @@ impl Coordinator {
         self.deliver(task, node, reply, node_env, out);
     }
 
-    /// Handles a lost connection: the node at this address will not answer what it was asked.
+    /// Handles a lost connection. Fails the open questions to the node at `address`, because their answers will not arrive.
     pub(crate) fn on_connection_lost(
         &mut self,
         address: &Address,

@@ -5,8 +5,8 @@
 //!       ▲                                          ├─ a replica is stale ──────────► repair it, wait
 //!       └── a replica is slow or refuses           └─ enough replicas are current ─► answer the client
 //! ```
-//! The answer is sent when as many replicas as the level needs are known to have everything that it shows. With QUORUM,
-//! a later read therefore never returns less (Attiya, Bar-Noy and Dolev, 1995).
+//! The task answers once enough replicas for the level are known to have every write in the answer. So with QUORUM, a later read
+//! never returns older data (Attiya, Bar-Noy and Dolev, 1995).
 
 use super::Reply;
 use super::task::{Progress, ReplicaSet, Requester, TaskEnv};
@@ -38,7 +38,7 @@ pub(super) struct ReadTask {
     /// Replicas that can be asked, the best first.
     candidates: Vec<NodeId>,
     asked: Vec<NodeId>,
-    /// What each replica that answered has. Repairs that it acknowledged are included.
+    /// The sibling set of each replica that answered, including the repairs that the replica has acknowledged.
     answers: Vec<(NodeId, SiblingSet)>,
     /// Replicas that refused, or that were lost. They take no further part in this read.
     refused: Vec<NodeId>,
@@ -185,7 +185,7 @@ impl ReadTask {
         self.advance(env)
     }
 
-    /// Whether the replicas that were asked can meet the quota.
+    /// Whether the replicas that were asked, and have not refused, are enough for the consistency level.
     fn may_suffice(&self) -> bool {
         let asked = self.asked.iter().copied().filter(|node| !self.refused.contains(node));
         self.quota.is_met(&asked.collect::<Vec<NodeId>>())
@@ -197,7 +197,7 @@ impl ReadTask {
         env.respond(&self.requester, Response::Rejected(rejection));
     }
 
-    /// Takes the next step that the answers allow.
+    /// Advances the read as far as the answers allow: asks more replicas, fetches values, repairs, or answers the client.
     fn advance(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let answered: Vec<NodeId> = self.answers.iter().map(|(id, _)| *id).collect();
         if !self.quota.is_met(&answered) {
@@ -206,8 +206,8 @@ impl ReadTask {
         let is_stale =
             self.min_clock.as_ref().is_some_and(|min_clock| !self.merged.clock().covers_all(min_clock));
         if is_stale && answered.len() < self.replicas {
-            // Another replica may have what is missing, so all are asked in turn. If the answers of all do not cover the
-            // clock, the replicas have truncated their clocks, and the read continues without it.
+            // The answers lack a write from the client's context. Another replica may have it, so ask them one by one. If even
+            // all answers together do not cover `min_clock`, the replicas have truncated their clocks, and the read ignores it.
             self.ask_another(env);
             return Progress::Waiting;
         }
@@ -231,12 +231,13 @@ impl ReadTask {
         Progress::Waiting
     }
 
-    /// Whether a replica with this set has everything that the answers show.
+    /// Whether `set`, the answer of one replica, contains everything in the joined answers.
     fn has_all(&self, set: &SiblingSet) -> bool {
         set.same_dots(&self.merged) && set.clock().covers_all(self.merged.clock())
     }
 
-    /// Whether the needed values are loaded: the visible ones, or all of them for a repair.
+    /// Whether the bytes of all needed values have arrived. A repair needs every value (`all`), and the client only the visible
+    /// ones.
     fn has_values(&self, all: bool, env: &TaskEnv<'_, '_>) -> bool {
         let wall = env.out.now.wall_millis;
         let mut needed = self.merged.siblings().iter().filter(|sibling| all || sibling.is_visible(wall));
@@ -263,14 +264,14 @@ impl ReadTask {
             }
         }
         if self.fetching.is_empty() {
-            // The replica that had the value has left this read, and no other one has it.
+            // The only replica that had the value has dropped out of this read.
             self.reject_unavailable(self.answers.len(), env);
             return Progress::Done;
         }
         Progress::Waiting
     }
 
-    /// Sends a stale replica everything that the answers show.
+    /// Sends the joined answers to the stale replica `node`.
     fn repair(&mut self, node: NodeId, env: &mut TaskEnv<'_, '_>) {
         self.repairing.push((node, self.merged.clone()));
         env.counters.read_repairs += 1;
@@ -323,7 +324,7 @@ pub(super) fn versions(set: &SiblingSet, wall_millis: u64) -> Vec<Version> {
         .collect()
 }
 
-/// Why a replica refused, for the message to the client.
+/// Describes a replica's refusal, for the error message to the client.
 pub(super) fn refusal_text(refusal: &Refusal) -> String {
     match refusal {
         Refusal::NotReady => "a replica is being rebuilt".to_owned(),

@@ -111,8 +111,7 @@ impl ScanTask {
                     env.heal(self.keyspace, key, node);
                 }
                 let Page { records, next, .. } = page;
-                // A node may still have records of keys that it gave to others. Such records do not count: they lack later
-                // changes.
+                // Skip leftover records of keys that have moved from this node to others. Such records lack later changes.
                 let is_its = |record: &Record| env.view.counts(self.keyspace, &record.key, node);
                 for Record { key, set } in records.into_iter().filter(is_its) {
                     match self.joined.get_mut(storage_key(&key).as_slice()) {

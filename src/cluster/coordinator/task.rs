@@ -24,7 +24,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TaskId(pub(super) u64);
 
-/// Who sent a request, and so where its answer goes.
+/// The sender of a request, to which the answer goes.
 #[derive(Clone, Debug)]
 pub(crate) enum Requester {
     /// A client of this node.
@@ -61,7 +61,7 @@ pub(super) struct ReplicaSet {
     pub(super) quota: Quota,
 }
 
-/// An unanswered question to a node.
+/// A request to a node that has not been answered yet.
 #[derive(Debug)]
 pub(super) struct OpenQuestion {
     pub(super) task: TaskId,
@@ -129,14 +129,14 @@ impl TaskEnv<'_, '_> {
         }
     }
 
-    /// Opens a question to `node`. The task receives its answer.
+    /// Allocates the id for a request to `node`, and registers it so that the answer reaches this task.
     pub(super) fn question(&mut self, node: NodeId) -> QuestionId {
         let question = self.out.question(Component::Coordinator);
         self.questions.insert(question, OpenQuestion { task: self.id, node, at: self.out.now.monotonic });
         question
     }
 
-    /// Sends a question to a node. Returns whether the node has an address.
+    /// Sends `node` the request that `message` builds from a new id. Returns false if the node's address is unknown.
     pub(super) fn ask(&mut self, node: NodeId, message: impl FnOnce(QuestionId) -> Message) -> bool {
         let view = self.view;
         let Some(address) = view.address(node) else { return false };
@@ -145,7 +145,8 @@ impl TaskEnv<'_, '_> {
         true
     }
 
-    /// Sends a node what is known of a key: for its own copy, or for the copy of an absent replica.
+    /// Sends `node` a key's sibling set to store. With `stands_in_for`, the node stores the set as a fallback for that absent
+    /// replica.
     pub(super) fn send_siblings(
         &mut self,
         node: NodeId,
@@ -171,7 +172,7 @@ impl TaskEnv<'_, '_> {
         self.damaged.push(DamagedRecord { keyspace, key: key.clone(), node });
     }
 
-    /// Answers the request. A task does so once.
+    /// Answers the request. A task must call this only once.
     pub(super) fn respond(&mut self, requester: &Requester, response: Response) {
         debug_assert!(!self.answered, "a request is answered once");
         self.answered = true;

@@ -30,7 +30,7 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    /// Node 1 of this many nodes, with three replicas of each key.
+    /// Creates node 1 of a cluster of `nodes` nodes, with three replicas of each key.
     pub(super) fn new(nodes: u64) -> Bench {
         let address = |node: u64| Address::from(format!("host-{node}:7000").as_str());
         let entry = |node: u64| MemberView {
@@ -79,7 +79,7 @@ impl Bench {
         }
     }
 
-    /// A key of which this node is a replica if `is_here` is set, and is none otherwise.
+    /// Returns a key that this node stores if `is_here` is true, or a key that it does not store otherwise.
     fn key(&self, is_here: bool) -> Slice {
         let mut keys = (0..).map(|n| Slice::from(format!("key {n}").into_bytes()));
         keys.find(|key| self.view.replicas(KEYSPACE, key).into_all().contains(&ME) == is_here).unwrap()
@@ -286,7 +286,7 @@ fn a_fallback_that_coordinates_waits_for_all_its_copies() {
     assert!(bench.coordinator.tasks.is_empty());
 }
 
-/// Writes that a context excepts and that this store does not know are fetched before the new version is created.
+/// A context may list exceptions (unseen writes) that this store lacks. They are fetched before the new version is created.
 #[test]
 fn unknown_exceptions_are_fetched_before_the_version_is_created() {
     let mut bench = Bench::new(3);

@@ -36,7 +36,8 @@ pub(super) struct WriteTask {
     quota: Quota,
     /// All replicas of the key.
     replicas: Vec<NodeId>,
-    /// Nodes that copy the key, and get the write too. One that joins to store every key counts for ALL and EACH_QUORUM.
+    /// Nodes that are still copying the key, and receive the write too. A node that is joining as a replica of every key counts
+    /// towards ALL and EACH_QUORUM.
     copiers: Vec<NodeId>,
     /// The epoch that the quota belongs to.
     epoch: u64,
@@ -60,9 +61,9 @@ pub(super) struct WriteTask {
     deadline: Duration,
 }
 
-/// Begins a write. This node coordinates it if it is a replica and its store can create the new version. Otherwise it forwards
-/// the request to another replica. If none takes writes, this node may coordinate the write as a fallback. Returns `None` if the
-/// request was answered.
+/// Starts a write. This node coordinates the write if it is a replica and its store can create the new version. Otherwise it
+/// forwards the request to another replica. If no replica accepts writes, this node may coordinate the write as a fallback.
+/// Returns `None` if the request was answered at once.
 pub(super) fn begin(requester: Requester, request: Request, env: &mut TaskEnv<'_, '_>) -> Option<Task> {
     let Operation::Write { key, .. } = &request.operation else { return None };
     let mut replica_set = env.replica_set(&requester, request.keyspace, key, request.level)?;
@@ -113,7 +114,8 @@ fn quota(request: &Request, key: &[u8], env: &TaskEnv<'_, '_>) -> Option<Quota> 
     let counts_joining = matches!(request.level, Level::All | Level::EachQuorum) && env.view.joins_all();
     let joining = if counts_joining { env.view.next_replicas(request.keyspace, key) } else { Vec::new() };
     if !joining.is_empty() {
-        // Once the member has joined, a read of it alone, or of its data centre, must see this write.
+        // The joining member must acknowledge too. Once it has joined, a read that asks only that member, or only its data
+        // centre, must see this write.
         let all: Vec<NodeId> = replicas.ring.iter().copied().chain(joining).collect();
         return env.view.quota_among(request.level, &all).ok();
     }
@@ -178,7 +180,7 @@ impl WriteTask {
         env.replica.create_version(version, env.out);
     }
 
-    /// If this node is a fallback, the replica whose copy receives the new version.
+    /// Returns the absent replica for which the new version is stored, if this node acts as a fallback.
     fn stands_in_for(&self) -> Option<NodeId> {
         self.replicas.first().copied().filter(|_| self.as_fallback)
     }
@@ -236,8 +238,8 @@ impl WriteTask {
         }
     }
 
-    /// Sends the new version to all other replicas. For a replica that cannot be reached, a fallback keeps it, or this node
-    /// stores a hint. If this node is a fallback itself, it keeps a copy for each replica instead.
+    /// Sends the new version to all other replicas. If a replica is unreachable, sends the version to a fallback or stores a
+    /// hint. If this node is itself a fallback, it stores one copy for each replica instead.
     fn replicate(&mut self, set: SiblingSet, env: &mut TaskEnv<'_, '_>) {
         let me = env.me();
         self.set = Some(set);
@@ -279,7 +281,7 @@ impl WriteTask {
     }
 
     fn hint(&mut self, target: NodeId, env: &mut TaskEnv<'_, '_>) {
-        // A replica that is gone for good is no member any more, and needs no hint.
+        // A permanently lost replica is no longer a member, and needs no hint.
         if let Some(set) = self.set.as_ref().filter(|_| env.view.members.contains_key(&target)) {
             env.handoff.store_hint(target, self.keyspace, &self.key, set, env.config, env.out);
         }
@@ -304,7 +306,7 @@ impl WriteTask {
         self.advance(env)
     }
 
-    /// Handles a new version that was not created. Nothing was written.
+    /// Handles the local store's failure to create the new version. Nothing was written.
     fn on_version_failed(&mut self, failure: StoreFailure, env: &mut TaskEnv<'_, '_>) -> Progress {
         let rejection = match failure {
             StoreFailure::TooManySiblings { siblings } => {
@@ -347,15 +349,16 @@ impl WriteTask {
         Progress::Done
     }
 
-    /// The context excepts a write that this store does not know. Fetches it before the next attempt.
+    /// Fetches the write `missing` from other replicas, so that the new version can be created afterwards. The client's context
+    /// lists that write as an exception (a sibling that the client has not seen), and this store lacks it.
     fn catch_up(&mut self, missing: Dot, env: &mut TaskEnv<'_, '_>) -> Progress {
         let stands_in_for = self.stands_in_for();
         let Operation::Write { context: Some(seen), .. } = &mut self.request.operation else {
             return self.reject_unknown_writes(env);
         };
         if self.replicas == [env.me()] {
-            // This store is the only replica, and it removed the write together with everything that it knew of the
-            // key. So that write cannot be a sibling of the new version, and the exception is dropped.
+            // This store is the only replica, so it must have removed the missing write together with the key's whole record.
+            // That write cannot be a sibling of the new version, so drop the exception.
             let others = seen.exceptions().iter().copied().filter(|dot| *dot != missing);
             *seen = Context::new(seen.clock().clone(), others.collect());
             self.create_version(env);
@@ -367,7 +370,7 @@ impl WriteTask {
         if self.catch_up.is_some() { Progress::Waiting } else { self.reject_unknown_writes(env) }
     }
 
-    /// Rejects the write: its context excepts writes that the reachable replicas do not know. Nothing was written.
+    /// Rejects the write, because its context lists unseen siblings that no reachable replica has. Nothing was written.
     fn reject_unknown_writes(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let why = "the context stands beside a write that no replica which can be reached knows of: read the key, and write with \
                    the context of that read";
@@ -399,8 +402,8 @@ impl WriteTask {
         Progress::Done
     }
 
-    /// After a change of the ring, a write that is not answered yet needs enough of the replicas that count now. Otherwise reads
-    /// of the new ring could miss it.
+    /// Recomputes the quota after the ring has changed. A write that is not answered yet needs enough of the current replicas.
+    /// Otherwise reads that use the new ring could miss the write.
     fn change_quota(&mut self, env: &TaskEnv<'_, '_>) {
         self.epoch = env.view.epoch;
         if let Some(quota) = quota(&self.request, &self.key, env) {
@@ -413,7 +416,8 @@ impl WriteTask {
         env.respond(&self.requester, response);
     }
 
-    /// Handles the client's deadline, and later the end of the extra time after which hints are stored.
+    /// Handles the timer. It is due at the client's deadline or, if the client has its answer, `hint_after` after that answer.
+    /// Replicas that have not acknowledged by then get a hint.
     pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if env.now() < self.deadline {
             return Progress::Waiting;

@@ -1,12 +1,12 @@
 //! [`AddressChanges`]: members that returned at another address and ask the cluster to record it.
 //!
 //! A node that uses a member's id at another address is either that member, or runs on a copy of its data directory. The cluster
-//! accepts the node as the member if the node has all its data, keeps asking to join, and no message arrives from the old address
-//! meanwhile. The nodes that it asks probe the old address, so a node that still runs there would answer.
+//! accepts the node as the member if the node has all its data, keeps asking to join, and the old address stays silent meanwhile.
+//! The nodes that receive the request probe the old address, so a node that still runs there would answer.
 //!
-//! A copied directory lacks recent writes, so its node must rebuild first and reports that it is not ready. Such a node
-//! replaces the member only if an operator [allows](AddressChanges::allow) it, or if most members ask at the same time.
-//! In that case the whole cluster was probably started again from copies on other machines.
+//! A copied directory lacks recent writes, so its node must rebuild first and reports that it is not ready. Such a node replaces
+//! the member only if an operator [allows](AddressChanges::allow) it, or if most members ask at the same time. In the second
+//! case, the whole cluster was probably restarted from copies on other machines.
 
 use super::state_change::StateChange;
 use super::{Formation, RETRY_INTERVAL};
@@ -20,13 +20,13 @@ use crate::state::{ClusterState, MemberRecord};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A node that has not asked for this long has given up.
+/// A request expires if the node has not repeated it for this long.
 const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 struct AddressChange {
     address: String,
-    /// Since when the member has been asking, without a message from its old address.
+    /// The start of the period in which the member has kept asking and its old address has been silent.
     since: Duration,
     asked: Duration,
     /// Whether it has all its data.
@@ -39,8 +39,8 @@ struct AddressChange {
 #[derive(Debug, Default)]
 pub(super) struct AddressChanges {
     changes: BTreeMap<NodeId, AddressChange>,
-    /// Whether most members asked at the same time since this node started. If so, a member that asks later is accepted even if
-    /// its directory is a copy.
+    /// Whether, since this node started, most members have asked for a new address at the same time. If so, a member that asks
+    /// later is accepted even if its directory is a copy.
     all_moved: bool,
 }
 
@@ -56,7 +56,7 @@ impl AddressChanges {
         (change.asked, change.ready) = (now, ready);
     }
 
-    /// Records that an operator accepts the node that asks as this member, although its directory is a copy.
+    /// Records that an operator accepts the node at the new address as the member `node`, even though its directory is a copy.
     pub(super) fn allow(&mut self, node: NodeId) {
         if let Some(change) = self.changes.get_mut(&node) {
             change.allowed = true;
@@ -73,14 +73,14 @@ impl AddressChanges {
         }
     }
 
-    /// The recorded addresses of the members that ask for another one.
+    /// Returns the recorded addresses of the members that ask for a new address.
     pub(super) fn old_addresses<'a>(&'a self, state: &'a ClusterState) -> impl Iterator<Item = &'a str> {
         let changes = state.members.iter().filter(|member| self.changes.contains_key(&member.id));
         changes.map(|member| member.peer_address.as_str())
     }
 
-    /// The members whose new address can be recorded. They still ask, their old address has been silent for `silence`, and
-    /// they have all their data, or may replace the member without all data.
+    /// Returns the members whose new address can be recorded now. Such a member still asks, and its old address has been silent
+    /// for `silence`. It must also have all its data, unless an operator allowed the move or most members have moved.
     pub(super) fn due(&mut self, members: usize, now: Duration, silence: Duration) -> Vec<(NodeId, String)> {
         let is_due = |change: &&AddressChange| {
             now.saturating_sub(change.asked) <= REQUEST_EXPIRY && now.saturating_sub(change.since) >= silence
@@ -91,8 +91,8 @@ impl AddressChanges {
         due.map(|(node, change)| (*node, change.address.clone())).collect()
     }
 
-    /// Whether copies of most directories were started on other machines, and not all of their addresses are recorded yet. Each copy may
-    /// have forgotten promises, so no other member can take the lead.
+    /// Whether most members were restarted from copied directories on other machines, and some new addresses are not recorded
+    /// yet. Each copy may have forgotten its promises, so no other member can become leader.
     pub(super) fn all_move(&self) -> bool {
         self.all_moved && !self.changes.is_empty()
     }
@@ -107,13 +107,13 @@ impl AddressChanges {
 }
 
 impl Formation {
-    /// Handles a member's request to be recorded at another address. The member asks all nodes: the leader records the address,
-    /// and the others may then accept the member's claim to lead.
+    /// Handles a member's request to record its new address. The member sends the request to all nodes. The leader records the
+    /// address. The other nodes need the request in order to accept a leadership claim from the new address.
     pub(crate) fn request_address_change(&mut self, info: &MemberInfo, now: Duration) {
         self.address_changes.ask(info.id, &info.peer, info.status.ready, now);
     }
 
-    /// Records that an operator accepts the node that asks as this member.
+    /// Records that an operator accepts the node at the new address as the member `node`.
     pub(crate) fn allow_address_change(&mut self, node: NodeId) {
         self.address_changes.allow(node);
     }
@@ -125,7 +125,8 @@ impl Formation {
         }
     }
 
-    /// Finds the members whose old address is silent. Records their new addresses if this node leads, and sends messages to the old ones.
+    /// Probes the old addresses of members that ask to move. If this node leads, it also records the new address of each member
+    /// whose old address stays silent.
     pub(super) fn tick_address_changes(&mut self, me: NodeId, config: &NodeConfig, out: &mut Outbox<'_>) {
         let now = out.now.monotonic;
         let Some(state) = &self.state else { return };
@@ -143,14 +144,14 @@ impl Formation {
         }
     }
 
-    /// Whether the new address of this node can be recorded. Only then may it lead while the cluster has another address for it.
+    /// Whether this node's new address is ready to be recorded. A node that is not at its recorded address may lead only then.
     pub(crate) fn is_moving(&self, me: NodeId) -> bool {
         self.moved.iter().any(|(node, _)| *node == me)
     }
 }
 
-/// The members with their new addresses. `None` if two members would have the same address: then the other one must
-/// move first, or at the same time.
+/// Returns `members` with `address_changes` applied. Returns `None` if two members would share an address. In that case, the
+/// member that has the address now must move first, or at the same time.
 pub(super) fn moved(
     members: &[MemberRecord],
     address_changes: &[(NodeId, String)],

@@ -1,18 +1,18 @@
 //! [`Bootstrap`]: starts a cluster from nodes that all have the same `join` list.
 //!
-//! If every node has the same list and is in it itself, no node is the obvious founder. Then the node with the smallest
-//! address starts the cluster, once all others have asked it to join. Only a node without a cluster asks to join. So no
-//! node of the list already belongs to a cluster.
+//! If every node has the same list and is in it itself, no node is the obvious founder. The node with the smallest address then
+//! starts the cluster, once all the others have asked it to let them join. Only a node without a cluster sends such a request. So
+//! the requests prove that no node in the list already belongs to a cluster.
 
 use crate::config::NodeConfig;
 use crate::id::Address;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node that has not asked for this long may have found a cluster.
+/// A request to join expires after this time, because its sender may have found a cluster since.
 const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
-/// How long a node waits for a cluster before it logs what is missing, and how long until it does so again.
+/// How long a node waits for a cluster before it first logs the missing nodes, and the interval between later log messages.
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 

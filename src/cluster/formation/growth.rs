@@ -1,6 +1,6 @@
-//! How members join and leave a cluster with data. One change of the ring runs at a time, and the leader performs each step of the
-//! change. Before each step, all members of the ring must be up and know the current state, except one that is removed because it
-//! is gone for good. So at most two successive states are in use at a time.
+//! How members join and leave a cluster with data. Only one change of the ring runs at a time, and the leader performs each step.
+//! Before each step, all members of the ring must be up and know the current state. So at most two successive states are in use
+//! at a time. The only exception to the rule is a permanently lost member that is being removed.
 //!
 //! ```text
 //!   asks to join ──► member, not in the ring ──► in the ring ──► drained ─────────────► no member
@@ -13,9 +13,9 @@
 //! then differ by one replica. So every quorum of the old ring shares a replica with every quorum of the new one, and quorum
 //! reads miss nothing.
 //!
-//! **Each member beyond that number** takes partitions from others. In each of these partitions it replaces one replica, so an old
-//! and a new quorum may have no replica in common. For example, if the row `a b c` becomes `a b d`, the quorums `a c` and `b d` do
-//! not overlap. So there is an intermediate state:
+//! **Once there are as many members as replicas**, each new member takes partitions from the others. It replaces one replica in
+//! each of these partitions, so an old and a new quorum may have no replica in common. For example, if the replicas `a b c`
+//! become `a b d`, the quorums `a c` and `b d` do not overlap. So there is an intermediate state:
 //!
 //! ```text
 //!   state               reads and writes need quorums of    the next step waits until
@@ -25,8 +25,8 @@
 //! ```
 //! After that, a replica that gave a partition up removes the keys of that partition.
 //!
-//! "Quorum" stands here for the replicas that any level needs. For example, reads at ONE see all writes at ALL, because these
-//! writes also wait for the node that is joining.
+//! The same reasoning holds for other consistency levels. For example, reads at ONE see all writes at ALL, because these writes
+//! also wait for the node that is joining.
 //!
 //! A member leaves by draining, as in the first diagram, only if every member stores every key. Otherwise it gives its partitions
 //! to others; see [`shrinking`](super::shrinking).
@@ -40,13 +40,13 @@ use crate::state::ClusterState;
 use crate::store::KeyspaceDefinition;
 
 impl Formation {
-    /// Queues the change of the ring that is possible now. Drops queued changes whose conditions may not hold any more.
-    /// A node that asks to join asks again.
+    /// Queues the next possible change of the ring. Drops queued changes whose preconditions may no longer hold. A dropped join
+    /// is not lost, because the joining node repeats its request.
     pub(super) fn queue_ring_change(&mut self, known: &OtherStates) {
         let Some(state) = &self.state else { return };
         let is_current = |change: &StateChange| match change {
             StateChange::Join { .. } => known.may_grow,
-            // The node that the operator asked repeats the request.
+            // Dropping this change is safe: the node that the operator contacted repeats the request.
             StateChange::ChangeKeyspace { name, mode, replicas } => {
                 let takes_back = |keyspace: &KeyspaceDefinition| {
                     mode.is_none_or(|mode| mode == keyspace.mode)
@@ -81,9 +81,9 @@ fn changes_ring(change: &StateChange) -> bool {
     matches!(change, Admit | EndMove | Release(_) | Shrink(_) | Resize(_))
 }
 
-/// The state without a member whose data all others have.
+/// Returns `state` without the member `node`. `None` unless all other members already have its data.
 pub(super) fn without(mut state: ClusterState, node: NodeId) -> Option<ClusterState> {
-    // A leader that leaves is replaced first.
+    // The leader must hand over to another member before it leaves.
     if !state.can_shrink() || node == state.founder {
         return None;
     }
@@ -94,11 +94,11 @@ pub(super) fn without(mut state: ClusterState, node: NodeId) -> Option<ClusterSt
     Some(state)
 }
 
-/// The ring after this member of the state was added to it.
+/// Returns the ring of `state` with the member `node` added.
 pub(super) fn ring_with(state: &ClusterState, node: NodeId) -> Option<Ring> {
     let (ring, members) = (state.ring.as_ref()?, state.members.len());
     if state.keyspaces.iter().any(|keyspace| usize::from(keyspace.replicas) < members) {
-        // The replicas of such a keyspace are the first ones of each row, so these must stay.
+        // Such a keyspace is stored on the first nodes of each row. They must not change, so append the new member.
         let member = state.members.iter().find(|member| member.id == node)?;
         return ring.with_last(ring_member(member)).ok();
     }
@@ -113,7 +113,8 @@ mod tests {
     use crate::store::{KeyspaceId, LEAVES};
     use std::collections::BTreeMap;
 
-    /// How many leaves a new member copies from each of this many members.
+    /// Adds a member to a cluster of `members` nodes. Returns the new state, and how many leaves the new member copies from each
+    /// node.
     fn copied(members: u64) -> (ClusterState, BTreeMap<NodeId, u32>) {
         let new = state(members + 1).members.pop().unwrap();
         let (mut state, id) = (state(members), new.id);

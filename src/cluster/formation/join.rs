@@ -9,7 +9,7 @@ use crate::outbox::Outbox;
 use crate::state::{ClusterState, MemberRecord};
 use std::time::Duration;
 
-/// A node that has not asked for this long has given up, or is a member now.
+/// A request to join expires after this time: its sender has given up, or has become a member.
 const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
 impl Formation {
@@ -32,10 +32,12 @@ impl Formation {
         let at_address = state.members.iter().find(|member| member.peer_address == info.peer);
         let is_new = state.joining() == Some(info.id) && generation_of(info.id) == 0;
         if is_new && !self.is_state_decided() {
-            // Until a majority has stored the new member, another leader may not know it. The node asks again.
+            // Do not answer until a majority has stored the new member, because a new leader might not know it. The node will ask
+            // again.
             return;
         }
-        // Before the ring is sealed only the founder gets its identity back, since nobody else can seal the ring.
+        // A node that lost its directory gets its old identity back. Before the ring is sealed, this applies only to the founder,
+        // because no other node can seal the ring.
         let returning = at_address.filter(|member| {
             (state.ring.is_some() || member.id == state.founder) && member.id != me && !is_new
         });
@@ -44,7 +46,7 @@ impl Formation {
         } else if let Some(why) = reason_to_refuse(state, &info) {
             Some(Err(why))
         } else if at_address == Some(&record_of(&info)) {
-            // The node is a member already, and has no answer yet.
+            // The node is already a member, but has not received the answer yet.
             Some(Ok(JoinAnswer { you: info.id, generation: info.generation, state: state.clone() }))
         } else {
             None
@@ -70,7 +72,7 @@ impl Formation {
             self.asking.retain(|_, asked| now.saturating_sub(*asked) <= REQUEST_EXPIRY);
             self.asking.insert(info.peer.clone(), now);
             if self.state.as_ref().is_some_and(ClusterState::is_changing) {
-                // One node joins at a time. This one asks again, or replaces a member.
+                // Only one node joins at a time. This requester will ask again, or an operator lets it replace a member.
                 return;
             }
             let asked_before =
@@ -84,7 +86,7 @@ impl Formation {
         }
     }
 
-    /// The peer address of the node that asks to join. `None` if there is no such node, or several.
+    /// Returns the peer address of the only node that is asking to join. `None` if no node or several nodes are asking.
     pub(super) fn only_asking(&mut self, now: Duration) -> Option<String> {
         self.asking.retain(|_, asked| now.saturating_sub(*asked) <= REQUEST_EXPIRY);
         let mut asking = self.asking.keys();
@@ -112,7 +114,7 @@ fn restore_identity(
     Ok(JoinAnswer { you: member.id, generation, state: state.clone() })
 }
 
-/// Why a new node cannot join, if it cannot.
+/// Returns the reason to refuse a new node, or `None` if it may join.
 fn reason_to_refuse(state: &ClusterState, info: &MemberInfo) -> Option<String> {
     let same_id = state.members.iter().find(|m| m.id == info.id && m.peer_address != info.peer)?;
     Some(format!(

@@ -1,5 +1,5 @@
-//! The encoding of the cluster state in the store, together with the node's promises (see `leadership`) and which parts of
-//! the state a majority has stored.
+//! The on-disk encoding of the cluster state. The record also holds the node's promise (see `leadership`), and says which parts
+//! of the state a majority has stored.
 //!
 //! ```text
 //!   ┌───────┬──────────────────┬──────────────────┬─────────────────────────────────┐
@@ -22,21 +22,21 @@ const UNDECIDED: u8 = 8;
 /// A cluster state that the store has kept, and whether a majority is known to have the sealed ring.
 pub(crate) type StoredState = (ClusterState, bool);
 
-/// What a node remembers about decisions on the cluster state.
+/// What a node stores beside the cluster state about the members' agreement on that state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decisions {
     /// What the node has promised.
     pub promise: Promise,
-    /// How many of the newest keyspaces a majority may not have stored yet. Nobody uses them until then.
+    /// How many of the newest keyspaces a majority may not have stored yet. These keyspaces cannot be used until a majority has.
     pub undecided: u8,
 }
 
-/// Encodes a cluster state for the store, and whether a majority is known to have the sealed ring.
+/// Encodes a cluster state for the store. `confirmed` says whether a majority is known to have the sealed ring.
 pub fn keep(state: &ClusterState, confirmed: bool) -> Vec<u8> {
     keep_with(state, confirmed, Decisions::default())
 }
 
-/// Encodes a cluster state for the store, with what the node knows about decisions.
+/// Like `keep`, but also encodes `decisions`.
 pub(super) fn keep_with(state: &ClusterState, confirmed: bool, decisions: Decisions) -> Vec<u8> {
     let Decisions { promise, undecided } = decisions;
     let flags = [

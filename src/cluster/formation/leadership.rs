@@ -1,4 +1,4 @@
-//! Which member creates the cluster states.
+//! Leader election: decides which member creates the cluster states.
 //!
 //! One member *leads*: it creates one state after the other. At first this is the founder. The leader may be unable to make a
 //! requested change, for example because it is down or has lost its directory. Then another member, the *candidate*, claims the
@@ -9,22 +9,23 @@
 //!   candidate ◄── promises, with their states ──┘
 //!        └── a majority has promised: the newest of these states, with the candidate as leader, becomes epoch E
 //! ```
-//! This is Paxos for a single value, with the epoch as ballot number. The state is small, changes rarely and is always sent whole.
-//! So a log of changes, as in Raft, would only add snapshots and a second way to catch up. Keys do not need such a log either:
-//! each one is a value of its own. With Raft, each partition would need a log beside that of the engine, and every write would go
-//! to both.
+//! This is Paxos for a single value, with the epoch as ballot number. The state is small, changes rarely and is always sent
+//! whole. So a Raft-style log of changes would only add snapshots and a second way to catch up. User data needs no such log
+//! either, because each key is an independent value. With Raft, each partition would need a log in addition to the engine's, and
+//! every write would go to both logs.
 //!
-//! **No committed state is lost.** A state is committed once a majority has stored it, and the leader creates the next one only
-//! then. This majority shares a member with the majority that promises a later claim. That member stored the state before it
-//! promised: after the promise, it would have rejected the state. So the candidate has learned the state. Voters change by one
-//! member at a time, so the majorities of successive states overlap too.
+//! **No committed state is lost.** A state is committed once a majority has stored it, and only then does the leader create the
+//! next state. That majority shares a member with any majority that promises a later claim. The shared member stored the state
+//! before it promised, because afterwards it would have rejected the state. So its promise carries the state to the candidate.
+//! The set of voters changes by one member at a time, so the majorities of successive states overlap too.
 //!
-//! **No epoch has two states.** A *term* is a range of epochs, and E is the first epoch of one. A member promises E to one
-//! candidate only. So one member creates all epochs of a term. A member that may have lost its last epochs needs a new term.
+//! **No epoch has two states.** A *term* is a range of epochs, and a claim is always for the first epoch E of a term. A member
+//! promises E to only one candidate, so a single member creates all epochs of a term. A leader that may have lost its last epochs
+//! needs a new term.
 //!
 //! **A member with a lost or restored directory** may have forgotten promises. It makes no new ones until all other members have
-//! sent it their promises and states, or an operator accepts the loss. The promises of all others include every claim, because
-//! each candidate promises its own claim to itself.
+//! sent it their promises and states, or an operator accepts the loss. The answers reveal every claim, because each candidate
+//! first promises its own claim.
 //!
 //! Before the ring is sealed there is no data yet, and only the founder leads. Members that run earlier releases do not understand
 //! claims and make no promises. So a claim needs a majority without them.
@@ -46,16 +47,16 @@ use std::time::Duration;
 /// The number of epochs of a term.
 const TERM: u64 = 1024;
 
-/// A claim that has not succeeded after this time is given up. The next one begins after a random
-/// pause of up to the same time.
+/// A claim is abandoned if it has not succeeded after this time. The next claim begins after a random pause of up to the same
+/// length.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
 
-/// What a node has promised about cluster states. It is durable before anybody is told.
+/// A node's promise to reject older cluster states. The node makes the promise durable before it tells other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Promise {
     /// The node accepts no state from before this epoch.
     pub epoch: u64,
-    /// Whether it may have forgotten later promises, because its directory was lost or is an older copy.
+    /// Whether the node may have forgotten later promises, because its directory was lost or is an older copy.
     pub is_forgetful: bool,
 }
 
@@ -63,28 +64,31 @@ pub struct Promise {
 #[derive(Debug, Default)]
 pub(super) struct Leadership {
     pub(super) promise: Promise,
-    /// The promise as the store has it.
+    /// The durable copy of `promise`.
     stored: Promise,
     /// How often this node has found out that its store may have forgotten promises.
     pub(super) losses: u32,
-    /// The node that has the last promise, if it was made since this node started.
+    /// The candidate that received this node's last promise, if the promise was made since this node started.
     promised_to: Option<NodeId>,
-    /// The member that handles changes of the cluster: the leader, or the one that should replace it. `None` before the first tick.
+    /// The member that handles changes of the cluster: the leader, or the member that should replace it. `None` before the first
+    /// tick.
     acting: Option<NodeId>,
     /// Whether the release of the `acting` member supports the message `Wanted`.
     knows_wanted: bool,
     claim: Option<Claim>,
     /// The highest epoch that another member is known to have promised or stored.
     highest: u64,
-    /// When the next claim may begin, or the current one is repeated.
+    /// When the next claim may begin, or when to resend the current claim.
     try_at: Duration,
-    /// Since when this node, or another member that is up, rejects the leader's states: it promised to follow another one.
+    /// Since when a live member, possibly this node, has been rejecting the leader's states because of a promise to another
+    /// candidate.
     rejected_since: Option<Duration>,
-    /// The newest epoch in which this node is no member, and the voters that have sent its state.
+    /// Evidence that this node was removed: the newest epoch that does not list it as a member, and the voters that sent that
+    /// state.
     removal: (u64, BTreeSet<NodeId>),
-    /// Whether an operator accepts losses: a forgetful node then does not wait for members that are down.
+    /// Whether an operator has accepted the loss of promises. If so, this node does not wait to hear from members that are down.
     pub(super) accepts_loss: bool,
-    /// If this node may have forgotten promises, the members that have told it theirs.
+    /// The members that have reported their promises to this node, after it may have forgotten its own.
     pub(super) recalled: BTreeSet<NodeId>,
 }
 
@@ -99,14 +103,14 @@ struct Claim {
     newest: ClusterState,
 }
 
-/// The first epoch of the next term. It is never `epoch + 1`: a leader of an earlier release knows no terms, and may create that
-/// epoch without a claim.
+/// Returns the first epoch of the next term (range of epochs with one leader). The result is never `epoch + 1`, because a leader
+/// of an earlier release knows no terms and may create that epoch without a claim.
 fn next_term(epoch: u64) -> u64 {
     (epoch.saturating_add(1) / TERM + 1).saturating_mul(TERM)
 }
 
-/// Whether a member that has stored the state `later` has stored everything up to `epoch`. A state of a later term
-/// may lack changes of this one.
+/// Whether the state of epoch `later` includes all changes up to `epoch`. This holds only within one term (range of epochs with
+/// one leader): a state from a later term may lack changes of the earlier term.
 pub(crate) fn is_successor(epoch: u64, later: u64) -> bool {
     later >= epoch && later / TERM == epoch / TERM
 }
@@ -128,7 +132,7 @@ impl Leadership {
 }
 
 impl Formation {
-    /// Takes the decisions that are stored with the cluster state.
+    /// Restores the promise and the undecided keyspaces that were stored with the cluster state.
     pub(crate) fn set_decisions(&mut self, Decisions { promise, undecided }: Decisions) {
         let keyspaces = self.state.iter().flat_map(|state| state.keyspaces.iter().rev());
         self.undecided = keyspaces.take(usize::from(undecided)).map(|keyspace| keyspace.id).collect();
@@ -143,7 +147,8 @@ impl Formation {
         self.leadership.accepts_loss = true;
     }
 
-    /// If this node may have forgotten promises, the members that have not told it theirs.
+    /// Returns the members whose promises this node still waits to hear. Empty unless this node may have forgotten its own
+    /// promises.
     pub(crate) fn forgotten(&self) -> impl Iterator<Item = NodeId> + '_ {
         let Leadership { promise, recalled, accepts_loss, .. } = &self.leadership;
         let waits = promise.is_forgetful && !accepts_loss && self.is_sealed();
@@ -151,7 +156,7 @@ impl Formation {
         members.map(|member| member.id).filter(|node| !recalled.contains(node))
     }
 
-    /// How far this node takes part in decisions about the cluster state.
+    /// Returns this node's status as a voter on cluster states.
     pub(crate) fn vote(&self) -> Vote {
         let epoch = self.state.as_ref().map_or(0, |state| state.epoch);
         match self.leadership.promise {
@@ -168,7 +173,7 @@ impl Formation {
         self.leadership.acting.or(founder) == Some(me)
     }
 
-    /// The address of the member that handles changes of the cluster, if that is another one.
+    /// Returns the address of the member that handles changes of the cluster. `None` if that member is this node.
     pub(super) fn acting_address(&self, me: NodeId) -> Option<Address> {
         let state = self.state.as_ref()?;
         let acting = self.leadership.acting.unwrap_or(state.founder);
@@ -176,23 +181,25 @@ impl Formation {
         Some(Address::from(member.peer_address.as_str()))
     }
 
-    /// Whether this node leads and may create the next epoch without a new claim. `vote` is its own.
+    /// Whether this node leads and may create the next epoch without a new claim. `vote` is this node's status as a voter.
     pub(super) fn leads(&self, me: NodeId, vote: Vote) -> bool {
         let Some(state) = self.state.as_ref().filter(|state| state.founder == me) else { return false };
         let begins_term = (state.epoch + 1).is_multiple_of(TERM);
         state.ring.is_none() || self.address_changes.all_move() || (vote == Vote::Follows && !begins_term)
     }
 
-    /// Whether a loss of promises is not stored yet. Until then the node must not count as rebuilt, or it would forget the loss.
+    /// Whether this node may have forgotten promises, and has not stored that fact yet. Until the fact is stored, the node must
+    /// not count as rebuilt. Otherwise it would no longer know of the loss after a restart.
     pub(crate) fn has_unstored_loss(&self) -> bool {
         self.leadership.promise.is_forgetful && !self.leadership.stored.is_forgetful
     }
 
-    /// Handles a request to change the cluster. A node that does not lead sends its own requests to the leader. It drops those of others:
-    /// two nodes that take each other for the leader would exchange a request forever.
+    /// Handles a request to change the cluster. A node that does not lead sends its own requests to the leader, and drops
+    /// requests from other nodes. Otherwise two nodes that each consider the other the leader would pass a request back and forth
+    /// forever.
     pub(crate) fn on_wanted(&mut self, change: WantedChange, from: NodeId, me: NodeId, out: &mut Outbox<'_>) {
         if !self.acts(me) {
-            // This node itself may run at the leader's recorded address. Then the request would return to it.
+            // Skip the leader's recorded address if this node itself runs there, because the request would come straight back.
             let knows_wanted = self.leadership.knows_wanted;
             let is_other = |leader: &Address| knows_wanted && *leader != out.sender.reply_to;
             if let Some(leader) = self.acting_address(me).filter(|leader| from == me && is_other(leader)) {
@@ -225,7 +232,7 @@ impl Formation {
         self.queue.push_back(change);
     }
 
-    /// Handles another member's claim, or its question what this node has promised.
+    /// Handles another member's claim to lead from `epoch` on. With epoch 0, the member only asks what this node has promised.
     pub(crate) fn on_claim(
         &mut self,
         from: NodeId,
@@ -260,7 +267,7 @@ impl Formation {
         out.send(to, Message::ClaimAnswer { epoch, granted, promised, state });
     }
 
-    /// Records that a member has stored this state, if this node is no member in it.
+    /// Records that `node` has stored `state`, if that state does not list this node as a member.
     pub(crate) fn on_state_of(&mut self, node: NodeId, state: &ClusterState, me: NodeId) {
         let (epoch, holders) = &mut self.leadership.removal;
         if state.is_member(me) || state.epoch < *epoch || state.voters().all(|voter| voter != node) {
@@ -272,15 +279,15 @@ impl Formation {
         holders.insert(node);
     }
 
-    /// Whether this node's promise lets it accept a state. No member follows the claim of a node that was removed. So such a node
-    /// also accepts a state without itself, once it knows that the state is committed.
+    /// Whether this node's promise allows it to accept `state`. There is one exception for a removed node, whose claims no member
+    /// follows: it accepts the state that removed it, once it knows that a majority has stored that state.
     pub(super) fn may_accept(&self, state: &ClusterState) -> bool {
         let (epoch, holders) = &self.leadership.removal;
         self.leadership.promise.epoch <= state.epoch
             || *epoch == state.epoch && holders.len() >= majority(state.voters().count())
     }
 
-    /// Handles the answer to a claim, or to a question what a member has promised.
+    /// Handles a member's answer to a claim. With epoch 0, the answer only reports what the member has promised.
     pub(crate) fn on_claim_answer(
         &mut self,
         from: NodeId,
@@ -291,7 +298,8 @@ impl Formation {
         let leadership = &mut self.leadership;
         leadership.highest = leadership.highest.max(promised).max(state.epoch);
         if epoch == 0 {
-            // An answer counts only for the same state. Another state may have other members, which must be asked too.
+            // The answer counts only if the sender has the same epoch. Another epoch may have other members, which must be asked
+            // too.
             if leadership.promise.is_forgetful && state.epoch == mine.epoch {
                 leadership.recalled.insert(from);
             }
@@ -309,12 +317,12 @@ impl Formation {
         }
     }
 
-    /// Begins or continues what this node needs to lead, or to make promises again.
+    /// Drives leader election: recovers forgotten promises, or claims the lead if this node should have it.
     pub(super) fn tick_leadership(&mut self, me: NodeId, known: &OtherStates, out: &mut Outbox<'_>) {
         self.leadership.acting = known.acting;
         self.leadership.knows_wanted = known.acting.is_some_and(|node| known.knows_claims.contains(&node));
         if !self.acts(me) {
-            // Whoever wants these changes asks again, or asks the new leader.
+            // Drop the changes that only a leader can make. Their requesters will ask again, or ask the new leader.
             self.queue.retain(|change| !change.creates_epoch());
             self.leadership.claim = None;
         }
@@ -344,7 +352,8 @@ impl Formation {
         if missing.is_empty() {
             if !is_storing {
                 let promised = self.leadership.promise.epoch.max(self.leadership.highest);
-                // A leader may have created epochs that nobody has any more, and must not create them again.
+                // A leader may have created epochs that no node has any more. It must not reuse their numbers, so it moves to a
+                // new term.
                 let epoch = if state.founder == me { next_term(promised.max(state.epoch)) } else { promised };
                 let promise = Promise { epoch, is_forgetful: false };
                 self.queue.push_back(StateChange::Promise { promise, to: None });
@@ -361,8 +370,8 @@ impl Formation {
             {
                 out.send(&Address::from(address.as_str()), Message::Claim { epoch: 0, state: None });
             }
-            // This node may have promised to follow a claim that failed, and then accepts no state of the current leader. If the others
-            // promise the same, the leader begins a later term.
+            // This node may have promised a claim that failed, and then rejects the current leader's states. To resolve this, ask
+            // the other members for the same promise. That makes the leader begin a later term.
             let promised = self.leadership.promise.epoch;
             let since = &mut self.leadership.rejected_since;
             if !known.has_later || promised <= state.epoch {
@@ -373,11 +382,11 @@ impl Formation {
         }
     }
 
-    /// Begins a claim if a change is wanted that this node cannot make yet, or continues the current one.
+    /// Continues the current claim to lead, or begins a claim if this node cannot make a requested change without one.
     fn tick_claim(&mut self, me: NodeId, known: &OtherStates, out: &mut Outbox<'_>) {
         let Some(state) = &self.state else { return };
         let now = out.now.monotonic;
-        // This claim may have succeeded, or a later claim of another member.
+        // The claim is over if the state has reached its epoch: either this claim succeeded, or another member's later claim did.
         self.leadership.claim.take_if(|claim| claim.epoch <= state.epoch);
         if let Some(claim) = &self.leadership.claim {
             if claim.newest.epoch >= claim.epoch {
@@ -404,7 +413,7 @@ impl Formation {
             }
             return;
         }
-        // A member that has promised to follow a claim which failed accepts no state of the current leader. A new claim ends that.
+        // A member that promised a failed claim rejects the current leader's states. A new claim resolves that.
         let is_waiting = known.is_rejected || known.vote == Vote::Promised;
         if !is_waiting {
             self.leadership.rejected_since = None;
@@ -429,11 +438,11 @@ impl Formation {
         }
     }
 
-    /// The promise that the store must have after a change.
+    /// Returns the promise to store together with `change`.
     pub(super) fn promise_after(&self, change: &StateChange, mine: &MemberInfo) -> Promise {
         let promise = self.leadership.promise;
-        // A new member has promised nothing yet, and its directory may be of another cluster. A member that got its identity back
-        // may have made promises.
+        // A new member has promised nothing yet, and any promise in its directory may belong to another cluster. But a member
+        // that got its old identity back may have made promises and forgotten them.
         let is_new =
             |assigned: &AssignedIdentity| (assigned.node, assigned.generation) == (mine.id, mine.generation);
         match change {
@@ -446,7 +455,7 @@ impl Formation {
         }
     }
 
-    /// Records that the store has a promise. `losses` is the number of [losses](Leadership::forget) before it was written.
+    /// Records that `promise` is durable. `losses` is the number of [losses](Leadership::forget) at the time the write began.
     pub(super) fn on_promise_stored(&mut self, promise: Promise, losses: u32) {
         let leadership = &mut self.leadership;
         leadership.stored = promise;
@@ -475,9 +484,9 @@ impl Formation {
 }
 
 impl Claim {
-    /// Whether the claim has succeeded: a majority has promised, and all members that are up have answered. The others matter
-    /// because a minority may already use a change that no other member has stored. But the candidate does not wait long for
-    /// them.
+    /// Whether the claim has succeeded: a majority has promised, and all live members have answered. Answers beyond the majority
+    /// matter, because a minority may already use a change that no other member has stored. But the candidate waits only briefly
+    /// for those answers.
     fn is_won(&self, known: &OtherStates, now: Duration) -> bool {
         let granted = self.newest.voters().filter(|node| self.granted.contains(node)).count();
         let has_all = known.promising.is_subset(&self.answered);
@@ -486,8 +495,8 @@ impl Claim {
     }
 }
 
-/// Sends a claim to those of the nodes whose release supports claims. Others would close the connection. With epoch 0, only asks
-/// what they have promised.
+/// Sends a claim for `epoch` to `nodes`. Skips nodes whose release does not support claims, because they would close the
+/// connection. With epoch 0, the message only asks what each node has promised.
 fn ask(
     state: &ClusterState,
     nodes: &BTreeSet<NodeId>,

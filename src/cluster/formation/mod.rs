@@ -3,8 +3,9 @@
 //! A node without `join` starts a cluster and is its founder. Other nodes ask to join. If all nodes have the same `join`
 //! list, one of them starts the cluster; see `bootstrap`.
 //!
-//! Only one member, the *leader*, creates the next [`ClusterState`]. This is the founder until another member has to take over; see
-//! `leadership`. The leader makes one change at a time, and makes it durable before it tells anybody. So all members see one history.
+//! Only one member, the *leader*, creates the next [`ClusterState`]. The founder leads until another member has to take over; see
+//! `leadership`. The leader makes one change at a time, and makes each change durable before announcing it. So all members see
+//! the same history.
 //!
 //! ```text
 //!   no cluster ─┬─ without `join`: start a cluster ──► member ── first write: the founder places the ring ──► sealed
@@ -102,8 +103,8 @@ pub(crate) struct Formation {
     pending: Option<PendingChange>,
     /// Members that have stored the current state, or a later one of the same [term](leadership).
     stored_by: BTreeSet<NodeId>,
-    /// New keyspaces whose definition a majority may not have stored yet. Nobody uses them until then:
-    /// another leader may not know them.
+    /// New keyspaces whose definition a majority may not have stored yet. They cannot be used until a majority has, because a new
+    /// leader might not know them.
     undecided: BTreeSet<KeyspaceId>,
     /// The identity that this joining node takes when the state is durable.
     assigned: Option<AssignedIdentity>,
@@ -111,7 +112,7 @@ pub(crate) struct Formation {
     /// Whether a request waits for the sealed ring.
     seal_wanted: bool,
     has_contacted: bool,
-    /// Whether this node started the cluster since its process began.
+    /// Whether this node founded the cluster in the current run of its process.
     started_here: bool,
     leadership: Leadership,
     /// Whether all queued changes must wait for news from other members.
@@ -180,9 +181,9 @@ impl Formation {
         self.digest
     }
 
-    /// Whether this node leads, may have lost an epoch that it published, and cannot begin a new [term](leadership). A term needs
-    /// promises of other members. They make none before the cluster has data, or while copies of most directories start on other
-    /// machines.
+    /// Whether this node must skip an epoch number. That is the case if it leads, may have lost an epoch that it published, and
+    /// cannot begin a new [term](leadership). A new term needs promises from other members. They make none before the cluster has
+    /// data, or while most members are restarting from copied directories on other machines.
     fn must_skip_epoch(&self, me: NodeId) -> bool {
         let is_alone = !self.is_sealed() || self.address_changes.all_move();
         self.leadership.promise.is_forgetful && is_alone && self.is_founder(me)
@@ -193,7 +194,7 @@ impl Formation {
         self.leadership.forget();
     }
 
-    /// Whether this node started its cluster since its process began.
+    /// Whether this node founded its cluster in the current run of its process.
     pub(crate) fn has_started_cluster(&self) -> bool {
         self.started_here
     }
@@ -268,7 +269,7 @@ impl Formation {
         self.is_sealed() && self.stored_by.len() >= majority(voters)
     }
 
-    /// Takes note if a majority has stored the state.
+    /// If a majority has stored the current state, marks the sealed ring and the new keyspaces as usable.
     fn confirm(&mut self) {
         if !self.is_state_decided() {
             return;
@@ -300,7 +301,8 @@ impl Formation {
         out: &mut Outbox<'_>,
     ) {
         if self.is_sealed() && self.pending.is_none() && !self.stored_by.contains(&me) {
-            // A state that this node uses is durable here. That also holds for a state from before a restart.
+            // This node counts as having stored its state: a state is used only once it is durable, even one loaded after a
+            // restart.
             let epoch = self.state.as_ref().map_or(0, |state| state.epoch);
             self.on_stored_by(me, epoch);
         }
@@ -343,7 +345,8 @@ impl Formation {
         }
     }
 
-    /// Sends the sealed state until a majority has it. Before that, asks the leader to seal the ring if a request waits for it.
+    /// Resends the state with the sealed ring until a majority has stored it. If the ring is not sealed yet and a request is
+    /// waiting, asks the leader to seal it.
     fn repeat_messages(&mut self, me: NodeId, out: &mut Outbox<'_>) {
         if self.is_sealed() && !self.confirmed {
             self.next_try = out.now.monotonic + RETRY_INTERVAL;
@@ -357,13 +360,14 @@ impl Formation {
         }
     }
 
-    /// Whether this node knows the last epoch, so that it can create the next one.
+    /// Whether this node may create the next epoch. It must be sure that it knows the latest one.
     ///
-    /// The node waits until a majority has stored the last epoch. So at most one epoch is known to less than a majority. Before
-    /// the ring is sealed, the process that started the cluster does not wait.
+    /// The node waits until a majority has stored the latest epoch. So at most one epoch is ever known to less than a majority.
+    /// The process that started the cluster skips this wait until the ring is sealed.
     ///
-    /// If the node lost its directory and [must skip an epoch](Self::must_skip_epoch), any minority may know the lost epoch. So
-    /// the node waits until every majority contains a member that has reported its epoch after it learned of the loss.
+    /// If the node lost its directory and [must skip an epoch](Self::must_skip_epoch), any minority may know the lost epoch. The
+    /// node therefore needs epoch reports that members sent after they learned of the loss. It waits until every majority
+    /// contains a member that sent such a report.
     fn may_create_epoch(&self, others: &OtherStates) -> bool {
         let voters = self.state.as_ref().map_or(0, |state| state.voters().count());
         let Some(state) = self.state.as_ref().filter(|_| voters > 1) else { return true };
@@ -377,8 +381,8 @@ impl Formation {
         }
     }
 
-    /// Asks the `join` addresses that are not members of this node's cluster to let it join. Done once. If such an address
-    /// belongs to another cluster, it refuses, and this node stops with an error.
+    /// Sends one join request to each `join` address that is not a member of this node's cluster. If such an address belongs to
+    /// another cluster, it refuses, and this node stops with an error.
     fn contact_join_addresses(&mut self, mine: &MemberInfo, config: &NodeConfig, out: &mut Outbox<'_>) {
         let Some(state) = self.state.as_ref().filter(|_| !self.has_contacted) else { return };
         self.has_contacted = true;
@@ -410,7 +414,7 @@ impl Formation {
         }
     }
 
-    /// Stores the state that a change leads to.
+    /// Applies `change`, and starts writing the resulting state to the store.
     fn store_change(
         &mut self,
         change: StateChange,
@@ -515,14 +519,14 @@ impl Formation {
                 let AssignedIdentity { node, generation } = self.assigned.take()?;
                 return Some(StateUpdate::Joined { you: node, generation });
             }
-            // If there is data, the node gets its answer when it asks again; see `join`.
+            // In a cluster with data, the joining node gets its answer only when it asks again; see `join`.
             StateChange::Join { info, reply_to } if state.ring.is_none() => {
                 let (you, generation) = (info.id, info.generation);
                 let answer = JoinAnswer { you, generation, state: state.clone() };
                 out.send(&reply_to, Message::Joined(Ok(answer)));
             }
             StateChange::SetAddresses(addresses) => {
-                // At their new addresses these members do not receive gossip yet.
+                // Send the state directly, because gossip does not reach the new addresses yet.
                 for (_, address) in addresses {
                     out.send(&Address::from(address.as_str()), Message::State(state.clone()));
                 }

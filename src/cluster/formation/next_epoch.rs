@@ -93,8 +93,8 @@ pub(super) fn next_epoch(
     Some(state)
 }
 
-/// Adds a member. Has no effect on a cluster with data if its ring is changing, or if the id or the address is taken: the node
-/// asks again, and gets the right answer then.
+/// Adds a member. In a cluster with data, this fails if the ring is changing, or if the id or the address is taken. The node then
+/// asks again, and gets the right answer.
 pub(super) fn join(state: &mut ClusterState, joining: MemberRecord) -> Option<()> {
     let is_known = |m: &MemberRecord| m.id == joining.id || m.peer_address == joining.peer_address;
     let is_taken = state.members.iter().any(is_known);
@@ -138,10 +138,10 @@ fn define_keyspace(state: &mut ClusterState, name: &str, mode: ConflictMode, rep
     let replicas = replicas.clamp(1, MAX_REPLICAS as u8);
     if replicas > state.replicas {
         if state.is_changing() {
-            // The ring gets more places only after the change. The node asks again.
+            // The ring's rows can grow only after the current change has ended. The requesting node will ask again.
             return None;
         }
-        // The keyspace is empty, so more places in the ring move nothing.
+        // The new keyspace is empty, so adding replicas to the ring's rows moves no data.
         resizing::fit_ring(state, replicas)?;
     }
     let (name, replicas) = (name.to_owned(), replicas.min(state.replicas));
@@ -149,7 +149,7 @@ fn define_keyspace(state: &mut ClusterState, name: &str, mode: ConflictMode, rep
     Some(())
 }
 
-/// Records the address of a new node for a member that is down. The node asks to join, and gets the member's identity.
+/// Gives `member`, which must be down, the address of a new node. When that node asks to join, it gets the member's identity.
 fn replace(state: &mut ClusterState, member: NodeId, address: &str, down: &[NodeId]) -> Option<()> {
     let is_known = state.members.iter().any(|other| other.peer_address == address);
     let record = state.members.iter_mut().find(|record| record.id == member)?;
@@ -164,7 +164,7 @@ fn replace(state: &mut ClusterState, member: NodeId, address: &str, down: &[Node
 fn remove_member(state: &mut ClusterState, node: NodeId) -> Option<()> {
     let before = state.members.len();
     if state.joining().is_none() && state.is_new(node) {
-        // Only the previous ring counts again. That is safe: every write is on enough of its replicas too.
+        // Go back to the previous ring. That is safe, because every write also reached enough replicas of that ring.
         state.ring = state.other_ring.take();
     }
     let stays = |id| id == state.founder || state.ring.as_ref().is_some_and(|ring| ring.member(id).is_some());

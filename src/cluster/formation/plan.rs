@@ -61,18 +61,19 @@ pub struct Plan {
     pub nodes: Vec<NodePlan>,
     /// The number of nodes that send data.
     pub sources: usize,
-    /// On how many nodes each key is before the change.
+    /// The number of copies of each key before the change.
     pub copies_before: usize,
-    /// On how many nodes each key is afterwards.
+    /// The number of copies of each key after the change.
     pub copies_after: usize,
-    /// The share of the keys that have one copy less until the change ends, in thousandths: those of a member that is replaced.
+    /// The fraction of the keys, in thousandths, that lack one copy until the change ends. These are the keys of a replaced
+    /// member.
     pub lacking: u32,
 }
 
 /// The average size of a partition in each keyspace.
 pub type PartitionSizes = BTreeMap<KeyspaceId, DataSize>;
 
-/// Estimates the size of a partition from those that this node has.
+/// Estimates the average size of a partition in each keyspace, from the partitions that this node stores.
 ///
 /// # Errors
 /// `NoSuchKeyspace`, if the store does not know the state yet.
@@ -90,7 +91,8 @@ pub fn partition_sizes(
 }
 
 impl Plan {
-    /// The plan of a change. `None` if the state does not allow it. Without data the plan is empty.
+    /// Computes the plan for `proposal`. Returns `None` if `state` does not allow the change, and an empty plan if there is no
+    /// data.
     pub fn new(state: &ClusterState, proposal: &Proposal, sizes: &PartitionSizes) -> Option<Plan> {
         let Some(before) = &state.ring else { return Some(Plan::default()) };
         let (after, empty) = next_ring(state, before, proposal)?;
@@ -126,7 +128,7 @@ impl Plan {
     }
 
     /// Estimates how long the change takes, in seconds. The estimate assumes that clients use the cluster, and that
-    /// [`copy_pause`](crate::NodeConfig::copy_pause) has its default. All copies of a change share one pace, so the
+    /// [`copy_pause`](crate::NodeConfig::copy_pause) has its default. All transfers of a change share one rate, so the
     /// [bytes](BYTES_PER_SECOND) and records of all nodes add up.
     pub fn seconds(&self) -> u64 {
         let of_node = |node: &NodePlan| {
@@ -136,7 +138,7 @@ impl Plan {
     }
 }
 
-/// How a node copies what it gains in a keyspace.
+/// Computes how much data one node must copy for one keyspace.
 struct Copying<'a> {
     before: &'a Ring,
     after: &'a Ring,
@@ -161,7 +163,8 @@ impl Copying<'_> {
         partitions(self.after).filter(|partition| self.gains(*partition))
     }
 
-    /// What a node gets that replaces a member: every other replica of the member's partitions sends all that it has of them.
+    /// Returns how much the node receives when it replaces a member: every other replica sends its whole copy of each partition.
+    /// Adds the senders to `sources`.
     fn sent_by_all(&self, sources: &mut BTreeSet<NodeId>) -> DataSize {
         let mut copies = 0;
         for partition in self.gained() {
@@ -174,8 +177,8 @@ impl Copying<'_> {
         self.size * f64::from(copies)
     }
 
-    /// What a node gets if a member joins or leaves: each key that it gains, once. The sender is a replica that gives the key up,
-    /// if there is one.
+    /// Returns how much the node receives when a member joins or leaves: one copy of each partition that it gains. Adds the
+    /// senders to `sources`. The preferred sender is a replica that gives up the partition.
     fn sent_once(&self, sources: &mut BTreeSet<NodeId>) -> DataSize {
         let mut copies = 0;
         for partition in self.gained() {
@@ -188,7 +191,7 @@ impl Copying<'_> {
     }
 }
 
-/// The ring after a change, and the node that has no data at first.
+/// Returns the ring after `proposal`, and the node that starts without data, if there is one.
 fn next_ring(state: &ClusterState, before: &Ring, proposal: &Proposal) -> Option<(Ring, Option<NodeId>)> {
     match proposal {
         Proposal::Leave(node) => Some((ring_without(state.clone(), before.member(*node)?.id)?, None)),
@@ -202,7 +205,7 @@ fn next_ring(state: &ClusterState, before: &Ring, proposal: &Proposal) -> Option
 /// The ring after a member has left.
 fn ring_without(mut state: ClusterState, node: NodeId) -> Option<Ring> {
     if state.founder == node {
-        // Another member leads first.
+        // The leader hands over to another member before it leaves.
         state.founder = state.members.iter().map(|member| member.id).find(|id| *id != node)?;
     }
     match state.can_shrink() {
@@ -211,7 +214,7 @@ fn ring_without(mut state: ClusterState, node: NodeId) -> Option<Ring> {
     }
 }
 
-/// The ring after a node has joined, and the id that stands for this node.
+/// Returns the ring after a new node has joined, and the placeholder id chosen for that node.
 fn ring_with_new(mut state: ClusterState, weight: u32, zone: &str, dc: &str) -> Option<(Ring, NodeId)> {
     let is_free = |id: &NodeId| state.members.iter().all(|member| member.id != *id);
     let id = (0..=u64::MAX).rev().map(NodeId).find(is_free)?;
@@ -237,7 +240,7 @@ fn has(ring: &Ring, keyspace: &KeyspaceDefinition, partition: Partition, node: N
     replicas(ring, keyspace, partition).any(|replica| replica == node)
 }
 
-/// The share of a member of all replicas, in thousandths.
+/// Returns the fraction of all partition replicas that `node` stores, in thousandths.
 fn share(ring: &Ring, node: NodeId) -> u32 {
     let places = ring.shares().into_iter().find(|(id, ..)| *id == node).map_or(0, |(_, places, _)| places);
     per_mille(u64::from(places), u64::from(ring.partitions()) * ring.replicas() as u64)
@@ -285,7 +288,7 @@ mod tests {
 
     #[test]
     fn nothing_is_copied_if_the_others_have_all_data() {
-        // The first one leads the cluster.
+        // Node 1 is the leader.
         for node in [1, 3] {
             let plan = plan(3, &Proposal::Leave(NodeId(node)), LARGE);
             assert_eq!(gained(&plan), [0.0, 0.0]);

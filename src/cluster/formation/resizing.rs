@@ -1,7 +1,7 @@
 //! How the number of copies or the conflict mode of a keyspace changes.
 //!
-//! The replicas of a keyspace are the first nodes of each row of the ring. So changing the number only adds or removes copies. All
-//! other copies stay where they are:
+//! The ring lists the nodes of each partition in a *row*, and a keyspace with n copies is stored on the first n nodes of each
+//! row. So changing n only adds or removes copies. All other copies stay where they are:
 //!
 //! ```text
 //!   state                   reads and writes need quorums of    the next step waits until
@@ -29,9 +29,9 @@ use crate::store::KeyspaceDefinition;
 /// A step of a change that has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The new replicas count too.
+    /// The new replicas begin to count towards quorums, together with the old ones.
     Move,
-    /// Only the new number of copies counts.
+    /// The change ends: from now on, only the new number of copies applies.
     End,
 }
 
@@ -42,7 +42,7 @@ impl Step {
         Some(if resize.is_copying { Step::Move } else { Step::End })
     }
 
-    /// The state after this step, and a sentence about it. `None` if the step is not possible.
+    /// Applies this step. Returns the new state and a message for the operator, or `None` if the step is not possible.
     pub(super) fn apply(self, mut state: ClusterState) -> Option<(ClusterState, String)> {
         let resize = state.resize.as_mut().filter(|resize| resize.is_copying == (self == Step::Move))?;
         let keyspace = state.keyspaces.iter_mut().find(|keyspace| keyspace.id == resize.keyspace)?;
@@ -67,8 +67,8 @@ impl Step {
     }
 }
 
-/// The state after an operator asked for another mode or number of copies, and a sentence about it. `None` if nothing changes, or if the
-/// ring is changing for another reason.
+/// Applies an operator's request for another mode or number of copies to the keyspace `name`. Returns the new state and a message
+/// for the operator. Returns `None` if nothing changes, or if another change of the ring is under way.
 pub(super) fn change(
     mut state: ClusterState,
     name: &str,
@@ -94,7 +94,7 @@ pub(super) fn change(
     (!said.is_empty()).then(|| (state, said.join("; ")))
 }
 
-/// Whether the keyspace at this index must pause before it gets this mode.
+/// Whether `state.keyspaces[at]` must pause its requests before it can switch to `mode`.
 fn needs_pause(state: &ClusterState, at: usize, mode: ConflictMode) -> bool {
     let [is, will_be] = [state.keyspaces[at].mode, mode].map(|mode| mode == ConflictMode::Linearizable);
     is != will_be && state.ring.is_some() && state.members.len() > 1
@@ -122,7 +122,7 @@ fn set_mode(state: &mut ClusterState, at: usize, mode: ConflictMode) -> String {
     }
 }
 
-/// Begins to change the number of copies of the keyspace at this index, or takes such a change back.
+/// Starts changing the number of copies of `state.keyspaces[at]` to `replicas`, or cancels such a change.
 fn set_replicas(state: &mut ClusterState, at: usize, replicas: u8) -> Option<String> {
     let (is_changing, resizing) = (state.is_changing(), state.resizing(&state.keyspaces[at]));
     let keyspace = &mut state.keyspaces[at];
@@ -153,14 +153,14 @@ fn set_replicas(state: &mut ClusterState, at: usize, replicas: u8) -> Option<Str
     fit_ring(state, state.replicas.max(replicas)).map(|()| what)
 }
 
-/// Ends the change. Each row of the ring keeps as many places as the keyspace with the most copies needs.
+/// Ends the resize, and trims the ring's rows to the highest number of copies that any keyspace has.
 fn end(state: &mut ClusterState) -> Option<()> {
     state.resize = None;
     let most = state.keyspaces.iter().map(|keyspace| keyspace.replicas).max()?;
     fit_ring(state, most)
 }
 
-/// Gives each row of the ring this number of places.
+/// Resizes the ring so that each row (the node list of one partition) holds `replicas` nodes.
 pub(super) fn fit_ring(state: &mut ClusterState, replicas: u8) -> Option<()> {
     if replicas != state.replicas {
         state.replicas = replicas;
@@ -227,7 +227,7 @@ mod tests {
         assert!(!ended.is_changing() && ended.replicas == 5 && rows(&ended, 1) == rows(&before, 1));
         assert_eq!(ended.gained_since(Some(&moved), NodeId(2)), Some(Default::default()));
 
-        // Until the end the change can be taken back.
+        // The change can be cancelled until it ends.
         for unfinished in [begun, moved] {
             assert!(change(unfinished.clone(), "default", None, Some(4)).is_none(), "one change at a time");
             let (back, _) = change(unfinished.clone(), "default", None, Some(3)).unwrap();

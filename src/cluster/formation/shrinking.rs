@@ -1,5 +1,5 @@
-//! How a member leaves a cluster that has more nodes than copies of each key. Its partitions go to the others, and nothing else moves:
-//! in each row that had the member, one other node takes its place.
+//! How a member leaves a cluster that has more nodes than copies of each key. In each partition of the leaving member, one other
+//! node replaces it. No other data moves.
 //!
 //! ```text
 //!   state                 reads and writes need quorums of    the next step waits until
@@ -11,17 +11,17 @@
 //! serve requests. While they copy, they get every write of these partitions. But they do not count towards the quorums of these
 //! partitions, and no client's request asks them for these keys. Nothing is lost:
 //!
-//! - An acknowledged write is on a quorum of the old ring until all replicas of the new ring have been compared with all of the old one.
+//! - An acknowledged write stays on a quorum of the old ring until every new replica has been compared with every old replica.
 //! - Until then, if a store lacks a write in a gained partition, it does not assume that the write was replaced; see
 //!   `store/gained.rs`. The old replicas know what was replaced.
 //! - The member that leaves answers requests until the change ends. If it is lost meanwhile, each of its keys has one copy less.
 //!
-//! **A member that is gone for good** leaves in the same steps, but loses its membership in the first step. So the others refuse
-//! its requests if it turns out to be running. They copy its partitions from each other.
+//! **A permanently lost member** leaves in the same steps, but loses its membership in the first step. So the other members
+//! refuse its requests if it turns out to be running. They copy its partitions from each other.
 //!
-//! The cluster state marks the member that leaves by the weight 0, so the change continues after any restart. The change can be
-//! cancelled until it ends. Requests then use only the old ring again, whose replicas have every write. A member that is gone for
-//! good cannot come back like this.
+//! The cluster state marks the leaving member with weight 0, so the change continues after any restart. The change can be
+//! cancelled until it ends. Requests then use only the old ring again, whose replicas have every write. The removal of a
+//! permanently lost member cannot be cancelled.
 
 use super::growth::without;
 use super::state_change::OtherStates;
@@ -35,7 +35,7 @@ pub(super) enum Step {
     Begin(NodeId),
     /// From now on, the nodes that gained partitions of the leaving member count as replicas.
     Move,
-    /// The leaving node is no member any more.
+    /// The leaving node stops being a member.
     End,
 }
 
@@ -53,11 +53,11 @@ impl Step {
         }
     }
 
-    /// The state after this step, and a sentence about it. `None` if the step is not possible.
+    /// Applies this step. Returns the new state and a message for the operator, or `None` if the step is not possible.
     pub(super) fn apply(self, mut state: ClusterState) -> Option<(ClusterState, String)> {
         let what = match self {
             Step::Begin(node) => {
-                // If the leader leaves, another member leads first.
+                // The leader must hand over to another member before it leaves.
                 if !state.can_give_up(node) || node == state.founder {
                     return None;
                 }
@@ -81,7 +81,8 @@ impl Step {
     }
 }
 
-/// The state after an operator said that a member which is down is gone for good. The others copy its partitions from each other.
+/// Removes `node`, which is down and which an operator has declared permanently lost. The other members copy its partitions from
+/// each other. Returns `None` if the node cannot be removed.
 pub(super) fn remove_lost(mut state: ClusterState, node: NodeId) -> Option<ClusterState> {
     // If a keyspace has a single copy of each key, nobody else has the data of this node.
     if node == state.founder || state.keyspaces.iter().any(|keyspace| keyspace.replicas == 1) {
@@ -90,7 +91,8 @@ pub(super) fn remove_lost(mut state: ClusterState, node: NodeId) -> Option<Clust
     if state.can_shrink() {
         let previous = state.ring.clone();
         let mut rest = without(state, node)?;
-        // Until the remaining nodes have compared their data, a write that a quorum acknowledged may be on too few of them.
+        // Keep the previous ring until the remaining nodes have compared their data. Until then, a write that a quorum
+        // acknowledged may be on too few of them.
         rest.other_ring = previous.filter(|_| rest.members.len() > 1);
         return Some(rest);
     }
@@ -99,7 +101,7 @@ pub(super) fn remove_lost(mut state: ClusterState, node: NodeId) -> Option<Clust
     Some(state)
 }
 
-/// The state in which the member that is leaving stays.
+/// Cancels the departure that is in progress, and returns the resulting state.
 pub(super) fn take_back(mut state: ClusterState) -> Option<ClusterState> {
     let leaver = state.leaving()?;
     if !state.is_copying() {
@@ -185,7 +187,7 @@ pub(super) mod tests {
         assert_eq!(leaves(3), 0);
         let (moved, _) = Step::Move.apply(state.clone()).unwrap();
         assert_eq!(moved.gained_leaves(NodeId(1)), state.gained_leaves(NodeId(1)));
-        // At the end a node has what it gained. If the change is taken back, it does not.
+        // Once the change has ended, a node has all data of the leaves that it gained. After a cancellation, it may lack some.
         let (ended, _) = Step::End.apply(moved.clone()).unwrap();
         assert_eq!(ended.gained_since(Some(&moved), NodeId(1)), Some(Default::default()));
         for before in [state, moved] {
@@ -208,7 +210,7 @@ pub(super) mod tests {
             state = expected.apply(state).unwrap().0;
         }
         assert!(!state.is_changing() && state.leaving().is_none());
-        // If all others have its data, they only compare it.
+        // If every member stores all data, the remaining members copy nothing and only compare their data.
         let small = remove_lost(super::tests::state(3), lost).unwrap();
         assert!(!small.is_copying() && small.members.len() == 2 && small.leaving() == Some(lost));
         assert_eq!(Step::next(&small, &known()), Some(Step::End));

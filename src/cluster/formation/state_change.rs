@@ -41,19 +41,20 @@ pub(super) enum StateChange {
     Resize(resizing::Step),
     /// Records new addresses of members.
     SetAddresses(Vec<(NodeId, String)>),
-    /// Removes a member that the cluster does not need, or that is gone for good. A member that is leaving stays instead.
+    /// Removes a member that the cluster does not need, or that is permanently lost. For a leaving member, cancels the departure.
     RemoveMember(NodeId),
     /// Adds the member that is joining to the ring.
     Admit,
-    /// Ends a move of partitions: the replicas that gave them up count no more.
+    /// Ends a move of partitions. The replicas that gave them up no longer count towards quorums.
     EndMove,
     /// Takes a member out of the ring and the cluster, because all others have its data.
     Release(NodeId),
-    /// A step in which a member leaves the cluster although others lack some of its data.
+    /// One step in the departure of a member whose partitions must move to other members.
     Shrink(shrinking::Step),
-    /// Skips one epoch, which the leader may have published before it lost its directory. For a leader that can get no new term.
+    /// Skips one epoch, which the leader may have published before it lost its directory. Used if the leader cannot begin a new
+    /// term.
     SkipEpoch,
-    /// Gives the place of a member that is down to the node at another address.
+    /// Replaces `member`, which is down, by the node at `address`.
     Replace {
         member: NodeId,
         address: String,
@@ -88,9 +89,9 @@ pub(crate) struct OtherStates {
     pub(crate) stored: usize,
     /// The number of members that have this node's epoch or a later one, whatever they have promised or forgotten.
     pub(crate) stored_by_any: usize,
-    /// The number of members that have reported this node's epoch or a later one since they learned this store's current actor. A
-    /// store takes a new actor when it may have lost data. If the founder lost its directory before the ring was sealed, these
-    /// reports include every epoch that it had sent to the members.
+    /// The number of members that have reported this node's epoch or a later one, counting only reports sent after the member
+    /// learned this store's current actor. A store takes a new actor when it may have lost data. So if the founder lost its
+    /// directory before the ring was sealed, these reports reflect every epoch that it had sent to the members.
     pub(crate) stored_since_loss: usize,
     /// Whether a member has a later epoch.
     pub(crate) has_later: bool,
@@ -98,30 +99,31 @@ pub(crate) struct OtherStates {
     pub(crate) address_mismatch: bool,
     /// The members that are down.
     pub(crate) down: Vec<NodeId>,
-    /// The member that handles changes of the cluster: the leader, or the one that should replace it.
+    /// The member that handles changes of the cluster: the leader, or the member that should replace it.
     pub(crate) acting: Option<NodeId>,
-    /// How far this node takes part in decisions.
+    /// This node's status as a voter on cluster states.
     pub(crate) vote: Vote,
     /// The voters that are up and can promise to follow another leader, this node among them.
     pub(crate) promising: BTreeSet<NodeId>,
     /// The members whose release supports claims (attempts to take the lead), as far as this node has heard from them.
     pub(crate) knows_claims: BTreeSet<NodeId>,
-    /// Whether another voter that is up has promised a later epoch than it has.
+    /// Whether another live voter has promised an epoch later than its own state, and so rejects the leader's states.
     pub(crate) is_rejected: bool,
     /// Whether all voters are up, have this epoch, and run a release that lets members join a cluster with data.
     pub(crate) may_grow: bool,
-    /// The voter that is down, if it is the only one that prevents `may_resize`.
+    /// The only voter that prevents `may_resize`, if there is exactly one and it is down.
     pub(crate) only_absent: Option<NodeId>,
     /// Whether the member that is joining has copied all data that it will store.
     pub(crate) has_copied: bool,
-    /// Whether each member has done its part for this epoch. While new replicas copy partitions, it has copied those that it
-    /// gains. While partitions move, it has the same data as the other replicas, and keeps no hints.
+    /// Whether every member has finished its work for this epoch. While new replicas copy partitions, that means copying the
+    /// partitions that the member gains. While partitions move, it means having the same data as the other replicas, and no
+    /// hints.
     pub(crate) has_moved: bool,
-    /// Whether the release of all voters also lets a member leave and give its partitions to others.
+    /// Whether `may_grow` holds, and every voter's release lets a member leave by moving its partitions to others.
     pub(crate) may_shrink: bool,
-    /// Whether the release of all voters also lets the number of copies of a keyspace change.
+    /// Whether `may_grow` holds, and every voter's release can change a keyspace's number of copies.
     pub(crate) may_resize: bool,
-    /// A member that wants to leave, although some others lack a part of its data.
+    /// A member that wants to leave, and whose partitions must first move to other members.
     pub(crate) leaver: Option<NodeId>,
     /// A member that wants to leave, after it has checked that all others have its data.
     pub(crate) drained: Option<NodeId>,
@@ -172,11 +174,11 @@ pub(super) fn ring_member(member: &MemberRecord) -> RingMember {
     RingMember { id, weight, zone, dc }
 }
 
-/// Whether a cluster can start with `there` of `all` members. They must suffice for all replicas.
+/// Whether a cluster of `all` members can seal its ring with only `there` of them. That takes at least `replicas` members.
 ///
-/// Members that are left out may still run behind a network partition. Among themselves they must not form a majority,
-/// or they would answer reads as if nothing was written. So every majority of all members must contain one of the
-/// members that confirm the sealed ring.
+/// The excluded members may still be running behind a network partition. They must not be able to form a majority, or they would
+/// answer reads as if nothing had been written. So every majority of all members must overlap the majority that confirms the
+/// sealed ring.
 fn can_begin_with(there: usize, all: usize, replicas: u8) -> bool {
     there >= usize::from(replicas) && majority(there) + majority(all) > all
 }
@@ -212,7 +214,7 @@ mod tests {
     fn members_that_are_left_out_are_never_a_majority() {
         assert!(can_begin_with(3, 4, 3) && can_begin_with(4, 5, 3));
         assert!(!can_begin_with(2, 3, 3), "a replica of each key would be missing");
-        // If three of seven members began, the other four would be a majority.
+        // If three of seven members sealed the ring, the other four would be a majority.
         assert!(!can_begin_with(3, 7, 3));
         for all in 1..40 {
             for there in (1..=all).filter(|there| can_begin_with(*there, all, 1)) {

@@ -1,8 +1,8 @@
 //! Hinted handoff: records which writes an absent replica missed, and delivers them when it returns.
 //!
-//! A node that is itself a replica of the key keeps only a marker: the key, and the absent replica (the *target*). It sends its
-//! current record later, so the target receives only the latest state. A fallback, which is no replica of the key, keeps the
-//! whole sibling set.
+//! If this node is itself a replica of the key, the hint is only a marker: it names the key and the absent replica (the
+//! *target*). The node sends its current record later, so the target receives only the latest state. A fallback is not a replica
+//! of the key, so it stores the whole sibling set.
 //!
 //! Hints are stored in the engine, and their number is bounded. A fallback's copy counts as an acknowledgement only at level ANY,
 //! and at level ONE if the request is sloppy. Hints are sent in batches. The next batch follows when the last one is
@@ -31,7 +31,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The hints for one target, and the progress of their delivery.
 #[derive(Debug, Default)]
 struct Delivery {
-    /// The approximate number of hints. It becomes 0 when the store lists the hints from the first one on and finds none.
+    /// The approximate number of hints. It is reset to 0 when a listing from the beginning finds no hints.
     waiting: u64,
     /// Whether a hint may have been added since the current list was requested.
     may_have_more: bool,
@@ -59,13 +59,13 @@ pub(crate) struct HintTotals {
     pub(crate) delivered: u64,
 }
 
-/// Whether a node is no member any more. Then nobody needs the hints for it.
+/// Whether `node` is no longer a member. Hints for such a node are not needed.
 fn has_left(node: NodeId, view: &ClusterView) -> bool {
     view.ring.is_some() && !view.members.contains_key(&node)
 }
 
-/// Whether the target of a hint does not store the hint's key any more. Then nobody needs the hint: when the target gave the key
-/// up, or left the cluster, all replicas had all data.
+/// Whether a hint can be dropped because its target no longer stores the key. This is safe: all replicas had all data when the
+/// target gave up the key or left the cluster.
 fn is_obsolete(hint: &HintKey, view: &ClusterView) -> bool {
     let gave_up =
         || view.keyspace(hint.keyspace).is_some() && !view.is_replica(hint.keyspace, &hint.key, hint.target);
@@ -84,7 +84,7 @@ pub(crate) struct Handoff {
 }
 
 impl Handoff {
-    /// Continues with the hints that the store has from before this start.
+    /// Creates the handoff state at startup. `waiting` is the number of stored hints for each target.
     pub(crate) fn resumed(waiting: BTreeMap<NodeId, u64>) -> Handoff {
         let delivery = |(node, waiting)| (node, Delivery { waiting, ..Delivery::default() });
         Handoff { targets: waiting.into_iter().map(delivery).collect(), ..Handoff::default() }
@@ -137,7 +137,7 @@ impl Handoff {
         delivery.may_have_more = true;
     }
 
-    /// Notes that the store keeps hints for a target. The approximate number here may be 0 nevertheless.
+    /// Records that the store has hints for `target`, in case the approximate count in memory is 0.
     pub(crate) fn expect_hints(&mut self, target: NodeId) {
         if self.targets.get(&target).is_none_or(|delivery| delivery.waiting == 0) {
             self.count_hint(target);
@@ -156,7 +156,7 @@ impl Handoff {
     ) -> Vec<HintKey> {
         let Some(node) = self.tickets.remove(&ticket) else { return Vec::new() };
         let is_delivered = self.deletions.remove(&ticket);
-        // The delivery was removed if an empty list arrived after this operation was requested.
+        // The entry may be missing: it is removed if a listing found no hints while this operation was pending.
         let delivery = self.targets.entry(node).or_default();
         match outcome {
             StoreOutcome::Hinted { waiting, overflowed } => {
@@ -256,7 +256,7 @@ impl Handoff {
             if view.address(*node) == Some(address) {
                 delivery.sent.clear();
                 delivery.after = None;
-                // A list that is being made may start in the middle, so it would not be complete.
+                // A listing in progress may have started in the middle, so it cannot prove that no hints are left.
                 delivery.may_have_more = true;
                 delivery.next_try = now + RETRY_DELAY;
             }
@@ -290,7 +290,7 @@ impl Handoff {
     pub(crate) fn next_timer(&self, view: &ClusterView) -> Option<Duration> {
         let open =
             self.targets.iter().filter(|(node, delivery)| delivery.waiting > 0 && view.is_writable(**node));
-        // No timer is needed while the store makes a list: its outcome arrives as an event.
+        // No timer is needed while the store lists hints: the result arrives as an event.
         let timer = |delivery: &Delivery| match delivery.sent.is_empty() {
             true if delivery.listing.is_some() => None,
             true => Some(delivery.next_try),
@@ -299,7 +299,7 @@ impl Handoff {
         open.filter_map(|(_, delivery)| timer(delivery)).min()
     }
 
-    /// Reports each target whose hints were all delivered, once.
+    /// Logs each target whose hints have all been delivered, and removes its entry so that it is logged only once.
     pub(crate) fn report_delivered(&mut self, out: &mut Outbox<'_>) {
         self.targets.retain(|node, delivery| {
             let done = delivery.waiting == 0 && delivery.sent.is_empty() && delivery.listing.is_none();

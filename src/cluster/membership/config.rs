@@ -25,10 +25,10 @@ pub struct GossipConfig {
     /// How long a member that is not in the cluster state may be silent before it is removed from the list. Default: 15 min. At
     /// least 4 × `suspect_after`.
     pub forget_after: Duration,
-    /// In how many of 1000 rounds a node also contacts a member that is down, or a seed. Default: 250. Without this,
-    /// two halves of a cluster that consider each other down after a network partition would never talk again.
+    /// The probability, in thousandths, that a round also contacts a seed or a member that is down. Default: 250. Without these
+    /// probes, two halves of a cluster that consider each other down after a network partition would never talk again.
     pub probe_per_mille: u32,
-    /// The peer addresses to start with. A seed that is the address of a known member is not contacted separately.
+    /// The peer addresses to contact first. A seed that is the address of a known member is not contacted separately.
     pub seeds: Vec<String>,
 }
 
@@ -74,9 +74,9 @@ impl GossipConfig {
 pub enum SetupError {
     /// The settings do not fit together. The text names the rule.
     Config(&'static str),
-    /// A text in the node's own info is longer than [`TEXT_MAX`].
+    /// A string in the node's own `MemberInfo` is longer than [`TEXT_MAX`].
     TooLong {
-        /// Which text.
+        /// The name of the field.
         what: &'static str,
         /// Its length in bytes.
         len: usize,

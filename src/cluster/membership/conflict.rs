@@ -19,12 +19,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Two infos with one id that cannot come from the same node.
+/// The descriptions of two different nodes that use the same id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
-    /// The info that this node has, of another member or of itself.
+    /// The description that this node already had: another member's, or its own.
     pub known: Arc<MemberInfo>,
-    /// The info that arrived.
+    /// The conflicting description that arrived by gossip.
     pub other: Arc<MemberInfo>,
 }
 
@@ -76,8 +76,8 @@ impl Conflicts {
         Some(conflict)
     }
 
-    /// Whether a node of an older generation still runs although a newer generation is known. One message does not prove
-    /// that, because it may be late. Another one must arrive `suspect_after` later, with a higher heartbeat.
+    /// Whether a node of an older generation still runs although a newer generation is known. One message is no proof, because it
+    /// may have been delayed. A second message with a higher heartbeat must arrive at least `suspect_after` later.
     pub(super) fn old_generation_runs(
         &mut self,
         now: Duration,
@@ -101,7 +101,7 @@ impl Conflicts {
         self.duplicates.insert(duplicate.info.id, (duplicate.clone(), now));
     }
 
-    /// The nodes that used a member's id in messages to this node within `suspect_after`.
+    /// Returns the entries of nodes that have sent this node a message under another member's id within the last `suspect_after`.
     pub(super) fn duplicates(&self, now: Duration, suspect_after: Duration) -> impl Iterator<Item = Entry> {
         let lately = move |(_, heard): &&(Entry, Duration)| now.saturating_sub(*heard) < suspect_after;
         self.duplicates.values().filter(lately).map(|(duplicate, _)| duplicate.clone())

@@ -30,15 +30,15 @@ pub(super) fn observe(
     }
 }
 
-/// Restarts the observation of all live members, after a time in which this node did not run.
+/// Resets the silence timers of all live members. Called after this node was suspended.
 pub(super) fn restart_observation(members: &mut BTreeMap<NodeId, Member>, now: Duration) {
     for member in members.values_mut().filter(|member| member.liveness == Liveness::Alive) {
         member.watched_since = now;
     }
 }
 
-/// Declares members down that enough live members report as silent. A member that is declared down can no longer report,
-/// and the number of reports that are needed may fall. So this repeats until nothing changes.
+/// Declares a member down if enough live members report it as silent. Repeats until nothing changes, because each member that
+/// goes down can no longer report, and may lower the number of reports needed.
 pub(super) fn declare_down(members: &mut BTreeMap<NodeId, Member>, me: NodeId, changes: &mut Vec<Change>) {
     loop {
         if members.values().all(|member| member.liveness == Liveness::Down || member.observers.is_empty()) {

@@ -35,13 +35,13 @@ const SUSPICION_MIN: usize = 8 + 2 + 1;
 /// The smallest size of a mark: the member and a varint.
 const MARK_MIN: usize = 8 + 1;
 
-/// Why bytes are not a gossip message.
+/// The reason why bytes cannot be decoded as a gossip message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MalformedGossip {
-    /// They have a version that this node does not support.
+    /// The message has a version that this node does not support.
     UnknownVersion(u8),
-    /// They do not follow the layout.
+    /// The bytes do not follow the layout.
     Broken {
         /// The offset of the error.
         at: usize,
@@ -127,7 +127,7 @@ fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-/// Appends a text. A text that is too long for decoders is cut between two characters.
+/// Appends a string. If it is longer than decoders accept, truncates it at a character boundary.
 fn put_text(out: &mut Vec<u8>, text: &str) {
     let mut len = text.len().min(TEXT_MAX);
     while !text.is_char_boundary(len) {

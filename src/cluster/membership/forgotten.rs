@@ -28,7 +28,7 @@ impl Forgotten {
         self.gone.insert(id, (version, until));
     }
 
-    /// Whether `version` of `id` is no newer than the one that was removed.
+    /// Whether `id` was removed recently, at `version` or a later one. Gossip about that version must then be ignored.
     pub(super) fn covers(&self, id: NodeId, version: (u64, u64)) -> bool {
         self.gone.get(&id).is_some_and(|(gone, _)| version <= *gone)
     }

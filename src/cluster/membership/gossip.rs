@@ -1,9 +1,9 @@
 //! [`Gossip`]: the message that members exchange.
 //!
-//! It holds the newest known info and heartbeat of each member, and the members that were found silent. A suspicion
-//! names the generation and heartbeat after which the member fell silent. That fact never becomes false, so suspicions
-//! of one heartbeat are simply merged, and all of them become void with the next heartbeat. Late, repeated and
-//! reordered messages therefore do no harm.
+//! A message holds the newest known description and heartbeat of each member, and *suspicions*: reports that a member is silent.
+//! A suspicion names the generation and heartbeat after which the member fell silent. That fact never becomes false. So
+//! suspicions of the same heartbeat are simply merged, and the next heartbeat voids them all. Late, repeated and reordered
+//! messages therefore do no harm.
 
 use super::info::MemberInfo;
 use crate::NodeId;
@@ -11,8 +11,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The largest number of observers in a suspicion. Two suffice to declare a member down, but the receiver may consider
-/// some observers down themselves.
+/// The largest number of observers in a suspicion. Two are enough to declare a member down. More are sent because the receiver
+/// ignores observers that it considers down.
 pub const OBSERVERS_MAX: usize = 8;
 
 /// Everything that a node knows of the members.
@@ -24,12 +24,13 @@ pub struct Gossip {
     pub answer: bool,
     /// The sender's own entry.
     pub from: Entry,
-    /// The other members. An answer has only those of which the sender has newer entries than the receiver.
+    /// The entries of the other members. An answer contains only entries that are newer than the receiver's.
     pub members: Vec<Entry>,
     /// Members that are silent, and who reported it.
     pub suspicions: Vec<Suspicion>,
-    /// The high-water mark of each member's store, as far as the sender remembers it. A store whose own mark is lower is an
-    /// older copy. Marks whose ids belong to no member hold fields that the first release does not know; see `WIRE.md`.
+    /// The highest mark that the sender remembers for each member's store. A mark grows with each write, so a store whose own
+    /// mark is lower is an older copy. Entries with non-member ids carry fields that the first release does not know; see
+    /// `WIRE.md`.
     pub marks: Vec<(NodeId, u64)>,
 }
 
@@ -40,7 +41,7 @@ pub struct Entry {
     pub info: Arc<MemberInfo>,
     /// Grows while the member runs. Together with the generation it orders all news of a member.
     pub heartbeat: u64,
-    /// How long this heartbeat has been known: the longest time that any node has reported to the sender.
+    /// The age of this heartbeat: the longest time for which any node is known to have had it.
     pub silent: Duration,
 }
 

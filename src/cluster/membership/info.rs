@@ -1,7 +1,7 @@
 //! [`MemberInfo`]: a node's description of itself.
 //!
-//! Only the node itself changes it; others pass it on unchanged. Within one generation the incarnation and the peer
-//! address never change, so two infos that differ in them come from two nodes.
+//! Only the node itself changes its description. Other nodes pass it on unchanged. The incarnation and the peer address never
+//! change within one generation, so two descriptions that differ in them come from different nodes.
 
 use crate::NodeId;
 
@@ -26,7 +26,7 @@ pub struct MemberInfo {
     pub dc: String,
     /// Its share of the ring, relative to the weights of the others.
     pub weight: u32,
-    /// The part that changes while it runs.
+    /// The fields that change while the node runs.
     pub status: Status,
     /// Its wall clock when it sent this description, in milliseconds since 1970.
     pub wall_ms: u64,
@@ -64,7 +64,7 @@ impl MemberInfo {
             && self.peer == other.peer
     }
 
-    /// Whether `other` is equal except for its time.
+    /// Whether `other` equals this description, ignoring `wall_ms`.
     pub(super) fn has_same_content(&self, other: &MemberInfo) -> bool {
         self.same_life(other)
             && self.status == other.status

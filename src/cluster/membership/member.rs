@@ -18,7 +18,7 @@ use std::time::Duration;
 pub enum Liveness {
     /// Its heartbeat advances.
     Alive,
-    /// This node has not seen its heartbeat advance for too long. Too few others have reported the same.
+    /// This node has not seen the member's heartbeat advance for too long, but too few other members confirm that.
     Suspect,
     /// Enough members report that its heartbeat does not advance.
     Down,
@@ -119,8 +119,8 @@ impl Member {
             return MergeResult::Unchanged;
         }
         if entry.version() == self.version() {
-            // The longest known age of a heartbeat is the right one, because the clock of a suspended machine stands
-            // still. So all nodes remove a dead member at the same time.
+            // Keep the longest reported age of the heartbeat, because a suspended machine's clock stands still and reports too
+            // little. This makes all nodes remove a dead member at the same time.
             self.age_then = self.age_then.saturating_add(entry.silent.saturating_sub(self.silent(now)));
             return MergeResult::Unchanged;
         }

@@ -1,17 +1,18 @@
 //! [`Note`]: the status fields that were added after the first release.
 //!
-//! Nodes of the first release reject gossip with unknown fields, but ignore a mark whose id is no member's. So a note is
-//! encoded as marks of pseudo ids, which are hashes of the sender's id. Each node sends only its own note.
+//! Nodes of the first release reject gossip with unknown fields. But they ignore entries of `Gossip::marks` whose id is not a
+//! member's. So a note is encoded as marks with pseudo ids, which are hashes of the sender's id. Each node sends only its own
+//! note.
 
 use super::CopyProgress;
 use crate::NodeId;
 use crate::causality::{Period, PeriodReport};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// How far a member takes part in decisions about the cluster state.
+/// A member's status as a voter on cluster states.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Vote {
-    /// It is of a release in which only the founder decides.
+    /// The member runs a release in which only the founder decides.
     #[default]
     None,
     /// It may have forgotten what it promised, because its directory was lost or is an older copy.
@@ -35,20 +36,21 @@ pub struct Note {
     pub shrinks: bool,
     /// Whether the node's release lets the number of copies of a keyspace change.
     pub resizes: bool,
-    /// Whether the node wants to leave the cluster, although some others lack a part of its data.
+    /// Whether the node wants to leave the cluster, and its partitions must first move to other members.
     pub leaves: bool,
     /// Whether the node wants to leave the cluster, and all others have its data.
     pub drained: bool,
-    /// The current epoch, once the node has done what the next step of a change of the ring needs: it has copied the partitions
-    /// that it gains, or has compared its data with the other replicas, or wants to leave. Otherwise 0.
+    /// The current epoch if the node is ready for the next step of a ring change, and 0 otherwise. Depending on the step, ready
+    /// means that the node has copied the partitions that it gains, has compared its data with the other replicas, or wants to
+    /// leave.
     pub compared: u64,
-    /// How far the node takes part in decisions about the cluster state.
+    /// The node's status as a voter on cluster states.
     pub vote: Vote,
     /// Set while the node copies data from others.
     pub copying: Option<CopyProgress>,
 }
 
-/// Set in every note, so that the number of its first mark is never 0.
+/// A flag that is set in every note, so that the value of the note's first mark is never 0.
 const SPEAKS: u64 = 1;
 const EMPTY: u64 = 2;
 const COMPARES: u64 = 8;
@@ -61,9 +63,11 @@ const RESIZES: u64 = 512;
 const VOTE_SHIFT: u32 = 10;
 
 impl Note {
-    /// The marks that encode the note of a node. The first one has the flags in its lower half, and the prepared period in
-    /// its upper half. The second one has the settled period in its lower half, and the verified period in its upper half.
-    /// The third one is `compared`. A fourth one is `copying`, if that is set.
+    /// Encodes the note of `node` as gossip marks:
+    /// 1. the flags in the lower 32 bits, and the prepared period in the upper 32 bits;
+    /// 2. the settled period in the lower 32 bits, and the verified period in the upper 32 bits;
+    /// 3. `compared`;
+    /// 4. `copying`, if it is set.
     pub(super) fn to_marks(self, node: NodeId) -> impl Iterator<Item = (NodeId, u64)> {
         let flag = |set: bool, flag| if set { flag } else { 0 };
         let (empty, compares) = (flag(self.empty, EMPTY), flag(self.periods.is_some(), COMPARES));
@@ -79,7 +83,7 @@ impl Note {
         always.into_iter().chain(self.copying.map(|progress| (fourth, progress.to_number())))
     }
 
-    /// The note of a node among the marks that it sent. Unknown flags, which a later release may add, are ignored.
+    /// Decodes the note of `node` from the marks that it sent. Ignores unknown flags, which a later release may add.
     pub(super) fn among(marks: &[(NodeId, u64)], node: NodeId) -> Option<Note> {
         let [first, second, third, fourth] = pseudo_ids(node);
         let number = |id| marks.iter().find(|(mark, _)| *mark == id).map(|(_, number)| *number);

@@ -16,7 +16,7 @@ const COPIES: u64 = 1 << 16;
 const HAS_TIME: u64 = 1 << 17;
 
 impl CopyProgress {
-    /// Encodes the progress as the number of a mark in a [`Note`](super::Note).
+    /// Encodes the progress as one number, which a [`Note`](super::Note) carries in a gossip mark.
     pub(super) fn to_number(self) -> u64 {
         let time = self.seconds_left.map_or(0, |seconds| HAS_TIME | u64::from(seconds) << 32);
         COPIES | u64::from(self.per_mille) | time

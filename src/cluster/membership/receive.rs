@@ -10,7 +10,8 @@ use crate::NodeId;
 use std::time::Duration;
 
 impl Membership {
-    /// Merges a gossip message. If the sender knew less, and the message was no answer, an answer is added to `out`.
+    /// Merges a gossip message. Adds an answer to `out` if the sender knew less than this node, unless `gossip` is itself an
+    /// answer.
     ///
     /// # Errors
     /// Fails if the sender belongs to another cluster. Nothing is merged then.
@@ -71,7 +72,7 @@ impl Membership {
             }
             MergeResult::Newer { restarted, updated, revived } => {
                 if restarted {
-                    // These statements were about the earlier process.
+                    // Reset the parts of the note that described the process before the restart.
                     if let Some(note) = self.notes.get_mut(&id) {
                         (note.drained, note.compared, note.copying) = (false, 0, None);
                         if note.vote != Vote::None {
@@ -90,8 +91,8 @@ impl Membership {
         }
     }
 
-    /// Adds an unknown member if the list is not full. Ignores a member that is not permanent if it has been silent
-    /// for `forget_after`, or was removed recently and has sent no heartbeat since.
+    /// Adds an unknown member, unless the list is full. A member that is not in the cluster state (not permanent) is also ignored
+    /// if it has been silent for `forget_after`, or if it was removed recently and has sent no heartbeat since.
     fn add_member(&mut self, now: Duration, entry: &Entry, changes: &mut Vec<Change>) {
         let id = entry.info.id;
         let ghost = self.forgotten.covers(id, entry.version()) || entry.silent >= self.config.forget_after;
@@ -120,8 +121,9 @@ impl Membership {
         }
     }
 
-    /// Checks whether the sender uses another node's id. A message from an older generation is either late, or its
-    /// sender still runs beside the newer generation. A different info with the same generation comes from a second node.
+    /// Checks whether two running nodes use the sender's id. If the message has an older generation than the known one, it is
+    /// either late, or the old generation still runs. If it has the same generation but a different description, it comes from a
+    /// second node.
     fn check_duplicate_id(&mut self, now: Duration, from: &Entry, changes: &mut Vec<Change>) {
         let id = from.info.id;
         let Some(known) = self.member(id).map(|member| member.info.clone()) else { return };
@@ -135,8 +137,9 @@ impl Membership {
         }
     }
 
-    /// Adds the observers of suspicions that name the current heartbeat. Only members count as observers. This node is
-    /// not in `members`, so it ignores the reports of its own earlier generation that others pass on.
+    /// Adds the observers from each suspicion that names its member's current heartbeat. Only nodes in `members` count as
+    /// observers. That map excludes this node, so reports from this node's own earlier generation are ignored when other nodes
+    /// pass them on.
     fn merge_suspicions(&mut self, gossip: &Gossip) {
         for suspicion in &gossip.suspicions {
             let said = suspicion.observers.iter().copied();
@@ -149,7 +152,7 @@ impl Membership {
         }
     }
 
-    /// Sends the sender everything that is newer here than in its message, if there is anything.
+    /// Answers `gossip` with the entries and suspicions that its sender lacks. Sends nothing if the sender is up to date.
     fn answer(&mut self, now: Duration, wall_ms: u64, gossip: &Gossip, out: &mut Vec<(Target, Gossip)>) {
         let from = &gossip.from;
         let mut theirs: Vec<(NodeId, (u64, u64))> =

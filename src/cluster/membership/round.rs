@@ -1,4 +1,4 @@
-//! What a node does on its own: observe members, declare them down, remove them, and gossip once a round.
+//! The periodic work of gossip: suspecting silent members, declaring them down, removing them, and sending each round's messages.
 
 use super::detector;
 use super::gossip::{Entry, Gossip, OBSERVERS_MAX, Suspicion, Target};
@@ -30,8 +30,8 @@ impl Membership {
         changes
     }
 
-    /// Declares permanent members down if no news of them has arrived since the start. It first waits as long as a
-    /// suspicion and its confirmation take. By then any node with news of the member would have sent it.
+    /// Declares members of the cluster state down if nothing has been heard of them since this node started. First waits as long
+    /// as a suspicion and its confirmation would take. By then, any node with news of the member would have sent it.
     fn declare_missing(&mut self, now: Duration, changes: &mut Vec<Change>) {
         let missing_after = self.config.suspect_after * 2;
         for (id, unheard) in &mut self.unheard {
@@ -42,7 +42,7 @@ impl Membership {
         }
     }
 
-    /// Removes members that are not permanent and have been silent for too long.
+    /// Removes members that are not in the cluster state and have been silent for too long.
     fn forget(&mut self, now: Duration, changes: &mut Vec<Change>) {
         let limit = self.config.forget_after;
         self.forgotten.expire(now);
@@ -113,8 +113,8 @@ impl Membership {
         Entry { info: self.me.info.clone(), heartbeat: self.me.heartbeat, silent: Duration::ZERO }
     }
 
-    /// Chooses random members that are not down, and sometimes also one that is down, or a seed that is no member yet. If all
-    /// members are down, it chooses up to `fanout` of these and of the seeds.
+    /// Chooses the recipients of a round: random members that are not down. Sometimes adds a member that is down, or a seed that
+    /// is not a member yet. If all other members are down, chooses up to `fanout` recipients among them and the seeds.
     fn choose_targets(&mut self) -> Vec<Target> {
         let mut near: Vec<NodeId> = Vec::new();
         let mut far: Vec<Target> = Vec::new();
@@ -140,8 +140,8 @@ impl Membership {
         near.into_iter().map(Target::Node).chain(far).collect()
     }
 
-    /// All suspicions of current heartbeats. If there are too many observers, this node and live members are named
-    /// first.
+    /// Returns the suspicions to gossip. Each lists this node first and live members next, in case its observers must be
+    /// truncated.
     pub(super) fn suspicions(&self) -> Vec<Suspicion> {
         let me = self.me.info.id;
         let suspected = self.members.iter().filter(|(_, member)| !member.observers.is_empty());

@@ -1,8 +1,8 @@
 //! [`Skew`]: estimates how far another node's wall clock differs from this one's.
 //!
-//! A message carries its sender's time. The difference between that time and the arrival time is the skew minus the
-//! transit time, which is unknown. Slow messages must not make equal clocks look different. So the estimate is the one
-//! closest to zero among the last few differences.
+//! A message carries its sender's time. The difference between that time and the arrival time is the skew minus the unknown
+//! transit time. Slow messages must not make equal clocks look different. So of the last few differences, the one closest to zero
+//! is the estimate.
 
 const SAMPLES: usize = 8;
 
@@ -14,7 +14,7 @@ pub(super) struct Skew {
 }
 
 impl Skew {
-    /// Adds a message that was sent at `theirs` and arrived at `ours`.
+    /// Adds a sample: a message was sent at `theirs` by the other node's clock, and arrived at `ours` by this node's clock.
     pub(super) fn note(&mut self, theirs: u64, ours: u64) {
         let difference = i128::from(theirs) - i128::from(ours);
         let bounded = difference.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64;
@@ -22,7 +22,7 @@ impl Skew {
         self.taken += 1;
     }
 
-    /// Their clock minus ours, in milliseconds.
+    /// Returns the other node's clock minus this node's, in milliseconds. `None` without samples.
     pub(super) fn ms(&self) -> Option<i64> {
         let known = &self.samples[..self.taken.min(SAMPLES)];
         known.iter().copied().min_by_key(|sample| sample.unsigned_abs())

@@ -43,7 +43,7 @@ pub struct Membership {
     /// The other members.
     pub(super) members: BTreeMap<NodeId, Member>,
     pub(super) permanent: BTreeSet<NodeId>,
-    /// Permanent members of which no news has arrived yet.
+    /// Members of the cluster state that this node has not heard of yet.
     pub(super) unheard: BTreeMap<NodeId, Unheard>,
     pub(super) forgotten: Forgotten,
     pub(super) conflicts: Conflicts,
@@ -58,7 +58,7 @@ pub struct Membership {
     pub(super) next_round: Duration,
 }
 
-/// A permanent member of which no news has arrived yet.
+/// A member of the cluster state that this node has not heard of yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unheard {
     pub(super) since: Duration,
@@ -150,7 +150,7 @@ impl Membership {
         self.member(id).and_then(Member::skew_ms)
     }
 
-    /// The peer addresses to start with.
+    /// Returns the seeds: the peer addresses that this node contacts first.
     pub fn seeds(&self) -> &[String] {
         &self.config.seeds
     }
@@ -182,8 +182,8 @@ impl Membership {
         }
     }
 
-    /// Starts a new generation without a restart, for a node whose data directory turns out to be an old copy. Returns
-    /// false and changes nothing unless `generation` is higher than the current one and the one that others remember.
+    /// Starts a new generation without a restart, for a node whose data directory turns out to be an old copy. `generation` must
+    /// be higher than both the current generation and any that other nodes remember. Otherwise returns false and changes nothing.
     pub fn renew(&mut self, generation: u64, incarnation: u64) -> bool {
         let remembered = self.remembered().map_or(0, |info| info.generation);
         if generation <= self.me.info.generation.max(remembered) {
@@ -197,8 +197,9 @@ impl Membership {
         true
     }
 
-    /// The newest info that others remember under this node's id, and that this run of the node did not send. If that info
-    /// has at least this node's generation, then this node started from an older copy of its directory, or another node runs on a copy.
+    /// Returns the newest description that other nodes have under this node's id, and that this process did not send. If its
+    /// generation is at least this node's, then either this node started from an older copy of its directory, or another node
+    /// runs on a copy.
     pub fn remembered(&self) -> Option<&MemberInfo> {
         self.remembered.as_ref().map(|entry| &*entry.info)
     }
@@ -229,8 +230,8 @@ impl Membership {
         self.notes.get(&id).copied()
     }
 
-    /// The marks of a gossip message: this node's note, and all known marks. If there are too many, the encoder leaves out the
-    /// last ones.
+    /// Returns the marks for a gossip message: this node's encoded note, followed by all known marks. The note comes first
+    /// because the encoder drops the last entries if there are too many.
     pub(super) fn marks_to_send(&self) -> Vec<(NodeId, u64)> {
         self.my_note.to_marks(self.me.info.id).chain(self.all_marks()).collect()
     }
@@ -245,7 +246,7 @@ impl Membership {
         self.conflicts.get(id)
     }
 
-    /// Removes the conflict of an id, after somebody has dealt with it. If it persists, it is found again.
+    /// Forgets the conflict for `id` after it has been handled. If the conflict persists, it is detected again.
     pub fn clear_conflict(&mut self, id: NodeId) {
         self.conflicts.clear(id);
     }

@@ -13,7 +13,7 @@ use crate::state::ClusterState;
 use crate::store::{CopiedLeaves, DigestRange, KeyList, KeyspaceId, Page, Parts, Record, StoreFailure, Vote};
 use esker::{Durability, Slice};
 
-/// Identifies a question to another node. The sender chooses the number, and the answer repeats it.
+/// Identifies a *question*: a request from one node to another. The sender chooses the number, and the answer repeats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuestionId(pub u64);
 
@@ -50,23 +50,23 @@ pub enum Message {
     },
     /// Asks for the receiver's cluster state.
     StateWanted,
-    /// Asks whether the ring is not sealed yet, as far as the receiver knows.
+    /// Asks the receiver to confirm that it knows of no sealed ring, which means that it knows of no writes.
     SealProbe {
         /// The sender's number for the question.
         probe: u64,
     },
-    /// The answer of a node that does not know of a sealed ring. Other nodes do not answer.
+    /// The answer to `SealProbe` from a node that knows of no sealed ring. A node that knows of one does not answer.
     NotSealed {
         /// The number of the question.
         probe: u64,
     },
-    /// Asks a member to promise that it accepts no cluster state from before this epoch. The sender wants to lead from this epoch
-    /// on. With epoch 0 it asks only what the member knows and has promised.
+    /// The sender wants to lead from `epoch` on, and asks the receiver to promise to reject cluster states of earlier epochs.
+    /// With epoch 0, the sender only asks for the receiver's state and promise.
     Claim {
         /// The epoch.
         epoch: u64,
-        /// The sender's cluster state. It may have a new address of the sender, which the receiver does not know yet. `None` with
-        /// epoch 0.
+        /// The sender's cluster state. It may contain a new address of the sender that the receiver does not know yet. `None` if
+        /// `epoch` is 0.
         state: Option<ClusterState>,
     },
     /// The answer to [`Claim`](Message::Claim).
@@ -80,7 +80,7 @@ pub enum Message {
         /// The sender's cluster state.
         state: ClusterState,
     },
-    /// A change of the cluster that an operator or a client wants, for the member that leads.
+    /// Asks the leader to change the cluster, on behalf of an operator or a client.
     Wanted(WantedChange),
     /// Reads a key from a replica.
     Read {
@@ -100,7 +100,7 @@ pub enum Message {
         /// Everything that the replica knows of the key.
         result: Result<SiblingSet, Refusal>,
     },
-    /// Sends a replica what is known of a key. The replica joins it into its record.
+    /// Sends a key's sibling set to a replica, which joins the set into its record.
     Write {
         /// The sender's number for the question.
         question: QuestionId,
@@ -114,7 +114,8 @@ pub enum Message {
         durability: Durability,
         /// If given, the receiver is a fallback for this absent replica.
         stands_in_for: Option<NodeId>,
-        /// Whether the set comes from enough other replicas to replace a record that the receiver cannot read.
+        /// Whether the set may replace a record that the receiver cannot read. Set only if enough other replicas contributed to
+        /// the set.
         heals: bool,
     },
     /// The answer to [`Write`](Message::Write) and [`Clear`](Message::Clear). The replica sends it once the write is as durable
@@ -132,14 +133,14 @@ pub enum Message {
         question: QuestionId,
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// The epoch of the sender's cluster state. A receiver with another one refuses.
+        /// The epoch of the sender's cluster state. A receiver with a different epoch refuses.
         epoch: u64,
         /// What the sender asks for.
         vote: Vote,
     },
-    /// A promise that the sender made without being asked, for the write that it forwards next. It has no answer.
+    /// An unsolicited Paxos promise for the write that the sender forwards next. This message has no answer.
     EarlyPromise(EarlyPromise),
-    /// Asks for the receiver's highest promise, for a store that may have lost its own.
+    /// Asks for the highest ballot that the receiver has promised. Sent by a node whose store may have lost its own promises.
     PromiseWanted {
         /// The sender's number for the question.
         question: QuestionId,
@@ -148,7 +149,7 @@ pub enum Message {
     Promised {
         /// The number of the question.
         question: QuestionId,
-        /// At least as high as every promise of the sender.
+        /// A ballot that is at least as high as every ballot that the sender has promised.
         ballot: Ballot,
     },
     /// Forwards a client's write to a replica of the key.
@@ -194,7 +195,7 @@ pub enum Message {
         records: u32,
         /// Whether to send all values; see [`Read`](Message::Read).
         bodies: bool,
-        /// If given, the answer has only records of which the given node is a replica.
+        /// If set, the answer contains only records that the named node stores as a replica.
         replica: Option<NodeId>,
     },
     /// The answer to [`Page`](Message::Page) and [`CopyLeaves`](Message::CopyLeaves).
@@ -263,8 +264,8 @@ pub enum Message {
 }
 
 impl Message {
-    /// A synced write of what is known of a key, for a replica of the key. With `heals` it replaces an unreadable
-    /// record.
+    /// Builds a synced `Write` that sends the sibling set of `key` to one of its replicas. If `heals` is true, the set may
+    /// replace an unreadable record.
     pub(crate) fn known(
         question: QuestionId,
         keyspace: KeyspaceId,
@@ -276,8 +277,8 @@ impl Message {
         Message::Write { question, keyspace, key, set, durability, stands_in_for, heals }
     }
 
-    /// Whether the message is a question of a kind that coordinators ask, or an answer for this node's coordinator. This is true
-    /// for most messages.
+    /// Whether the message belongs to a client request: it is a kind of request that coordinators send, or an answer for this
+    /// node's coordinator. This is true for most messages.
     pub(crate) fn is_of_a_request(&self) -> bool {
         let question = match self {
             Message::Read { .. }
@@ -299,10 +300,11 @@ impl Message {
     }
 }
 
-/// What a replica would answer to a [`Vote::Prepare`] with a ballot that it has chosen itself.
+/// A Paxos promise that a replica sends unasked. It is the answer to a [`Vote::Prepare`] whose ballot the replica chose itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EarlyPromise {
-    /// The newest question for a vote that the sender got from the receiver. It shows how old the promise can be.
+    /// The id of the newest vote request that the sender got from the receiver. It gives the receiver a bound on the promise's
+    /// age.
     pub quoted: QuestionId,
     /// The keyspace.
     pub keyspace: KeyspaceId,
@@ -323,22 +325,22 @@ pub enum WantedChange {
         name: String,
         /// How it resolves concurrent writes.
         mode: ConflictMode,
-        /// The number of replicas of each key. At most the cluster's replication factor counts.
+        /// The number of replicas of each key. Values above the highest supported replication factor are clamped.
         replicas: u8,
     },
     /// Removes a member that has no data yet, or that is down and gone for good. For a member that is leaving, cancels the
     /// departure instead: the member stays.
     Forget(NodeId),
-    /// Accepts the node that asks at another address as this member, although its directory is a copy.
+    /// Lets a node at another address take over this member's identity, even though the node's directory is a copy.
     AllowMove(NodeId),
-    /// Gives the place of a member that is down to a new node, which asks to join with an empty directory.
+    /// Replaces a member that is down by a new node, which has an empty directory and asks to join.
     Replace {
         /// The member.
         member: NodeId,
-        /// The peer address of the new node. If it is empty, the only node that asks to join is meant.
+        /// The peer address of the new node. May be empty if exactly one node is asking to join.
         address: String,
     },
-    /// Changes a keyspace. What is `None` stays as it is.
+    /// Changes a keyspace. Fields that are `None` stay unchanged.
     ChangeKeyspace {
         /// Its name.
         name: String,
@@ -364,8 +366,8 @@ pub struct JoinAnswer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It cannot answer yet: it knows no sealed ring, has not verified its identity, or is being rebuilt. Or the cluster has
-    /// another address for it.
+    /// The replica cannot answer yet. It knows no sealed ring, has not verified its identity, is being rebuilt, or does not run
+    /// at the address that the cluster has recorded for it.
     NotReady,
     /// It is not a replica of the key.
     NotReplica,

@@ -19,7 +19,8 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 const LEAD_MILLIS: u64 = 24 * 60 * 60 * 1000;
 
 impl Node {
-    /// Why a node cannot start: its store has lost the state of its cluster, and there are no `join` addresses to get it from.
+    /// Returns an error message if the node cannot start, because its store has lost the cluster state and there are no `join`
+    /// addresses to fetch the state from.
     pub(super) fn missing_state_reason(&self) -> Option<String> {
         let lost = self.formation.state().is_none() && self.identity.cluster != 0 && !self.identity.alone;
         (lost && self.config.join.is_empty()).then(|| {
@@ -31,7 +32,7 @@ impl Node {
         })
     }
 
-    /// Why a node cannot continue: the cluster has removed it.
+    /// Returns an error message if the cluster has removed this node.
     pub(super) fn removal_reason(&self) -> Option<String> {
         let state = self.formation.state()?;
         let is_member = state.members.iter().any(|member| member.id == self.identity.node);
@@ -44,25 +45,24 @@ impl Node {
         })
     }
 
-    /// Whether this node refuses the questions of the node at this address. A node that was removed or replaced, and does not know
-    /// that yet, counts its own store toward quorums. Such a quorum may share no replica with those of the members.
+    /// Whether this node refuses requests from the node `from` at the address `at`. A removed or replaced node may not know its
+    /// status yet, and would count its own store towards quorums. Such a quorum might not overlap the members' quorums.
     pub(super) fn is_fenced(&self, from: NodeId, at: &Address) -> bool {
-        // If the sender knows this epoch, it knows that the cluster records another address for it. It then does not count its own
-        // store.
+        // A sender at an unrecorded address is harmless if it knows this epoch. It then knows that the cluster records another
+        // address for it, and does not count its own store.
         let knows = |info: &MemberInfo| *info.peer == **at && info.status.ring_epoch == self.view.epoch;
         let knows_epoch = || self.membership.as_ref().and_then(|m| m.info(from)).is_some_and(knows);
         let is_member = self.view.address(from).is_some_and(|recorded| recorded == at || knows_epoch());
         !is_member && protected!(self.config, Fencing)
     }
 
-    /// Whether this node may have replaced a node that still runs, and that some members do not fence yet. The two must not both
-    /// count toward quorums, so this one acknowledges no writes until all members know its address.
+    /// Whether this node may have replaced a node that still runs, and whose requests some members still accept. The two nodes
+    /// must not both count towards quorums. So this node acknowledges no writes until all members know its address.
     pub(super) fn may_have_twin(&self) -> bool {
         !self.replica.ready && !self.was_agreed && self.view.joining != Some(self.view.me)
     }
 
-    /// Handles a join request of a member from another address than the recorded one. Returns false for all other join
-    /// requests.
+    /// Handles a join request from an existing member at a new address. Returns false for any other join request.
     pub(super) fn on_moved_member(&mut self, now: Moment, info: &MemberInfo) -> bool {
         let me = self.identity.node;
         let is_elsewhere = self.formation.state().is_some_and(|state| {
@@ -72,15 +72,15 @@ impl Node {
             return false;
         }
         if let Some(membership) = &mut self.membership {
-            // All members may have moved. Then none can be reached at its recorded address.
+            // Gossip with the new address too. If all members have moved, none is reachable at its recorded address.
             membership.add_seed(info.peer.clone());
         }
         self.formation.request_address_change(info, now.monotonic);
         true
     }
 
-    /// If the cluster has another address for this node, asks all members to have this one recorded. Logs what is missing if the
-    /// node belongs to no cluster.
+    /// If the cluster has recorded another address for this node, asks all members to record the current address. If the node
+    /// belongs to no cluster yet, logs what it waits for.
     pub(super) fn tick_address(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         let at = now.monotonic;
         if self.formation.should_log_waiting(at)
@@ -137,7 +137,8 @@ impl Node {
         }
     }
 
-    /// How far this node's clock is ahead of most others, in milliseconds, if it is too far.
+    /// Returns how far this node's clock is ahead of most other members, in milliseconds. `None` unless that exceeds
+    /// `LEAD_MILLIS`.
     fn clock_lead(&self) -> Option<u64> {
         let membership = self.membership.as_ref()?;
         let others = membership

@@ -24,7 +24,7 @@ pub(super) struct FullComparison {
 }
 
 impl Node {
-    /// Begins a comparison if one is needed. Begins another one if members came, went or changed since, or could not be compared.
+    /// Starts a comparison if one is needed. Starts over if the members have changed since, or if some could not be compared.
     pub(super) fn tick_full_comparison(&mut self, now: Moment) {
         // A comparison waits until all members know of a move. From then on, every write needs enough replicas of both rings.
         // Before a change of the conflict mode, the comparison also waits for this node's earlier requests, so that it sees their
@@ -47,7 +47,7 @@ impl Node {
         }
     }
 
-    /// Checks whether a majority, and later all members, know the current state. Then the former ring is not needed any more.
+    /// Tracks whether a majority, and later all members, know the current state. Drops the former ring once all members do.
     pub(super) fn tick_ring_change(&mut self) {
         self.update_retirement();
         self.was_agreed &= !self.view.address_mismatch;
@@ -77,7 +77,7 @@ impl Node {
         others.all(|node| membership.info(*node).is_some_and(knows))
     }
 
-    /// Whether no comparison has begun, or members came, went or changed since.
+    /// Whether a new comparison is needed: none has begun, or the epoch or the members have changed since it began.
     fn is_comparison_outdated(&self) -> bool {
         self.full_comparison.as_ref().is_none_or(|comparison| {
             comparison.epoch != self.view.epoch || self.members_changed_at > comparison.since

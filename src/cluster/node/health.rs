@@ -6,9 +6,9 @@ use crate::membership::Liveness;
 impl NodeStatus {
     /// Whether requests can be sent to this node.
     ///
-    /// If the node has all its data, conditions that only other nodes can change are ignored until it has reached a majority
-    /// once. Otherwise a cluster that starts its nodes one by one, each after the previous one is ready, would wait for ever
-    /// on the first one.
+    /// A node that has all its data ignores problems that depend on other nodes, until it has reached a majority once. A
+    /// supervisor may start each node only after the previous one is ready. Without this rule, it would wait for ever on the
+    /// first node.
     ///
     /// # Errors
     /// Returns the reason.
@@ -34,9 +34,9 @@ impl NodeStatus {
         of_others.filter(|_| self.had_majority).map_or(Ok(()), |why| Err(why.clone()))
     }
 
-    /// Whether any one node of the cluster may be taken down now without losing acknowledged writes: for a restart, or, if each
-    /// key has several copies, for a new disk. A text explains either answer. This is the view of one node, and may be some
-    /// seconds old.
+    /// Checks whether any single node may be taken down now without losing acknowledged writes. This covers a restart and, if
+    /// each key has several copies, a disk replacement. Both `Ok` and `Err` carry an explanation. The answer is the view of one
+    /// node, and may be a few seconds old.
     ///
     /// # Errors
     /// Returns the reason, and what to wait for.
@@ -101,7 +101,7 @@ impl NodeStatus {
 }
 
 impl MemberStatus {
-    /// Why the member does not serve all requests now, if it does not.
+    /// Returns the reason why the member cannot serve all requests now, or `None` if it can.
     pub fn trouble(&self) -> Option<String> {
         let what = match self.liveness {
             Liveness::Alive if !self.ready => "has not got all its data yet, or is being stopped",

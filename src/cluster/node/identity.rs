@@ -1,10 +1,10 @@
 //! How a node verifies its own identity after a start.
 //!
-//! The data directory may be an older copy of itself that was restored in the same place. Other members can tell: they remember
-//! this node's generation and the mark of its store, a number that grows with each write. Until the members have reported both
-//! numbers, the node's own replica answers no reads and creates no versions. If the members remember higher numbers than the
-//! store has, the store is rebuilt. Whenever the store may have lost writes, it takes a new *actor*: the id of a store in the
-//! ids of its writes.
+//! The data directory may have been replaced in place by an older copy. Other members can detect that: they remember this node's
+//! generation and the *mark* of its store, a number that grows with each write. Until the members have reported both numbers, the
+//! node's own replica answers no reads and creates no versions. If the members remember higher numbers than the store has, the
+//! store is rebuilt. Whenever the store may have lost writes, it takes a new *actor*: the part of each write id that identifies
+//! the store.
 //!
 //! | heard from | the node continues |
 //! |---|---|
@@ -36,17 +36,17 @@ pub(super) struct IdentityCheck {
     heard_from: BTreeSet<NodeId>,
     /// Whether this node continued without hearing from any other member.
     isolated: bool,
-    /// Whether the store was rebuilt since this node started. It then has everything that other members remember of it.
+    /// Whether the store was rebuilt since this node started. If so, it has all the writes that other members remember it having.
     pub(super) rebuilt: bool,
-    /// Whether other members remember a higher mark than this store has.
+    /// Whether the store is an older copy: other members remember a higher mark (write counter) than it has.
     pub(super) store_is_old: bool,
     /// The highest mark that this node has announced since it started.
     announced: u64,
     /// A mark that is being made durable.
     pending_mark: Option<(Ticket, u64)>,
     mark_at: Duration,
-    /// A conflict with a node that uses the same id and knows a later cluster state. Only that state tells which of the two
-    /// nodes is the member.
+    /// An unresolved conflict with a node that uses this node's id and has a later cluster state. Only that state can tell which
+    /// of the two nodes is the real member.
     pub(super) open_conflict: Option<Conflict>,
 }
 
@@ -103,7 +103,7 @@ impl Node {
         self.identity_check.adopting.is_some()
     }
 
-    /// Stores a new identity, after the one that is being stored.
+    /// Writes `identity` to the store. If another identity is being written, queues this one behind it.
     pub(super) fn adopt(&mut self, now: Moment, identity: Identity, effects: &mut Vec<Effect>) {
         if self.is_adopting() {
             self.identity_check.next = Some(identity);
@@ -143,7 +143,7 @@ impl Node {
         let joined = self.membership.is_none() || identity.node != self.identity.node;
         self.identity = identity;
         if joined {
-            // Another process may have taken writes under this id before.
+            // Another process may have accepted writes under this id, so forget the generations from before the join.
             self.generations.clear();
         }
         if !self.is_this_life(self.identity.generation) {
@@ -169,12 +169,13 @@ impl Node {
         self.update_view();
     }
 
-    /// Whether this process has had this generation.
+    /// Whether the current process has run under `generation`.
     pub(super) fn is_this_life(&self, generation: u64) -> bool {
         self.generations.contains(&generation)
     }
 
-    /// Handles a gossip message: compares the mark that the sender remembers with that of this store.
+    /// Checks, after gossip from `from`, whether other members remember a higher mark (write counter) than this store has. If so,
+    /// the store is an older copy, and the node takes a new identity and rebuilds.
     pub(super) fn check_remembered_mark(&mut self, now: Moment, from: NodeId, effects: &mut Vec<Effect>) {
         self.identity_check.heard_from.insert(from);
         self.identity_check.isolated = false;
@@ -208,8 +209,8 @@ impl Node {
         self.adopt(now, identity, effects);
     }
 
-    /// Whether to ignore a message because this node is isolated, and the message belongs to a read of several nodes. The node
-    /// must not take part in such reads: clients may have seen writes that its store has lost.
+    /// Whether to ignore `message` because it is part of a read across nodes and this node is *isolated*: it has heard from no
+    /// other member since it started. An isolated node's store may have lost writes that clients have seen.
     pub(super) fn is_blocked_by_isolation(&self, message: &Message) -> bool {
         let of_reads = match message {
             Message::Vote { .. }
@@ -260,7 +261,7 @@ impl Node {
         }
     }
 
-    /// Stores the known marks of all members, and reads the mark of this store.
+    /// Periodically stores the known marks (write counters) of all members. The store replies with its own current mark.
     pub(super) fn tick_marks(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         let Some(membership) = &self.membership else { return };
         if self.identity_check.pending_mark.is_some()
@@ -275,7 +276,7 @@ impl Node {
         self.identity_check.pending_mark = Some((ticket, 0));
     }
 
-    /// Handles the store's answer with its mark.
+    /// Records the mark (write counter) that the store returned. It is announced once it is durable.
     pub(super) fn on_mark(&mut self, ticket: Ticket, outcome: &StoreOutcome) {
         if let Some((_, mark)) =
             self.identity_check.pending_mark.as_mut().filter(|(expected, _)| *expected == ticket)
@@ -298,14 +299,14 @@ impl Node {
         self.view.members.keys().all(|node| *node == me || self.identity_check.heard_from.contains(node))
     }
 
-    /// Announces the mark, once everything up to it is durable.
+    /// Publishes this store's mark (write counter) in gossip, now that all writes up to the mark are durable.
     pub(super) fn on_mark_durable(&mut self, ticket: Ticket, result: &Result<(), StoreFailure>) {
         let Some((_, mark)) = self.identity_check.pending_mark.take_if(|(expected, _)| *expected == ticket)
         else {
             return;
         };
-        // Before all others have reported, a new mark could hide the one that they remember. A copy at another address
-        // must not announce anything.
+        // Wait until all other members have reported, because a new mark could hide the older mark that they remember. A node at
+        // an unrecorded address may run on a copy, and must announce nothing.
         if result.is_ok()
             && self.identity.vouched
             && self.has_heard_all()

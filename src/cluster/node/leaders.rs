@@ -7,22 +7,23 @@ use crate::request::majority;
 use crate::state::ClusterState;
 use std::collections::BTreeSet;
 
-/// The voters that can lead or decide who does.
+/// This node's view of which members can lead, and which can vote for a leader.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     /// The member that handles changes of the cluster.
     pub(super) acting: Option<NodeId>,
     /// The voters that are up and can promise to follow another leader, this node among them.
     pub(super) promising: BTreeSet<NodeId>,
-    /// Whether another one of these voters has promised an epoch that is later than that of its state.
+    /// Whether another voter in `promising` has promised an epoch later than its own state, and so rejects the leader's states.
     pub(super) is_rejected: bool,
     /// The members whose release supports claims (attempts to take the lead), as far as this node has heard from them.
     pub(super) knows_claims: BTreeSet<NodeId>,
 }
 
 impl Leaders {
-    /// Finds these members. Normally the leader handles changes. If it is down, has lost its directory, runs at a new address or
-    /// leaves the cluster, the first voter that stays and can make promises should replace it.
+    /// Computes the view from the cluster state and gossip. Normally the leader handles changes. It needs a successor if it is
+    /// down, has lost its directory, runs at a new address or is leaving. The successor is the first voter that is not leaving
+    /// and can make promises.
     pub(super) fn of(
         state: &ClusterState,
         membership: Option<&Membership>,
@@ -50,8 +51,8 @@ impl Leaders {
             state.voters().filter(|node| is_up(*node)).filter(promises).filter(is_at_home).collect();
         let leaves = |node: NodeId| note(node).drained || note(node).leaves || state.leaving() == Some(node);
         let stays = |node: &NodeId| is_up(*node) && !leaves(*node);
-        // Members at new addresses make no promises. If most members have moved, nobody can replace the leader, so it records the new
-        // addresses, even if it has moved itself.
+        // Members at new addresses make no promises. So if most members have moved, no member can replace the leader. The leader
+        // then records the new addresses, even if it has moved itself.
         let is_reachable = is_at_home(&state.founder) || promising.len() < majority(state.voters().count());
         let can_lead = stays(&state.founder) && vote(state.founder) != Vote::Lost && is_reachable;
         let successor = || promising.iter().copied().find(stays).unwrap_or(state.founder);
@@ -65,15 +66,15 @@ impl Leaders {
 }
 
 impl Node {
-    /// How far this node takes part in decisions about the cluster state. Until its identity is verified, its directory may be an older
-    /// copy, which has forgotten promises.
+    /// Returns this node's status as a voter on cluster states. The status is `Lost` until the node's identity is verified,
+    /// because its directory may be an older copy that lacks promises.
     pub(super) fn vote(&self) -> Vote {
         let is_unverified = self.formation.is_sealed() && !self.identity.vouched;
         if is_unverified { Vote::Lost } else { self.formation.vote() }
     }
 
-    /// A message for the operator if this node may have forgotten promises, and a member is down that must answer before this
-    /// node can make new ones.
+    /// Returns a message for the operator if this node may have forgotten promises, and cannot recover them because a member is
+    /// down.
     pub(super) fn forgotten_text(&self) -> Option<String> {
         let is_down = |node: &NodeId| {
             self.membership.as_ref().and_then(|membership| membership.liveness(*node)) == Some(Liveness::Down)

@@ -1,7 +1,7 @@
 //! What a node does while a member leaves a cluster that has more nodes than copies, or while a keyspace gets more copies. See
 //! `formation/shrinking.rs` and `formation/resizing.rs`.
 //!
-//! - The member that leaves tells the leader so. It remains a replica until it is no member any more.
+//! - The leaving member tells the leader that it wants to leave. It remains a replica until its membership ends.
 //! - The other members copy the partitions that they gain. Then all members compare their data; see `full_comparison.rs`.
 
 use super::{Node, outbox};
@@ -12,19 +12,21 @@ use crate::rebuild::Rebuild;
 use crate::state::{ClusterState, Reshaping};
 
 impl Node {
-    /// Whether this node wants to leave, although some others lack a part of its data.
+    /// Whether this node wants to leave, and its partitions must first move to other members.
     pub(super) fn wants_to_give_up(&self) -> bool {
         self.draining && self.formation.state().is_some_and(|state| !state.can_shrink())
     }
 
-    /// Decides whether this node creates versions, or leaves that to the replicas that stay.
+    /// Updates `retires`: whether this node stops creating versions because it is leaving. The remaining replicas then create
+    /// them.
     pub(super) fn update_retirement(&mut self) {
         let others_have_all = || self.formation.state().is_some_and(ClusterState::can_shrink);
         let is_moving = self.view.leaving == Some(self.view.me) && self.view.is_moving();
         self.retires = self.draining && (is_moving || others_have_all());
     }
 
-    /// Handles a new state. This node resumes leaving after a restart, but stays if its departure is cancelled.
+    /// Updates `draining` for a new cluster state. `before` is the member that was leaving in the previous state. This node
+    /// resumes its departure after a restart, and stays if the departure was cancelled.
     pub(super) fn on_leaver_changed(&mut self, before: Option<NodeId>) {
         let (me, is_member) = (Some(self.view.me), self.view.members.contains_key(&self.view.me));
         self.draining = match (before == me, self.view.leaving == me && is_member) {
@@ -43,7 +45,7 @@ impl Node {
         self.draining &= self.may_lose_copies || !self.formation.state().is_some_and(is_needed);
     }
 
-    /// Whether the release of all other members lets the number of copies of a keyspace change.
+    /// Whether all other members run a release that can change a keyspace's number of copies.
     pub(super) fn all_resize(&self) -> bool {
         let note = |node: &NodeId| self.membership.as_ref().and_then(|membership| membership.note(*node));
         let mut others = self.view.members.keys().filter(|node| **node != self.view.me);
@@ -61,7 +63,8 @@ impl Node {
             return;
         };
         let is_first = self.rebuild.is_none();
-        // The copy begins once all members know the state, because this node gets every write of the partitions from then on.
+        // Start copying only once all members know the state. From then on, this node receives every new write to these
+        // partitions.
         let waits = is_first && !self.view.is_agreed;
         if self.has_copied.is_some() || !self.replica.ready || self.view.address_mismatch || waits {
             return;
@@ -87,8 +90,8 @@ impl Node {
         }
     }
 
-    /// Whether this node has done what the next step of a change of the ring needs. If no change is under way: whether this node
-    /// wants to leave, although some others lack a part of its data.
+    /// Whether this node is ready for the next step of the current ring change. If no change is under way, returns whether this
+    /// node wants to start one by leaving and moving its partitions to other members.
     pub(super) fn has_done_its_part(&self) -> bool {
         match self.view.copied_change() {
             Some(change) => {

@@ -27,7 +27,7 @@ impl Node {
         let (epoch, digest) =
             (self.formation.state().map_or(0, |state| state.epoch), self.formation.digest());
         let hints_waiting = self.handoff.waiting().map(|(_, waiting)| waiting).sum();
-        // To other nodes a stopping node counts as unavailable. It finishes what it has begun.
+        // A stopping node reports itself as unavailable, but finishes the requests that it has begun.
         let stays = !self.leaving;
         membership.update_me(|status| {
             *status = Status {
@@ -149,7 +149,7 @@ impl Node {
         }
     }
 
-    /// Brings membership and cluster view in line with a new cluster state.
+    /// Updates the membership list and the cluster view after the cluster state has changed.
     pub(super) fn apply_state(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         let Some(state) = self.formation.state() else { return };
         if self.identity.cluster != state.cluster {
@@ -162,7 +162,7 @@ impl Node {
         let seeds: Vec<String> = addresses.map(|member| member.peer_address.clone()).collect();
         let permanent: Vec<NodeId> = state.members.iter().map(|member| member.id).collect();
         if state.members.len() == 1 || state.ring.is_none() {
-            // No other node knows anything about this one, or there is no data yet.
+            // There is nothing to verify: this node is the only member, or the cluster has no data yet.
             self.replica.identity_verified = true;
             self.replica.ready |= !self.identity_check.store_is_old;
         }
@@ -194,7 +194,7 @@ impl Node {
         if let Some(why) = self.removal_reason().filter(|_| !self.draining) {
             self.stop(why, effects);
         } else if self.removal_reason().is_some() {
-            // The operator stops the process.
+            // Unlike a fatal error, this does not end the process. The operator stops it.
             let why = "this node has left the cluster, and its data is on the others: stop it".to_owned();
             let mut out = outbox!(self, now, effects);
             out.store(Component::Formation, StoreOperation::KeepLeft);
@@ -225,8 +225,8 @@ impl Node {
         let me = self.identity.node;
         let entry = |member: &MemberRecord| {
             let info = membership.info(member.id);
-            // The recorded address, not the one from gossip: a copy of the member's data directory would gossip another
-            // one.
+            // Use the recorded address, not the one from gossip. A node that runs on a copy of the member's data directory would
+            // gossip a different address.
             let address = match member.id == me {
                 true => self.sender.reply_to.clone(),
                 false => Address::from(member.peer_address.as_str()),
@@ -235,7 +235,7 @@ impl Node {
                 address,
                 dc: member.dc.clone(),
                 generation: info.map(|info| info.generation),
-                // A member without news counts as up. It can refuse requests.
+                // A member that has not been heard from yet counts as up. If it is not ready, it will refuse requests.
                 alive: member.id == me || membership.liveness(member.id) != Some(Liveness::Down),
                 ready: if member.id == me { self.replica.ready } else { info.is_none_or(|i| i.status.ready) },
                 writable: match member.id == me {
@@ -281,7 +281,8 @@ impl Node {
     }
 
     pub(super) fn tick_rebuild(&mut self, now: Moment, effects: &mut Vec<Effect>) {
-        // A copied data directory must not be rebuilt: the leader recognises it by its missing data.
+        // Do not rebuild at an unrecorded address. The directory may be a copy, and the leader recognises a copy by its missing
+        // data.
         let waits = self.view.ring.is_none() || self.view.address_mismatch || self.is_adopting();
         if self.replica.ready || waits {
             return;
@@ -289,7 +290,7 @@ impl Node {
         self.rebuild.take_if(|rebuild| rebuild.is_of_gained());
         let joins = self.view.joining == Some(self.view.me);
         if joins && self.rebuild.is_none() && !self.view.is_agreed {
-            // The copy begins once all members know the state, because this node gets every new write from then on.
+            // Start copying only once all members know the state. From then on, this node receives every new write.
             return;
         }
         let mut out = outbox!(self, now, effects);

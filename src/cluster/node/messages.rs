@@ -73,18 +73,19 @@ impl Node {
         self.dispatch(now, from, reply_to, message, effects);
     }
 
-    /// Whether a message from another cluster shows that this node should be a member there. There are two cases. The
-    /// other cluster refused this node's request to join. Or this node has the address of a member of the other cluster, but lost
-    /// its data directory and started a new cluster.
+    /// Whether a message from another cluster shows that this node is in the wrong cluster. There are two cases:
+    /// 1. The other cluster refused this node's request to join.
+    /// 2. This node is a member of the other cluster by its address, but lost its data directory and started a new cluster.
     ///
-    /// Members send gossip only to recorded addresses, even to members that they never heard from. So before the first
-    /// write here, any gossip from another cluster proves the second case. Later the gossip must name this node's
+    /// Members send gossip only to recorded addresses, including those of members that they never heard from. So until this
+    /// node's first write, any gossip from another cluster proves the second case. After that, the gossip must list this node's
     /// address.
     fn belongs_elsewhere(&self, message: &Message, sender: &Address) -> bool {
         let alone = self.formation.state().is_some_and(|state| state.members.len() == 1);
         let here = self.config.peer_address.as_str();
         match message {
-            // A refusal from a member's address comes from a member that lost its directory. That node is the one in the wrong cluster.
+            // If the refusal comes from a member's address, that member lost its directory. Then it is in the wrong cluster, not
+            // this node.
             Message::Joined(Err(_)) => self.view.members.values().all(|member| member.address != *sender),
             Message::Gossip(gossip) => {
                 let names_it = || gossip.members.iter().any(|entry| entry.info.peer == here);
@@ -245,8 +246,9 @@ impl Node {
         self.compare_states(info, epoch, effects);
     }
 
-    /// Handles a member's clear digest: a digest of the deletions of whole keyspaces that it knows. It is sent as the mark of
-    /// member 0. If it differs from this node's, one of the two has missed a clear.
+    /// Compares the sender's clear digest with this node's. The digest is a hash of the whole-keyspace deletions that a node
+    /// knows, and travels in `Gossip::marks` under id 0. If the digests differ, one node has missed a clear, so this node sends
+    /// all of its own.
     fn compare_clear_digest(&mut self, now: Moment, gossip: &Gossip, effects: &mut Vec<Effect>) {
         let (from, mut marks) = (gossip.from.info.id, gossip.marks.iter());
         let said = marks.find(|(id, _)| *id == NodeId::default()).map_or(0, |(_, said)| *said);
@@ -330,8 +332,8 @@ impl Node {
                 self.unsealed.insert(from);
             }
             Message::StateKept { epoch } => self.formation.on_stored_by(from, epoch),
-            // A node that may run on a copy of a member's directory makes no promises. Once its new address can be recorded, it
-            // tells which ones it has made.
+            // A node that may run on a copy of a member's directory makes no promises. Once its new address is ready to be
+            // recorded, it does answer claims with epoch 0, which only ask for its existing promises.
             Message::Claim { epoch, state }
                 if self.identity.vouched
                     && (!self.view.address_mismatch || epoch == 0 && self.formation.is_moving(me)) =>
@@ -393,13 +395,13 @@ impl Node {
                 let unreadable = self.anti_entropy.on_answer(answer, &self.view, &mut out);
                 self.heal_records(now, unreadable, effects);
             }
-            // Nobody waits for this answer. It is late or wrong.
+            // No component waits for this answer: it is late or invalid.
             _ => {}
         }
     }
 }
 
-/// Answers a question of another node about keys, or refuses it.
+/// Passes another node's request for records (read, write, page or clear) to the replica, or refuses the request.
 fn answer_question(
     question: Message,
     is_fenced: bool,

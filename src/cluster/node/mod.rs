@@ -52,7 +52,8 @@ struct QueuedRequest {
     requester: Requester,
     request: Request,
     until: Duration,
-    /// The number of the last `SealProbe` before the request arrived. Answers to it are too old for this request.
+    /// The id of the last `SealProbe` sent before the request arrived. Only answers to later probes are recent enough for the
+    /// request.
     probe: u64,
 }
 
@@ -83,20 +84,20 @@ pub struct Node {
     rebuild: Option<Rebuild>,
     meter: progress::Meter,
     queued: VecDeque<QueuedRequest>,
-    /// Members that know no sealed ring, by their answers to the last probe. If they and this node are a majority, queued reads
-    /// are answered: nothing was written yet.
+    /// The members that answered the last `SealProbe`: they know of no sealed ring. If they and this node form a majority,
+    /// nothing has been written yet, and queued reads get an empty result.
     unsealed: BTreeSet<NodeId>,
     probe_at: Duration,
-    /// The number of the last probe.
+    /// The id of the last `SealProbe`.
     probe: u64,
-    /// When this node stops waiting for what other members remember of it.
+    /// The deadline for other members to report the generation and the write counter that they remember for this node.
     verify_until: Duration,
-    /// The generations that this process has had. Gossip can make it take a higher one while it runs. Generations
-    /// between them may belong to other processes.
+    /// The generations under which this process has run. Gossip can force a running node to take a higher generation. The skipped
+    /// generations may belong to other processes.
     generations: Vec<u64>,
     /// Writes that were forwarded to this process, so that none is executed twice.
     forwarded: BTreeSet<(Address, QuestionId)>,
-    /// The same writes, the oldest first.
+    /// The entries of `forwarded` with their arrival times, oldest first.
     forwarded_at: VecDeque<(Duration, (Address, QuestionId))>,
     identity_check: IdentityCheck,
     reported_epochs: BTreeMap<NodeId, ReportedEpoch>,
@@ -111,9 +112,9 @@ pub struct Node {
     may_lose_copies: bool,
     /// Whether the node creates no new versions, because it is leaving the cluster. The replicas that stay create them.
     retires: bool,
-    /// The change of the ring, or of a number of copies, for which this node has copied all data that it gains.
+    /// The departure or resize for which this node has finished copying the data that it gains.
     has_copied: Option<Reshaping>,
-    /// The last task of the coordinator that may have begun in an earlier epoch.
+    /// The id of the coordinator's last task that may have begun in an earlier epoch.
     last_old_task: u64,
     /// The comparison of all data for a change of the ring.
     full_comparison: Option<FullComparison>,
@@ -125,7 +126,7 @@ pub struct Node {
     clock_lead: Option<u64>,
     /// Whether a majority of the members was reachable at any time since this node started.
     had_majority: bool,
-    /// Whether all members have stored a state with the address of this node, as far as it has learned since its start.
+    /// Whether this node has learned, since it started, that all members have stored a state with its address.
     was_agreed: bool,
     /// When a member last came or went, or a connection to one was lost.
     members_changed_at: Duration,
@@ -133,7 +134,8 @@ pub struct Node {
     stopped: Option<String>,
 }
 
-/// The number of bits that count the questions and store operations of one generation. No generation needs all of them.
+/// The number of low bits in an operation number that count within one generation. The generation is in the bits above. No
+/// generation exhausts this range.
 const GENERATION_BITS: u32 = 40;
 
 /// The shortest time between two checks of the timers.
@@ -177,11 +179,12 @@ macro_rules! node_env {
 use {node_env, outbox};
 
 impl Node {
-    /// Creates a node for a store with this identity. The store has kept the cluster state `kept`, the number of `hints` for each
-    /// target, and the last known mark of each member in `marks`. A mark is a number that grows with each write of a store.
+    /// Creates a node for a store with this identity. Three arguments come from the store: `kept` is the cluster state, `hints`
+    /// is the number of hints for each target, and `marks` is the last known mark of each member. A mark is a number that grows
+    /// with each write to a store.
     ///
-    /// `kept` is the result of [`crate::formation::kept`]. A state of another cluster than the identity's is ignored: a
-    /// crash interrupted a join.
+    /// `kept` is the result of [`crate::formation::kept`]. It is ignored if its cluster differs from the identity's, which
+    /// happens when a crash interrupts a join.
     pub fn new(
         config: NodeConfig,
         identity: Identity,
@@ -251,8 +254,8 @@ impl Node {
         node
     }
 
-    /// Adds the decisions that are stored with the cluster state, as [`kept_decisions`](crate::formation::kept_decisions) returns
-    /// them. Without them, the node could forget that it follows another leader.
+    /// Restores the decisions that were stored with the cluster state; see [`kept_decisions`](crate::formation::kept_decisions).
+    /// Without them, the node could forget that it has promised to follow another leader.
     #[must_use]
     pub fn with_decisions(mut self, decisions: Decisions) -> Node {
         self.formation.set_decisions(decisions);
@@ -280,7 +283,7 @@ impl Node {
         self.stopped = Some(why);
     }
 
-    /// Begins to leave the cluster. A member that can be taken out at once asks for that.
+    /// Starts leaving the cluster. If this node can be removed at once, without moving data, asks the leader to remove it.
     fn drain(&mut self, may_lose_copies: bool) {
         self.may_lose_copies = may_lose_copies || self.draining && self.may_lose_copies;
         self.draining = true;
@@ -319,7 +322,8 @@ impl Node {
                 self.local.push_back(Message::Wanted(WantedChange::Replace { member, address }));
             }
             Event::ChangeKeyspace { name, mode, replicas } => {
-                // A change under way shows that all members support changes. It can be cancelled even if one was not heard from.
+                // A resize in progress proves that all members support resizing. So it can be cancelled even if a member is
+                // silent.
                 if self.view.resize.is_some() || self.all_resize() {
                     let change = WantedChange::ChangeKeyspace { name, mode, replicas };
                     self.local.push_back(Message::Wanted(change));
@@ -361,8 +365,8 @@ impl Node {
         }
     }
 
-    /// Whether an event concerns only requests, or a record in the middle of a page that a rebuild copies. Then the timers need
-    /// no check.
+    /// Whether `event` belongs to a client request, or stores a record in the middle of a page that a rebuild copies. After such
+    /// an event, the node skips checking its timers.
     fn concerns_only_requests(&self, event: &Event) -> bool {
         match event {
             Event::Request { .. } => self.formation.is_open(),
@@ -407,12 +411,12 @@ impl Node {
         for timer in timers.into_iter().flatten() {
             wake = wake.min(timer.max(at));
         }
-        // A timer whose cause persists is checked again, but not at once.
+        // A timer may stay due after it was handled. Pause briefly, to avoid a busy loop.
         wake.max(self.ticked_at + TICK_PAUSE)
     }
 
-    /// Whether this node takes part in settling now: the members find the period up to which all of them have all writes. It does
-    /// so before it has all data, so that it knows early what is settled.
+    /// Whether this node now takes part in *settling*: finding the period up to which all members have all writes. A node takes
+    /// part even before it has all its data, so that it learns early which period is settled.
     fn settles(&self) -> bool {
         protected!(self.config, AntiEntropy)
             && self.view.ring.is_some()
@@ -424,7 +428,7 @@ impl Node {
     /// Whether this node takes part in anti-entropy now.
     fn compares(&self) -> bool {
         self.settles()
-            // A joining node has no leaves to compare yet. That must not count as having compared all.
+            // A joining node has nothing to compare yet, and that must not be mistaken for a finished comparison.
             && self.view.joining != Some(self.view.me)
             && self.replica.answers_reads()
     }
@@ -479,8 +483,8 @@ impl Node {
     }
 }
 
-/// What the other members have reported of their cluster states. `since` returns the epoch that a member reported last, if the
-/// member knew this store's current actor.
+/// Summarises what the other members have reported about their cluster states. `since` returns a member's last reported epoch,
+/// but only if the member knew this store's current actor when it reported.
 fn other_states(
     state: &ClusterState,
     view: &ClusterView,

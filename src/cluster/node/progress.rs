@@ -6,11 +6,10 @@ use crate::membership::CopyProgress;
 use crate::rebuild::Pace;
 use std::time::Duration;
 
-/// The time between two measurements. A node that copies data checks its timers after each page. Measuring each time
-/// would be too often.
+/// The time between two measurements. A node that copies data checks its timers after each page, which is too often to measure.
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 
-/// The progress of this node.
+/// Measures the progress of this node's copying.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     pace: Pace,
@@ -43,7 +42,7 @@ impl Node {
 }
 
 impl NodeStatus {
-    /// The change of the ring that is under way, with the progress of the member that needs longest.
+    /// Describes the ring change that is under way, with the progress of the slowest member.
     pub fn progress(&self) -> Option<String> {
         let change = self.ring_change.as_ref()?;
         let copying = self.members.iter().filter_map(|member| member.copying);

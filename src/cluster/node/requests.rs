@@ -66,8 +66,8 @@ impl Node {
             && protected!(self.config, ModePauses)
     }
 
-    /// Queues a request until the pause of its keyspace ends. Rejects a forwarded request, because queuing it would deadlock: its
-    /// sender waits for the answer, and the pause waits for the sender.
+    /// Queues a request until the pause of its keyspace ends. Rejects a forwarded request instead, because queuing it would
+    /// deadlock: the forwarding node waits for the answer, and the pause cannot end until that node's requests have ended.
     fn hold(&mut self, now: Moment, requester: Requester, request: Request, effects: &mut Vec<Effect>) {
         let rejection = if !requester.is_client() || request.timeout.is_zero() {
             Rejection::NotReady(PAUSED.to_owned())
@@ -80,8 +80,8 @@ impl Node {
         requester.answer(Response::Rejected(rejection), &mut outbox!(self, now, effects));
     }
 
-    /// Begins queued requests once a majority has the sealed ring. Until then, answers reads if a majority knows no sealed ring,
-    /// and rejects requests whose time is over.
+    /// Starts the queued requests once a majority has the sealed ring. Until then, rejects requests that have timed out, and
+    /// gives reads an empty result if a majority knows of no sealed ring.
     pub(super) fn tick_queued(&mut self, now: Moment, effects: &mut Vec<Effect>) {
         if self.queued.is_empty() {
             return;

@@ -39,7 +39,7 @@ pub struct MemberStatus {
     pub ready: bool,
     /// Whether it takes writes.
     pub writable: bool,
-    /// Its share of all replicas, in thousandths.
+    /// The fraction of all partition replicas that the member stores, in thousandths.
     pub share_per_mille: u32,
     /// The number of hints that the reporting node stores for it.
     pub hints_for_it: u64,
@@ -51,7 +51,7 @@ pub struct MemberStatus {
     pub copying: Option<CopyProgress>,
 }
 
-/// How long after a change of membership new hints may still appear.
+/// How long new hints may still appear after a member has come or gone.
 const STIRRED_FOR: Duration = Duration::from_secs(3);
 
 /// What a node knows of its cluster.
@@ -67,7 +67,7 @@ pub struct NodeStatus {
     pub leader: Option<NodeId>,
     /// Whether the ring is sealed.
     pub sealed: bool,
-    /// Whether requests are taken.
+    /// Whether the cluster accepts requests: the ring is sealed, and a majority is known to have it.
     pub open: bool,
     /// The highest replication factor N of the keyspaces.
     pub replicas: u8,
@@ -79,18 +79,18 @@ pub struct NodeStatus {
     pub ring_change: Option<String>,
     /// The number of records that the current rebuild has fetched.
     pub rebuilding: Option<u64>,
-    /// What a rebuild waits for that needs an operator.
+    /// Why the rebuild is stuck and what an operator can do, if it is stuck.
     pub obstacle: Option<String>,
     /// Why the node belongs to no cluster yet, if it belongs to none.
     pub waits: Option<String>,
     /// Why the node takes no part in changes of the cluster: it may have forgotten [promises](crate::formation::Promise), and
     /// waits for a member that is down.
     pub forgotten: Option<String>,
-    /// What to do if the cluster has another address for the node. The node then stores and answers nothing.
+    /// Advice for the operator if the cluster has recorded another address for the node. Such a node stores and answers nothing.
     pub away: Option<String>,
     /// What is wrong with the node's clock, compared with other members.
     pub clock: Option<String>,
-    /// Which part of the keys cannot be read at QUORUM, because too few nodes are available.
+    /// A warning if too few nodes are available to read all keys at QUORUM. It states the fraction of the keys affected.
     pub minority: Option<String>,
     /// Whether a majority of the members was reachable at any time since the node started.
     pub had_majority: bool,
@@ -100,19 +100,19 @@ pub struct NodeStatus {
     pub stirred: bool,
     /// The number of requests without an answer.
     pub open_requests: usize,
-    /// What the node has coordinated.
+    /// Counters of the requests that the node has coordinated.
     pub counters: Counters,
-    /// The number of copies of each key in the keyspace with the fewest.
+    /// The lowest replication factor among the keyspaces.
     pub fewest_copies: u8,
-    /// The former member that is gone for good, while the others copy what it had.
+    /// The permanently lost former member whose partitions the other members are copying.
     pub lost: Option<NodeId>,
     /// The number of hints that did not fit or could not be stored, since the node started.
     pub hints_overflowed: u64,
     /// The number of hints that were delivered, since the node started.
     pub hints_replayed: u64,
-    /// What the node sent to others that copy data, since it started.
+    /// The records and bytes that the node has sent to nodes that copy data, since it started.
     pub copied: CopiedCounters,
-    /// What the node has done to find and exchange keys that differ between replicas.
+    /// The node's counters of anti-entropy, which finds and exchanges keys that differ between replicas.
     pub anti_entropy: AntiEntropyCounters,
     /// The number of ranges of keys that differed in the last comparison and were not examined. A range counts once for
     /// each replica and keyspace. Writes in progress count too.
@@ -212,7 +212,7 @@ impl Node {
         }
     }
 
-    /// What an operator can do about a rebuild that does not continue.
+    /// Tells the operator why a rebuild is stuck, and what to do about it.
     fn explain(&self, obstacle: Obstacle) -> String {
         let accept = "`esker cluster accept-loss`";
         match obstacle {
@@ -311,7 +311,7 @@ impl Node {
         if self.formation.state().is_none() {
             return Err("this node is not part of a cluster yet".to_owned());
         }
-        // The release that can resize keyspaces is the first that knows this mode.
+        // Linearizable keyspaces and resizing arrived in the same release, so one check covers both.
         if mode == ConflictMode::Linearizable && !self.all_resize() {
             return Err(
                 "a member was not heard from yet, or its release has no linearizable keyspaces".to_owned()

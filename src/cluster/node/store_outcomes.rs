@@ -22,7 +22,7 @@ impl Node {
         let mut out = outbox!(self, now, effects);
         match component_of(ticket.0) {
             Component::Replica => {
-                // A copy for an absent replica is a hint. The store lists it only from now on, so a list that was requested
+                // A copy stored for an absent replica is a hint. Count it now, because a listing of hints that was requested
                 // earlier may lack it.
                 if let Some(target) = self.replica.stands_in_for(ticket)
                     && !matches!(outcome, StoreOutcome::Failed(_))
@@ -119,7 +119,8 @@ impl Node {
             self.apply_state(now, effects);
         } else {
             self.adopt(now, identity, effects);
-            // A node that already gossips applies the state at once, with its old identity. Others wait for the new one.
+            // A node that already gossips applies the state at once, under its old identity. Otherwise the node waits until the
+            // new identity is stored.
             if self.membership.is_some() {
                 self.apply_state(now, effects);
             }

@@ -133,7 +133,7 @@ impl Bench {
         self.receive(from, Message::Gossip(gossip));
     }
 
-    /// This node's entry in the gossip of a member that knows the current actor (or incarnation) of this node's store.
+    /// Returns this node's entry as another member would gossip it, with the current actor (incarnation) of this node's store.
     fn itself(&self) -> Vec<Entry> {
         let identity = &self.node.identity;
         let mut known = entry(identity.node.0, identity.generation, 1, Status::default());
@@ -399,7 +399,7 @@ fn a_forwarded_write_that_arrives_twice_is_executed_once() {
     bench.receive_gossip(2, Status::default(), &[], vec![later]);
     assert!(bench.node.identity.generation > life + 50);
     assert_eq!(taken(&mut bench), 0);
-    // It does not know which writes that generation executed.
+    // The node cannot know which writes the other process with that generation executed.
     bench.sent.clear();
     let other = Message::Forward { question: QuestionId(16), life: life + 50, request: request() };
     bench.receive(3, other);

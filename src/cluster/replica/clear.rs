@@ -17,8 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The number of records in one step of collecting a clock. Such a step takes a few milliseconds.
 const CLOCK_RECORDS: usize = 10_000;
 
-/// The number of records in one step of removing cleared records. All writers wait for the step, which takes a few
-/// milliseconds.
+/// The number of records in one step of removing cleared records. The step blocks all writers, and takes a few milliseconds.
 const TIDY_RECORDS: usize = 1000;
 
 impl Replica {
@@ -76,8 +75,9 @@ impl Replica {
         self.steps.push_back((operation, internal_operation(OperationKind::RemoveCleared(keyspace), out)));
     }
 
-    /// This node's clear digest. It says that the node supports [`Message::Clear`], and has a digest of all clears that its
-    /// store knows. The first call only asks the store for them.
+    /// Returns this node's *clear digest* for gossip: the `SUPPORTS_CLEAR` bit, which announces support for [`Message::Clear`],
+    /// and a hash of all clears that the store knows. The first call only starts reading the clears from the store, and returns
+    /// just the bit.
     pub(crate) fn clear_digest(&mut self, out: &mut Outbox<'_>) -> u64 {
         let Some(cleared) = &self.cleared else {
             self.cleared = Some(BTreeMap::new());

@@ -41,7 +41,7 @@ impl Replica {
         }
     }
 
-    /// Answers with the outcome of the store.
+    /// Sends the store's digests or key list to the replica that asked for them.
     pub(super) fn answer_comparison(pending: &PendingOperation, outcome: StoreOutcome, out: &mut Outbox<'_>) {
         let (question, reply_to) = (pending.question, &pending.reply_to);
         match outcome {

@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 type Key = (KeyspaceId, Slice);
 
-/// What a node sent to others that requested records: they join, take over partitions, are rebuilt, or lack single keys.
+/// Counts the records sent to other nodes that copy data: nodes that join, take over partitions, rebuild, or lack single keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CopiedCounters {
     /// Records that were sent.
@@ -54,7 +54,7 @@ impl CopiedCounters {
 pub(crate) struct Replica {
     pending: BTreeMap<Ticket, PendingOperation>,
     undurable: BTreeMap<Key, UndurableWrites>,
-    /// Keys that show a write which failed to become durable. After a restart that write may be gone.
+    /// Keys with a visible write that failed to become durable. After a restart, that write may be gone.
     failed_keys: BTreeSet<Key>,
     /// Answers that wait for all earlier writes: pages, and reads while a keyspace is being cleared.
     waiting_answers: Vec<WaitingAnswer>,
@@ -62,7 +62,7 @@ pub(crate) struct Replica {
     cleared: Option<BTreeMap<KeyspaceId, VectorClock>>,
     /// The number of clears in progress.
     clearing: usize,
-    /// Operations over all records, split into steps.
+    /// Queued steps of operations that visit all records.
     steps: VecDeque<(StoreOperation, PendingOperation)>,
     /// What was sent to nodes that copy data, since this node started.
     pub(crate) copied: CopiedCounters,
@@ -70,8 +70,8 @@ pub(crate) struct Replica {
     pub(crate) served: u64,
     /// Whether this node has all its data.
     pub(crate) ready: bool,
-    /// Whether the node has verified its identity: other members have reported what they remember of its store, or need
-    /// not be asked, or the store took a new actor without them.
+    /// Whether the node has verified its identity. That is so if the other members have reported what they remember of its store,
+    /// if there was no need to ask them, or if the store took a new actor without their reports.
     pub(crate) identity_verified: bool,
     /// Why the store is read-only, if it is.
     pub(crate) read_only: Option<String>,
@@ -82,7 +82,7 @@ impl Replica {
         Replica { ready, ..Replica::default() }
     }
 
-    /// Whether it answers reads.
+    /// Whether this replica may answer reads.
     pub(crate) fn answers_reads(&self) -> bool {
         self.ready && self.identity_verified
     }
@@ -140,7 +140,7 @@ impl Replica {
         self.join(reply_to, question, key, operation, copy, out);
     }
 
-    /// Stores what enough other replicas have, in place of a record that cannot be read.
+    /// Replaces an unreadable record by `set`, which was joined from enough other replicas.
     pub(crate) fn heal(
         &mut self,
         reply_to: &Address,
@@ -239,7 +239,7 @@ impl Replica {
         self.begin_read(reply_to, question, OperationKind::Page(keyspace, reader), operation, out);
     }
 
-    /// Sends records of leaves to a node that will store them.
+    /// Sends a page of the records in `leaves` (small key ranges) to a node that is copying them.
     #[allow(clippy::too_many_arguments, reason = "the fields of one message")]
     pub(crate) fn copy_leaves(
         &mut self,
@@ -274,7 +274,7 @@ impl Replica {
         self.pending.insert(ticket, pending);
     }
 
-    /// Starts the next queued step. Other operations that have arrived go first.
+    /// Starts the next queued step of an operation over all records. Operations that arrived since the last step run first.
     pub(crate) fn tick(&mut self, out: &mut Outbox<'_>) {
         if let Some((operation, pending)) = self.steps.pop_front() {
             let ticket = out.store(Component::Replica, operation);
@@ -287,7 +287,8 @@ impl Replica {
         !self.steps.is_empty()
     }
 
-    /// The absent replica for which an operation stores a copy, if it does.
+    /// Returns the absent replica for which the operation `ticket` stores a write, if this node acts as a fallback in that
+    /// operation.
     pub(crate) fn stands_in_for(&self, ticket: Ticket) -> Option<NodeId> {
         self.pending.get(&ticket).and_then(|pending| pending.stands_in_for)
     }
@@ -406,7 +407,7 @@ impl Replica {
     pub(crate) fn recovered(&mut self) {
         self.read_only = None;
         self.failed_keys.clear();
-        // Reading the clears again also continues to remove cleared records.
+        // Force the clears to be read again, which also resumes the removal of cleared records.
         self.cleared = None;
     }
 
@@ -558,7 +559,7 @@ impl Replica {
 /// The largest number of records in a page. A page of this size does not delay other messages for long.
 const PAGE_RECORDS: usize = 1000;
 
-/// The records that this node and another one both store.
+/// Keeps only the records that both this node and `node` store.
 fn shared_with(records: Vec<Record>, keyspace: KeyspaceId, node: NodeId, view: &ClusterView) -> Vec<Record> {
     let is_shared =
         |record: &Record| [node, view.me].iter().all(|node| view.is_replica(keyspace, &record.key, *node));

@@ -20,7 +20,7 @@ pub(super) struct PendingOperation {
     pub(super) stands_in_for: Option<NodeId>,
 }
 
-/// Who reads a page.
+/// The kind of requester that reads a page of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PageReader {
     /// A client's scan.
@@ -134,7 +134,7 @@ pub(super) struct WaitingAnswer {
 /// The writes of one key that are not durable yet, and the answers that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct UndurableWrites {
-    /// In ascending order. There is nearly always only one, which needs no allocation.
+    /// The tickets of the writes, in ascending order. There is nearly always only one, which needs no allocation.
     pub(super) writes: WriteTickets,
     /// Answers to reads of the key.
     pub(super) waiting: Vec<WaitingAnswer>,

@@ -74,7 +74,7 @@ pub fn majority(replicas: usize) -> usize {
     replicas / 2 + 1
 }
 
-/// The replicas of one key that a level needs.
+/// A consistency level applied to one key: how many replicas must answer, and which replicas count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quota {
     /// The replicas of each data centre, and how many of them are needed. Empty if only the total matters.
@@ -134,7 +134,7 @@ impl Quota {
         Ok(Quota { by_dc, total, counted, also: None })
     }
 
-    /// The quota that is met if both are.
+    /// Returns a quota that requires both `self` and `other`.
     pub fn and(self, other: Quota) -> Quota {
         Quota { also: Some(Box::new(other)), ..self }
     }
@@ -164,8 +164,8 @@ impl Quota {
             && self.also.as_ref().is_none_or(|also| also.is_met(nodes))
     }
 
-    /// Chooses as few replicas as suffice, from a list in order of preference. For [two quotas](Quota::and) there may be a few
-    /// more.
+    /// Chooses the fewest replicas that meet the quota. `preferred` lists the candidates, best first. With [two
+    /// quotas](Quota::and), the result may have a few more replicas than necessary.
     pub fn choose(&self, preferred: &[NodeId]) -> Vec<NodeId> {
         if let Some(also) = &self.also {
             // The two quotas differ in few replicas. So taking replicas in order until both are met is nearly the best choice.

@@ -37,8 +37,8 @@ pub enum Operation {
         /// Whether to return values.
         values: bool,
     },
-    /// Deletes everything that was written to the keyspace before. Concurrent writes may stay. Rejected as invalid unless all
-    /// nodes are known to support it. Those of the first release do not: with them, keys must be deleted one by one.
+    /// Deletes all earlier writes to the keyspace. Concurrent writes may survive. Rejected as invalid unless all nodes are known
+    /// to support it. Nodes of the first release do not, so a cluster that has any must delete the keys one by one.
     Clear,
     /// Reads or changes keys of one [group](crate::consensus::Group) in one step. Only for linearizable keyspaces.
     ///
@@ -47,8 +47,8 @@ pub enum Operation {
     Atomic {
         /// Distinct keys: at least one, and at most [`MAX_KEYS`](crate::consensus::MAX_KEYS).
         keys: Vec<AtomicKey>,
-        /// How often the conditions of this client's earlier attempts failed. If they fail again, other nodes' requests wait
-        /// a moment for the next attempt, so that no client starves.
+        /// How many earlier attempts of this client failed their conditions. If this is above 0 and the conditions fail again,
+        /// requests from other nodes wait briefly for the client's next attempt. This keeps clients from starving.
         losses: u8,
     },
 }
@@ -110,7 +110,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Identifies the key in the contexts of the request and its response. Other operations than gets and writes have none.
+    /// Returns the id that ties the contexts of this request and its response to the key. Only gets and writes use contexts.
     pub fn context_key(&self) -> ContextKey {
         match &self.operation {
             Operation::Get { key, .. } | Operation::Write { key, .. } => self.keyspace.context_key(key),
@@ -144,8 +144,8 @@ pub enum Response {
         /// The number of replicas that answered.
         replied: u32,
     },
-    /// As many replicas as the level needs have acknowledged the write, or fallbacks where they count. Each has it as durably as
-    /// requested.
+    /// The write succeeded: enough replicas for the level have acknowledged it, each with the requested durability. Fallbacks are
+    /// included at the levels where they count.
     Written {
         /// What the client has seen now, including the write.
         context: Context,

@@ -7,16 +7,16 @@ use std::fmt;
 use std::str::FromStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A token with this many writes accepts no new keys. Its text then has 3 KiB.
+/// A token with this many writes accepts no new keys. Its text is then 3 KiB long.
 const FULL: usize = 64;
 
 /// The size limit of a token. It is generous, because the clocks in a full token can still grow.
 const MAX_TEXT: usize = 256 << 10;
 
-/// The hexadecimal digits of a number in the text.
+/// The number of hexadecimal digits per number in a token's text.
 const DIGITS: usize = 16;
 
-/// What a client has written and read recently. A read with the token returns at least that, at any level.
+/// Records the writes that a client has recently made or read. A read with the token returns nothing older, at any level.
 ///
 /// The token names the writes of about 64 keys, and forgets a write once all replicas have it, after some minutes. Further keys
 /// are read and written at QUORUM. Linearizable keyspaces need no token.
@@ -31,9 +31,10 @@ const DIGITS: usize = 16;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionToken {
-    /// The writes that a replica may lack, by a hash of their key.
+    /// The session's writes that some replica may still lack, indexed by a hash of their key.
     seen: BTreeMap<u64, VectorClock>,
-    /// The highest counter of a write that did not fit, or 0. A quorum has these writes.
+    /// The highest counter among the writes that did not fit into `seen`, or 0. A quorum has these writes. New keys use a quorum
+    /// until this counter is settled.
     quorum_until: u64,
 }
 
@@ -73,7 +74,7 @@ impl SessionToken {
         PendingToken { token: self, key: Some(key) }
     }
 
-    /// Keeps the token as it is, for a request that needs none.
+    /// Passes the token through unchanged, for a request that does not use it.
     pub fn unused(self) -> PendingToken {
         PendingToken { token: self, key: None }
     }
@@ -172,7 +173,8 @@ mod tests {
     use esker::{Durability, Slice};
     use std::time::Duration;
 
-    /// Reads a key at ONE, and finds the write `counter`. Returns the level that was used, and the least counter that was asked for.
+    /// Simulates a read of `key` at ONE that finds the write `counter`. Returns the level that the session used, and the minimum
+    /// counter that the read demanded.
     fn read(token: &mut SessionToken, key: u64, counter: u64, watermark: u64) -> (Level, u64) {
         let operation = Operation::Get { key: Slice::copy_from(&key.to_le_bytes()), context: None };
         let (durability, timeout) = (Durability::Synced, Duration::from_secs(1));

@@ -3,15 +3,16 @@
 //! ```text
 //!   client ──► replica: promises B ── early promise, request ──► proposer: promises B ── accept B ──► all replicas
 //! ```
-//! This works where the two nodes are a majority. To Paxos, an early promise is the answer to a prepare. It goes to one proposer,
-//! whose own store promises the ballot only once.
+//! This works if the two nodes together form a majority. In Paxos terms, an early promise is the answer to a prepare. The promise
+//! goes to only one proposer, and that proposer's own store promises the ballot only once.
 //!
 //! The promise may be older than the request that uses it. So the proposer uses it only to write: the accept round shows whether
 //! the promise still holds. It never answers a read from the promise.
 //!
-//! A store that lost its promises gets them back from the other replicas. The proposer cannot return a promise that is still on
-//! its way, so it must not use that promise afterwards. An early promise therefore quotes a question that its sender got from the
-//! proposer. The proposer ignores the promise if that question is older than its own start, or than the last rebuild that it served.
+//! A store that lost its promises recovers them from the other replicas. But the proposer cannot report a promise that is still
+//! in transit, so it must not use that promise later. To detect this case, an early promise quotes the id of a vote request that
+//! its sender received from the proposer. The proposer ignores the promise if it sent that request before its last start, or
+//! before it last helped to rebuild a store.
 
 use super::intent::Intent;
 use super::lead::LIFETIME;
@@ -30,18 +31,18 @@ use std::time::Duration;
 /// The state that a node needs to send and receive early promises.
 #[derive(Debug, Default)]
 pub(crate) struct EarlyPromises {
-    /// The newest question for a vote from each node.
+    /// The id of the newest vote request received from each node.
     questions: BTreeMap<NodeId, QuestionId>,
     /// When this node last forwarded a write of each group.
     forwarded: BTreeMap<(KeyspaceId, Group), Duration>,
-    /// The oldest question of this node that a promise may quote.
+    /// The id of this node's oldest vote request that an early promise may quote. Promises that quote older ids are ignored.
     oldest_question: Option<QuestionId>,
-    /// Each promise with its sender, and the time until which it is kept.
+    /// The early promises received, each with its sender and its expiry time.
     received: BTreeMap<(KeyspaceId, Group), (NodeId, EarlyPromise, Duration)>,
 }
 
 impl EarlyPromises {
-    /// Records that a node has asked this one for a vote.
+    /// Records that the node `from` has asked this node for a vote.
     pub(crate) fn on_vote_wanted(&mut self, from: NodeId, question: QuestionId) {
         let newest = self.questions.entry(from).or_insert(question);
         *newest = question.max(*newest);
@@ -52,7 +53,8 @@ impl EarlyPromises {
         self.oldest_question.get_or_insert(question);
     }
 
-    /// Drops all promises that were sent so far, because a store is being rebuilt and may have forgotten them.
+    /// Invalidates all early promises sent to this node so far. A store is being rebuilt, and may have forgotten that it made
+    /// them.
     pub(crate) fn on_rebuild(&mut self) {
         self.oldest_question = None;
         self.received.clear();
@@ -69,7 +71,7 @@ impl EarlyPromises {
         self.received.insert((promise.keyspace, group), (from, promise, now + LIFETIME));
     }
 
-    /// Drops promises that no request has used. Others have probably promised a higher ballot by now.
+    /// Drops expired promises that no request has used. The replicas have probably promised a higher ballot by now.
     pub(super) fn forget_old(&mut self, now: Duration) {
         self.received.retain(|_, (.., keep_until)| now < *keep_until);
     }
@@ -80,8 +82,8 @@ impl EarlyPromises {
         promise.records.iter().map(|record| &record.key).eq(&intent.keys_to_read()).then_some((from, promise))
     }
 
-    /// Records that this node forwards a write. Returns whether the proposer may still have the lead of the previous one. A
-    /// promise would then save nothing, and could interrupt other writes.
+    /// Records that this node forwards a write. Returns whether the proposer may still hold the lead (a prepared ballot) from the
+    /// group's previous write. If so, an early promise would save nothing, and could interrupt other writes.
     fn on_forward(&mut self, intent: &Intent, now: Duration) -> bool {
         if self.forwarded.len() >= KEPT_LEADS {
             self.forwarded.clear();
@@ -90,7 +92,7 @@ impl EarlyPromises {
     }
 }
 
-/// Whether a proposer keeps a promise with these records.
+/// Whether `records` are small enough for a proposer to keep an early promise that carries them.
 fn is_small(records: &[Record]) -> bool {
     let values = |record: &Record| {
         record.set.siblings().iter().filter_map(Sibling::bytes).map(|value| value.len()).sum::<usize>()
@@ -111,7 +113,7 @@ pub(in crate::coordinator) struct EarlyPromiseTask {
 }
 
 impl EarlyPromiseTask {
-    /// Asks this node's store for a promise. Returns `None` if the first of the candidates would have no use for it.
+    /// Asks this node's store for a promise. Returns `None` if the proposer, the first of `candidates`, could not use a promise.
     pub(super) fn begin(
         intent: &Intent,
         candidates: &[NodeId],

@@ -1,4 +1,5 @@
-//! [`Intent`]: a get, a write or an atomic request, as conditions and changes of keys.
+//! [`Intent`]: a get, a write or an atomic request in one common form: a list of keys, each with a condition and an optional
+//! change.
 
 use crate::causality::{Context, Dot, Sibling, VectorClock};
 use crate::consensus::{Group, MAX_KEYS, is_journal};
@@ -19,7 +20,7 @@ pub(super) struct Intent {
     pub(super) deadline: Duration,
 }
 
-/// The bytes of a key and of its new value.
+/// Returns the combined length of a key and its new value, in bytes.
 pub(in crate::coordinator) fn pair_len(key: &AtomicKey) -> usize {
     key.key.len() + key.change.as_ref().map_or(0, Change::value_len)
 }
@@ -62,12 +63,13 @@ impl Intent {
         self.request.operation.is_write()
     }
 
-    /// The keys of the request, and then the journal if the group has one.
+    /// Returns the keys of the request, followed by the journal's key if the group has a journal.
     pub(super) fn keys_to_read(&self) -> Vec<Slice> {
         self.keys.iter().map(|key| &key.key).chain(self.group.journal()).cloned().collect()
     }
 
-    /// The response if nothing is written. `held` has the chosen write of each key. None of them has expired.
+    /// Builds the response for a request that writes nothing. `held` yields the chosen write of each key, none of which has
+    /// expired.
     pub(super) fn unchanged<'s>(
         &self,
         mut held: impl Iterator<Item = Option<&'s Sibling>>,
@@ -94,13 +96,13 @@ impl Intent {
         }
     }
 
-    /// The response if the changes were chosen with this dot.
+    /// Builds the response for a request whose changes were chosen under `dot`.
     pub(super) fn written(&self, dot: Dot, acks: u32) -> Response {
         Response::Written { context: context_of((self.keys.len() == 1).then_some(dot)), acks, fallbacks: 0 }
     }
 }
 
-/// The context of a key that holds this value or tombstone.
+/// Returns the context of a key whose current value or tombstone has the id `dot`.
 fn context_of(dot: Option<Dot>) -> Context {
     Context::from(VectorClock::from_iter(dot))
 }

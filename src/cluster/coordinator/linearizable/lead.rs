@@ -1,4 +1,4 @@
-//! [`Lead`]: a ballot that a majority has promised, and what the keys hold. It decides the next step of a proposal.
+//! [`Lead`]: a ballot that a majority has promised, with the known contents of the keys. It determines a proposal's next step.
 
 use super::intent::{Intent, pair_len, too_large};
 use super::round::Round;
@@ -11,7 +11,8 @@ use esker::Slice;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long later proposals may use a lead. Its ballots fall behind the wall clock, and a replica that restarts refuses them.
+/// How long later proposals may reuse a lead. The time is limited because the lead's ballots fall behind the wall clock, and a
+/// restarted replica would refuse them.
 pub(super) const LIFETIME: Duration = Duration::from_secs(1);
 
 /// The writes of one ballot.
@@ -29,18 +30,18 @@ pub(super) struct Lead {
 /// What the proposer knows of a key.
 #[derive(Debug)]
 pub(super) struct Register {
-    /// The newest write at a majority.
+    /// The key's newest write among the answers of a majority.
     pub(super) held: Option<Sibling>,
-    /// Whether a majority is known to have voted for it.
+    /// Whether a majority is known to have voted for `held`.
     pub(super) is_chosen: bool,
-    /// Whether it was written under this lead.
+    /// Whether `held` was written under this lead.
     is_written: bool,
     /// The write in the proposer's own store.
     pub(super) own: Option<Dot>,
 }
 
 impl Register {
-    /// The change that writes the same again.
+    /// Returns a change that writes the key's current value or tombstone again.
     fn rewrite(&self) -> Change {
         let put =
             |held: &Sibling| Some(Change::Put { value: held.bytes()?.clone(), expires_at: held.expires_at });
@@ -57,9 +58,9 @@ impl Register {
 pub(super) enum NextRound {
     /// Read these keys under a new ballot.
     Prepare(Vec<Slice>),
-    /// Write again what earlier ballots wrote, so that it is chosen. Expired values are deleted.
+    /// Write the values of earlier ballots again, so that they become chosen. Delete values that have expired.
     Confirm(Writes),
-    /// Write the changes of the journal, or delete the journal after that.
+    /// Apply the journal's changes to their keys or, once that is done, delete the journal.
     Complete(Writes),
     /// Propose the changes of the request. They take effect if the first write is chosen.
     Propose(Writes),
@@ -68,7 +69,7 @@ pub(super) enum NextRound {
 }
 
 impl Lead {
-    /// The lead after a round in which a majority promised the ballot.
+    /// Creates the lead from a prepare round in which a majority promised `ballot`.
     pub(super) fn of(round: &Round, ballot: Ballot, me: NodeId, now: Duration) -> Lead {
         let register = |index: usize| Register {
             held: round.tally.newest(index).cloned(),
@@ -102,7 +103,8 @@ impl Lead {
         self.ballot = self.ballot.next();
     }
 
-    /// The next round for a request. `may_propose` is false once its changes were proposed: they must not be applied twice.
+    /// Returns the next round that `intent` needs. `may_propose` is false once the request's changes have been proposed, because
+    /// they must not be applied twice.
     pub(super) fn next_round(
         &self,
         intent: &Intent,
@@ -127,7 +129,7 @@ impl Lead {
         let proposes = may_propose && intent.is_write() && intent.keys.iter().all(holds);
         let changes = intent.keys.iter().filter_map(|key| Some((key.key.clone(), key.change.clone()?)));
         let no_journal = intent.group.journal().map(|key| (key.clone(), Change::Delete));
-        // The write of one key replaces the only value that it depends on, so that value need not be chosen first.
+        // A single-key write replaces the only value that it depends on, so that value need not be chosen first.
         if proposes && intent.keys.len() == 1 {
             return Ok(NextRound::Propose(changes.chain(no_journal).collect()));
         }
@@ -152,7 +154,7 @@ impl Lead {
         Ok(NextRound::Propose(vec![(intent.group.key().clone(), Change::Put { value, expires_at: None })]))
     }
 
-    /// The next round for the changes in the journal. `None` if it has none.
+    /// Returns the next round needed to complete the changes in the group's journal. `None` if there is no journal to complete.
     fn complete_journal(&self, intent: &Intent) -> Result<Option<NextRound>, Rejection> {
         let key = intent.group.key();
         let held = intent.group.journal().and_then(|key| self.held(key));
@@ -179,7 +181,7 @@ impl Lead {
             let is_done = *is_written && held.as_ref().is_some_and(|held| held.dot.counter > dot.counter);
             !is_done && journal::replaces(dot, held.as_ref())
         });
-        // The delete has a ballot of its own. Otherwise anti-entropy could spread it without the changes.
+        // Delete the journal in a separate ballot. Otherwise anti-entropy could spread the delete without the changes.
         if changes.is_empty() {
             changes.push((key.clone(), Change::Delete));
         }

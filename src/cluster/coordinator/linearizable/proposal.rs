@@ -6,8 +6,8 @@
 //!                            │            └── more to write ─┤
 //!                            └── pause ◄────── no majority ──┘
 //! ```
-//! Once this node's store has the changes, they may take effect, and are never proposed a second time. If a later prepare finds
-//! them as the newest write, the task confirms them. If it finds a newer write, the outcome is unknown.
+//! Once this node's store has the changes, they may take effect, so the task never proposes them again. If a later prepare finds
+//! that they are the newest write, the task confirms them. If the prepare finds a newer write, the outcome is unknown.
 
 use super::cannot_propose;
 use super::intent::Intent;
@@ -26,10 +26,11 @@ use crate::store::{Change, Vote, sibling_of};
 use esker::Slice;
 use std::time::Duration;
 
-/// How long the first round waits for answers. The time grows with each failure.
+/// How long the first round waits for answers. The timeout grows with each failed round.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long the turn is kept for a client whose conditions failed, for each earlier loss.
+/// How long other proposals for a group wait, so that a client whose conditions failed can retry first. This time is multiplied
+/// by the square of the number of the client's earlier failures.
 const KEPT_TURN: Duration = Duration::from_millis(5);
 
 /// A request that this node runs as the proposer.
@@ -39,7 +40,8 @@ pub(in crate::coordinator) struct ProposalTask {
     phase: Phase,
     wake_at: Duration,
     changes: Changes,
-    /// The dot of the request's value, if that expired before it was confirmed. A delete then confirms the write.
+    /// The dot of the value that this request wrote, if the value expired before it was confirmed. The task then confirms the
+    /// write by proposing a delete.
     expired: Option<Dot>,
     /// The next prepare needs a ballot above this one.
     highest: Ballot,
@@ -52,27 +54,27 @@ pub(in crate::coordinator) struct ProposalTask {
 
 #[derive(Debug)]
 enum Phase {
-    /// Waits for the turn, or pauses after a failure.
+    /// The task waits for earlier proposals of its group to end, or backs off after a failure.
     Idle,
     Preparing(Box<Round>, Ballot),
     Accepting(Box<Acceptance>),
-    /// The request is answered, and the turn is kept for the client's next attempt.
+    /// The request is answered. The task holds back other proposals of its group, so that the client can retry first.
     KeepingTurn,
 }
 
-/// A round that writes.
+/// The state of an accept round.
 #[derive(Debug)]
 struct Acceptance {
     round: Round,
     lead: Lead,
     writes: Writes,
-    /// Whether the first write has the changes of the request.
+    /// Whether the first entry of `writes` carries the request's changes.
     has_changes: bool,
     /// Whether this node's store has the writes. The other replicas get them only after that.
     is_stored: bool,
 }
 
-/// How far the changes of the request have come. The dot is that of the key, or of the journal if there are several keys.
+/// The progress of the request's changes. The dot identifies the write to the key or, for several keys, the write to the journal.
 #[derive(Debug)]
 enum Changes {
     Unproposed,
@@ -131,7 +133,7 @@ impl ProposalTask {
         };
         round.on_reply(node, reply, env);
         let is_granted = round.has_majority() && round.granted.contains(&env.me());
-        // Accepts and writes of one key do not depend on whether earlier values are chosen.
+        // Only a prepare needs to learn whether earlier values are chosen, and not even a prepare does for a single-key write.
         let needs_votes = !(round.keys.is_empty() || self.intent.is_write() && self.intent.keys.len() == 1);
         if !round.may_succeed(env.me())
             || !round.is_waiting()
@@ -219,13 +221,13 @@ impl ProposalTask {
         if self.failures == 1 {
             return self.prepare(self.intent.keys_to_read(), env);
         }
-        // Two proposers must not interrupt each other for ever, so their pauses differ.
+        // Back off for a random time, so that two proposers do not interrupt each other for ever.
         let random = (env.me().0 ^ self.highest.0).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         self.wake_at = env.now() + Duration::from_micros(1 + random % (1000 << self.failures.min(7)));
         Progress::Waiting
     }
 
-    /// Begins the next round under a lead, or answers.
+    /// Starts the next round under `lead`, or answers the request if no round is left.
     fn advance(&mut self, lead: Lead, env: &mut TaskEnv<'_, '_>) -> Progress {
         self.highest = self.highest.max(lead.ballot);
         if lead.epoch != env.view.epoch && protected!(env.config, VoteEpochs) {
@@ -254,7 +256,7 @@ impl ProposalTask {
                 self.accept(lead, writes, has_changes, env)
             }
             Ok(NextRound::Complete(writes)) => self.accept(lead, writes, false, env),
-            // The lead may be older than the request, and another replica may have written since.
+            // The lead may predate this request, and another replica may have written since. So prepare again before answering.
             Ok(NextRound::None) if self.acks == 0 => self.prepare(self.intent.keys_to_read(), env),
             Ok(NextRound::None) => self.finish(lead, env),
         }
@@ -327,17 +329,18 @@ impl ProposalTask {
         }
     }
 
-    /// The response to changes that were chosen with this dot. Its context must not name the delete of an expired value: a
-    /// compare-and-set would succeed, as if the key still held the value.
+    /// Builds the response for changes that were chosen under `dot`. If the value expired and was deleted, the context names the
+    /// value, not the delete. Otherwise a compare-and-set with that context would succeed, as if the key still held the value.
     fn written(&self, dot: Dot) -> Response {
         self.intent.written(self.expired.unwrap_or(dot), self.acks)
     }
 
-    /// Answers without further rounds. The next request for the group completes what is left.
+    /// Answers without further rounds. The next request for the group completes any unfinished writes.
     fn give_up(&mut self, rejection: Rejection, env: &mut TaskEnv<'_, '_>) -> Progress {
         let response = match self.changes {
             Changes::Unproposed => Response::Rejected(rejection),
-            // Scans and backups do not read journals. So changes that may be only there are not acknowledged.
+            // Changes of several keys may still be only in the journal. Scans and backups do not read journals, so only a
+            // single-key change is acknowledged here.
             Changes::Chosen(dot) if self.intent.keys.len() == 1 => self.written(dot),
             Changes::Proposed(..) | Changes::Chosen(_) => {
                 Response::Unknown { acks: 1, why: "no majority voted for it in time".to_owned() }
@@ -357,7 +360,7 @@ impl ProposalTask {
     }
 }
 
-/// Gives the writes of a ballot to a node that stores the keys but cannot vote: at once, or later as hints.
+/// Sends a ballot's writes to `node`, which stores the keys but cannot vote. Stores hints instead if `node` is unreachable.
 fn copy_to(node: NodeId, intent: &Intent, ballot: Ballot, writes: &Writes, env: &mut TaskEnv<'_, '_>) {
     let (view, keyspace) = (env.view, intent.keyspace());
     let Some(address) = view.address(node) else { return };
@@ -365,7 +368,7 @@ fn copy_to(node: NodeId, intent: &Intent, ballot: Ballot, writes: &Writes, env: 
         let sibling = sibling_of(change.clone(), ballot.dot(intent.group.hash(), index, key));
         let set = SiblingSet::from_parts(VectorClock::new(), vec![sibling]);
         if view.is_reachable(node) {
-            // Nobody waits for the answer: anti-entropy finds what is lost.
+            // Nothing waits for the answer. If the message is lost, anti-entropy delivers the write.
             let question = env.out.question(Component::Coordinator);
             env.out.send(address, Message::known(question, keyspace, key.clone(), set, false));
         } else {

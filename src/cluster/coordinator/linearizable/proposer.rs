@@ -1,4 +1,4 @@
-//! [`Proposer`]: lets the proposals of a group take turns, and passes the lead from one to the next.
+//! [`Proposer`]: runs the proposals of each group one at a time, and passes the lead (a prepared ballot) from one to the next.
 
 use super::early::EarlyPromises;
 use super::intent::Intent;
@@ -10,30 +10,30 @@ use crate::store::KeyspaceId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The most leads that are kept, and the most bytes in each.
+/// Limits on the cache of leads: the number of entries, and the bytes of keys and values in each entry.
 pub(super) const KEPT_LEADS: usize = 1024;
 pub(super) const KEPT_BYTES: usize = 32 << 10;
 
-/// What the proposals of a node share.
+/// The state that all proposals of a node share.
 #[derive(Debug, Default)]
 pub(in crate::coordinator) struct Proposer {
     turns: BTreeMap<(KeyspaceId, Group), Turn>,
-    /// Tasks that have got their turn, and do not know it yet.
+    /// Tasks that have reached the front of their group's queue, and have not been told yet.
     woken: Vec<TaskId>,
     leads: BTreeMap<(KeyspaceId, Group), Lead>,
     pub(in crate::coordinator) early: EarlyPromises,
 }
 
-/// The proposals of a group.
+/// The queue of proposals for one group.
 #[derive(Debug, Default)]
 struct Turn {
-    /// The first task runs.
+    /// The queued tasks. Only the first one runs.
     tasks: VecDeque<TaskId>,
-    /// If this is set, the first task has answered, and only keeps the turn for the next request from the same node.
+    /// Set if the first task has already answered, and only reserves the front of the queue for the next write from this origin.
     kept_for: Option<Origin>,
 }
 
-/// The node that a client asked.
+/// The node that received the request from the client.
 #[derive(Debug, PartialEq, Eq)]
 enum Origin {
     Here,
@@ -52,7 +52,7 @@ pub(super) fn group_of(intent: &Intent) -> (KeyspaceId, Group) {
 }
 
 impl Proposer {
-    /// Queues a task. It is woken when its turn has come.
+    /// Adds `task` to the queue of its group. The task is woken when it reaches the front.
     pub(super) fn enter(&mut self, task: TaskId, intent: &Intent) {
         let turn = self.turns.entry(group_of(intent)).or_default();
         if turn.kept_for.take_if(|origin| intent.is_write() && *origin == origin_of(intent)).is_some() {
@@ -64,7 +64,7 @@ impl Proposer {
         self.woken.extend(turn.tasks.front().filter(|first| **first == task));
     }
 
-    /// Lets the next write from the same node take the place of the running task.
+    /// Reserves the front of the group's queue for the next write from the node that sent `intent`.
     pub(super) fn keep_turn(&mut self, intent: &Intent) {
         if let Some(turn) = self.turns.get_mut(&group_of(intent)) {
             turn.kept_for = Some(origin_of(intent));
@@ -89,7 +89,7 @@ impl Proposer {
         self.woken.pop()
     }
 
-    /// Keeps a lead, so that the next proposal for the same keys need not prepare.
+    /// Caches `lead`, so that the next proposal for the same keys can skip the prepare phase.
     pub(super) fn keep_lead(&mut self, intent: &Intent, lead: Lead) {
         if self.leads.len() >= KEPT_LEADS {
             self.leads.clear();

@@ -1,7 +1,7 @@
 //! [`VoteReadTask`]: a linearizable read in one round trip.
 //!
-//! If a majority has voted for the same values, these are chosen. No later ones were chosen before the read began, because one of
-//! these replicas would have them. In any other case the read becomes a proposal.
+//! If a majority has voted for the same values, those values are chosen. No later value was chosen before the read began, because
+//! one of these replicas would have it. Without such a majority, the read becomes a proposal.
 
 use super::intent::Intent;
 use super::propose;

@@ -1,4 +1,4 @@
-//! [`Round`]: one question to the replicas of a group, and their answers.
+//! [`Round`]: one prepare, accept or read that is sent to the replicas of a group, and their answers.
 
 use super::intent::Intent;
 use crate::consensus::{Ballot, Tally};
@@ -12,21 +12,21 @@ use crate::store::{KeyspaceId, StoreFailure, Vote};
 use esker::Slice;
 use std::time::Duration;
 
-/// How long to wait for further replicas once a majority has answered, but has not voted for the same values. Their answers may
-/// save a write.
+/// How long to wait for more replicas when a majority has answered but disagrees. More answers may show a majority for one value,
+/// which saves writing the value again.
 pub(super) const GRACE: Duration = Duration::from_millis(20);
 
-/// One question to the replicas of a group.
+/// One prepare, accept or read that is sent to the replicas of a group, and the answers so far.
 #[derive(Debug)]
 pub(super) struct Round {
     keyspace: KeyspaceId,
     pub(super) epoch: u64,
-    /// A majority; while keys move, one of each ring.
+    /// The required majority of the replicas. While keys move, a majority of each ring is required.
     pub(super) quota: Quota,
     /// The replicas that can vote.
     pub(super) voters: Vec<NodeId>,
     waiting: Vec<(NodeId, QuestionId)>,
-    /// The replicas that did what they were asked.
+    /// The replicas that granted the request.
     pub(super) granted: Vec<NodeId>,
     /// The keys that are read, and their records.
     pub(super) keys: Vec<Slice>,
@@ -39,7 +39,7 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// A round in which nobody is asked yet. Fails if no majority is available.
+    /// Creates a round without sending anything. Fails if no majority of the replicas is available.
     pub(super) fn new(intent: &Intent, env: &TaskEnv<'_, '_>) -> Result<Round, Rejection> {
         let keyspace = intent.keyspace();
         let replicas = env.view.replicas(keyspace, intent.group.key());
@@ -68,7 +68,7 @@ impl Round {
         })
     }
 
-    /// Reads keys from all voters. With a ballot, they promise it first.
+    /// Reads `keys` from all voters. If `ballot` is given, each voter promises it first.
     pub(super) fn prepare(&mut self, ballot: Option<Ballot>, keys: Vec<Slice>, env: &mut TaskEnv<'_, '_>) {
         for node in self.voters.clone() {
             self.ask(node, Vote::Prepare { ballot, keys: keys.clone() }, env);
@@ -76,7 +76,8 @@ impl Round {
         (self.tally, self.keys) = (Tally::new(keys.len()), keys);
     }
 
-    /// Counts an early promise as an answer, and asks only this node's store. Returns `None` if the two are no majority.
+    /// Prepares with an early promise: counts it as the answer of `from`, and asks only this node's store. Returns `None` if the
+    /// two nodes do not form a majority.
     pub(super) fn prepare_early(
         mut self,
         from: NodeId,
@@ -162,7 +163,7 @@ impl Round {
         }
     }
 
-    /// Drops the open questions, so that a later round does not count their answers.
+    /// Forgets the unanswered requests, so that a later round does not count their answers.
     pub(super) fn close(&mut self, env: &mut TaskEnv<'_, '_>) {
         for (_, question) in self.waiting.drain(..) {
             env.questions.remove(&question);

@@ -14,7 +14,7 @@ use esker::Slice;
 
 const OTHER: NodeId = NodeId(2);
 
-/// Three nodes with a linearizable keyspace, and a key that this node proposes.
+/// Returns a three-node cluster with a linearizable keyspace, and a key for which this node is the proposer.
 fn proposing() -> (Bench, Slice) {
     with_key_of(ME)
 }
@@ -27,7 +27,7 @@ fn with_key_of(proposer: NodeId) -> (Bench, Slice) {
     (bench, key)
 }
 
-/// The questions for votes among `effects`.
+/// Returns the vote requests among `effects`.
 fn asked(effects: &[Effect]) -> Vec<(QuestionId, Vote)> {
     let vote = |(_, message): (u64, &Message)| match message {
         Message::Vote { question, vote, .. } => Some((*question, vote.clone())),
@@ -36,7 +36,7 @@ fn asked(effects: &[Effect]) -> Vec<(QuestionId, Vote)> {
     sent(effects).into_iter().filter_map(vote).collect()
 }
 
-/// The last question for a vote of this node's own store.
+/// Takes the last vote request that this node sent to its own store.
 fn asked_here(bench: &mut Bench) -> (QuestionId, Vote) {
     match bench.local.pop_back() {
         Some(Message::Vote { question, vote, .. }) => (question, vote),
@@ -53,7 +53,7 @@ fn promise(bench: &mut Bench, question: QuestionId, key: &Slice, set: SiblingSet
     bench.run(|coordinator, env, out| coordinator.page_answer(question, Ok(page), env, out))
 }
 
-/// Lets this node's store accept what it was asked last. The other replicas answer with `result`.
+/// Makes this node's store grant the last accept request. The other replicas answer with `result`.
 fn accept(bench: &mut Bench, result: Result<(), Refusal>) -> (Ballot, Vec<Effect>) {
     let (question, Vote::Accept { ballot, .. }) = asked_here(bench) else { panic!("no accept") };
     let asking = bench.run(|coordinator, env, out| {
@@ -68,7 +68,7 @@ fn accept(bench: &mut Bench, result: Result<(), Refusal>) -> (Ballot, Vec<Effect
     (ballot, effects)
 }
 
-/// Begins a read, and returns its question to another node.
+/// Starts a read, and returns the id of a vote request that the read sends to another node.
 fn ask_once(bench: &mut Bench, key: &Slice) -> QuestionId {
     asked(&bench.request(Level::Quorum, Operation::Get { key: key.clone(), context: None }))[0].0
 }

@@ -67,8 +67,8 @@ fn new_nodes_do_not_pass_on_a_dead_member() {
         world.run_for(secs(10));
         let ghost = world.id(2);
         world.kill(2);
-        // Each node starts 50 seconds after the previous one. If nodes counted the 60 seconds from when they learned of
-        // the member, each would pass it on to the next.
+        // Each node starts 50 seconds after the previous one. If each node counted `forget_after` from when it first heard of the
+        // dead member, it would pass that member on to the next node.
         for process in 3..10 {
             world.run_for(secs(50));
             world.start(process);

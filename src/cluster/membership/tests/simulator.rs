@@ -87,7 +87,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// A world with this number of processes, all of them stopped. They know the address of the first one.
+    /// Creates a world of `processes` stopped processes. Each has the address of the first process as its seed.
     pub(super) fn new(seed: u64, processes: usize) -> World {
         let process = |process: usize| Process {
             id: NodeId(1000 + process as u64),
@@ -200,7 +200,7 @@ impl World {
         self.running().all(|a| a == of || self.liveness(a, of) == Some(Liveness::Down))
     }
 
-    /// Each time that a process declared a member down, from `since` on: the time, the process and the member.
+    /// Returns the time, the observing process and the member for each `Change::Down` from `since` on.
     pub(super) fn downs_since(&self, since: Duration) -> Vec<(Duration, usize, NodeId)> {
         let down = |(at, process, change): &(Duration, usize, Change)| match change {
             Change::Down(id) if *at >= since => Some((*at, *process, *id)),

@@ -132,7 +132,7 @@ fn sibling(r: &mut Reader<'_>) -> Read<Sibling> {
             if xxh3_64(&bytes) != hash {
                 return r.wrong("a value does not have its hash");
             }
-            // The length was checked against the largest length of a value, so it fits.
+            // The cast is safe: `Reader::value` checked the length against `VALUE_MAX`.
             Content::Value { hash, len: bytes.len() as u32, body: Body::Here(bytes) }
         }
         _ => return r.wrong("a sibling is neither a value nor a tombstone"),

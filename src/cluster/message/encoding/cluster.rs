@@ -1,7 +1,7 @@
 //! The encoding of the cluster state, of changes to it, of the answer to a join request, and of a node's info.
 //!
 //! The store keeps the cluster state in the same encoding, with a version and a checksum around it.
-//! [`keep`](crate::formation::keep) puts flags before it, and what the node knows about decisions on the state.
+//! [`keep`](crate::formation::keep) prefixes that with flags, the node's promise and the number of undecided keyspaces.
 //!
 //! ```text
 //!   ┌─────────┬───────────────────────────┬──────────┐
@@ -35,9 +35,9 @@ const CAUSAL: u8 = 0;
 const LAST_WRITE_WINS: u8 = 1;
 const LINEARIZABLE: u8 = 2;
 
-/// Added to the number of rings if the number of copies of a keyspace changes.
+/// A flag in the byte that holds the number of rings. Set if a keyspace is being resized.
 const RESIZE: u8 = 4;
-/// Added too if the mode of that keyspace changes.
+/// Another flag in that byte. Set together with `RESIZE` if the keyspace's conflict mode changes.
 const NEXT_MODE: u8 = 8;
 
 const DEFINE_KEYSPACE: u8 = 0;
@@ -45,7 +45,7 @@ const FORGET: u8 = 1;
 const ALLOW_MOVE: u8 = 2;
 const REPLACE: u8 = 3;
 const CHANGE_KEYSPACE: u8 = 4;
-/// Stands for a number of copies that stays as it is.
+/// Encodes `replicas: None`, which leaves the number of copies unchanged.
 const UNCHANGED: u8 = 0;
 
 /// Appends the encoding of a cluster state for the store.
@@ -115,7 +115,7 @@ pub(super) fn state(r: &mut Reader<'_>) -> Read<ClusterState> {
         other_ring: None,
         resize: None,
     };
-    // The first release knows one ring at most. More is sent only to nodes that know of it.
+    // The first release supports at most one ring and no resize. Anything more is sent only to nodes that support it.
     let parts = r.u8()?;
     match if parts & RESIZE == 0 { parts } else { parts & !(RESIZE | NEXT_MODE) } {
         0 => {}
@@ -253,7 +253,7 @@ pub(super) fn put_member_info(w: &mut Writer<'_>, info: &MemberInfo) {
     w.varint(info.wall_ms);
 }
 
-/// Decodes a node's info. Its texts have the limits of gossip, which would cut longer ones.
+/// Decodes a node's description. Applies gossip's length limit to the strings, because gossip would truncate longer ones.
 pub(super) fn member_info(r: &mut Reader<'_>) -> Read<MemberInfo> {
     let text = |r: &mut Reader<'_>| r.text(INFO_TEXT_MAX).map(str::to_owned);
     Ok(MemberInfo {

@@ -28,7 +28,7 @@ const SHORT: usize = 256;
 
 /// Appends the encoding of a message with its sender.
 ///
-/// The sender must keep the limits in [`super::limits`]. Texts that explain a failure are cut to their limit.
+/// The caller must respect the limits in [`super::limits`]. Error texts that exceed their limit are truncated.
 pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) {
     out.reserve(SHORT + body::size_hint(&envelope.message));
     let start = out.len();

@@ -7,12 +7,12 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MalformedMessage {
-    /// They have a version that this node does not support.
+    /// The message has a version that this node does not support.
     Version {
-        /// Their version.
+        /// The version of the message.
         found: u8,
     },
-    /// They do not follow the layout.
+    /// The bytes do not follow the layout.
     Content {
         /// What is wrong.
         what: &'static str,

@@ -21,7 +21,7 @@ pub(super) struct Reader<'a> {
     bytes: &'a [u8],
     /// The offset of the next byte.
     at: usize,
-    /// The same bytes, if keys and values may share them.
+    /// The input as a `Slice`, if decoded keys and values may share its memory instead of being copied.
     shared: Option<&'a Slice>,
 }
 
@@ -198,7 +198,7 @@ impl<'a> Reader<'a> {
         Ok(self.text(TEXT_MAX)?.to_owned())
     }
 
-    /// Takes a part that another module decodes.
+    /// Reads a length-prefixed byte string, which another module decodes.
     pub(super) fn blob(&mut self) -> Read<&'a [u8]> {
         let len = self.length(usize::MAX)?;
         self.take(len)
@@ -208,7 +208,7 @@ impl<'a> Reader<'a> {
         Ok(NodeId(self.u64()?))
     }
 
-    /// Decodes a dot. Counters begin at 1. In queries of a clock, 0 means that it covers no write of the actor.
+    /// Decodes a dot. Rejects the counter 0: counters begin at 1, and a clock uses 0 to mean that it covers no write of an actor.
     pub(super) fn dot(&mut self) -> Read<Dot> {
         let dot = Dot { actor: Actor(self.u64()?), counter: self.u64()? };
         if dot.counter == 0 { self.wrong("a counter is 0") } else { Ok(dot) }

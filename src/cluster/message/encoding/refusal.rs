@@ -118,7 +118,7 @@ fn failure(r: &mut Reader<'_>) -> Read<StoreFailure> {
 }
 
 pub(super) fn put_durability(w: &mut Writer<'_>, durability: Durability) {
-    // A durability that the protocol has no number for is sent as the strictest one.
+    // Any durability other than `Buffered` is sent as `Synced`, the strictest one.
     w.flag(!matches!(durability, Durability::Buffered));
 }
 

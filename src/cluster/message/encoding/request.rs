@@ -27,7 +27,7 @@ const ALL: u8 = 5;
 const LOCAL_ONE: u8 = 6;
 const LOCAL_QUORUM: u8 = 7;
 const EACH_QUORUM: u8 = 8;
-/// The number of replicas follows.
+/// The tag of `Level::Count`. The next byte is the number of replicas.
 const COUNT: u8 = 9;
 
 const FOUND: u8 = 0;

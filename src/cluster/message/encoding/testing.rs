@@ -39,8 +39,8 @@ pub fn fuzz_message(bytes: &[u8]) {
     }
 }
 
-/// Decodes bytes with [`decode`] and [`decode_shared`], compares the results, and encodes them again. The bytes must be the
-/// same, except for gossip: its decoder also accepts numbers that are longer than necessary.
+/// Checks that [`decode`] and [`decode_shared`] agree on `bytes`, and that encoding the result gives `bytes` again. Gossip may
+/// encode differently, because its decoder also accepts numbers that are longer than necessary.
 ///
 /// # Errors
 /// If the bytes are not a message.
@@ -60,7 +60,7 @@ pub fn hold(bytes: &[u8]) -> Result<Envelope, MalformedMessage> {
     read
 }
 
-/// The message of this kind (below [`KINDS`]) for a seed.
+/// Generates a random message from `seed`. `kind` selects the type of message, and must be below [`KINDS`].
 pub fn envelope(kind: u64, seed: u64) -> Envelope {
     let mut maker = Maker(Random::new(seed.wrapping_mul(KINDS).wrapping_add(kind)));
     Envelope {

@@ -30,7 +30,7 @@ fn without_checksum(frame: &[u8]) -> Vec<u8> {
     frame[..frame.len() - 4].to_vec()
 }
 
-/// A frame without a sender, with this message.
+/// Builds a frame with an empty sender around the encoded `message`.
 fn framed(kind: u8, message: &[u8]) -> Vec<u8> {
     let mut out = b"ESKP\x01".to_vec();
     out.push(kind);
@@ -209,7 +209,7 @@ fn values_at_their_limits_are_accepted() {
     assert!(decode_set(&bytes).unwrap_err().to_string().contains("a length is beyond its limit"));
 }
 
-/// The encoding of a dot, for sets that are encoded by hand.
+/// Encodes a dot, for tests that build the bytes of a set directly.
 fn dot(actor: u8, counter: u8) -> Vec<u8> {
     [&[actor][..], &[0; 7], &[counter], &[0; 7]].concat()
 }
@@ -322,7 +322,7 @@ fn long_sentences_are_cut() {
 fn specified() -> Vec<u8> {
     let page = include_str!("../../WIRE.md");
     let example = page.split("## An example").nth(1).unwrap().split("```").nth(1).unwrap();
-    // The first line names the language of the block. In all others two spaces follow the bytes.
+    // The first line names the language of the code block. In every other line, the hex bytes end at the first double space.
     let lines = example.lines().skip(1).filter_map(|line| line.trim().split("  ").next());
     lines.flat_map(str::split_whitespace).map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect()
 }

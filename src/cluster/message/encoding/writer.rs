@@ -4,7 +4,7 @@ use super::limits::TEXT_MAX;
 use crate::causality::Dot;
 use crate::id::NodeId;
 
-/// Appends parts of a message. The caller must keep [`super::limits`]: larger values are written, but decoders reject
+/// Appends the parts of a message. The caller must respect [`super::limits`]: larger values are written, but decoders reject
 /// them.
 pub(super) struct Writer<'a> {
     out: &'a mut Vec<u8>,
@@ -66,7 +66,7 @@ impl<'a> Writer<'a> {
         self.text(&text[..end]);
     }
 
-    /// Appends a part with its length before it.
+    /// Appends the bytes that `write` produces, prefixed with their length.
     pub(super) fn blob(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         let mut piece = Vec::new();
         write(&mut piece);
