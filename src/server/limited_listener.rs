@@ -1,7 +1,7 @@
 //! [`LimitedListener`]: a listener that limits the number of connections and closes idle ones.
 //!
-//! Each connection needs a file descriptor, and a store without descriptors cannot write. When the limit is reached, new clients
-//! wait in the system's queue until a connection ends.
+//! Each connection needs a file descriptor, and the store cannot write if the process runs out of descriptors. When the limit is
+//! reached, new clients wait in the listen backlog until a connection ends.
 
 use crate::tls::{Port, Proof, Stream, Tls};
 use std::future::Future;
@@ -19,13 +19,13 @@ use tokio::time::{Instant, Sleep, sleep};
 /// How long to wait after an error of `accept`, for example because the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// When a connection is closed because its client does nothing.
+/// The rule for closing the connection of an idle client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum IdleTimeout {
-    /// If the client has not sent the handshake of the protocol within this time. The number is the length of the handshake in
-    /// bytes. After the handshake, the protocol has its own timeout.
+    /// Close the connection if the client has not sent the protocol's handshake within this time. The second field is the length
+    /// of the handshake in bytes. After the handshake, the protocol's own timeout applies.
     Handshake(Duration, usize),
-    /// If nothing was sent or received for this time.
+    /// Close the connection if nothing is sent or received for this long.
     Any(Duration),
 }
 
@@ -83,7 +83,7 @@ impl axum::serve::Listener for LimitedListener {
     }
 }
 
-/// A connection. It counts towards the limit until it is dropped.
+/// An accepted connection. It counts towards the listener's connection limit until it is dropped.
 #[derive(Debug)]
 pub(crate) struct LimitedStream {
     stream: Stream,
@@ -114,7 +114,7 @@ impl LimitedStream {
         }
     }
 
-    /// Records that bytes were sent or received. `bytes` counts only the received ones.
+    /// Updates the idle timeout after a read or a write. `bytes` is the number of bytes received, so it is 0 after a write.
     fn record_bytes(&mut self, bytes: usize) {
         let Some(end) = &mut self.end else { return };
         match self.timeout {
@@ -129,11 +129,11 @@ impl LimitedStream {
     }
 }
 
-/// The other side of a connection.
+/// The remote end of an accepted connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) from: SocketAddr,
-    /// Whether the other side may send messages as a node.
+    /// Whether the caller is allowed to send node-to-node messages.
     pub(crate) proof: Proof,
 }
 

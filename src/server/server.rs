@@ -22,7 +22,7 @@ pub(crate) struct Server {
     pub(crate) node: NodeHandle,
     /// The engine of the node's store.
     pub(crate) db: Db,
-    /// The store in memory that has all pairs, if `maxmemory` is set.
+    /// The in-memory store that holds all pairs when the server is a cache (`maxmemory` is set).
     pub(crate) cache: Option<Db>,
     pub(crate) databases: Databases,
     pub(crate) access: Access,
@@ -32,19 +32,19 @@ pub(crate) struct Server {
     pub(crate) metrics: Metrics,
     pub(crate) pipelines: PipelinePool,
     pub(crate) scripts: Scripts,
-    /// Limits how many requests pipelines send to the node at once. A pipeline holds a permit for each request until all are
-    /// answered, but for some milliseconds at most.
+    /// Limits how many requests all pipelines together send to the node at once. A pipeline takes one permit per request. It
+    /// releases the permits when all its requests are answered, or after a few milliseconds, whichever comes first.
     pub(crate) node_request_permits: Semaphore,
     pub(crate) started: Instant,
-    /// Differs for each run of the server.
+    /// An identifier that changes each time the server starts.
     pub(crate) run_id: String,
     pub(crate) addresses: OnceLock<Addresses>,
     ready: AtomicBool,
-    /// What the engine had counted at the last reset.
+    /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.
     removed_at_reset: Mutex<RemovedKeys>,
 }
 
-/// How many keys were removed without a command.
+/// Counts of the keys that were removed by expiry or eviction, and not by a client's command.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RemovedKeys {
     pub(crate) expired: u64,
@@ -60,8 +60,8 @@ pub(crate) struct Addresses {
 }
 
 impl Server {
-    /// The number of copies of a new keyspace: the option `replicas`, or the replication factor of the cluster if that is higher.
-    /// An operator may have given existing keyspaces another number.
+    /// Returns the number of replicas for a new keyspace: the option `replicas`, or the cluster's replication factor `of_cluster`
+    /// if that is higher. Existing keyspaces may differ, because an operator can change their number.
     pub(crate) fn copies_of_new_keyspaces(&self, of_cluster: u8) -> u8 {
         u8::try_from(self.config.replicas).unwrap_or(u8::MAX).max(of_cluster)
     }
@@ -102,12 +102,12 @@ impl Server {
         })
     }
 
-    /// The engine that the commands of clients use.
+    /// Returns the store that serves clients' commands: the in-memory cache if there is one, otherwise the node's store.
     pub(crate) fn served_db(&self) -> &Db {
         self.cache.as_ref().unwrap_or(&self.db)
     }
 
-    /// The keys that were removed, since the start or the last reset.
+    /// Returns how many keys have expired or been evicted since the server started, or since the last `CONFIG RESETSTAT`.
     pub(crate) fn removed_keys(&self) -> RemovedKeys {
         let before = *self.removed_at_reset.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.removed_by_engine();
@@ -152,7 +152,8 @@ impl Server {
     }
 }
 
-/// 40 hexadecimal digits that differ for each run. They are made from the time, the process id and a memory address.
+/// Returns an identifier for this run of the server: 40 hexadecimal digits, derived from the time, the process id and a memory
+/// address.
 fn run_id() -> String {
     let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |t| t.as_nanos());
     let seed = format!("{time} {} {:p}", std::process::id(), &time);

@@ -10,7 +10,7 @@ pub(crate) fn is_local(address: IpAddr) -> bool {
     address.to_canonical().is_loopback()
 }
 
-/// A sentence for each problem. The server logs them at the start and shows them in `/status`.
+/// Returns one warning for each risky setting. The server logs the warnings at startup and shows them in `/status`.
 pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {
     let mut warnings = config.unknown_variables.clone();
     if config.is_cache() {

@@ -1,7 +1,8 @@
 //! [`Checkpoints`]: the checkpoints that a node keeps while backups copy them.
 //!
-//! A checkpoint keeps old tables on disk, and the command that asked for it may be killed. So each checkpoint has a lease, which
-//! every read renews. Leases are only in memory: a node that starts removes all of these checkpoints.
+//! A checkpoint keeps old tables on disk, and the command that asked for it may be killed before it releases the checkpoint. So
+//! each checkpoint has a lease, which every read renews. Leases exist only in memory, so a node removes all backup checkpoints
+//! when it starts.
 
 use super::ensure_directory;
 use crate::database::now_ms;
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 const LEASE: Duration = Duration::from_secs(120);
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
-/// Larger memtables are flushed before a checkpoint.
+/// If the memtables hold more bytes than this, the store is flushed before a checkpoint.
 const UNFLUSHED_BYTES: u64 = 16 << 20;
 
 /// The prefix of the names of these checkpoints. A name that an operator chooses cannot begin with a dot.
@@ -48,7 +49,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Checkpoints {
     pub(crate) fn new(directory: PathBuf) -> Checkpoints {
-        // Numbers begin with the time, so that a restarted node does not repeat one.
+        // Checkpoint numbers start at the current time, so that a restarted node does not reuse one.
         let next = AtomicU64::new(now_ms());
         Checkpoints { directory, next, changing: Mutex::default(), leases: Mutex::default() }
     }
@@ -68,7 +69,8 @@ impl Checkpoints {
         Ok((id, files))
     }
 
-    /// The path of a file, only if [`create`](Self::create) has listed it. Renews the lease.
+    /// Returns the path of the file `name` in the checkpoint `id`, and renews the lease. Returns `None` unless
+    /// [`create`](Self::create) listed that file.
     pub(crate) fn path_of(&self, id: &str, name: &str) -> Option<PathBuf> {
         let mut leases = locked(&self.leases);
         let lease = leases.get_mut(id).filter(|lease| lease.files.contains_key(name))?;
@@ -82,7 +84,7 @@ impl Checkpoints {
         self.sweep(Instant::now());
     }
 
-    /// Removes the checkpoints without a lease, now and regularly.
+    /// Removes the checkpoints that have no valid lease, at once and then periodically. Never returns.
     pub(crate) async fn keep_sweeping(self: Arc<Self>) {
         loop {
             let checkpoints = self.clone();
@@ -105,8 +107,9 @@ impl Checkpoints {
     }
 }
 
-/// Flushes the store if its log is long, because a checkpoint copies the log, and a restore keeps the unflushed writes in memory.
-/// Does not flush if the log is short: frequent backups would then cause compactions, and have to copy the new tables.
+/// Flushes the store if its log is long. A checkpoint copies the log, and a restore has to hold the log's unflushed writes in
+/// memory. A short log is left alone: otherwise frequent backups would cause compactions, and would then have to copy the new
+/// tables.
 fn shorten_log(db: &Db) {
     let stats = db.stats();
     if (stats.memtable_bytes > UNFLUSHED_BYTES || stats.wal_segments > 2)

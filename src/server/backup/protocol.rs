@@ -13,7 +13,7 @@ pub(crate) const PIECE_BYTES: u64 = 4 << 20;
 /// A [`Batch`] accepts no more keys once it has this many bytes.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
-/// A checkpoint that a node keeps for a backup.
+/// A node's description of the checkpoint that it keeps for a backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Listing {
     /// Names the checkpoint in further requests.
@@ -25,10 +25,10 @@ pub(crate) struct Listing {
     pub(crate) files: BTreeMap<String, u64>,
 }
 
-/// The beginning of a restore.
+/// The request that starts a restore.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Announcement {
-    /// Differs for each backup.
+    /// A string that uniquely identifies the backup.
     pub(crate) backup: String,
     pub(crate) keyspaces: Vec<String>,
 }
@@ -58,7 +58,7 @@ pub(crate) struct Value {
     pub(crate) expires_at: Option<u64>,
 }
 
-/// The XXH3 hash of 128 bits, as hexadecimal digits.
+/// Returns the 128-bit XXH3 hash of `bytes` in hexadecimal.
 pub(crate) fn checksum(bytes: &[u8]) -> String {
     format!("{:032x}", xxhash_rust::xxh3::xxh3_128(bytes))
 }

@@ -1,7 +1,7 @@
 //! Prepares a cluster for a restore: checks that it is empty, and creates its keyspaces.
 //!
-//! Until the restore is complete, the file `RESTORING` in the node's data directory names the backup. A cluster that has keys
-//! accepts only that backup, so that an interrupted restore can continue.
+//! While a restore is incomplete, the file `RESTORING` in the node's data directory names the backup. A cluster that already has
+//! keys accepts only that backup. This lets an interrupted restore continue.
 
 use super::protocol::Announcement;
 use super::replace_file;
@@ -17,19 +17,19 @@ use std::time::Duration;
 
 const MARKER: &str = "RESTORING";
 
-/// How often the cluster is asked for a keyspace, and how long it may take each time.
+/// `TRIES` is how many times `define` asks the cluster to create or change a keyspace. `PAUSE` is how long it waits each time.
 const TRIES: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How many records one step of the search for a key reads.
+/// The number of records per scan request when `has_keys` checks whether a keyspace is empty.
 const SCANNED: usize = 1000;
 
-/// The longest name: the engine allows 255 bytes, and the store adds `.bodies`.
+/// The maximum length of a keyspace name. The engine allows 255 bytes, and the node's store appends `.bodies`.
 const NAME_BYTES: usize = 248;
 
 const NO_CLUSTER: &str = "the node is of no cluster yet; try again when it has joined";
 
-/// The keyspace of this name, with synced writes. The node need not serve it.
+/// Returns a handle to the replicated keyspace `name` that makes synced writes. The node need not serve the keyspace to clients.
 pub(super) fn keyspace(server: &Server, name: &str) -> ReplicatedKeyspace {
     ReplicatedKeyspace::new(server.node.clone(), name, Durability::Synced, server.config.request_timeout)
 }
@@ -94,7 +94,7 @@ async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {
     Ok(false)
 }
 
-/// Creates a keyspace if it is missing, and gives it this mode.
+/// Creates the keyspace `name` if it is missing. If `mode` is given, makes sure that the keyspace has this conflict mode.
 pub(crate) async fn define(
     server: &Server,
     name: &str,

@@ -180,7 +180,7 @@ pub(super) fn plain(error: Error) -> Failure {
     if error.is_corruption() { Failure::new(error.to_string()) } else { error.into() }
 }
 
-/// A generation as a JSON object.
+/// Describes a backup generation as a JSON object.
 pub(super) fn described(generation: &Generation) -> Value {
     let Generation { number, created_millis, seqno, store, files, bytes, .. } = generation;
     json!({
@@ -197,7 +197,7 @@ fn listed(numbers: &[u64]) -> String {
     }
 }
 
-/// The date and time of these milliseconds since 1970.
+/// Formats `millis`, a time in milliseconds since 1970, as a UTC date and time.
 pub(super) fn utc(millis: u64) -> String {
     let (days, seconds) = (millis / 86_400_000, millis / 1000 % 86_400);
     // Days are counted from 1 March of the year 0, so that a leap day is the last day of its year. 400 years have 146,097 days.

@@ -41,7 +41,7 @@ pub(crate) struct Bench {
     workloads: Vec<Workload>,
 }
 
-/// A separate keyspace, so that measuring does not change the user's data.
+/// The keyspace that benchmarks use. It is separate so that they do not change the user's data.
 const KEYSPACE: &str = "bench";
 
 impl Bench {

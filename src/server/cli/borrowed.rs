@@ -1,7 +1,7 @@
 //! [`Borrowed`]: a short-lived checkpoint, through which a command reads a store that a server has open.
 //!
-//! The server writes the checkpoint into its own data directory, and the command copies from there. So no request can make a
-//! server write to another place, and the copy gets the permissions of the user who asks for it.
+//! The server writes the checkpoint into its own data directory, and the command copies it from there. So no request can make the
+//! server write elsewhere, and the copy is made with the permissions of the user who runs the command.
 
 use super::cluster::ask_for_checkpoint;
 use super::failure::{Failure, IF_A_NODE_RUNS};
@@ -18,7 +18,8 @@ const DIRECTORY: &str = "checkpoints";
 /// The prefix of the names of borrowed checkpoints. The time in milliseconds and the process id follow.
 const PREFIX: &str = "borrowed-";
 
-/// A borrowed checkpoint that is this many milliseconds old and not open was left by a killed command.
+/// The age in milliseconds at which a borrowed checkpoint is stale. If no process has it open by then, a killed command left it
+/// behind.
 const STALE_AFTER: u64 = 120_000;
 
 /// The server that has the store open.
@@ -42,7 +43,7 @@ pub(super) struct Borrowed {
 }
 
 impl Server {
-    /// Asks the server for a checkpoint of the store. `None` if no server was named.
+    /// Asks the server for a checkpoint of `store`. Returns `None` if `--at` was not given.
     pub(super) fn borrow(&self, store: &Location) -> Result<Option<Borrowed>, Failure> {
         let Some(at) = &self.at else { return Ok(None) };
         std::fs::metadata(store.db.join("CURRENT"))
@@ -88,7 +89,8 @@ fn remove_stale(directory: &Path) {
     }
 }
 
-/// Changes the advice for a locked store, for commands that can work through a server.
+/// Rewrites the error for a locked store so that it suggests `--at`. Used by the commands that can read a store through its
+/// server.
 pub(super) fn suggest_server(failure: impl Into<Failure>) -> Failure {
     match failure.into() {
         Failure::Said(sentence) => Failure::Said(

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// The advice for a locked store.
+/// The advice that is appended to the error for a locked store.
 pub(super) const IF_A_NODE_RUNS: &str =
     "; if a node runs there, write to it over the network, as docs/loading.md shows";
 
@@ -46,12 +46,12 @@ impl Failure {
         Failure::Said(sentence.into())
     }
 
-    /// An error of the operating system about a file.
+    /// Creates the failure for an I/O error on `path`. `action` is the verb for the message, such as "read".
     pub(crate) fn file(action: &str, path: &Path, error: &io::Error) -> Failure {
         Failure::Said(format!("cannot {action} {}: {error}", path.display()))
     }
 
-    /// An error while writing the output.
+    /// Creates the failure for an error in writing to standard output. A broken pipe becomes `OutputClosed`.
     pub(crate) fn output(error: &io::Error) -> Failure {
         if error.kind() == io::ErrorKind::BrokenPipe {
             Failure::OutputClosed
@@ -73,7 +73,7 @@ impl Failure {
 }
 
 impl From<esker::Error> for Failure {
-    /// The engine's message says what is wrong, and usually what to do. Where it does not, the advice is added here.
+    /// Uses the engine's error message, which usually says what to do. Appends advice for the errors whose message does not.
     fn from(error: esker::Error) -> Failure {
         let mut sentence = error.to_string();
         let advice = match &error {

@@ -42,7 +42,7 @@ impl Inspect {
     }
 }
 
-/// A line of text. Keys and values are escaped as in `scan`.
+/// Formats one part of the file as a line of text. Keys and values are escaped as in `scan`.
 fn text(part: Inspected<'_>) -> String {
     let Inspected::Entry { keyspace, seqno, kind, key, value } = part else { return part.to_string() };
     let keyspace = keyspace.map_or_else(String::new, |k| format!("keyspace {k} "));

@@ -1,4 +1,4 @@
-//! Tests of `examples/kubernetes`. The flags are parsed as `esker serve` does it, and the hook `preStop` runs in a shell.
+//! Tests of `examples/kubernetes`. They parse the pod's flags as `esker serve` does, and run its `preStop` hook in a shell.
 
 use super::{Command, parse};
 use crate::config::{self, Config};
@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-/// The objects of a file.
+/// Returns the Kubernetes objects in the example's YAML file `name`.
 fn objects(name: &str) -> Vec<Value> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/kubernetes");
     let text = std::fs::read_to_string(folder.join(name)).unwrap();
@@ -71,7 +71,7 @@ fn nodes_find_each_other() {
             assert!(advertised.unwrap().split([':', '.']).take(2).eq(host.split('.')));
         }
     }
-    // Only a headless service gives names to pods. Pods need them before they are ready.
+    // Only a headless service gives DNS names to pods. Pods need these names before they are ready.
     let names = &object("Service", service)["spec"];
     assert_eq!((&names["clusterIP"], &names["publishNotReadyAddresses"]), (&json!("None"), &json!(true)));
     assert_eq!(set["spec"]["podManagementPolicy"], "Parallel");
@@ -132,8 +132,8 @@ fn all_objects_mean_the_same_pods() {
     assert_eq!(scaled["minReplicas"], Config::default().replicas);
 }
 
-/// Runs the hook of a pod, with commands that only record their arguments. `replicas` is what `kubectl` prints, or `None` if it
-/// fails. Returns the arguments of `kubectl` and of `esker`.
+/// Runs the `preStop` hook of `pod` with stub commands that record their arguments. `replicas` is what the `kubectl` stub prints,
+/// or `None` to make it fail. Returns the recorded arguments of `kubectl` and of `esker`.
 fn stop(pod: &str, replicas: Option<&str>) -> (String, String) {
     let dir = tempfile::tempdir().unwrap();
     let program = |name: &str, script: &str| {

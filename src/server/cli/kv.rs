@@ -84,7 +84,8 @@ struct WriteTarget {
 }
 
 impl WriteTarget {
-    /// Writes a batch that `fill` has filled. `create` says whether a missing store is created.
+    /// Opens the store, calls `fill` to build a batch, and writes the batch. If `create` is set, creates a missing store or
+    /// keyspace.
     fn write(&self, create: bool, fill: impl FnOnce(&Keyspace, &mut WriteBatch)) -> RunResult {
         let (db, keyspace) = self.layout.open_keyspace(&self.location, &self.keyspace, create)?;
         let mut batch = WriteBatch::new();
@@ -235,7 +236,8 @@ impl Keyspaces {
     }
 }
 
-/// Finds the engine's keyspace with this name, or one that stores the replicated keyspace of this name.
+/// Returns the engine keyspace called `name`. If there is none, returns one of the internal keyspaces that store the replicated
+/// keyspace `name`.
 fn stored_in(db: &Db, name: &str) -> Result<Keyspace, Failure> {
     match db.keyspace(name) {
         Err(missing @ esker::Error::NoSuchKeyspace { .. }) => {
@@ -249,7 +251,7 @@ fn stored_in(db: &Db, name: &str) -> Result<Keyspace, Failure> {
     }
 }
 
-/// All options in force, with the defaults.
+/// Formats all options of `keyspace`, including those that have their default values.
 fn all_options(keyspace: &Keyspace) -> String {
     let options = keyspace.options();
     let ttl = options.ttl.map_or("none".to_owned(), |ttl| format!("{ttl:?}"));

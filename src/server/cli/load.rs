@@ -1,8 +1,8 @@
 //! `esker load`: reads pairs from files or a stream and writes them to a store.
 //!
-//! One thread reads and parses. It submits what has arrived as a batch, so that no pair waits for input that has not arrived.
-//! Another thread waits until the batches are written, in order, and acknowledges them. The queue between them has a limited
-//! number of batches of limited size, so memory does not grow with the input.
+//! One thread reads and parses the input. It submits the pairs read so far as a batch, so no pair has to wait for further input.
+//! A second thread waits for each batch to be written, in order, and acknowledges it. The queue between the threads limits the
+//! number of batches, and batches have a size limit, so memory use does not grow with the input.
 
 use super::failure::{Failure, Outcome, RunResult};
 use super::output::{print_line, say};
@@ -89,7 +89,7 @@ const PAIR_OVERHEAD: usize = 32;
 /// The most batches in the queue between the thread that reads and the thread that waits for the writes.
 const BATCHES_IN_FLIGHT: usize = 64;
 
-/// What was loaded.
+/// The totals of a load.
 #[derive(Clone, Copy, Debug, Default)]
 struct Loaded {
     pairs: u64,
@@ -104,7 +104,7 @@ struct ReadFile {
     description: String,
 }
 
-/// A submitted batch, and how many pairs were submitted up to its end.
+/// The commit of a submitted batch, and the total number of pairs submitted so far, including that batch.
 type Submitted = (Commit, u64);
 
 impl Load {
@@ -228,8 +228,8 @@ fn open(path: &Path) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
     Ok((Box::new(file), len))
 }
 
-/// Checks that a file can be read and has a format that can be loaded, and returns its length. Standard input and pipes are not
-/// touched, because what is read from them cannot be read again.
+/// Checks that a file is readable and has a supported format, and returns its length. Skips standard input and pipes, because
+/// their data can be read only once.
 fn check(path: &Path, choices: &Choices) -> Result<Option<u64>, Failure> {
     let is_ordinary = path != Path::new("-")
         && !std::fs::metadata(path).is_ok_and(|data| !data.is_file() && !data.is_dir());
@@ -293,7 +293,7 @@ impl Loader<'_> {
         let (mut key, mut value) = (Vec::new(), Vec::new());
         let mut is_more = true;
         while is_more {
-            // `fill` may block, so all pairs that were read before are submitted first.
+            // `fill` may block. The previous iteration has submitted every pair read so far, so none of them has to wait.
             is_more = reader.fill().map_err(|e| unreadable(path, Unreadable::Io(e)))?;
             while let Some(found) = reader.next(&mut key, &mut value) {
                 match found.map_err(|e| e.to_string()).and_then(|()| check_size(&key, &value)) {
@@ -327,7 +327,8 @@ impl Loader<'_> {
         }
         let commit = self.db.submit(&self.batch, WriteOptions::new(self.load.durability.into()))?;
         self.batch.clear();
-        // If the other thread has ended, it failed. Its error is reported when it is joined.
+        // The send fails only if the acknowledging thread has ended with an error. `run` reports that error after it joins the
+        // thread.
         self.queue
             .send((commit, self.loaded.pairs))
             .map_err(|_| Failure::new("the load ended because a write failed"))

@@ -116,8 +116,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Parses a command line. The case of listed values does not matter. A path after `=` may begin with `~`, which shells do not
-/// expand there.
+/// Parses a command line. Values from a fixed list of choices are case-insensitive. Expands a leading `~` in a path after `=`,
+/// because shells do not.
 fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CommandLine, clap::Error> {
     let mut command = ignoring_case(CommandLine::command());
     let arguments = resolve_home(arguments, &command);
@@ -149,7 +149,7 @@ fn resolve_home(arguments: impl Iterator<Item = OsString>, command: &clap::Comma
     arguments.map(|argument| resolve(argument.clone()).unwrap_or(argument)).collect()
 }
 
-/// Prints help and version as they are, and any other message as one sentence.
+/// Reports an error from `clap`. Prints help and version output unchanged, and shortens any other message to one sentence.
 fn wrong_usage(error: &clap::Error) -> ExitCode {
     if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         return match error.print() {
@@ -163,7 +163,7 @@ fn wrong_usage(error: &clap::Error) -> ExitCode {
     Failure::new(sentence(error)).report()
 }
 
-/// The first paragraph of an error of `clap` as one line, followed by a suggestion, if there is one, and a hint at `esker help`.
+/// Formats an error from `clap` as one line: its first paragraph, a suggestion if there is one, and a pointer to `esker help`.
 fn sentence(error: &clap::Error) -> String {
     let message = error.to_string();
     let paragraph = message.strip_prefix("error: ").unwrap_or(&message);

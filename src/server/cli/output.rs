@@ -4,7 +4,8 @@ use super::failure::Failure;
 use std::fmt;
 use std::io::{self, BufWriter, StdoutLock, Write};
 
-/// Standard output, locked and buffered. Call [`Output::finish`] at the end: dropping this flushes too, but cannot report errors.
+/// Standard output, locked and buffered. Call [`Output::finish`] at the end. Dropping an `Output` also flushes it, but cannot
+/// report errors.
 pub(crate) struct Output {
     out: BufWriter<StdoutLock<'static>>,
 }

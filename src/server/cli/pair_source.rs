@@ -10,9 +10,9 @@ use std::ops::{Bound, RangeBounds as _};
 
 /// A keyspace that is read without a server.
 pub(super) enum PairSource {
-    /// A plain keyspace, with the expiries that a server has stored.
+    /// A plain keyspace, and the lookup for the expiry times that a server has stored for it.
     Plain(Keyspace, ExpiryLookup),
-    /// The replicated keyspace of this name.
+    /// A node's store, and the name of a replicated keyspace in it.
     Replicated(Offline, String),
 }
 
@@ -44,8 +44,8 @@ impl From<OpenError> for Failure {
 }
 
 impl PairSource {
-    /// Opens a keyspace for reading. If a plain and a replicated keyspace have this name, the plain one is read if it has pairs.
-    /// A server chooses in the same way.
+    /// Opens a keyspace for reading. If a plain and a replicated keyspace both have this name, reads the plain one unless it is
+    /// empty. A server makes the same choice.
     pub(super) fn open(location: &Location, keyspace: &KeyspaceName) -> SourceResult<PairSource> {
         let db = open_for_reading(location)?;
         let name = keyspace.keyspace.as_str();
@@ -110,8 +110,9 @@ impl PairSource {
     }
 }
 
-/// Whether the next key of a range expires. Only a cursor knows that, so it follows the range. It cannot replace the range, because it
-/// has no bounds and could meet damage outside of them. The range reports the errors within them.
+/// Returns whether `key`, the next key of a range scan, has an expiry time. Only a cursor exposes expiry times, so `cursor` moves
+/// in step with the range iterator. The cursor cannot replace the iterator: it has no bounds, so it could hit damaged data
+/// outside the range. Its errors are ignored, because the iterator reports any error inside the range.
 fn expires(cursor: &mut Cursor, key: &[u8], reverse: bool) -> bool {
     if cursor.valid() {
         let _ = if reverse { cursor.prev() } else { cursor.next() };
@@ -129,7 +130,7 @@ fn directed<'a, I: DoubleEndedIterator + 'a>(
     if reverse { Box::new(items.rev()) } else { Box::new(items) }
 }
 
-/// The values that are neither deleted nor expired, the newest last. Each comes with whether it expires.
+/// Returns the values that are neither deleted nor expired, newest last. The flag says whether the value has an expiry time.
 fn values(siblings: &[Sibling]) -> Vec<(Slice, bool)> {
     let now = now_ms();
     let mut visible: Vec<&Sibling> = siblings.iter().filter(|sibling| sibling.is_visible(now)).collect();
@@ -140,7 +141,8 @@ fn values(siblings: &[Sibling]) -> Vec<(Slice, bool)> {
         .collect()
 }
 
-/// The keyspaces of a store, without those that a node or server uses internally. A replicated keyspace counts as one.
+/// Returns the names of a store's keyspaces, except those that a node or server uses internally. A replicated keyspace appears
+/// once, under its own name.
 pub(super) fn keyspaces_of_users(db: &Db) -> SourceResult<Vec<String>> {
     let offline = Offline::of(db)?;
     let all = db.keyspaces();
@@ -155,8 +157,8 @@ pub(super) fn keyspaces_of_users(db: &Db) -> SourceResult<Vec<String>> {
     Ok(names)
 }
 
-/// Fails if the keyspace is replicated and has data: the cluster would not know of pairs that are written directly. Also
-/// fails if the node uses the keyspace internally.
+/// Returns an error if a command must not write directly to the keyspace `name`. That is the case if the keyspace is replicated
+/// and has data, because the cluster would not know of the new pairs, or if the node uses the keyspace internally.
 pub(super) fn refuse_replicated(db: &Db, name: &str) -> SourceResult<()> {
     let offline = Offline::of(db)?;
     if offline.has_records(name)? {

@@ -42,7 +42,7 @@ pub(crate) struct Scan {
     json: bool,
 }
 
-/// The first key after all keys with this prefix. `None` if no key can be after them.
+/// Returns the smallest key that sorts after all keys with `prefix`, or `None` if there is no such key.
 pub(super) fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|b| *b != 0xff)?;
     let mut after = prefix[..=last].to_vec();
@@ -53,7 +53,7 @@ pub(super) fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
 /// The bounds of a scan.
 type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-/// The intersection of the bounds. `None` if it is empty.
+/// Returns the range of the keys that lie in `from..to` and begin with `prefix`, or `None` if that range is empty.
 fn intersection(from: Option<Vec<u8>>, to: Option<Vec<u8>>, prefix: Option<Vec<u8>>) -> Option<Bounds> {
     let prefix_end = prefix.as_deref().and_then(after_prefix);
     let start = from.max(prefix);

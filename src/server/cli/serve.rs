@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, error::Err
 use esker_cluster::store::OpenError;
 use std::path::PathBuf;
 
-/// The flags of `serve`: `--config`, and one for each option in the table.
+/// The flags of `serve`: `--config`, and one flag for each entry of `OPTIONS`.
 #[derive(Debug)]
 pub(crate) struct Serve {
     config: Option<PathBuf>,

@@ -24,7 +24,8 @@ impl Stats {
     }
 }
 
-/// The tables of each keyspace. Counters are left out: they begin at zero whenever a process opens the store.
+/// Formats the table statistics of each keyspace as text. Leaves out the counters, which restart at zero whenever a process opens
+/// the store.
 fn text(stats: &esker::Stats) -> String {
     let all = stats.to_string();
     let is_of_keyspace = |line: &&str| line.starts_with("keyspace ") || line.starts_with("  ");
@@ -48,7 +49,7 @@ fn keyspace(stats: &esker::KeyspaceStats) -> Value {
     json!({ "entries": stats.entries, "sealed_memtables": stats.sealed_memtables, "levels": levels })
 }
 
-/// The fields of [`esker::Stats`] by name, and the keyspaces by name.
+/// Converts [`esker::Stats`] to a JSON object with the same field names. The keyspaces become an object keyed by name.
 fn object(stats: &esker::Stats) -> Value {
     let keyspaces: serde_json::Map<String, Value> =
         stats.keyspaces.iter().map(|k| (k.name.clone(), keyspace(k))).collect();

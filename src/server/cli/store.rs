@@ -78,8 +78,8 @@ impl Layout {
 
     /// Opens a store for writing. `create` says whether a missing store is created.
     fn open_store(&self, location: &Location, create: bool) -> Result<Db, Failure> {
-        // With these options a directory that a node has written can be compacted, and can take plain pairs, without losing data
-        // of the node.
+        // The directory may belong to a node. With the node's keyspace options, a command can compact the store or write plain
+        // pairs to it without losing the node's data.
         let options = DirectoryOptions::default();
         let of_keyspaces = options.clone();
         let mut builder = Db::builder()
@@ -108,7 +108,7 @@ impl Layout {
         Ok((db, keyspaces))
     }
 
-    /// Opens a store and a keyspace for writing. `create` applies to both.
+    /// Opens a store and a keyspace for writing. If `create` is set, creates whichever of them is missing.
     pub(crate) fn open_keyspace(
         &self,
         location: &Location,
@@ -136,14 +136,14 @@ pub(crate) fn open_for_reading(location: &Location) -> Result<Db, esker::Error> 
     Ok(db)
 }
 
-/// Reports what was dropped from the torn ends of logs.
+/// Prints a note for each torn log tail that recovery dropped.
 fn say_what_was_dropped(db: &Db) {
     for torn in &db.recovery().torn {
         say(format_args!("esker: note: {}", torn_sentence(torn)));
     }
 }
 
-/// Describes what was dropped from a log.
+/// Describes a torn log tail that recovery dropped.
 pub(crate) fn torn_sentence(torn: &TornLog) -> String {
     format!(
         "the end of {} was torn by a crash before it was synced: {} bytes from offset {} on, {} intact records among \

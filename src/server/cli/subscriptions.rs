@@ -1,4 +1,4 @@
-//! `esker subscriptions`: shows for whom a store keeps its changes, and ends that.
+//! `esker subscriptions`: lists the subscriptions to a store's change feed, or releases one.
 
 use super::failure::{Outcome, RunResult};
 use super::output::{print_line, say};

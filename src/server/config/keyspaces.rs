@@ -5,7 +5,7 @@ use super::ConfigError;
 use esker::{ByLevel, Compression, KeyspaceOptions};
 use std::collections::BTreeMap;
 
-/// The options by the name of the keyspace.
+/// The options of each keyspace, by keyspace name.
 pub(crate) type ByName = BTreeMap<String, KeyspaceOptions>;
 
 /// The keys of a table `[keyspaces.NAME]`.
@@ -14,7 +14,7 @@ const KEYS: [&str; 2] = ["format", "compression"];
 /// The formats that a server can write.
 const FORMATS: [&str; 2] = ["block", "plain"];
 
-/// The section about these options in the reference.
+/// The section of `docs/configuration.md` about these options.
 #[cfg(test)]
 pub(super) const REFERENCE: &str = "\n\
     ## Keyspaces\n\n\
@@ -31,10 +31,10 @@ pub(super) const REFERENCE: &str = "\n\
     compression = [\"lz4\", \"lz4\", \"zstd\"]\n\
     ```\n";
 
-/// Reads the table `keyspaces`. `origin` is the source of the table, for messages.
+/// Parses the TOML table `keyspaces`. `origin` says where the table came from, for error messages.
 ///
 /// # Errors
-/// A sentence about the first mistake.
+/// Returns a message that describes the first mistake in the table.
 pub(super) fn read(value: &toml::Value, origin: &dyn std::fmt::Display) -> Result<ByName, ConfigError> {
     let refuse = |what: String| ConfigError(format!("`keyspaces` {origin} is wrong: {what}"));
     let shape = || refuse("write a table `[keyspaces.NAME]` for each keyspace".to_owned());
@@ -74,7 +74,7 @@ fn format(name: &str) -> Result<String, String> {
     }
 }
 
-/// One name, or a list with at least one.
+/// Returns the choices for the LSM levels. `value` must be a string or a non-empty list of strings; otherwise returns `None`.
 fn by_level(value: &toml::Value) -> Option<Vec<&str>> {
     match value {
         toml::Value::String(name) => Some(vec![name]),
@@ -83,7 +83,7 @@ fn by_level(value: &toml::Value) -> Option<Vec<&str>> {
     }
 }
 
-/// Refuses keyspaces that are not served, because their names are probably misspelt.
+/// Returns an error if `chosen` has options for a keyspace that is not in `databases`. Such a name is probably misspelt.
 pub(super) fn check(chosen: &ByName, databases: &[String]) -> Result<(), ConfigError> {
     match chosen.keys().find(|name| !databases.contains(name)) {
         None => Ok(()),

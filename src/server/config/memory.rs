@@ -1,4 +1,4 @@
-//! Default memory limits: shares of the machine's memory, or of what the control group allows.
+//! Default memory limits. Each is a fraction of the machine's memory, or of the cgroup's limit.
 
 use esker::{Env as _, LocalEnv};
 

@@ -50,11 +50,12 @@ pub(crate) struct Config {
     pub(crate) conflicts: ConflictMode,
     pub(crate) siblings: Siblings,
     pub(crate) databases: Vec<String>,
-    /// Whether to add databases up to the number that clients of Redis expect. This is so if `databases` is not set.
+    /// Whether to serve additional databases, up to the number that Redis clients expect. True unless the option `databases` is
+    /// set.
     pub(crate) more_databases: bool,
     pub(crate) durability: Durability,
     pub(crate) memory_budget: u64,
-    /// The size limit of a cache in bytes. 0 if the server is no cache.
+    /// The size limit of the cache in bytes, or 0 if the server is not a cache.
     pub(crate) maxmemory: u64,
     pub(crate) maxmemory_policy: Eviction,
     pub(crate) max_pair_bytes: u64,
@@ -79,7 +80,7 @@ pub(crate) struct Config {
     pub(crate) users: Vec<UserConfig>,
     /// A warning for each variable that begins with `ESKER_` and is not an option.
     pub(crate) unknown_variables: Vec<String>,
-    /// Options for tables, by keyspace.
+    /// The table format and compression of each keyspace that sets them.
     pub(crate) keyspaces: keyspaces::ByName,
 }
 
@@ -100,7 +101,7 @@ impl fmt::Debug for UserConfig {
     }
 }
 
-/// The default of `max_pair_bytes`. Enough for what caches usually store: a page, a picture, the result of a query.
+/// The default of `max_pair_bytes`. It is large enough for typical cache entries, such as a web page, an image or a query result.
 const DEFAULT_PAIR_BYTES: u64 = 1 << 20;
 
 impl Default for Config {
@@ -152,13 +153,14 @@ impl Default for Config {
     }
 }
 
-/// One thread less than there are processors, but at least one. Flushes, compactions and syncs have their own threads, which need
-/// a processor too. With fewer threads, a request is also more often answered by the thread that received it, which is cheaper.
+/// Returns the default number of threads for connections: the number of processors minus one, but at least one. The spare
+/// processor is for flushes, compactions and syncs, which have their own threads. Fewer threads also make it more likely that the
+/// thread that receives a request answers it too, which is cheaper.
 fn default_threads() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().saturating_sub(1).max(1))
 }
 
-/// Whether an address means all addresses of the machine: `0.0.0.0`, `0`, `[::]`, `[0::0]`, `*`.
+/// Returns whether the host of `address` is a wildcard for all interfaces: `0.0.0.0`, `0`, `[::]`, `[0::0]` or `*`.
 fn is_everywhere(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     // Host names are not resolved here.
@@ -178,7 +180,7 @@ impl fmt::Display for ConfigError {
 }
 
 impl Config {
-    /// Checks that involve several options.
+    /// Runs the checks that involve more than one option.
     fn check(&mut self) -> Result<(), ConfigError> {
         if self.max_pair_bytes == DEFAULT_PAIR_BYTES {
             // The default limit for pairs is reduced if the limit for requests is lower.
@@ -233,7 +235,7 @@ impl Config {
         self.maxmemory > 0
     }
 
-    /// The options that limit the size of an atomic write, with the verb for an error message.
+    /// Returns the end of an error message about an atomic write that is too large. It names the options that set the limit.
     pub(crate) fn batch_limit_source(&self) -> &'static str {
         if self.is_cache() { "maxmemory and memory-budget allow" } else { "memory-budget allows" }
     }
@@ -267,7 +269,7 @@ impl Config {
         }
     }
 
-    /// The files of the certificate, if the node has one.
+    /// Returns the paths of the TLS files, or `None` if the node has no certificate.
     pub(crate) fn tls_files(&self) -> Option<TlsFiles> {
         (!self.tls.certificate.as_os_str().is_empty()).then(|| self.tls.clone())
     }

@@ -31,25 +31,25 @@ impl OptionValue {
     }
 }
 
-/// An option.
+/// The definition of one configuration option.
 pub(crate) struct OptionInfo {
-    /// Its name in the file, and after `--` as a flag.
+    /// The option's key in the configuration file. The flag is `--` followed by this name.
     pub(crate) name: &'static str,
-    /// The kind of value.
+    /// The kind of value that the option takes, such as "size" or "address".
     pub(crate) kind: &'static str,
-    /// The description.
+    /// The option's description, for the help text and `docs/configuration.md`.
     pub(crate) what: &'static str,
     pub(crate) set: fn(&mut Config, &OptionValue) -> Result<(), InvalidValue>,
     pub(crate) show: fn(&Config) -> String,
 }
 
 impl OptionInfo {
-    /// The name of its environment variable.
+    /// Returns the name of the option's environment variable.
     pub(crate) fn variable(&self) -> String {
         format!("ESKER_{}", self.name.replace('-', "_").to_uppercase())
     }
 
-    /// Whether its value must not be shown.
+    /// Returns whether the option's value must be hidden.
     pub(crate) fn is_secret(&self) -> bool {
         self.name == "password"
     }
@@ -71,7 +71,7 @@ fn optional(value: &Option<String>) -> String {
     value.clone().unwrap_or_default()
 }
 
-/// All options, in the order of the reference.
+/// All options, in the order in which `docs/configuration.md` lists them.
 pub(crate) const OPTIONS: &[OptionInfo] = &[
     option!(
         "data",

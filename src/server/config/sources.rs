@@ -35,7 +35,7 @@ impl Sources {
     /// Builds the configuration from the sources as they are now.
     ///
     /// # Errors
-    /// A sentence about the first mistake.
+    /// Returns a message that describes the first mistake in the options.
     pub(crate) fn load(&self) -> Result<Config, ConfigError> {
         load(self.file.as_deref(), self.environment.iter().cloned(), self.flags.iter().cloned())
     }
@@ -44,7 +44,7 @@ impl Sources {
 /// Builds the configuration from a file, the environment and flags.
 ///
 /// # Errors
-/// A sentence about the first mistake.
+/// Returns a message that describes the first mistake in the options.
 pub(crate) fn load(
     file: Option<&Path>,
     environment: impl Iterator<Item = (String, String)>,
@@ -248,7 +248,7 @@ fn no_option(name: &str) -> String {
 /// Words in the names of variables that are probably meant to restrict access.
 const SECRETS: [&str; 6] = ["PASS", "PWD", "SECRET", "AUTH", "TOKEN", "USERS"];
 
-/// Refuses to start without a password if a variable such as `ESKER_PASS` was probably meant to set one.
+/// Returns an error if the server has no password, but an unknown variable such as `ESKER_PASS` was probably meant to set one.
 fn refuse_unknown_secrets(config: &Config, unknown: &[String]) -> Result<(), ConfigError> {
     let is_open = config.password.is_none() && config.users.is_empty();
     match unknown.iter().find(|name| SECRETS.iter().any(|word| name.contains(word))) {

@@ -2,8 +2,8 @@
 
 use super::options::OPTIONS;
 
-/// Names that users may give an option, often from other programs, each with the option. If an unknown name contains several of
-/// them, the first one decides.
+/// Pairs of an alternative name, often from another program, and the Esker option that it suggests. If an unknown name contains
+/// several alternative names, the first pair in this list wins.
 const OTHER_NAMES: [(&str, &str); 19] = [
     ("memory", "memory-budget"),
     ("requirepass", "password"),
@@ -42,7 +42,7 @@ pub(super) fn nearest_option(name: &str) -> &'static str {
     other.map_or_else(|| nearest(&plain, options()), |(_, option)| *option)
 }
 
-/// The name with the smallest edit distance.
+/// Returns the entry of `names` that has the smallest edit distance to `name`.
 pub(super) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> &'a str {
     let name = plain(name);
     names.min_by_key(|other| distance(&name, other)).unwrap_or_default()

@@ -21,7 +21,7 @@ pub(crate) enum Siblings {
 /// Why a text is not a valid value, with an example of a valid one.
 pub(crate) type InvalidValue = String;
 
-/// Finds a word in a list. Case does not matter, and `-` and `_` are the same.
+/// Returns the value that `choices` has for the name `text`. Ignores case, and treats `-` and `_` as equal.
 pub(super) fn choose<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<T, InvalidValue> {
     let plain = |word: &str| word.trim().to_ascii_lowercase().replace('-', "_");
     let chosen = choices.iter().find(|(name, _)| plain(name) == plain(text));
@@ -39,7 +39,7 @@ pub(super) fn level(text: &str) -> Result<Level, InvalidValue> {
     text.trim().replace('-', "_").parse()
 }
 
-/// Yes or no.
+/// Parses a boolean, such as `yes`, `off` or `1`.
 pub(super) fn boolean(text: &str) -> Result<bool, InvalidValue> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
@@ -48,7 +48,7 @@ pub(super) fn boolean(text: &str) -> Result<bool, InvalidValue> {
     }
 }
 
-/// A path. As in a shell, a leading `~` is the home directory.
+/// Parses a path. As in a shell, a leading `~` stands for the home directory.
 pub(crate) fn path(text: &str) -> Result<String, InvalidValue> {
     let Some(rest) = text.strip_prefix('~') else { return Ok(text.to_owned()) };
     let home = std::env::home_dir().filter(|home| !home.as_os_str().is_empty());
@@ -94,7 +94,7 @@ pub(super) fn show_durability(durability: Durability) -> String {
     name_of(&durability, &DURABILITY)
 }
 
-/// A port of a node.
+/// Parses the name of a port: `resp`, `peer` or `http`.
 pub(super) fn port(text: &str) -> Result<Port, InvalidValue> {
     choose(text, &[Port::Resp, Port::Peer, Port::Http].map(|port| (port.name(), port)))
 }
@@ -115,7 +115,7 @@ pub(super) fn show_log_level(level: tracing::Level) -> String {
     name_of(&level, &LOG)
 }
 
-/// An address: a host and a port. The host is resolved only when it is used.
+/// Checks that `text` has the form HOST:PORT. The host is not resolved until the address is used.
 pub(super) fn address(text: &str) -> Result<String, InvalidValue> {
     let bad = || format!("`{text}` is not an address; write HOST:PORT, such as 127.0.0.1:6379");
     let text = text.trim();
@@ -128,13 +128,13 @@ pub(super) fn address(text: &str) -> Result<String, InvalidValue> {
     Ok(text.to_owned())
 }
 
-/// A number within bounds.
+/// Parses a number in `least..=most`.
 pub(super) fn number(text: &str, least: u64, most: u64) -> Result<u64, InvalidValue> {
     let number = parse_count(text).ok().filter(|n| (least..=most).contains(n));
     number.ok_or_else(|| format!("`{text}` is not a number from {least} to {most}"))
 }
 
-/// A number of bytes within bounds.
+/// Parses a size in bytes, which must be in `least..=most`.
 pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValue> {
     let bytes = parse_size(text).map_err(|e| e.to_string())?;
     if (least..=most).contains(&bytes) {
@@ -144,8 +144,7 @@ pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValu
     }
 }
 
-/// A duration from 1 ms to a year: numbers with units, such as `500ms`, `0.5s`, `5min` or `1m30s`. A number without a unit means
-/// seconds.
+/// Parses a duration from 1 ms to a year, such as `500ms`, `0.5s`, `5min` or `1m30s`. A number without a unit means seconds.
 pub(super) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     let bad = || format!("`{text}` is not a time; write one like 500ms, 5s, 2m or 1m30s");
     let mut rest = text.trim();
@@ -174,7 +173,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, InvalidValue> {
     }
 }
 
-/// A duration between a millisecond and this many seconds.
+/// Parses a duration of at least 1 ms and at most `seconds` seconds.
 pub(super) fn duration_up_to(text: &str, seconds: u64) -> Result<Duration, InvalidValue> {
     let time = duration(text)?;
     match time {
@@ -191,7 +190,7 @@ pub(super) fn show_duration(duration: Duration) -> String {
     if millis.is_multiple_of(1000) { format!("{}s", millis / 1000) } else { format!("{millis}ms") }
 }
 
-/// A number of bytes, in the largest unit that needs no fraction.
+/// Formats `bytes` in the largest unit that needs no fraction.
 pub(super) fn show_size(bytes: u64) -> String {
     for (unit, name) in [(1u64 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")] {
         if bytes >= unit && bytes.is_multiple_of(unit) {

@@ -1,6 +1,7 @@
-//! [`Authority`]: the private authority of a cluster, which signs the certificates of its nodes.
+//! [`Authority`]: a cluster's private certificate authority (CA), which signs the certificates of the nodes.
 //!
-//! It is a directory: `ca.pem` and `ca-key.pem`, and a folder for each node with `cert.pem`, `key.pem` and a copy of `ca.pem`.
+//! The authority is stored in a directory that holds `ca.pem`, `ca-key.pem` and a folder for each node. A node's folder holds
+//! `cert.pem`, `key.pem` and a copy of `ca.pem`.
 
 use super::connect::host_of;
 use super::credentials::Credentials;
@@ -26,12 +27,12 @@ const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const SECRET: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
-/// The authority of a cluster.
+/// The certificate authority of a cluster.
 pub(crate) struct Authority {
     directory: PathBuf,
     certificate: String,
     issuer: Issuer<'static, KeyPair>,
-    /// Whether [`open`](Authority::open) has just created it.
+    /// Whether [`open`](Authority::open) created the authority, and did not load an existing one.
     pub(crate) is_new: bool,
 }
 
@@ -107,7 +108,8 @@ impl Authority {
             key: key.serialize_pem().into(),
             authority: self.certificate.clone().into(),
         };
-        // This fails if somebody has put another authority into the directory, or for a wildcard that is too wide.
+        // Check the certificate as a node would. This fails if `ca.pem` was replaced by another authority's certificate, or if a
+        // wildcard name is too broad.
         Credentials::new(&files, &contents, &first.replace('*', "any"))?;
         fs::create_dir_all(&folder).map_err(|e| cannot("create", &folder, &e))?;
         write(&files.key, &key.serialize_pem(), SECRET)?;
@@ -117,7 +119,7 @@ impl Authority {
     }
 }
 
-/// Extracts the name of a node from what a person has written, which may be an address with a port.
+/// Extracts a node's host name or IP address from user input, which may include a port.
 fn name(text: &str) -> Result<String, String> {
     let text = text.trim();
     let has_port = text.rsplit_once(':').is_some_and(|(host, port)| {
@@ -130,7 +132,8 @@ fn name(text: &str) -> Result<String, String> {
     }
 }
 
-/// The same key always gives the authority the same name. So the key alone is enough to sign more certificates.
+/// Returns the parameters of the authority's certificate. The authority's name is derived from `key`, so the key alone is enough
+/// to sign more certificates later.
 fn authority_params(key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
     let id: String = params.key_identifier(key).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
@@ -147,7 +150,8 @@ fn named(name: &str) -> rcgen::DistinguishedName {
     distinguished
 }
 
-/// The certificate is valid from yesterday on, because the clocks of other machines may be behind.
+/// Makes a certificate valid until `life` from now. Its validity starts a day in the past, because the clocks of other machines
+/// may be behind.
 fn set_life(params: &mut CertificateParams, life: Duration) {
     let now = SystemTime::now();
     params.not_before = (now - DAY).into();
@@ -158,7 +162,7 @@ fn signed(certificate: Result<Certificate, rcgen::Error>) -> Result<Certificate,
     certificate.map_err(|e| format!("cannot sign the certificate: {e}"))
 }
 
-/// Writes a file in one step, so that a node never reads half of it.
+/// Replaces a file atomically, so that a node never reads a partly written file.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let unfinished = path.with_extension("tmp");
     let _ = fs::remove_file(&unfinished);

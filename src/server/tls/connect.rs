@@ -32,7 +32,7 @@ fn server_name(address: &str) -> io::Result<ServerName<'static>> {
         .map_err(|_| io::Error::other(format!("`{host}` is not a name that a certificate can have")))
 }
 
-/// Connects to the peer ports of other nodes, with the certificate of this one.
+/// Connects to the peer port of another node, and presents this node's certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeConnector {
     tls: Arc<Tls>,
@@ -63,8 +63,8 @@ impl NodeConnector {
     }
 }
 
-/// Whether a handshake may have failed because the other node has no TLS. Some releases of Esker then close the connection
-/// without a response, so an I/O error counts too.
+/// Returns whether `error` from a handshake may mean that the other node does not use TLS. Any I/O error counts, because some
+/// releases of Esker answer a TLS handshake by closing the connection.
 fn has_no_tls(error: &io::Error) -> bool {
     match tls_error(error) {
         Some(fault) => matches!(fault, rustls::Error::InvalidMessage(_)),
@@ -86,12 +86,12 @@ impl Service<Uri> for NodeConnector {
     }
 }
 
-/// The authority that a command trusts.
+/// The certificate authority that a command-line client trusts.
 #[derive(Clone, Debug)]
 pub(crate) struct TrustedAuthority(Arc<ClientConfig>);
 
 impl TrustedAuthority {
-    /// Reads the file of an authority.
+    /// Reads the authority's certificate from the PEM file at `path`.
     pub(crate) fn read(path: &Path) -> Result<TrustedAuthority, String> {
         let roots = authorities(path, &files::read(path)?)?;
         let config = ClientConfig::builder_with_provider(provider())
@@ -102,7 +102,7 @@ impl TrustedAuthority {
         Ok(TrustedAuthority(Arc::new(config)))
     }
 
-    /// Encrypts a connection to this address.
+    /// Performs the TLS handshake on `stream`, a connection to `address`, and returns the encrypted stream.
     pub(crate) fn secure(
         &self,
         address: &str,

@@ -1,4 +1,4 @@
-//! [`Credentials`]: a checked certificate with its key and authority, and the settings of connections that use them.
+//! [`Credentials`]: a node's validated certificate, key and certificate authority, and the TLS settings built from them.
 
 use super::explain::certificate_fault;
 use super::files::{self, Contents, TlsFiles};
@@ -14,16 +14,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The name of HTTP/2 in a handshake. gRPC clients insist on it.
+/// The ALPN identifier of HTTP/2. gRPC clients require it.
 const HTTP2: &[u8] = b"h2";
 
-/// How long before a certificate expires the log begins to warn.
+/// The node logs a warning if its certificate expires within this time.
 const SOON: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// What connections need. It is immutable: changed files give new `Credentials`.
+/// The TLS settings for a node's connections. They are immutable: when the files change, new `Credentials` replace them.
 #[derive(Debug)]
 pub(super) struct Credentials {
-    /// For other nodes and gRPC clients. A client needs no certificate, but one that it shows is checked.
+    /// The settings for the peer port, which serves other nodes and gRPC clients. A client certificate is optional, but is
+    /// verified if the client presents one.
     peers: Arc<ServerConfig>,
     /// For Redis and HTTP clients.
     clients: Arc<ServerConfig>,
@@ -33,14 +34,14 @@ pub(super) struct Credentials {
     chain: Vec<CertificateDer<'static>>,
 }
 
-/// The cryptography of TLS connections: `ring`. The alternative, `aws-lc`, also has post-quantum key exchange, but takes minutes
-/// to build.
+/// Returns the cryptography provider for TLS: `ring`. The alternative, `aws-lc`, adds post-quantum key exchange, but takes
+/// minutes to build.
 #[allow(deprecated, reason = "deprecated only because it has no post-quantum key exchange")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// The authorities in a file.
+/// Parses the trusted CA certificates in `text`, the content of the file at `path`.
 pub(super) fn authorities(path: &Path, text: &[u8]) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
     for certificate in files::certificates(path, text)? {
@@ -51,7 +52,7 @@ pub(super) fn authorities(path: &Path, text: &[u8]) -> Result<Arc<RootCertStore>
 }
 
 impl Credentials {
-    /// Checks the files. `host` is the name under which other nodes reach this one.
+    /// Validates the contents of the TLS files and builds the settings. `host` is the name at which other nodes reach this node.
     pub(super) fn new(files: &TlsFiles, contents: &Contents, host: &str) -> Result<Credentials, String> {
         let roots = authorities(&files.authority, &contents.authority)?;
         let chain = files::certificates(&files.certificate, &contents.certificate)?;

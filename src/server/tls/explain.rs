@@ -1,9 +1,9 @@
-//! What went wrong on a TLS connection, as sentences. In them, `it` is the other side.
+//! Turns TLS errors into readable messages. In these messages, `it` means the other side of the connection.
 
 use rustls::{AlertDescription, CertificateError, Error};
 use std::io;
 
-/// What is wrong with a certificate, as the end of a sentence that begins with "the certificate".
+/// Describes a certificate error. The result completes a sentence that begins with "the certificate".
 pub(super) fn certificate_fault(error: &CertificateError) -> String {
     use CertificateError as E;
     match error {
@@ -18,7 +18,7 @@ pub(super) fn certificate_fault(error: &CertificateError) -> String {
         E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
             "is not allowed for this purpose: nodes need one for servers and clients".to_owned()
         }
-        // The library has no type of its own for this.
+        // rustls has no variant for this error.
         E::Other(_) if format!("{error:?}").contains("CaUsedAsEndEntity") => {
             "belongs to an authority: the file must begin with the certificate of the node itself".to_owned()
         }
@@ -26,13 +26,13 @@ pub(super) fn certificate_fault(error: &CertificateError) -> String {
     }
 }
 
-/// The name in `DnsName("a")` and `IpAddress(10.0.0.1)`.
+/// Extracts the bare name from a text such as `DnsName("a")` or `IpAddress(10.0.0.1)`.
 fn plain_name(name: &str) -> &str {
     let inside = name.split_once('(').map_or(name, |(_, rest)| rest.trim_end_matches(')'));
     inside.trim_matches('"')
 }
 
-/// Why the other side has ended the connection.
+/// Explains a TLS alert with which the other side ended the connection. Returns `None` if the alert is not about a certificate.
 fn alert(alert: AlertDescription) -> Option<&'static str> {
     use AlertDescription as A;
     Some(match alert {
@@ -66,12 +66,12 @@ fn tls_fault(error: &Error) -> String {
     }
 }
 
-/// The TLS error in an error of a connection.
+/// Returns the TLS error that `error` wraps, if any.
 pub(super) fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref::<Error>()
 }
 
-/// Replaces a TLS error by a sentence. Other errors stay.
+/// Replaces a TLS error with a readable message. Returns other errors unchanged.
 pub(super) fn explained(error: io::Error) -> io::Error {
     match tls_error(&error) {
         Some(fault) => io::Error::new(error.kind(), tls_fault(fault)),

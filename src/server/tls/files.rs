@@ -1,4 +1,4 @@
-//! Reads certificates and keys from PEM files, as different programs write them.
+//! Reads certificates and keys from PEM files, and accepts the variations that different programs write.
 
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -35,8 +35,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|e| format!("cannot read {}: {e}", path.display()))
 }
 
-/// The certificates in a file, at least one. A node's file begins with the certificate of the node. The intermediate ones follow,
-/// up to the authority.
+/// Parses the certificates in `text`, and fails if there are none. A node's file begins with the node's own certificate, followed
+/// by the intermediate certificates up to the authority.
 pub(super) fn certificates(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, Error> = CertificateDer::pem_slice_iter(without_mark(text)).collect();
     match found {

@@ -1,4 +1,5 @@
-//! The first bytes of a connection to a port with TLS. They show whether the client uses TLS. If so, the handshake follows.
+//! The *greeting* of an accepted connection, on a node that has a certificate. The node looks at the first byte to see whether
+//! the client uses TLS, and if so performs the handshake.
 
 use super::Tls;
 use super::explain::explained;
@@ -18,13 +19,13 @@ use tokio_rustls::server::TlsStream;
 /// How long a client may take for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a refused client may take to read why.
+/// How long a refused client gets to read the error message before the connection is closed.
 const FAREWELL: Duration = Duration::from_secs(1);
 
 /// The first byte of a TLS handshake. Requests in the other protocols of a node never begin with it.
 pub(super) const TLS_BEGINS: u8 = 0x16;
 
-/// A connection after its greeting.
+/// An accepted connection after TLS detection and, if the client uses TLS, the handshake.
 pub(super) enum Greeted {
     Plain(TcpStream),
     Secured(Box<TlsStream<TcpStream>>),
@@ -42,8 +43,8 @@ pub(super) async fn greet(
         let greeted = timeout(HANDSHAKE_TIMEOUT, handshake(stream, from, port, &tls, &proof)).await;
         return greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     }
-    // A Redis client without TLS may be silent for as long as it likes. At the peer port, the HTTP/2 server begins with a write,
-    // which waits for this greeting. `LimitedStream` limits only how long reads wait, so the greeting has its limit here.
+    // A Redis client without TLS may stay silent indefinitely, but the peer port needs a timeout here. Its HTTP/2 server starts
+    // with a write, which waits for this function, and `LimitedStream` applies its timeout only to reads.
     let patience = if port == Port::Peer { HANDSHAKE_TIMEOUT } else { Duration::MAX };
     let first = timeout(patience, first_byte(&stream)).await??;
     proof.give();
@@ -73,7 +74,7 @@ async fn handshake(
     Err(io::ErrorKind::InvalidData.into())
 }
 
-/// The first byte, which stays in the stream.
+/// Returns the first byte of `stream` without consuming it.
 async fn first_byte(stream: &TcpStream) -> io::Result<u8> {
     let mut first = [0];
     match stream.peek(&mut first).await? {
@@ -91,7 +92,7 @@ async fn secure(
 ) -> io::Result<Greeted> {
     let accepted = TlsAcceptor::from(tls.credentials().server(port)).accept(stream).await;
     let stream = accepted.map_err(explained).inspect_err(|error| {
-        // Only errors of TLS have this kind. A client that disconnects during the handshake is no reason to warn.
+        // Only TLS errors have the kind `InvalidData`. Do not warn about a client that just disconnects during the handshake.
         if error.kind() == io::ErrorKind::InvalidData {
             warn_once(format!("a connection from {} to the {} port failed: {error}", from.ip(), port.name()));
         }
@@ -116,13 +117,13 @@ async fn farewell(mut stream: TcpStream, port: Port) {
     let _ = timeout(FAREWELL, said).await;
 }
 
-/// The same warning is logged once in this time, because refused clients try again and again.
+/// The minimum time between two identical warnings. Refused clients keep retrying, and would flood the log.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// The most different warnings in this time. Further ones are not logged.
+/// The maximum number of distinct warnings within `WARN_EVERY`. Further warnings are dropped.
 const WARNINGS: usize = 100;
 
-/// Logs a warning, unless the same was logged a moment ago.
+/// Logs a warning, unless the same warning was logged within `WARN_EVERY`.
 pub(crate) fn warn_once(sentence: String) {
     static LOGGED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
     let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,8 @@
-//! TLS: nodes prove who they are with certificates, and clients connect encrypted.
+//! TLS: nodes authenticate each other with certificates, and client connections are encrypted.
 //!
-//! Each node has a certificate that the authority of its cluster has signed. On the peer port, messages from another node are
-//! taken only with such a certificate, unless `tls-optional` names the port. Clients need none on any port: they have passwords.
+//! Each node has a certificate signed by the cluster's certificate authority (CA). The peer port accepts node-to-node messages
+//! only from a sender with such a certificate, unless `tls-optional` lists that port. Clients need no certificate on any port,
+//! because they authenticate with passwords.
 //!
 //! | file | content |
 //! |---|---|
@@ -37,7 +38,7 @@ use credentials::Credentials;
 use files::Contents;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The certificates of a node, and what they are used for.
+/// A node's TLS configuration and its current credentials.
 #[derive(Debug)]
 pub(crate) struct Tls {
     files: TlsFiles,
@@ -49,8 +50,8 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Reads the files. `advertised` is the peer address that this node tells the others. The returned [`FileWatch`] must run: it
-    /// notices changes of the files.
+    /// Loads the TLS files. `advertised` is the peer address that this node gives to other nodes. The caller must run the
+    /// returned [`FileWatch`], which reloads the files when they change.
     ///
     /// # Errors
     /// A sentence that names the file, and says what is wrong with it.

@@ -58,8 +58,8 @@ impl Port {
         }
     }
 
-    /// The response to a client that uses TLS although the port does not. The client cannot decode it, and reports that it is not
-    /// TLS.
+    /// Returns the response for a client that starts a TLS handshake on a port without TLS. The client cannot decode the
+    /// response, and so reports that the server does not speak TLS.
     pub(super) fn has_no_tls(self) -> &'static [u8] {
         match self {
             Port::Resp => b"-ERR this port does not use TLS\r\n",

@@ -1,4 +1,4 @@
-//! [`FileWatch`]: reads the files of certificates again when they change. Running connections keep what they have.
+//! [`FileWatch`]: reloads the TLS files when they change. Established connections keep using the old certificate.
 
 use super::Tls;
 use super::credentials::Credentials;
@@ -6,10 +6,10 @@ use super::files::Contents;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often the files are read. They are compared by content, because links and copies may keep the time of a file.
+/// How often the files are read. They are compared by content, because a link or a copy may keep the old modification time.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// After this time, refused files are tried again: a certificate may have become valid.
+/// The time after which rejected files are tried again. A certificate may have become valid in the meantime.
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// How often the log says that a certificate expires soon.
@@ -18,11 +18,11 @@ const REMIND: Duration = Duration::from_secs(24 * 3600);
 /// Watches the files of a node's certificate.
 pub(crate) struct FileWatch {
     tls: Arc<Tls>,
-    /// The last files that were taken into use or refused.
+    /// The file contents, or the read error, that were last loaded or rejected.
     handled: Result<Contents, String>,
-    /// The files as last read, if they differ from the handled ones.
+    /// The result of the last read, if it differed from `handled`.
     seen: Option<Result<Contents, String>>,
-    /// When the handled files were refused.
+    /// When the files in `handled` were rejected. `None` if they are in use.
     refused: Option<Instant>,
     reminded: Option<Instant>,
 }
@@ -35,7 +35,7 @@ impl FileWatch {
     /// Runs until the future is dropped.
     pub(crate) async fn run(mut self) {
         loop {
-            // Reading may block. The task fails only if the process is about to end.
+            // Reading the files may block. The blocking task fails only if the process is about to end.
             let looked = tokio::task::spawn_blocking(move || {
                 self.look();
                 self
@@ -57,14 +57,14 @@ impl FileWatch {
             self.refused = (!self.take(&found)).then(Instant::now);
             self.handled = found;
         } else {
-            // The files are not replaced at the same moment. So new ones are used only after two reads in a row have found the
-            // same.
+            // The three files are not replaced atomically. So use new contents only after two consecutive reads agree.
             self.seen = Some(found);
         }
         self.remind();
     }
 
-    /// Uses new files for new connections. Returns `false` if something is wrong with them.
+    /// Switches new connections to the files in `found`. Returns `false`, and keeps the old credentials, if the files are not
+    /// valid.
     fn take(&self, found: &Result<Contents, String>) -> bool {
         let made = match found {
             Ok(contents) => Credentials::new(&self.tls.files, contents, &self.tls.host),

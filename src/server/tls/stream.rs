@@ -16,8 +16,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// Whether the other side of a connection may send messages as a node. If the port requires TLS, the other side first has to show
-/// a certificate that the authority has signed.
+/// A shared flag that says whether the other side of a connection may send node-to-node messages. If the port requires TLS, the
+/// flag is set only after the other side presents a certificate signed by the cluster's authority.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proof(Arc<AtomicBool>);
 
@@ -31,27 +31,29 @@ impl Proof {
     }
 }
 
-/// A connection. The first read or write does the handshake, so accepting the next connection does not wait for it.
+/// A connection, with or without TLS. The first read or write performs the handshake, so a slow handshake does not delay the
+/// accept loop.
 pub(crate) struct Stream {
     state: State,
     proof: Proof,
-    /// The address of the node to which this side has connected.
+    /// The other node's address, if this is an outgoing TLS connection.
     node: Option<Arc<str>>,
-    /// An error that followed the last bytes. The next read returns it.
+    /// An error that occurred after a read had already received some bytes. The next read returns it.
     fault: Option<io::Error>,
 }
 
 type Greeting = Pin<Box<dyn Future<Output = io::Result<Greeted>> + Send + Sync>>;
 
 enum State {
-    /// `unread` describes the client until its first bytes have arrived. They may show that it uses TLS.
+    /// A connection without TLS. On a node without a certificate, `unread` holds the client's address and the port until the
+    /// first read, which refuses the client if it starts a TLS handshake.
     Plain {
         stream: TcpStream,
         unread: Option<(SocketAddr, Port)>,
     },
     Greeting(Greeting),
     Secured(Box<TlsStream<TcpStream>>),
-    /// The greeting has failed.
+    /// The TLS handshake failed, or the client was refused before it.
     Refused,
 }
 
@@ -93,7 +95,8 @@ impl Stream {
         Stream { state, proof: Proof::default(), node: Some(address), fault: None }
     }
 
-    /// Tells whether the other side may send messages as a node. This is known once it has sent something.
+    /// Returns the flag that says whether the other side may send node-to-node messages. The flag is final once the stream has
+    /// received data.
     pub(crate) fn proof(&self) -> Proof {
         self.proof.clone()
     }
@@ -107,7 +110,8 @@ impl Stream {
         at_once(|cx| Pin::new(&mut *self).poll_read(cx, &mut buffer)).map(|()| buffer.filled().len())
     }
 
-    /// Sends what can be sent without waiting. [`try_flush`](Stream::try_flush) sends what is left within this stream.
+    /// Writes as much of `bytes` as possible without waiting. With TLS, some data may stay buffered in the stream;
+    /// [`try_flush`](Stream::try_flush) sends it.
     pub(crate) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &self.state {
             State::Plain { stream, .. } => stream.try_write(bytes),
@@ -115,7 +119,7 @@ impl Stream {
         }
     }
 
-    /// Sends what is encrypted and not sent yet, without waiting.
+    /// Sends buffered TLS data without waiting.
     pub(crate) fn try_flush(&mut self) -> io::Result<()> {
         match &self.state {
             State::Plain { .. } => Ok(()),
@@ -124,7 +128,8 @@ impl Stream {
     }
 }
 
-/// Finishes the greeting, and returns the stream if that succeeded.
+/// Polls a pending greeting (TLS detection and handshake). Returns `state` once no greeting is pending, or the error if the
+/// greeting fails.
 fn greeted<'a>(state: &'a mut State, cx: &mut Context<'_>) -> Poll<io::Result<&'a mut State>> {
     if let State::Greeting(greeting) = state {
         let greeted = ready!(greeting.as_mut().poll(cx));
@@ -145,7 +150,8 @@ fn at_once<T>(operation: impl FnOnce(&mut Context<'_>) -> Poll<io::Result<T>>) -
     }
 }
 
-/// Refuses a client that uses TLS where there is none. Without this, the client would wait for the handshake to go on.
+/// Refuses the client if `received` starts a TLS handshake on a port without TLS. Otherwise the client would keep waiting for the
+/// handshake to continue.
 fn refuse_tls(stream: &TcpStream, (from, port): (SocketAddr, Port), received: &[u8]) -> io::Result<()> {
     if received.first() != Some(&TLS_BEGINS) {
         return Ok(());
@@ -159,7 +165,7 @@ fn refuse_tls(stream: &TcpStream, (from, port): (SocketAddr, Port), received: &[
     Err(io::ErrorKind::InvalidData.into())
 }
 
-/// Reads all TLS records that have arrived, as far as there is room. A single read returns only one record, but requests that
+/// Reads all TLS records that have arrived, until `buffer` is full. A single read returns only one record, but requests that
 /// arrive together should run together.
 fn read_records(
     stream: &mut TlsStream<TcpStream>,
@@ -186,8 +192,9 @@ fn read_records(
     }
 }
 
-/// Explains an error of TLS, and logs it if `node` is set: the address to which this node has connected. That node checks the
-/// certificate of this one last, so a refusal may arrive only after the handshake.
+/// Replaces a TLS error with a readable message. On an outgoing connection, `node` is the other node's address, and the error is
+/// also logged. The other node checks this node's certificate in the last step of the handshake, so its refusal may arrive only
+/// with a later read.
 pub(super) fn refused_by(node: Option<&str>, error: io::Error) -> io::Error {
     let is_of_tls = tls_error(&error).is_some();
     let error = explained(error);

@@ -39,7 +39,7 @@ impl Join {
     }
 }
 
-/// The address at which other nodes reach the node with this status.
+/// Returns the peer address of the node that sent `status`, its `/status` document.
 fn own_peer_address(status: &Value) -> Option<&str> {
     let id = status.pointer("/node/id")?;
     let members = status.pointer("/node/members")?.as_array()?;

@@ -69,7 +69,8 @@ impl Cluster {
     }
 }
 
-/// Makes the node at `at` write a checkpoint with this name, which needs no encoding. Returns its message.
+/// Asks the node at `at` to write a checkpoint called `name`, and returns the node's reply. `name` must be safe in a URL without
+/// percent-encoding.
 pub(super) fn ask_for_checkpoint(
     at: String,
     ca: Option<PathBuf>,
@@ -81,10 +82,10 @@ pub(super) fn ask_for_checkpoint(
     Ok(String::from_utf8_lossy(&message).trim().to_owned())
 }
 
-/// How often the progress of work on a node is checked.
+/// How often a command polls a node for the progress of a long operation.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
-/// The shortest time between two lines of progress, which are printed if there is no terminal.
+/// The minimum time between two progress lines. Without a terminal, these lines replace the spinner.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
 /// The node to ask.
@@ -118,8 +119,8 @@ impl User {
     }
 }
 
-/// Returns NAME:PASSWORD. If `user` is only a password, or `None`, the name is `default`. Without `user`, the password is that of
-/// a server in the same environment.
+/// Returns the credentials as NAME:PASSWORD. If `user` has no colon, it is the password of the user `default`. If `user` is
+/// `None`, `server_password` (the value of `ESKER_PASSWORD`) is used as that password.
 fn name_and_password(user: Option<String>, server_password: Option<String>) -> Option<String> {
     match user {
         Some(user) if user.contains(':') => Some(user),
@@ -128,7 +129,7 @@ fn name_and_password(user: Option<String>, server_password: Option<String>) -> O
 }
 
 impl At {
-    /// The address of the member with this id, as the asked node knows it.
+    /// Asks this node for the HTTP address of the member `id`.
     fn of_member(&self, id: &str) -> Result<At, Failure> {
         let status = self.document(&self.ask("GET", "/status", None)?)?;
         let members = status.pointer("/node/members").and_then(Value::as_array);
@@ -165,7 +166,7 @@ impl At {
         Ok(response)
     }
 
-    /// The authority to trust, if the connection uses TLS.
+    /// Returns the certificate authority to trust, or `None` if the connection does not use TLS.
     fn authority(&self, scheme: Option<Scheme>) -> Result<Option<TrustedAuthority>, Failure> {
         let variable = || std::env::var_os("ESKER_TLS_CA").filter(|file| !file.is_empty()).map(PathBuf::from);
         match (scheme, self.ca.clone().or_else(variable)) {
@@ -178,8 +179,8 @@ impl At {
         }
     }
 
-    /// Starts work on the node, and waits until it ends. `message` returns the progress, or `None` once the work has ended.
-    /// Returns the last document.
+    /// Starts an operation with a POST to `path`, and polls `path` until the operation ends. `message` gets each JSON response
+    /// and returns a progress message, or `None` once the operation has ended. Returns the last response.
     fn follow(
         &self,
         path: &str,
@@ -196,7 +197,7 @@ impl At {
                 spinner.finish_and_clear();
                 return Ok(document);
             };
-            // Without a terminal there is no spinner, and lines say why the command takes long.
+            // Without a terminal there is no spinner, so print the progress now and then to explain the wait.
             if spinner.is_hidden() && message != said && said_at.elapsed() > SAY_EVERY {
                 say(format_args!("{message}"));
                 (said, said_at) = (message.clone(), Instant::now());
@@ -232,7 +233,7 @@ fn encoded(text: &str) -> String {
     address
 }
 
-/// How an address begins.
+/// The URL scheme of an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scheme {
     Http,

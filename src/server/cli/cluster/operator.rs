@@ -1,4 +1,5 @@
-//! `esker cluster forget`, `move`, `replace`, `accept-loss` and `checkpoint`: requests of an operator that a node answers at once.
+//! `esker cluster forget`, `move`, `replace`, `accept-loss` and `checkpoint`. Each sends one request, which the node answers at
+//! once.
 
 use super::{At, User, encoded, plan};
 use crate::cli::failure::{Failure, Outcome, RunResult};

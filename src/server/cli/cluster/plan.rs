@@ -7,7 +7,7 @@ use crate::cli::output::{Output, print_line};
 use crate::pairs::size::human_size;
 use serde_json::Value;
 
-/// Prints the plan of a change. `query` names the change as `/plan` expects it.
+/// Prints what a change of the cluster would do. `query` is the query string for `/plan` that describes the change.
 pub(super) fn show(at: &At, query: &str) -> RunResult {
     let response = at.ask("GET", &format!("/plan?{query}"), None)?;
     let plan = at.document(&response)?;
@@ -35,7 +35,7 @@ fn per_cent(per_mille: u64) -> String {
     format!("{}.{} %", per_mille / 10, per_mille % 10)
 }
 
-/// Describes a plan: the total in a line, the nodes in a table, and the number of copies.
+/// Formats a plan: a summary line, a table of the nodes, and the number of copies of each key.
 fn lines(plan: &Value) -> Vec<String> {
     let nodes = plan.get("nodes").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     if nodes.is_empty() {
@@ -50,7 +50,7 @@ fn lines(plan: &Value) -> Vec<String> {
     lines
 }
 
-/// What is copied in all.
+/// Returns the summary line: how much data would be copied, and how long that would take.
 fn total(plan: &Value, nodes: &[Value]) -> String {
     let (copied, sent) = (human_size(number(plan, "bytes")), human_size(number(plan, "sent_bytes")));
     let has_new = nodes.iter().any(|node| node.get("id").is_some_and(Value::is_null));
@@ -83,7 +83,7 @@ fn row(node: &Value) -> [String; 5] {
     ]
 }
 
-/// On how many nodes the keys are.
+/// Returns the lines that say how many copies each key has during and after the change.
 fn copies(plan: &Value) -> Vec<String> {
     let (now, then, wanted) = (number(plan, "copies"), number(plan, "next_copies"), number(plan, "replicas"));
     let mut lines = Vec::new();
@@ -102,7 +102,7 @@ fn copies(plan: &Value) -> Vec<String> {
     lines
 }
 
-/// A rough duration, with the speed that it assumes.
+/// Formats `seconds` as a rough duration. If the plan has a new node (`has_new`), also states the assumed copy speed.
 fn duration(seconds: u64, bytes_per_second: u64, has_new: bool) -> String {
     let time = match seconds {
         0..20 => return "some seconds".to_owned(),

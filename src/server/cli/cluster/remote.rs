@@ -6,7 +6,7 @@ use crate::http::transfer;
 use crate::tls::TrustedAuthority;
 use serde::de::DeserializeOwned;
 
-/// A node, and what is needed to ask it.
+/// The HTTP address of a node, with the TLS authority and the credentials for requests to it.
 pub(super) struct Remote {
     pub(super) address: String,
     authority: Option<TrustedAuthority>,
@@ -16,7 +16,7 @@ pub(super) struct Remote {
 /// Why a request failed.
 #[derive(Debug)]
 pub(super) struct Refusal {
-    /// The HTTP status. `None` without a response.
+    /// The HTTP status, or `None` if there was no response.
     pub(super) status: Option<u16>,
     pub(super) why: String,
 }
@@ -28,7 +28,8 @@ impl From<Refusal> for Failure {
 }
 
 impl Remote {
-    /// The node at `address`, or else at `at`. Requests use the URL scheme and the certificate authority of `at`.
+    /// Creates a `Remote` for the node at `address`, or at `at` if `address` is `None`. Requests always use the URL scheme and
+    /// the certificate authority of `at`.
     pub(super) fn new(at: &At, user: &User, address: Option<&str>) -> Result<Remote, Failure> {
         let (scheme, given) = scheme_and_address(&at.at);
         let address = address.unwrap_or(given).to_owned();

@@ -42,7 +42,7 @@ impl Status {
     }
 }
 
-/// Whether a node may be stopped now, and the server's warnings.
+/// Returns the last lines of the output: the server's warnings, and whether it is safe to stop a node now.
 fn answer(document: &Value) -> Vec<String> {
     let strings = |list: &Value| -> Vec<String> {
         list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
@@ -68,7 +68,7 @@ fn is(value: &Value, name: &str) -> bool {
     value.get(name).and_then(Value::as_bool).unwrap_or(false)
 }
 
-/// Describes the cluster: the ring in a line, the nodes in a table, and then the problems.
+/// Formats the cluster's status: a line about the ring, a table of the nodes, and then any problems.
 fn lines(node: &Value) -> Vec<String> {
     let members = node.get("members").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     if members.is_empty() {
@@ -111,7 +111,7 @@ fn lines(node: &Value) -> Vec<String> {
     lines
 }
 
-/// How far a member is, if it copies data.
+/// Returns a progress line for `member` if it is copying data.
 fn progress(member: &Value) -> Option<String> {
     let field = |name| member.get("copying")?.get(name)?.as_u64();
     let seconds_left = field("seconds_left").map(|seconds| seconds as u32);
@@ -125,7 +125,7 @@ fn ring(node: &Value, members: usize) -> String {
         (false, _) => "forming: the first write assigns the keys to the nodes".to_owned(),
         (true, false) => "sealed, and waits until a majority knows it".to_owned(),
         (true, true) => {
-            // Earlier releases have no such number.
+            // Earlier releases do not report `fewest_copies`.
             let fewest = node.get("fewest_copies").and_then(Value::as_u64);
             let copies = fewest.unwrap_or_else(|| number(node, "replicas"));
             format!("sealed, each key on {}", copies.min(members as u64))

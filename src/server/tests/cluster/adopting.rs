@@ -1,9 +1,9 @@
-//! A cluster in use adopts a plain keyspace.
+//! Tests of converting a plain keyspace to a replicated one (adoption) in a cluster that is already in use.
 
 use super::cluster::{Cluster, esker, esker_cluster};
 use super::process::{Addresses, Process, Settings};
 
-/// Two nodes. The first one has a pair in the plain keyspace `old`, which is database 1.
+/// Starts two nodes. The first has one pair in the plain keyspace `old`, which is database 1.
 fn with_plain_keyspace() -> Cluster {
     Cluster::start_at(2, |scratch, number| {
         let data = scratch.join(format!("node{number}"));

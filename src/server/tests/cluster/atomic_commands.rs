@@ -8,7 +8,8 @@ fn connections(cluster: &Cluster) -> Vec<Connection> {
     cluster.nodes.iter().map(|node| node.connect().unwrap()).collect()
 }
 
-/// Lines with the number of a node, a command, and its answer. An answer that ends with `...` is a prefix.
+/// The test script. Each line has a node's number, a command, `->` and the expected reply. A reply that ends with `...` matches
+/// as a prefix.
 const DIALOGUE: &str = "
     1 INCR before -> 42
     2 APPEND before 0 -> 3
@@ -94,7 +95,7 @@ fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
     }
 }
 
-/// Prints the latencies of one client that asks the nodes in turn.
+/// Prints the latencies of commands on a causal and on a linearizable keyspace. One client sends them to each node in turn.
 #[test]
 fn compare_and_set_beside_a_quorum_put() {
     if !super::is_full() {
@@ -106,7 +107,7 @@ fn compare_and_set_beside_a_quorum_put() {
     let kinds =
         [(0, "SET new-# v"), (1, "INCR used-%"), (1, "SET new-# v NX"), (0, "GET new-#"), (1, "GET new-#")];
     let mut took = kinds.map(|_| Vec::<Duration>::new());
-    // The kinds take turns, in batches.
+    // Alternate between the kinds of commands, in batches of 200.
     for first in (0..rounds).step_by(200) {
         for ((cluster, command), took) in kinds.iter().zip(&mut took) {
             for n in first..first + 200 {

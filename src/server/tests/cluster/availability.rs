@@ -17,7 +17,7 @@ const KEYS: u64 = 2000;
 /// The results of the requests.
 #[derive(Default)]
 struct Seen {
-    /// For each success, its time since the start of the schedule, and its latency.
+    /// For each successful request: when it completed, relative to the start of the schedule, and its latency.
     successes: Vec<(Duration, Duration)>,
     failures: Vec<String>,
 }
@@ -45,7 +45,7 @@ impl Seen {
     }
 }
 
-/// Sends a request. Every second one is a write, unless `only_reads` is set.
+/// Sends request number `n`. Odd numbers are writes unless `only_reads` is set, and the rest are reads.
 fn ask(connection: &mut Connection, n: u64, only_reads: bool) -> Result<(), String> {
     let key = format!("key{}", n.wrapping_mul(0x9E37_79B9_7F4A_7C15) % KEYS);
     let answer = if only_reads || n.is_multiple_of(2) {
@@ -105,7 +105,7 @@ fn scheduled(nodes: &[SocketAddr], clients: usize, rate: f64, lasting: Duration,
     all
 }
 
-/// How many requests per second the nodes can answer without a schedule.
+/// Measures the peak throughput in requests per second, with clients that send as fast as they can.
 fn peak(nodes: &[SocketAddr], clients: usize, lasting: Duration) -> f64 {
     let workers: Vec<_> = (0..clients)
         .map(|client| {

@@ -21,14 +21,14 @@ fn expect(output: Output, status: i32, words: &str) {
     assert!(output.status.code() == Some(status) && printed(&output).contains(words), "{output:?}");
 }
 
-/// A kilobyte that compresses badly.
+/// Returns a 1 KiB value that compresses badly.
 fn value(seed: usize) -> String {
     (0..64)
         .map(|part| format!("{:016x}", xxhash_rust::xxh3::xxh3_64(format!("{seed} {part}").as_bytes())))
         .collect()
 }
 
-/// Sends commands in pipelines. None may fail.
+/// Sends `commands` in pipelines and returns the replies. Panics if a reply is an error.
 fn all(node: &Process, commands: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
     let encode = |line: &str| request(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
     let requests: Vec<_> = commands.into_iter().map(|line| encode(line.as_ref())).collect();
@@ -188,7 +188,7 @@ fn alone(data: PathBuf, flags: &[&str]) -> Process {
     node
 }
 
-/// A node with a table in the plain keyspace `plain`, which is database 1.
+/// Starts a node that has a table in the plain keyspace `plain`, which is database 1.
 fn with_plain_table(data: PathBuf) -> Process {
     let db = esker::Db::open(&data).unwrap();
     db.create_keyspace("plain", esker::KeyspaceOptions::new())

@@ -13,7 +13,7 @@ pub(crate) struct Cluster {
     pub(crate) scratch: TempDir,
 }
 
-/// A field of `CLUSTER INFO`.
+/// Returns the value of `field` in the node's `CLUSTER INFO`.
 pub(crate) fn info(node: &Process, field: &str) -> Option<String> {
     let text = node.say("CLUSTER INFO").ok()?.text();
     text.lines().find_map(|line| line.strip_prefix(&format!("{field}:"))).map(str::to_owned)
@@ -33,7 +33,7 @@ pub(crate) fn http(node: &Process, path: &str) -> (u16, String) {
     (status, answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default())
 }
 
-/// Runs a command of the command line.
+/// Runs the `esker` binary with `arguments`.
 pub(crate) fn esker(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_esker")).args(arguments).env_remove("ESKER_TLS_CA").output().unwrap()
 }
@@ -60,7 +60,8 @@ impl Cluster {
         })
     }
 
-    /// Starts nodes with these settings. All nodes except the first join the first.
+    /// Starts `nodes` nodes. `settings` gets the scratch directory and a node's number, and returns the node's settings. All
+    /// later nodes join the first.
     pub(crate) fn start_at(nodes: usize, settings: impl Fn(PathBuf, usize) -> Settings) -> Cluster {
         let scratch = tempfile::tempdir().unwrap();
         let mut cluster = Cluster { nodes: Vec::new(), scratch };

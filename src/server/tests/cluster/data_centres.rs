@@ -39,7 +39,7 @@ fn write_meanwhile(nodes: &[&Process], phase: &str, work: impl FnOnce()) -> Vec<
     })
 }
 
-/// The latency that 99 of 100 writes do not exceed.
+/// Returns the 99th percentile of the write latencies.
 fn p99(took: &[Vec<Duration>]) -> Duration {
     let mut all: Vec<Duration> = took.iter().flatten().copied().collect();
     all.sort_unstable();
@@ -56,7 +56,7 @@ fn sent(cluster: &Cluster) -> u64 {
     cluster.nodes.iter().map(of).sum()
 }
 
-/// Whether a write that needs a quorum in each data centre is acknowledged.
+/// Returns whether a write at `EACH_QUORUM` through `node` is acknowledged.
 fn writes_to_each(node: &Process) -> bool {
     !matches!(node.say("EK.SET first value LEVEL EACH_QUORUM").unwrap(), Answer::Error(_))
 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 struct Small(PathBuf);
 
 impl Small {
-    /// `None` if this user cannot mount file systems.
+    /// Mounts a tmpfs at `at`. Returns `None` if this user cannot mount file systems.
     fn mount(at: &Path) -> Option<Small> {
         std::fs::create_dir_all(at).unwrap();
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=96m", "tmpfs"]).arg(at).output();

@@ -25,7 +25,8 @@ fn is_ok(answer: std::io::Result<Answer>) {
 #[test]
 fn a_node_can_join_during_the_first_write() {
     for round in 0..if is_full() { 12 } else { 3 } {
-        // With two copies of each key, a third node takes partitions from the others if it comes after the first write.
+        // Each key has two copies. So if the third node joins after the first write, it has to take over partitions from the
+        // other two.
         let flags = ["--replicas", "2"];
         let mut cluster = Cluster::start_with(2, &flags);
         let mut racing = settings(&cluster, "racing");
@@ -74,7 +75,7 @@ fn a_node_of_another_cluster() {
     let stranger = Process::start(settings);
     assert_eq!(stranger.say("GET whose").unwrap().text(), "theirs");
     drop(stranger);
-    // The member returns, and the other node has changed nothing.
+    // The member returns. The node of the other cluster must not have changed any data.
     cluster.restart(2);
     cluster.heal();
     assert_eq!(cluster.nodes[2].say("GET whose").unwrap().text(), "still_ours");

@@ -1,4 +1,4 @@
-//! Nodes run on the directories in `tests/golden`, and understand the messages there.
+//! Compatibility tests: nodes must run on the data directories in `tests/golden`, and decode the messages recorded there.
 
 use super::archive::{unpack, unpack_archive};
 use super::cluster::{Cluster, esker, esker_cluster};
@@ -38,7 +38,7 @@ fn a_directory_of_the_first_release_grows_to_three_nodes() {
     cluster.nodes[1].until("read without the first node", |node| {
         node.say("GET 00160f").is_ok_and(|value| value.text().starts_with("uuu"))
     });
-    // Each new node has exactly what the first release printed.
+    // Each new node must have exactly the pairs that `scan` printed in the first release.
     for node in &mut cluster.nodes[1..] {
         node.kill();
         for keyspace in keyspaces {

@@ -23,7 +23,8 @@ pub(super) fn joins(cluster: &Cluster, name: &str) -> Settings {
     }
 }
 
-/// Waits until each of these nodes knows `count` members, has all of its data, and reports a share of the ring for every member.
+/// Waits until each node of `cluster` knows `count` members, has all of its data, and reports that every member owns part of the
+/// ring.
 pub(super) fn wait_until_grown(cluster: &mut Cluster, count: usize) {
     let count = count.to_string();
     for node in &mut cluster.nodes {
@@ -105,7 +106,7 @@ fn five_nodes_shrink_to_three_while_the_cluster_is_written_to() {
     for number in [4, 0] {
         let leaver = cluster.nodes.remove(number);
         if written > 0 {
-            // So that there are many more keys than are written while the node leaves.
+            // Write more keys first, so that the existing keys far outnumber those written during the drain.
             write_together(&leaver, &mut written);
         }
         let (planned, before) = (planned(&leaver), written);
@@ -141,7 +142,8 @@ fn write_together(node: &Process, written: &mut usize) {
     *written += KEYS;
 }
 
-/// The number of records that the others are to copy if this node leaves. Asking changes nothing.
+/// Returns how many records the other nodes would copy if `leaver` left. Also checks that asking for the plan does not change the
+/// cluster.
 fn planned(leaver: &Process) -> u64 {
     let state = || {
         let status: serde_json::Value = serde_json::from_str(&http(leaver, "/status").1).unwrap();
@@ -155,14 +157,14 @@ fn planned(leaver: &Process) -> u64 {
     plan["records"].as_u64().unwrap_or(0)
 }
 
-/// The number of records that a node copied from one that left.
+/// Returns how many records `node` copied from the member with the id `leaver`, according to its log.
 fn copied_from(node: &Process, leaver: &str) -> u64 {
     let log = node.log();
     let line = log.lines().find(|line| line.contains(&format!("copied from the member {leaver}")));
     line.and_then(|line| line.split(" records").next()?.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
 }
 
-/// The share of each member in thousandths, and whether the ring is not changing.
+/// Returns each member's share of the ring in thousandths, and whether the ring is stable (no change is in progress).
 fn members(node: &Process) -> (Vec<u64>, bool) {
     let status: serde_json::Value = serde_json::from_str(&http(node, "/status").1).unwrap_or_default();
     let members = status.pointer("/node/members").and_then(|members| members.as_array().cloned());
@@ -189,7 +191,7 @@ fn a_node_joins_once_all_members_are_up() {
     assert_eq!(cluster.nodes[2].say("GET missed-0").unwrap().text(), "value-0");
 }
 
-/// Writes keys through a node while `work` runs. No write may fail. Adds them to `written`, the number of keys so far.
+/// Writes new keys through `node` while `work` runs. No write may fail. `written` is the number of keys so far, and is updated.
 pub(super) fn while_writing(node: &Process, written: &mut usize, work: impl FnOnce()) {
     let mut connection = node.connect().unwrap();
     let (first, is_over) = (*written, AtomicBool::new(false));
@@ -214,7 +216,7 @@ pub(super) fn drain(node: &Process) -> Output {
     drain_at(node.settings.addresses.http)
 }
 
-/// Drains a node of a cluster that has no more nodes than copies.
+/// Drains `node` with `--allow-fewer-copies`. A cluster needs that flag if it has no more nodes than replicas per key.
 pub(super) fn drain_a_copy(node: &Process) -> Output {
     esker_cluster(node.settings.addresses.http, &["drain", "--allow-fewer-copies"])
 }

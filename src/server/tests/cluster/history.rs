@@ -5,9 +5,9 @@
 //! ```
 //!
 //! Times are nanoseconds since the history began. A result is `ok`, `fail` (nothing was done) or `unknown`. An `add` reads the
-//! elements of a key with their causal context, adds one, and writes them back with the context. So an acknowledged `add` leaves
-//! its element in the key, whatever other clients write concurrently. A `set` overwrites without a read. Only one client sets a
-//! key, with increasing numbers. A `get` records what was read.
+//! elements of a key with their causal context, adds an element, and writes all elements back with that context. So the element
+//! of an acknowledged `add` must stay in the key, whatever other clients write concurrently. A `set` overwrites a key without
+//! reading it. Each such key has only one writer, which writes increasing numbers. A `get` records what was read.
 
 use super::cluster::Cluster;
 use super::connection::Answer;
@@ -118,8 +118,8 @@ impl History {
         known.counts.get(&(op, outcome.word())).copied().unwrap_or(0)
     }
 
-    /// Reads every key once at QUORUM, through the running nodes in turn, and checks the result. A quorum of every key's replicas
-    /// must run, and nobody may write.
+    /// Reads every key once at QUORUM, through the running nodes in turn, and checks that no acknowledged write is lost. A quorum
+    /// of every key's replicas must be running, and all writers must have stopped.
     #[track_caller]
     pub(crate) fn check(&self, cluster: &Cluster) {
         self.file.lock().unwrap_or_else(PoisonError::into_inner).flush().unwrap();

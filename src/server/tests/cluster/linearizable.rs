@@ -1,7 +1,7 @@
 //! Histories of a linearizable keyspace while nodes are killed, paused and cut off.
 //!
-//! Clients read and write pairs of keys with one hash tag. A line of the history has the command as its key, and the answer as its
-//! value.
+//! Clients read and write two keys that share a hash tag. In the history file, the field `key` holds the command, and the field
+//! `value` holds the reply.
 
 use super::cluster::Cluster;
 use super::connection::{Answer, Connection};
@@ -87,7 +87,8 @@ impl Client {
     }
 }
 
-/// Runs faults under load, and checks the history. `faults` gets a node, and a function that waits until clients made progress.
+/// Injects faults under load, and checks that the history is linearizable. `faults` gets the cluster, the number of the node to
+/// disturb, and a function that waits until the clients have made progress.
 fn check_under(mut cluster: Cluster, name: &str, faults: impl Fn(&mut Cluster, usize, &dyn Fn())) {
     let (history, is_over) =
         (Arc::new(History::begin(cluster.scratch.path(), name)), Arc::new(AtomicBool::new(false)));

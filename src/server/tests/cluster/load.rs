@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Longer than the server's own timeout, so that clients get the server's `UNKNOWN` error.
 const ANSWER: Duration = Duration::from_secs(7);
 
-/// The number of keys that `add` uses until their values are full.
+/// The number of keys that `add` starts with. It uses further keys once their values are full.
 const SETS: u64 = 24;
 
 /// A value of this many bytes is full: `add` goes on with another key.
@@ -24,11 +24,11 @@ const FULL: usize = 6000;
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
-    /// Additional load in the full form of the tests. It is not recorded.
+    /// `redis-benchmark` processes that add load if `ESKER_CLUSTER_FULL` is set. Their requests are not recorded.
     crowd: Vec<Child>,
 }
 
-/// Starts `redis-benchmark` for each node, if it is installed. It ends when its node ends.
+/// Starts one `redis-benchmark` per node, if the program is installed. Each process ends when its node ends.
 fn crowd(nodes: &[SocketAddr]) -> Vec<Child> {
     let begin = |node: &SocketAddr| {
         let (host, port) = (node.ip().to_string(), node.port().to_string());
@@ -101,7 +101,7 @@ impl Drop for Load {
     }
 }
 
-/// The outcome of a write that got this error. Only after `UNKNOWN` may the write have been done.
+/// Returns the outcome of a write that failed with `error`. The write may have taken effect only if the error is `UNKNOWN`.
 fn outcome_of(error: &str) -> Outcome {
     if error.starts_with("UNKNOWN") { Outcome::Unknown } else { Outcome::Fail }
 }

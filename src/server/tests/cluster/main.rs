@@ -1,8 +1,8 @@
 //! Tests of clusters of real processes with faults: nodes are killed, paused, cut off, emptied and copied, and disks are full.
 //!
 //! Most tests start nodes, let clients write under load and record the results, cause a fault, heal the cluster, and read
-//! everything back at QUORUM. By default each fault happens once and briefly. With `ESKER_CLUSTER_FULL=1` tests run longer, with
-//! more nodes and repetitions. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories. Measurements run only in the full form.
+//! everything back at QUORUM. By default each fault happens once and briefly. With `ESKER_CLUSTER_FULL=1`, the tests run longer,
+//! with more nodes and repetitions, and the measurements run too. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -47,13 +47,13 @@ mod upgrade;
 mod views;
 mod writers;
 
-/// Whether the tests run in their full form.
+/// Returns whether `ESKER_CLUSTER_FULL` is set, which selects the long version of the tests.
 fn is_full() -> bool {
     std::env::var_os("ESKER_CLUSTER_FULL").is_some()
 }
 
-/// Reports that a test does not run. The test counts as passed, so the line bypasses the capture of its output. In the
-/// full form the test fails instead.
+/// Reports that a test is skipped. The harness hides the output of a passing test, so this writes directly to standard error.
+/// Panics instead if `ESKER_CLUSTER_FULL` is set.
 fn skip(why: &str) {
     use std::io::Write as _;
     assert!(!is_full(), "{why}");

@@ -8,7 +8,8 @@ use std::os::unix::fs::{FileExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
-/// Starts a node and writes a key. Then a second one joins. `adapt` changes the settings of each, and returns the name of its host.
+/// Starts a node, writes a key, and then lets a second node join. `adapt` may change each node's settings, and returns the host
+/// that the node advertises.
 fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> String) -> Cluster {
     let (mut cluster, mut flags) = (Cluster { nodes: Vec::new(), scratch }, Vec::new());
     for number in 0..2 {
@@ -20,7 +21,7 @@ fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> Str
         flags = vec![format!("--join={peer}")];
         cluster.nodes.push(Process::start(settings));
         if number == 0 {
-            // A node listens before it has begun its cluster.
+            // Retry, because a node starts listening before it has formed its cluster.
             cluster.nodes[0].until("take a write", |node| node.say("SET key value").unwrap().text() == "OK");
         }
     }
@@ -28,7 +29,7 @@ fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> Str
     cluster
 }
 
-/// Checks that the status names both nodes by this host, and that the second one has the key after the first one has left.
+/// Checks that the status shows both nodes at `host`. Then drains the first node, and checks that the second still has the key.
 fn shrinks(mut cluster: Cluster, host: &str) {
     let at = cluster.nodes[1].settings.addresses.http;
     let status = text(&esker_cluster(at, &["status"]).stdout);

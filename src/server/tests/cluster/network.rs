@@ -15,10 +15,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The namespaces. They are removed when this is dropped.
+/// One network namespace per node. Dropping the value removes the namespaces.
 ///
-/// They use the addresses that RFC 2544 sets aside for tests, `198.18.{subnet}.0/24`. The name of the bridge reserves the
-/// subnet. So no test uses the subnet of a test in another process, or one that a killed test left behind.
+/// The namespaces use `198.18.{subnet}.0/24`, from the range that RFC 2544 reserves for tests. The bridge's name contains the
+/// subnet number, so creating the bridge reserves the subnet. A test therefore never uses a subnet that another process is using,
+/// or that a killed test left behind.
 pub(super) struct Network {
     subnet: u8,
     nodes: usize,
@@ -35,7 +36,7 @@ fn bridge_of(subnet: u8) -> String {
 }
 
 impl Network {
-    /// `None` if this user cannot create namespaces, or tools are missing.
+    /// Creates the namespaces for `nodes` nodes. Returns `None` if this user cannot create namespaces, or if tools are missing.
     pub(super) fn make(nodes: usize) -> Option<Network> {
         let network = Network { subnet: Network::reserve()?, nodes };
         let bridge = &bridge_of(network.subnet);
@@ -99,7 +100,8 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for number in 0..self.nodes {
-            // Without this, the interface would remain for a moment, and its name with it.
+            // Delete the interface explicitly. Otherwise it would outlive the namespace for a moment, and its name would stay
+            // taken.
             run(&format!("ip link del {}v{number}", bridge_of(self.subnet)));
             run(&format!("ip netns del {}", self.space(number)));
         }
@@ -118,7 +120,8 @@ pub(super) fn cluster_on(network: &Network, flags: &[&str]) -> Cluster {
     })
 }
 
-/// Cuts connections under load, one set after the other. Nodes with a quorum continue.
+/// Applies each entry of `cuts` in turn under load, and heals the network after each. An entry lists the `(from, to)` directions
+/// to block. The nodes that still have a quorum must keep accepting writes.
 fn cut_and_heal(name: &str, nodes: usize, cuts: &[&[(usize, usize)]]) {
     let Some(network) = Network::make(nodes) else {
         return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
@@ -152,8 +155,8 @@ fn one_node_cut_off() {
 
 #[test]
 fn cut_in_one_direction() {
-    // A node that receives nothing, a node from which nothing arrives, and two of three nodes with a connection in only one
-    // direction.
+    // `deaf`: node 2 receives nothing. `mute`: nothing from node 1 arrives. `half`: only the direction from node 0 to node 1 is
+    // cut.
     let deaf: &[(usize, usize)] = &[(0, 2), (1, 2)];
     let mute: &[(usize, usize)] = &[(1, 0), (1, 2)];
     let half: &[(usize, usize)] = &[(0, 1)];

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-/// The timeout for everything. It is long because the machine may be busy.
+/// The timeout for every wait in these tests. It is long because the machine may be busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The addresses of a node.
@@ -19,7 +19,8 @@ pub(crate) struct Addresses {
     pub(crate) http: SocketAddr,
 }
 
-/// The next port to try. The system uses higher ones for outgoing connections, so none takes the port of a node that is down.
+/// Returns the next port to try. These ports lie below the system's ephemeral range, so an outgoing connection cannot take the
+/// port of a node that is down.
 fn next_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let begin = 10_000 + (std::process::id() % 200) as u16 * 100;
@@ -55,14 +56,14 @@ pub(crate) struct Settings {
     pub(crate) addresses: Addresses,
     pub(crate) join: Vec<SocketAddr>,
     pub(crate) flags: Vec<String>,
-    /// The network namespace in which it runs.
+    /// The network namespace in which the node runs.
     pub(crate) namespace: Option<String>,
-    /// A binary other than that of this checkout.
+    /// The binary to run. `None` means the one built from this checkout.
     pub(crate) binary: Option<PathBuf>,
 }
 
 impl Settings {
-    /// The file of the authority, if the node uses TLS.
+    /// Returns the path of the CA certificate, if the node uses TLS.
     pub(crate) fn authority(&self) -> Option<&Path> {
         let flag = self.flags.iter().position(|flag| flag == "--tls-ca")?;
         self.flags.get(flag + 1).map(Path::new)
@@ -110,7 +111,7 @@ impl Process {
         Process { child, settings, log }
     }
 
-    /// Starts a node, and waits until it listens. For a node that is to end by itself, use `spawn` and `ends`.
+    /// Starts a node, and waits until it listens. If the node is expected to exit by itself, use `spawn` and `ends` instead.
     pub(crate) fn start(settings: Settings) -> Process {
         let mut process = Process::spawn(settings);
         process.until("listen", |process| process.connect().is_ok());
@@ -147,7 +148,7 @@ impl Process {
                 return assert!(is_so(self), "{name} ended before it came to {what}: {}", self.log());
             }
             assert!(Instant::now() < end, "{name} does not come to {what}: {}", self.log());
-            // Each look costs the node time, which a measurement would count as latency.
+            // Each poll takes some of the node's time, which a measurement would count as latency.
             std::thread::sleep(Duration::from_millis(if super::is_full() { 500 } else { 50 }));
         }
     }

@@ -16,7 +16,7 @@ fn with_keys(nodes: usize, flags: &[&str]) -> Cluster {
     cluster
 }
 
-/// Checks that a command fails with one line that has these words, and that the state of the cluster stays.
+/// Checks that `command` fails with a one-line error that contains `words`, and that the cluster's epoch does not change.
 #[track_caller]
 fn is_refused(node: &Process, command: &[&str], words: &str) {
     let epoch = || {

@@ -14,7 +14,8 @@ pub(super) fn repair(node: &Process) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// How many of the keys `missed-0`, `missed-1` and so on a node has, with their values. The other nodes must be stopped.
+/// Counts how many of the first `keys` keys (`missed-0`, `missed-1` and so on) `node` has with the right value. The other nodes
+/// must be stopped.
 pub(super) fn own_keys(node: &Process, keys: usize) -> usize {
     let mut connection = node.connect().unwrap();
     let has = |n: &usize| match connection.say(&format!("EK.GET missed-{n} LEVEL ONE")).unwrap() {
@@ -34,7 +35,7 @@ fn a_replica_gets_what_it_missed_though_the_hints_are_lost() {
     for n in 0..MISSED {
         assert_eq!(connection.say(&format!("SET missed-{n} value-{n}")).unwrap().text(), "OK");
     }
-    // Deletes the hints: they are on the node that took the writes.
+    // Lose the hints by wiping node 0, which coordinated the writes and so stores the hints.
     cluster.nodes[0].kill();
     std::fs::remove_dir_all(cluster.nodes[0].data()).unwrap();
     let second = cluster.nodes[1].settings.addresses.peer;

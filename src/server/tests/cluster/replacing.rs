@@ -24,7 +24,7 @@ fn a_new_node_replaces_the_first_one() {
     assert!(text(&dry_run(&cluster.nodes[1], &["replace", &lost]).stdout).contains("is up"));
     cluster.nodes[0].kill();
     cluster.nodes[1].until("miss one", |node| info(node, "cluster_nodes_down").as_deref() == Some("1"));
-    // Another node takes the lead when a keyspace is to be created.
+    // Creating a keyspace needs a leader, so another node has to take over from the lost one.
     cluster.nodes[2].settings.flags.push("--databases=default,more".to_owned());
     cluster.restart(2);
     cluster.nodes[2].until("have both databases", |node| {
@@ -71,7 +71,7 @@ fn another_node_shows_how_far_an_emptied_one_is() {
     let mut cluster = Cluster::start(3);
     assert_eq!(cluster.nodes[0].say("SET key value").unwrap().text(), "OK");
     cluster.heal();
-    // One of its two sources is down, so the node stops half way.
+    // The emptied node copies from two nodes. One of them is down, so the copy stops at 50 %.
     let half = format!("node {} has copied 50 %", own_id(&cluster.nodes[2]));
     cluster.nodes[1..].iter_mut().for_each(Process::kill);
     std::fs::remove_dir_all(cluster.nodes[2].data()).unwrap();

@@ -1,8 +1,8 @@
-//! The life of a cluster that changes its shape under load: one node with data, then three, then five, and back to three. Nodes that
-//! give and receive data are killed meanwhile, and start again with their directories.
+//! A cluster grows and shrinks under load: it starts as one node with data, grows to three and then five nodes, and shrinks back
+//! to three. Nodes are killed while they send or receive data, and restart with their directories.
 //!
-//! The test shows that no acknowledged write is lost, that clients hardly notice the changes, and that little more data moves than
-//! must. It prints the latencies, and does not judge them: other work on the machine changes them.
+//! The test checks that no acknowledged write is lost, that clients hardly notice the changes, and that little more data moves
+//! than necessary. It prints the latencies but does not check them, because they depend on other load on the machine.
 
 use super::cluster::{Cluster, http};
 use super::connection::{Answer, request};
@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// The most data that may move, as a multiple of the least.
+/// The limit on the data moved, as a multiple of the necessary minimum.
 const MOST_MOVED: f64 = 1.05;
 
-/// How often a node is killed.
+/// The number of times that the test kills a node.
 const KILLS: usize = 3;
 
-/// The number of requests that are sent together before and after the changes.
+/// The number of requests per pipeline, when the test writes all keys at the start and checks them at the end.
 const BATCH: usize = 100;
 
 /// How much data nodes sent to others that lacked it.
@@ -60,7 +60,7 @@ fn is_changing(node: &Process) -> bool {
     status(node).pointer("/node/ring_change").is_some_and(Value::is_string)
 }
 
-/// How many copies of all data each member has: 1 if it has every key.
+/// Returns the fraction of all keys that each member stores, by member id. The fraction is 1 for a member that has every key.
 fn copies(node: &Process) -> BTreeMap<String, f64> {
     let status = status(node);
     let members = status.pointer("/node/members").and_then(Value::as_array).unwrap();
@@ -70,11 +70,11 @@ fn copies(node: &Process) -> BTreeMap<String, f64> {
     members.iter().map(|member| (member["id"].to_string(), share(member) * all)).collect()
 }
 
-/// A part of the life: a change, or a quiet time.
+/// One phase of the test: either a change of the cluster, or a quiet period.
 struct Phase {
     name: &'static str,
     lasted: Duration,
-    /// The bytes of keys and values that had to move.
+    /// The minimum number of key and value bytes that the change had to move.
     least: f64,
     sent: Sent,
 }
@@ -83,7 +83,7 @@ struct Life {
     cluster: Cluster,
     writers: Writers,
     keys: usize,
-    /// What the nodes that have left sent until then.
+    /// The final counters of the processes that have left the cluster or were killed.
     sent_before: Sent,
     phases: Vec<Phase>,
 }
@@ -162,12 +162,13 @@ impl Life {
         });
     }
 
-    /// Kills a node once a quarter of all data has moved, and starts it again. Each change moves at least three quarters.
+    /// Kills the node `victim` once a quarter of all data has moved, and restarts it. Each change moves at least three quarters,
+    /// so the kill interrupts the change.
     fn kill_meanwhile(&mut self, victim: usize, sent_before: u64) {
         let (end, quarter) = (Instant::now() + PATIENCE, (self.keys * VALUE / 4) as u64);
         while self.sent().copied < sent_before + quarter {
             assert!(Instant::now() < end, "no data moves");
-            // Each look costs the nodes time, which the full form would count as latency.
+            // Each poll takes some of the nodes' time, which a run with `ESKER_CLUSTER_FULL` would count as latency.
             std::thread::sleep(Duration::from_millis(if is_full() { 500 } else { 2 }));
         }
         self.sent_before = self.sent_before.and(Sent::by(&self.cluster.nodes[victim..=victim]));
@@ -183,14 +184,15 @@ impl Life {
                 status(node).pointer("/node/ring_change").is_some_and(Value::is_null)
             });
         }
-        // Nodes now remove the keys that they gave up. That belongs to the change, not to the quiet time after it.
+        // The nodes now delete the keys that they no longer own. Wait, so that this work counts towards the change and not
+        // towards the quiet period after it.
         if is_full() {
             std::thread::sleep(Duration::from_secs(1) + Duration::from_micros(15) * self.keys as u32);
         }
     }
 }
 
-/// Sends a request for each key, in batches, and passes the answers on.
+/// Sends one request per key, in pipelined batches. Calls `take` with each key's number and reply.
 fn in_batches(
     node: SocketAddr,
     keys: usize,

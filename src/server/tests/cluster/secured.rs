@@ -1,4 +1,5 @@
-//! Clusters with TLS: they are set up by the documented commands, get new certificates under load, and a running one is secured.
+//! Tests of clusters with TLS: setting one up with the documented commands, replacing certificates under load, and enabling TLS
+//! in a running cluster.
 
 use super::cluster::{Cluster, esker, info};
 use super::connection::{Answer, request};
@@ -8,7 +9,7 @@ use std::process::Output;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// What a command printed, on both outputs.
+/// Returns a command's standard output followed by its standard error.
 pub(crate) fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
@@ -149,7 +150,7 @@ fn a_running_cluster_is_secured_node_by_node() {
     assert_eq!(info(&cluster.nodes[0], "cluster_known_nodes").as_deref(), Some("3"));
 }
 
-/// The answered requests per second, with twelve clients. Each sends `depth` requests at once.
+/// Measures the requests per second with twelve clients. Each client sends pipelines of `depth` requests.
 fn throughput(cluster: &Cluster, command: &[&[u8]], depth: usize) -> f64 {
     let began = Instant::now();
     let client = |number: usize| {
@@ -172,7 +173,8 @@ fn throughput(cluster: &Cluster, command: &[&[u8]], depth: usize) -> f64 {
     answered as f64 / began.elapsed().as_secs_f64()
 }
 
-/// Prints the medians of five rounds, in which the two clusters take turns.
+/// Prints the throughput with and without TLS. Each figure is the median of five rounds, which alternate between the two
+/// clusters.
 #[test]
 fn throughput_with_and_without_tls() {
     if !super::is_full() {

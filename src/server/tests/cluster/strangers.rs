@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// A gRPC client with these settings.
+/// A connector for a gRPC client: it opens a TLS connection to the address, with the given TLS settings.
 struct Dialer(SocketAddr, Arc<ClientConfig>);
 
 type Dialled = TokioIo<TlsStream<tokio::net::TcpStream>>;
@@ -80,7 +80,7 @@ fn chain(pem: &str) -> Vec<rustls::pki_types::CertificateDer<'static>> {
     vec![rustls::pki_types::CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()]
 }
 
-/// Asks a node for its status with this authority. Returns the sentence of the failure.
+/// Runs `esker cluster status` against `at` with `authority` as the CA file. The command must fail. Returns its error message.
 fn refusal(at: &str, authority: &Path) -> String {
     let asked = esker(&["cluster", "status", "--at", at, "--ca", authority.to_str().unwrap()]);
     assert_eq!(asked.status.code(), Some(2), "{}", printed(&asked));
@@ -92,7 +92,7 @@ fn has(text: &str, words: &str) {
     assert!(text.contains(words), "`{words}` is not in: {text}");
 }
 
-/// Waits until a node has logged this. Lines are written after the event.
+/// Waits until the node's log contains `words`. The log line may appear some time after the event.
 #[track_caller]
 fn logged(node: &Process, words: &str) {
     let end = Instant::now() + PATIENCE;
@@ -159,7 +159,7 @@ fn foreign_certificates_are_refused() {
     let mut stranger = Process::start(joining(&cluster, cluster.scratch.path(), flags(&foreign)));
     stranger.until("say why it cannot join", |node| node.log().contains(why));
     logged(&cluster.nodes[0], "to the peer port failed: it refuses the certificate of this side");
-    // Another node trusts the authority of the cluster too, but its own certificate is still foreign.
+    // The second stranger also trusts the cluster's authority, but its own certificate is still signed by the foreign one.
     let both = cluster.scratch.path().join("both.pem");
     let read = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap();
     let own = cluster.scratch.path().join("tls/ca.pem");

@@ -45,7 +45,8 @@ fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
         write(&cluster.nodes, &[0, 1, 2]);
         assert_eq!(cluster.nodes[upgraded].say(&format!("DEL missed-{upgraded}")).unwrap().text(), "1");
     }
-    // The tables of the first release have no digests. Each node computes the digests before it compares them.
+    // The tables of the first release have no anti-entropy digests. Each node computes them before it compares its data with
+    // other replicas.
     for node in &cluster.nodes {
         let said = repair(node);
         assert!(said.starts_with("all replicas are equal: "), "{said}");

@@ -158,7 +158,7 @@ fn flushed_keys_do_not_return_with_an_absent_node() {
     };
     fill(&mut connection, "old");
     cluster.nodes[2].kill();
-    // The other nodes store hints for the absent node. The keys of the hints are deleted before the node returns.
+    // The other nodes store hints for the absent node. `FLUSHALL` deletes the hinted keys before that node returns.
     fill(&mut connection, "missed");
     assert_eq!(connection.say("FLUSHALL").unwrap().text(), "OK");
     assert_eq!(connection.say("DBSIZE").unwrap(), Answer::Integer(0));

@@ -1,7 +1,8 @@
 //! [`Writers`]: clients that write and read all the time. If a node fails, a client repeats its request at another one, like the
 //! usual Redis client libraries.
 //!
-//! Each key has one client, which writes increasing numbers to it. So every read shows whether an acknowledged write is missing.
+//! Each key has only one writer, which writes increasing numbers to it. So every read shows whether an acknowledged write is
+//! missing.
 
 use super::connection::{Answer, Connection};
 use std::net::SocketAddr;
@@ -10,16 +11,16 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How often a client sends a request before it gives up.
+/// How many times a client tries a request before it gives up.
 const ATTEMPTS: u32 = 6;
 
-/// Half of the pause after the first failed attempt. Each further pause is twice as long.
+/// The base of the exponential backoff. The pause after failed attempt `n` is `BACKOFF * 2^n`.
 const BACKOFF: Duration = Duration::from_millis(10);
 
 /// The longest time that a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(7);
 
-/// The code of errors of a connection.
+/// The prefix that marks connection errors, in the style of the server's error codes.
 const BROKEN: &str = "BROKEN";
 
 /// The pause between two requests of a client.
@@ -45,7 +46,7 @@ pub(crate) fn number(answer: &Answer) -> Option<u64> {
     values.iter().skip(1).filter_map(number).max()
 }
 
-/// What clients noticed.
+/// The results that the clients observed.
 #[derive(Default)]
 pub(crate) struct Seen {
     /// Each key, with the last number that was acknowledged and the last one that its client sent.
@@ -54,7 +55,7 @@ pub(crate) struct Seen {
     pub(crate) took: Vec<(usize, Duration)>,
     /// Writes that were given up, with the last error.
     pub(crate) failed: Vec<String>,
-    /// Attempts that failed, also those that were repeated with success.
+    /// The errors of all failed attempts, including those whose retry succeeded.
     pub(crate) failed_attempts: Vec<String>,
     /// Reads that did not show the last acknowledged write.
     pub(crate) stale: Vec<String>,
@@ -62,7 +63,7 @@ pub(crate) struct Seen {
 }
 
 impl Seen {
-    /// The latency that 99 of 100 writes of a phase did not exceed.
+    /// Returns the 99th percentile of the write latencies in `phase`.
     pub(crate) fn p99(&self, phase: usize) -> Duration {
         let mut took: Vec<Duration> =
             self.took.iter().filter(|(at, _)| *at == phase).map(|(_, took)| *took).collect();
@@ -86,7 +87,7 @@ struct Shared {
 }
 
 impl Writers {
-    /// Starts clients for keys whose values have the number 0.
+    /// Starts `clients` clients that connect to `node`. All `keys` keys must already hold the number 0.
     pub(crate) fn start(clients: usize, keys: usize, node: SocketAddr) -> Writers {
         let shared = Arc::new(Shared { nodes: RwLock::new(vec![node]), ..Shared::default() });
         let start = |number: usize| {
@@ -110,7 +111,7 @@ impl Writers {
         self.shared.nodes.write().unwrap_or_else(PoisonError::into_inner).push(node);
     }
 
-    /// Begins a phase. Latencies are recorded for each.
+    /// Starts a new phase of the test. Latencies are recorded per phase.
     pub(crate) fn begin(&self, phase: usize) {
         self.shared.phase.store(phase, Ordering::Relaxed);
     }
@@ -141,7 +142,7 @@ impl Drop for Writers {
 
 struct Client {
     shared: Arc<Shared>,
-    /// Selects the node that it uses.
+    /// The index of the node that the client uses, modulo the number of nodes.
     at: usize,
     connection: Option<Connection>,
     random: u64,
@@ -179,7 +180,7 @@ impl Client {
         }
     }
 
-    /// Sends a request, again and again if it is refused for the moment or the connection breaks.
+    /// Sends a request, and retries after temporary errors and broken connections, for up to `ATTEMPTS` attempts.
     fn ask(&mut self, args: &[&[u8]]) -> Result<Answer, String> {
         for attempt in 1..ATTEMPTS {
             match self.attempt(args) {

@@ -50,7 +50,7 @@ fn a_store_that_a_server_has_open_is_copied_through_the_server() {
     assert_eq!(node.ask(&["SET", "b", "2"]), "+OK");
     assert!(esker(&["backup", "create", "--db", db, backups]).sentence(2).contains("--at"));
     assert!(esker(&["checkpoint", "--db", db, copy]).sentence(2).contains("--at"));
-    // A killed command has left this checkpoint long ago.
+    // Simulate a checkpoint that a killed command left behind long ago.
     assert!(node.http("POST", "/checkpoint?name=borrowed-1000-1").starts_with("HTTP/1.1 200"));
 
     esker(&["checkpoint", "--db", db, "--at", &node.http, copy]).text(0);

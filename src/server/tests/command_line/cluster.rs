@@ -4,7 +4,7 @@ use crate::node::Node;
 use crate::process::{Scratch, data_set, esker, esker_with};
 use serde_json::Value;
 
-/// Three nodes that know each other: `first`, and two new ones that join it.
+/// Starts two nodes that join `first`, and waits until all three see each other as alive.
 fn three(scratch: &Scratch, first: Node) -> [Node; 3] {
     let join = ["--join", &first.peer];
     let second = Node::start(&scratch.path("second"), &join);
@@ -149,7 +149,7 @@ fn an_interrupted_adoption_can_be_finished() {
     assert!(node.ask(&["SET", "late", "1"]).starts_with("-TRYAGAIN "));
     assert!(node.ask(&["GET", "U+01F600"]).starts_with("GRINNING FACE"));
     let node = node.killed_and_started(&[]);
-    // The plain pairs still exist, and writes are refused because the copy would miss them.
+    // The plain pairs still exist. Writes are refused, because the replicated copy would miss them.
     assert!(node.ask(&["SET", "late", "1"]).starts_with("-TRYAGAIN "));
     assert!(node.ask(&["INCR", "late"]).starts_with("-TRYAGAIN "));
     assert!(node.ask(&["GET", "U+01F600"]).starts_with("GRINNING FACE"));

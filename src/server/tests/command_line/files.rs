@@ -242,7 +242,7 @@ fn a_file_with_two_formats() {
     assert!(refused(b"a,1\n", &["--format", "tsv"]).contains("--format csv"));
 }
 
-/// A store can import whatever pairs another store exports.
+/// `load` must reproduce exactly the pairs that `scan` exported.
 #[test]
 fn an_export_is_an_import() {
     let scratch = Scratch::new();

@@ -22,7 +22,7 @@ fn replicated_keyspaces_are_read_by_their_names() {
         let context = node.ask(&["EK.SET", "two", value, "CTX", &nothing]);
         assert!(!context.starts_with('-'), "{context}");
     }
-    // A context belongs to one key. For another key it would cover values that the client has not read.
+    // A context is valid only for its own key. Used with another key, it would cover values that the client has not read.
     for command in [&["EK.SET", "short", "x", "CTX", &nothing][..], &["EK.GET", "short", "CTX", &nothing]] {
         let refused = node.ask(command);
         assert!(refused.starts_with("-ERR these bytes are no context of this key"), "{refused}");

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-/// The timeout for everything. The tests do not measure speed.
+/// The timeout for every wait in these tests. The tests do not measure speed.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running node. It is killed when this is dropped.
@@ -73,7 +73,7 @@ impl Node {
         }
     }
 
-    /// Sends a RESP request. Returns a reply of one line unchanged, and of a bulk string only the value.
+    /// Sends a RESP request. Returns the value if the reply is a bulk string, and otherwise the reply's first line.
     pub(crate) fn ask(&self, words: &[&str]) -> String {
         let mut stream = TcpStream::connect(&self.resp).unwrap();
         let mut request = format!("*{}\r\n", words.len());

@@ -28,7 +28,7 @@ impl Ended {
         }
     }
 
-    /// The output as text. The exit status must be as given.
+    /// Returns standard output as text. Panics unless the exit status is `status`.
     #[track_caller]
     pub(crate) fn text(&self, status: i32) -> &str {
         assert_eq!(self.status, status, "{}", self.err);
@@ -41,7 +41,8 @@ impl Ended {
         serde_json::from_str(self.text(status)).unwrap()
     }
 
-    /// The error message without the program's name. Standard error must have nothing else.
+    /// Returns the error message without the prefix `esker: `. Panics unless the exit status is `status` and standard error has
+    /// exactly one line.
     #[track_caller]
     pub(crate) fn sentence(&self, status: i32) -> &str {
         assert_eq!(self.status, status, "{} {}", self.err, String::from_utf8_lossy(&self.out));
@@ -96,7 +97,7 @@ impl Scratch {
         self.path("db")
     }
 
-    /// A store with these pairs.
+    /// Creates a scratch directory with a store that holds the pairs in `tsv`.
     pub(crate) fn with_pairs(tsv: &[u8]) -> Scratch {
         let scratch = Scratch::new();
         let ended = esker_with(&["load", "--db", &scratch.db(), "-"], tsv);
@@ -124,7 +125,7 @@ pub(crate) fn file_of(dir: &str, wanted: impl Fn(&str) -> bool) -> PathBuf {
     names.into_iter().find(|p| wanted(&name(p))).expect("there is no such file in the store")
 }
 
-/// The data set in the source directory.
+/// Returns the path of the sample data set, `data/unicode.tsv`.
 pub(crate) fn data_set() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/unicode.tsv")
 }

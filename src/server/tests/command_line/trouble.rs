@@ -386,7 +386,8 @@ fn standard_output_that_cannot_be_written() {
     assert_eq!(esker(&["get", "--db", &db, "b"]).text(0), "2\n");
 }
 
-/// Round `n` refuses the `n`th creation of a thread. The command must work without this thread, or end with a clear error.
+/// Round `n` makes the `n`th attempt to create a thread fail. The command must work without that thread, or end with a clear
+/// error.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_system_without_threads() {

@@ -1,4 +1,4 @@
-//! Tests of the gRPC status with which each kind of call ends, as `proto/esker.proto` specifies.
+//! Tests that each kind of call ends with the gRPC status that `proto/esker.proto` specifies.
 
 use super::members::{Member, channel};
 use ::esker_server::rpc::proto::esker_client::EskerClient;
@@ -51,7 +51,7 @@ impl Decoder for Raw {
     }
 }
 
-/// The status of a call with these messages.
+/// Calls the method `path` with the raw `messages`, and returns the gRPC status code.
 async fn code(address: &str, path: &'static str, messages: Vec<Bytes>) -> Code {
     let mut client = tonic::client::Grpc::new(channel(address).await);
     client.ready().await.expect("it is connected");
@@ -63,7 +63,7 @@ async fn code(address: &str, path: &'static str, messages: Vec<Bytes>) -> Code {
     }
 }
 
-/// Memory of which this many bytes are free.
+/// A memory budget for tests. The field is the number of free bytes.
 struct Room(AtomicUsize);
 
 impl Memory for Room {

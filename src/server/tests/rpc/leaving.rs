@@ -1,4 +1,4 @@
-//! Tests that requests to other nodes do not fail when a node is stopped properly.
+//! Tests that the graceful shutdown of one node does not make requests on the other nodes fail.
 
 use super::members::several;
 use esker_cluster::request::Response;

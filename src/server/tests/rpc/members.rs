@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
-/// The timeout for everything. It is long because the machine may be busy.
+/// The timeout for every wait in these tests. It is long because the machine may be busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running node.
@@ -55,7 +55,7 @@ impl Member {
         Member { handle, fatal, address, directory: directory.to_owned(), serving, stop }
     }
 
-    /// Stops the node properly.
+    /// Shuts the node down gracefully.
     pub(crate) async fn stop(self) {
         self.handle.stop().await.expect("the store closes cleanly");
         let _ = self.stop.send(());
@@ -128,7 +128,7 @@ pub(crate) fn request(operation: Operation, level: Level) -> Request {
     }
 }
 
-/// Three nodes that know each other.
+/// Starts three nodes, and waits until they know each other.
 pub(crate) async fn three(scratch: &TempDir) -> Vec<Member> {
     three_with(scratch, &ClientDefaults::default()).await
 }

@@ -59,7 +59,7 @@ async fn an_absent_node_gets_the_writes_that_it_missed() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     back.until("be ready", |status| status.ready && status.open).await;
-    // Reads the node's own store, which asks no other node. So the hints must have brought these writes.
+    // Read the node's store directly, without asking other nodes. If the writes are there, the hints must have delivered them.
     members.push(back);
     let store = members[2].handle.store().clone();
     for i in 0..20 {

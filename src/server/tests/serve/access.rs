@@ -96,7 +96,7 @@ fn users_change_without_a_restart() {
     let [mut reader, mut writer] = [server.client(), server.client()];
     reader.play("AUTH reader r => +OK\nSELECT 1 => +OK\nGET k => _");
     writer.play("AUTH writer w => +OK\nSET k v => +OK");
-    // A file without users would let everybody in, and half of a file is wrong. Neither changes anything.
+    // The server must ignore both files: one without users would let everybody in, and a half-written one is invalid.
     for wrong in ["", "[[users]]\nname = 'reader'\n"] {
         std::fs::write(&file, wrong).unwrap();
         std::thread::sleep(Duration::from_millis(2500));
@@ -111,7 +111,7 @@ fn users_change_without_a_restart() {
         assert!(Instant::now() < end, "a user who is gone still reads");
         std::thread::sleep(Duration::from_millis(50));
     }
-    // Whoever is connected stays so if only the password has changed.
+    // A client stays logged in if only its user's password has changed.
     writer.play("GET k => $v");
     server.client().play(
         "

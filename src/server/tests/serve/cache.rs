@@ -1,4 +1,4 @@
-//! A server with `maxmemory`.
+//! Tests of a server that runs as a cache, with `maxmemory`.
 
 use crate::client::Client;
 use crate::life::refused;
@@ -6,7 +6,7 @@ use crate::process::Server;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
 
-/// A cache with room for 100 of the pairs that [`set`] writes.
+/// Starts a cache with room for 100 of the pairs that [`set`] writes.
 fn start(dir: &tempfile::TempDir, policy: &str) -> Server {
     Server::start(dir, &["--maxmemory", "1m", "--maxmemory-policy", policy])
 }
@@ -101,7 +101,7 @@ fn a_restore_and_a_large_transaction_are_refused_with_the_option_as_the_reason()
     let source = Server::start(&dirs[0], &["--durability", "buffered"]);
     source.client().play("SET k v => +OK");
     assert!(cluster("backup", &source).status.success());
-    // The cache does not serve the keyspace of the backup, so the pairs would go to its disk.
+    // The cache does not serve the backup's keyspace. If it accepted the restore, the pairs would end up on its disk.
     let cache = Server::start(&dirs[1], &["--maxmemory", "16mb", "--databases", "other"]);
     let restored = cluster("restore", &cache);
     assert!(String::from_utf8_lossy(&restored.stderr).contains("`maxmemory`"), "{restored:?}");

@@ -123,7 +123,8 @@ impl Client {
         self.ask(&words(line))
     }
 
-    /// Sends requests and checks the replies. A line has a request, `=>` and the expected reply. `...` at the end matches any rest.
+    /// Sends requests and checks the replies. Each line of `script` has a request, `=>` and the expected reply. A reply that ends
+    /// with `...` matches as a prefix.
     #[track_caller]
     pub(crate) fn play(&mut self, script: &str) {
         for line in script.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -145,7 +146,7 @@ impl Client {
     }
 }
 
-/// The words of a reply, sorted. They are equal for lists of the same keys.
+/// Returns the sorted words of a reply, so that lists of keys can be compared regardless of their order.
 fn words_of(answer: &str) -> Vec<&str> {
     let mut words: Vec<&str> = answer.split(['[', ']', ',', ' ']).filter(|word| !word.is_empty()).collect();
     words.sort_unstable();

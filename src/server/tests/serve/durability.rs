@@ -98,7 +98,7 @@ fn a_damaged_record_does_not_affect_other_writes_of_its_pipeline() {
     }
 }
 
-/// Flips a bit of these bytes in the file that contains them.
+/// Finds the one file in `dir` that contains `wanted`, and flips a bit of those bytes.
 fn flip_where(dir: &str, wanted: &[u8]) {
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let mut flipped = 0;

@@ -5,7 +5,7 @@ use crate::process::{Server, command};
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-/// The error with which a server fails to start.
+/// Starts a server that must fail to start, and returns its error message.
 pub(crate) fn refused(dir: &str, flags: &[&str]) -> String {
     let output = command(dir, flags).output().unwrap();
     let err = String::from_utf8(output.stderr).unwrap();

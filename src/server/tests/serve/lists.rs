@@ -1,4 +1,5 @@
-//! Tests of lists: waiting for elements, and keeping the type. `redis` compares the replies of all commands on lists.
+//! Tests of lists: blocking pops, and that a list never turns into a string or the reverse. The module `redis` compares the
+//! replies of all list commands with those of Redis.
 
 use crate::client::{Client, request, words};
 use crate::process::Server;
@@ -7,13 +8,13 @@ use crate::transactions::on_both;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The list `a`, `bc` as it is stored. Stores with lists exist, so these bytes must not change.
+/// The stored form of the list `a`, `bc`. Existing stores contain such lists, so the encoding must not change.
 const STORED: &[u8] =
     b"\xe8esker-list\x3b\xbb\xbd\x3f\xd3\x7d\x9f\xc1\x8c\x9a\xc0\xa3\x6e\x1c\x10\x97\x01\0\0\0a\x02\0\0\0bc";
 
 const BUFFERED: [&str; 2] = ["--durability", "buffered"];
 
-/// Asks until the reply has this text.
+/// Repeats `command` until the reply contains `text`.
 #[track_caller]
 fn until(server: &Server, command: &str, text: &str) {
     let (mut client, end) = (server.client(), Instant::now() + Duration::from_secs(60));
@@ -68,7 +69,7 @@ fn a_wait_passes_over_strings_and_ends_with_its_timeout() {
         let mut client = server.client();
         client.play("BLPOP q 0.0001 => _\nSET text 1 => +OK\nBRPOP q text 0 => -WRONGTYPE...");
         client.play("MULTI => +OK\nBLPOP q 0 => +QUEUED\nEXEC => [_]");
-        // The first reply is sent when the wait has begun.
+        // The server sends the reply to `SET` once `BRPOP` has started to wait.
         let mut waiter = server.client();
         waiter.send(&[request(&words("SET before 1")), request(&words("BRPOP later q 0"))].concat());
         assert_eq!(waiter.answer(), "+OK");
@@ -81,7 +82,8 @@ fn a_wait_passes_over_strings_and_ends_with_its_timeout() {
 fn no_element_goes_to_a_client_that_has_left() {
     on_both(|server| {
         let (mut killed, mut client) = (server.client(), server.client());
-        // The first write seals the ring. A client that is killed meanwhile would get an error.
+        // Do the cluster's first write now, because it assigns the keys to nodes. A client that is killed during that step would
+        // get an error.
         client.play("SET first write => +OK");
         let id = killed.say("CLIENT ID");
         killed.send(&request(&words("BLPOP q 0")));
@@ -207,11 +209,12 @@ fn no_element_goes_to_a_client_that_leaves_during_an_attempt_on_several_nodes() 
     let servers = two(&dirs, &[&BUFFERED[..], &flags].concat());
     until(&servers[1], "SET ready 1", "+OK");
     until(&servers[0], "GET ready", "$1");
-    // The attempts for keys of one hash tag take turns. So most of these clients are in an attempt when they leave.
+    // Attempts to pop keys with the same hash tag run one at a time. So most of these clients disconnect in the middle of an
+    // attempt.
     let keys: Vec<String> = (0..30).map(|number| format!("{{tag}}{number}")).collect();
     let wait = |(key, place)| blocked(&servers[0], &format!("BLPOP {key} 0"), place);
     let waiters: Vec<Client> = keys.iter().zip(1..).map(wait).collect();
-    // With one thread, this has its turn after the first attempt of each client.
+    // The server has one thread, so this pop runs after each waiting client has made its first attempt.
     servers[0].client().play("LPOP {tag} => _");
     let mut client = servers[1].client();
     client.play("MULTI => +OK");
@@ -228,7 +231,8 @@ fn the_system_probes_the_connection_of_a_waiting_client() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &BUFFERED);
     let _waiter = blocked(&server, "BLPOP q 0", 1);
-    // The fields of a socket are its local address, its state (1: connected), and its timer (2: keep-alive).
+    // The fields checked in `/proc/net/tcp` are the socket's local address, its state (1: connected) and its timer (2:
+    // keep-alive).
     let port = format!(":{:04X}", server.resp.port());
     let is_probed = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();

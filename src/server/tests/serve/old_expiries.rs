@@ -1,4 +1,4 @@
-//! A store in which an earlier version has kept expiry times in a second keyspace.
+//! Tests of upgrading a store from an earlier release, which kept expiry times in a second keyspace.
 
 use crate::process::Server;
 use esker::{Db, KeyspaceOptions};
@@ -11,7 +11,7 @@ const ANSWERS: &str = "
     DBSIZE => :2
 ";
 
-/// Checks that `esker scan` counts the printed pairs that expire, in both directions.
+/// Checks that `esker scan`, forwards and in reverse, warns with the number of printed pairs that have an expiry time.
 #[track_caller]
 fn assert_scan_warns(dir: &tempfile::TempDir) {
     let scan = |flag| {

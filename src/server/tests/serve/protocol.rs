@@ -148,7 +148,7 @@ fn invalid_bytes_close_the_connection_on_every_port() {
                 random ^= random << 13;
                 random ^= random >> 7;
                 random ^= random << 17;
-                // Uses a byte with a meaning for the parser in half of the cases.
+                // Half of the time, pick a byte that is significant to the parser.
                 if random & 1 == 0 {
                     b"*$\r\n0123456789-\"' GETSET"[random as usize / 2 % 23]
                 } else {

@@ -15,7 +15,7 @@ fn eval(client: &mut Client, script: &str, keys: &[&str], arguments: &[&str]) ->
     client.ask(&words.map(str::as_bytes).collect::<Vec<_>>())
 }
 
-/// Runs scripts without keys, and compares their replies. `...` at the end matches any rest.
+/// Runs each script without keys, and checks its reply. An expected reply that ends with `...` matches as a prefix.
 #[track_caller]
 fn play(client: &mut Client, scripts: &[(&str, &str)]) {
     for (script, expected) in scripts {
@@ -42,7 +42,8 @@ fn a_lock_is_released_only_by_its_owner() {
 
 #[test]
 fn a_rate_limiter_counts_in_a_sliding_window() {
-    // The sliding window covers a part of the previous fixed window. The same part of that window's count is added.
+    // The sliding window overlaps a fraction of the previous fixed window. The script adds that fraction of the previous window's
+    // count to the current count.
     let acquire = "
         local now, window, limit = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
         local this = math.floor(now / window)
@@ -68,7 +69,8 @@ fn a_rate_limiter_counts_in_a_sliding_window() {
     });
 }
 
-/// Increments by scripts and by `INCR` at once, on a key that the scripts declare and on one that they do not.
+/// Scripts and `INCR` increment a key concurrently. The scripts also increment a key that they do not declare. No increment may
+/// be lost.
 #[test]
 fn concurrent_scripts_lose_nothing() {
     let script = "
@@ -148,7 +150,7 @@ fn values_are_converted_as_in_redis() {
             ("return bit.tohex(bit.bor(1, 2, 256))", "$00000103"),
         ],
     );
-    // `mlua` can hold only some thousand values at the same time. This must not limit scripts.
+    // `mlua` can hold only a few thousand Lua values at once. That limit must not apply to scripts.
     let many =
         "local keys = {} for i = 1, 5000 do keys[i] = 'k' .. i end return redis.call('mget', unpack(keys))";
     assert_eq!(eval(&mut client, many, &[], &[]).matches('_').count(), 5000);
@@ -285,7 +287,7 @@ fn what_runs_outside_of_lua_is_stopped_too() {
         let reply = client.answer();
         assert!(reply.contains("took longer than the 300 ms"), "{script}: {reply}");
     }
-    // What would overflow the stack, or take memory that Lua does not count, is an error.
+    // A call must fail with an error if it would overflow the stack, or allocate memory that Lua's limit does not count.
     play(
         &mut client,
         &[

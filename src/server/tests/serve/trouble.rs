@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// The timeout for everything. It is long because the machine may be busy.
+/// The timeout for every wait in these tests. It is long because the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Sends an invalid request, which adds a line to the log, and waits until the server closes the connection.
@@ -129,7 +129,7 @@ fn health_checks_and_signals_work_while_the_store_opens() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db").to_str().unwrap().to_owned();
     assert!(Server::start_in(&db, &[]).stop().0.success());
-    // Opening this file blocks until somebody writes to it.
+    // Replace `CURRENT` with a FIFO. Opening the store then blocks, because nothing writes to the FIFO.
     let current = dir.path().join("db/CURRENT");
     std::fs::remove_file(&current).unwrap();
     assert!(Command::new("mkfifo").arg(&current).status().unwrap().success());

@@ -1,4 +1,4 @@
-//! [`Catalog`]: the file that says what belongs to a backup.
+//! [`Catalog`]: the file that lists the contents of a backup.
 //!
 //! Its first line is `esker-backup 1 CHECKSUM`: the version of the format, and the checksum of the rest, which is JSON.
 
@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 pub(super) const CATALOG: &str = "BACKUP";
 const FORMAT: &str = "esker-backup 1 ";
 
-/// What a file must contain.
+/// The length and checksum of a file in the backup.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FileSummary {
     pub(crate) bytes: u64,
@@ -26,13 +26,13 @@ pub(crate) struct FileSummary {
 /// The files of a node, by name.
 pub(crate) type Files = BTreeMap<String, FileSummary>;
 
-/// A complete backup.
+/// The description of a complete backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Catalog {
     pub(crate) generation: u64,
     /// When the backup began, in milliseconds since 1970.
     pub(crate) began_millis: u64,
-    /// By the id of the node.
+    /// The files of each node, by node id.
     pub(crate) nodes: BTreeMap<String, Files>,
     /// The encoded state of the cluster.
     pub(super) state: String,
@@ -88,12 +88,12 @@ impl Catalog {
             .ok_or_else(|| Failure::new("a newer release made this backup; use its `esker`"))
     }
 
-    /// The size of all files.
+    /// Returns the total size of the backup's files in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.nodes.values().flat_map(Files::values).map(|file| file.bytes).fold(0, u64::saturating_add)
     }
 
-    /// The members that were left out.
+    /// Returns the ids of the cluster members that the backup does not include.
     pub(crate) fn missing(&self, state: &ClusterState) -> Vec<String> {
         state
             .members

@@ -1,4 +1,4 @@
-//! Asks every node for a [`Checkpoint`], and checks that together they have all data.
+//! Asks every node for a [`Checkpoint`], and checks that the checkpoints together contain all data.
 
 use super::download::Source;
 use super::in_parallel;
@@ -14,7 +14,7 @@ use esker_cluster::{ClusterState, NodeId};
 use serde_json::Value;
 use std::ops::Range;
 
-/// A checkpoint at a node. It is removed when this is dropped.
+/// A handle to a checkpoint on a remote node. Dropping the handle removes the checkpoint.
 pub(super) struct Checkpoint {
     node: NodeId,
     remote: Remote,
@@ -66,7 +66,8 @@ impl Drop for Checkpoint {
     }
 }
 
-/// The members of the cluster. All but the node at `at` are asked at the addresses that they advertise.
+/// Returns the members of the cluster, each with a `Remote` for sending it requests. The node at `at` is reached at that address,
+/// and every other node at the HTTP address that it advertises.
 pub(super) fn members(at: &At, user: &User) -> Result<Vec<(NodeId, Remote)>, Failure> {
     let status = at.document(&at.ask("GET", "/status", None)?)?;
     let node = &status["node"];
@@ -88,7 +89,7 @@ pub(super) fn members(at: &At, user: &User) -> Result<Vec<(NodeId, Remote)>, Fai
     }
 }
 
-/// Makes the checkpoints. Also returns the state of the cluster, which says which node has which keys.
+/// Asks each of `members` for a checkpoint. Also returns the cluster state, which says which node stores which keys.
 pub(super) fn make(
     members: Vec<(NodeId, Remote)>,
     allow_missing: bool,
@@ -128,8 +129,8 @@ pub(super) fn make(
     Ok((state, checkpoints))
 }
 
-/// The state of the cluster, if all checkpoints agree on where the keys are. Keys that are moving between nodes could
-/// be missing from all checkpoints.
+/// Returns the cluster state, or an error unless all checkpoints agree on which nodes store which keys. Keys that are moving
+/// between nodes could be missing from every checkpoint.
 fn common_state(checkpoints: &[Checkpoint], asked: &[NodeId]) -> Result<ClusterState, Failure> {
     let states: Option<Vec<_>> =
         checkpoints.iter().map(|checkpoint| state_from_text(&checkpoint.listing.state)).collect();
@@ -146,7 +147,8 @@ fn common_state(checkpoints: &[Checkpoint], asked: &[NodeId]) -> Result<ClusterS
     states.first().filter(is_common).cloned().ok_or_else(|| Failure::new(changing))
 }
 
-/// A keyspace in which the missing nodes are a quorum for some keys.
+/// Returns a keyspace whose backup could lack acknowledged writes, if there is one. That is the case if, for some partition, a
+/// majority of the replicas is not in `present`.
 fn incomplete_keyspace<'a>(state: &'a ClusterState, present: &[NodeId]) -> Option<&'a KeyspaceDefinition> {
     let ring = state.ring.as_ref()?;
     state.keyspaces.iter().find(|keyspace| {

@@ -1,4 +1,4 @@
-//! [`Directory`]: the place of a backup.
+//! [`Directory`]: the directory that holds a cluster backup.
 //!
 //! ```text
 //!   BACKUP                           the catalog; it names the complete generation
@@ -28,7 +28,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Opens a directory that is new, empty, or that of a backup.
+    /// Opens and locks the directory for a new backup. It must be missing, be empty, or hold an earlier backup.
     pub(super) fn for_writing(path: &Path) -> Result<Directory, Failure> {
         ensure_directory(path).map_err(|error| {
             Failure::new(format!(
@@ -73,7 +73,7 @@ impl Directory {
         self.path.join(format!("{GENERATION}{number}"))
     }
 
-    /// The place of a node's checkpoint.
+    /// Returns the path of the checkpoint of `node` in `generation`.
     pub(crate) fn store(&self, generation: u64, node: &str) -> PathBuf {
         self.generation(generation).join(node)
     }
@@ -86,8 +86,8 @@ impl Directory {
             .collect())
     }
 
-    /// Creates the next generation. Removes all earlier generations except the complete one and the last attempt, so that
-    /// failures do not fill the disk.
+    /// Creates the next generation and returns its number. First removes all earlier generations except `complete` and the most
+    /// recent attempt, so that failed backups do not fill the disk.
     pub(super) fn begin_generation(&self, complete: Option<u64>) -> Result<u64, Failure> {
         let last = self.generations()?.into_iter().chain(complete).max().unwrap_or(0);
         self.keep_only(&[last, complete.unwrap_or(last)])?;
@@ -97,11 +97,11 @@ impl Directory {
         Ok(next)
     }
 
-    /// Makes the generation of this catalog the complete one, and removes the others.
+    /// Writes `catalog`, which marks its generation as complete. Then removes all other generations.
     pub(super) fn complete(&self, catalog: &Catalog) -> Result<(), Failure> {
         sync(&self.generation(catalog.generation))?;
         sync(&self.path)?;
-        // The directory may be new. Its parent need not be readable.
+        // The backup directory may be new, so sync its parent too. Ignore errors, because the parent may not be readable.
         let _ = sync(&self.path.join(".."));
         catalog
             .write(&self.path)
@@ -117,7 +117,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Reads all files, and describes each that is not as the catalog says.
+    /// Checks every file against `catalog`. Returns a message for each file that differs or cannot be read.
     pub(crate) fn damages(&self, catalog: &Catalog) -> Vec<String> {
         let (bar, mut damages) = (progress::bytes("verifying", Some(catalog.bytes())), Vec::new());
         for (node, files) in &catalog.nodes {

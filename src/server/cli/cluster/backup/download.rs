@@ -1,9 +1,9 @@
-//! Copies the files of a checkpoint, except for what earlier backups have.
+//! Downloads the files of a checkpoint, and reuses the data that earlier backups already have.
 //!
-//! The name and the length of a file prove nothing: a node that lost its disk uses the same numbers again, and an earlier copy may be
-//! damaged. So an earlier file of the same name is compared with that of the node, by the checksums of its pieces. If all pieces
-//! are equal, the earlier file is hard-linked. Otherwise only the common prefix is reused, for example of a log that has grown or
-//! of an interrupted download. Earlier files never change.
+//! An equal name and length do not prove that two files are equal: a node that lost its disk reuses file numbers, and an earlier
+//! copy may be damaged. So the download compares the earlier copy with the node's file, piece by piece, by checksum. If all
+//! pieces match, it hard-links the earlier copy. Otherwise it reuses only the common prefix, for example of a log that has grown
+//! or of an interrupted download. It never modifies an earlier copy.
 
 use super::catalog::{FileSummary, Files};
 use super::directory::sync;
@@ -16,22 +16,22 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// The files of a checkpoint.
+/// Read access to the files of a checkpoint.
 pub(super) trait Source {
     fn listing(&self) -> &Listing;
     fn bytes(&self, name: &str, piece: Range<u64>) -> Result<Vec<u8>, Failure>;
     fn checksum(&self, name: &str, piece: Range<u64>) -> Result<Vec<u8>, Failure>;
 }
 
-/// The copy of a checkpoint.
+/// The local copy of a node's checkpoint.
 pub(super) struct Downloaded {
     pub(super) node: String,
     pub(super) files: Files,
-    /// How many of its bytes came over the network.
+    /// The number of bytes that were downloaded and not reused from an earlier backup.
     pub(super) copied_bytes: u64,
 }
 
-/// Copies a checkpoint durably into the new directory `to`. The directories in `earlier` may have some of its files.
+/// Copies a checkpoint durably into the new directory `to`. Reuses matching data from the directories in `earlier`.
 pub(super) fn download(
     source: &impl Source,
     to: &Path,
@@ -52,7 +52,7 @@ pub(super) fn download(
     Ok(copy)
 }
 
-/// Returns how many bytes came over the network.
+/// Copies the file `name` to the path `to`. Returns the number of bytes that had to be downloaded.
 fn download_file(
     source: &impl Source,
     name: &str,
@@ -66,7 +66,7 @@ fn download_file(
             continue;
         };
         let equal = equal_bytes(source, name, &old, length.min(old_length))?;
-        // If the file system has no links, the file is copied below.
+        // If the file system does not support hard links, the file is copied below.
         if equal == length && old_length == length && fs::hard_link(&path, to).is_ok() {
             return Ok(0);
         }
@@ -85,7 +85,8 @@ fn download_file(
     Ok(length - known)
 }
 
-/// How many of the first `length` bytes of a file are known to equal those of the source.
+/// Compares the first `length` bytes of `old` with the source's file `name`, piece by piece. Returns the number of bytes before
+/// the first piece that differs or cannot be read.
 fn equal_bytes(source: &impl Source, name: &str, old: &File, length: u64) -> Result<u64, Failure> {
     let mut bytes = Vec::new();
     for piece in pieces(0..length) {
@@ -125,7 +126,7 @@ mod tests {
         }
     }
 
-    /// How many bytes of `new` are copied if an earlier backup has `old` under the same name.
+    /// Returns how many bytes of `new` are downloaded if an earlier backup has `old` under the same name.
     fn copied(old: &[u8], new: &[u8]) -> u64 {
         let earlier = tempfile::tempdir().unwrap();
         fs::write(earlier.path().join(NAME), old).unwrap();

@@ -88,7 +88,8 @@ impl Backup {
     }
 }
 
-/// Downloads and verifies the checkpoints. All are read at the same time, which keeps renewing their leases.
+/// Downloads and verifies the checkpoints. All downloads run in parallel, because a checkpoint's lease expires unless reads keep
+/// renewing it.
 fn copy_all(
     directory: &Directory,
     generation: u64,
@@ -111,7 +112,7 @@ fn copy_all(
     Ok(copies)
 }
 
-/// Reads all of a node's copy, like `esker verify`.
+/// Reads and checks the whole downloaded store of a node, like `esker verify`.
 fn verify(store: &Path, node: &str) -> Result<(), Failure> {
     let damage = match open_store(store).and_then(|db| db.verify()) {
         Ok(report) => report.problems.into_iter().next(),

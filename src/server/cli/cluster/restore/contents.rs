@@ -1,4 +1,4 @@
-//! [`Contents`]: the open stores of a backup, and the keyspaces that a restore makes of them.
+//! [`Contents`]: the open stores of a backup, and the list of keyspaces to restore from them.
 
 use super::{pairs, unreadable};
 use crate::cli::cluster::backup::catalog::Catalog;
@@ -15,16 +15,16 @@ use std::collections::BTreeMap;
 pub(super) struct Contents {
     pub(super) state: ClusterState,
     pub(super) replicas: BTreeMap<NodeId, Offline>,
-    /// The stores that have pairs in a plain keyspace, by its name.
+    /// For the name of each plain keyspace, the nodes whose stores have pairs in it.
     plain: BTreeMap<String, Vec<(NodeId, Db)>>,
 }
 
-/// A keyspace of the restored cluster.
+/// One keyspace to restore, and the source of its pairs in the backup.
 pub(super) struct Part {
     pub(super) name: String,
-    /// The replicated keyspace of this name in the backup.
+    /// The definition of the replicated keyspace with the same name in the backup, if there is one.
     pub(super) definition: Option<KeyspaceDefinition>,
-    /// If set, the pairs come from here instead.
+    /// If set, the pairs come from this plain keyspace and not from the replicated one.
     pub(super) plain: Option<Plain>,
 }
 
@@ -54,8 +54,8 @@ impl Contents {
         Ok(contents)
     }
 
-    /// The keyspaces to restore. Different keyspaces with the same name are never merged: the plain ones among them are
-    /// renamed to `NAME-NODE`.
+    /// Returns the keyspaces to restore. Different keyspaces with the same name are never merged: each plain one is renamed to
+    /// `NAME-NODE`.
     pub(super) fn parts(&self) -> Result<Vec<Part>, Failure> {
         let replicated = |keyspace: &KeyspaceDefinition| Part {
             name: keyspace.name.clone(),
@@ -65,7 +65,8 @@ impl Contents {
         let mut parts: Vec<Part> = self.state.keyspaces.iter().map(replicated).collect();
         for (name, stores) in &self.plain {
             let namesake = self.state.keyspaces.iter().find(|keyspace| keyspace.name == *name);
-            // Expired values count, so that the names are the same if the restore is repeated later.
+            // Check whether the replicated keyspace of this name has any pair. Pass time 0 so that expired values count too: a
+            // restore that is repeated later must choose the same names.
             let first =
                 namesake.and_then(|keyspace| pairs::of_replicated(self, keyspace, 0).next()).transpose()?;
             for (node, db) in stores {
@@ -83,7 +84,7 @@ impl Contents {
 }
 
 impl Part {
-    /// A line for the operator.
+    /// Returns a one-line summary for the operator. `keys` is the number of keys in the keyspace.
     pub(super) fn summary(&self, keys: u64) -> String {
         let mut line = format!("{}: {keys} {}", self.name, if keys == 1 { "key" } else { "keys" });
         if let Some(definition) = &self.definition {

@@ -1,8 +1,9 @@
-//! [`Joined`]: the records of a keyspace, as a read of all replicas in the backup would find them.
+//! [`Joined`]: merges the records that the nodes of a backup have for a keyspace, as a read of all replicas would.
 //!
 //! Two rules keep deleted keys deleted:
-//! - Only the replicas of a key count. Another node may still have an old record of a key that it gave away.
-//! - A replica without a record counts too. Its clears and its watermark may show that the records of the others are obsolete.
+//! - Only the key's replicas take part in the merge. A former replica may still have an outdated record of the key.
+//! - A replica takes part even if it has no record of the key. It may know that the other replicas' records are obsolete, from
+//!   a clear of the keyspace or from its watermark (the highest counter of the writes that all nodes are known to have).
 
 use esker::Slice;
 use esker_cluster::NodeId;
@@ -11,7 +12,7 @@ use esker_cluster::ring::{Ring, Token};
 use esker_cluster::store::{KeyspaceDefinition, Offline, Record, StoreFailure};
 use std::collections::BTreeMap;
 
-/// The records of one node.
+/// A cursor over the records of one node.
 struct Cursor<'a> {
     node: NodeId,
     store: &'a Offline,
@@ -19,7 +20,7 @@ struct Cursor<'a> {
     rest: Box<dyn Iterator<Item = Result<Record, StoreFailure>> + 'a>,
 }
 
-/// Iterates in the order of tokens, with one record of each node in memory.
+/// An iterator over the merged records, in token order. It holds one record per node in memory.
 pub(super) struct Joined<'a> {
     keyspace: &'a KeyspaceDefinition,
     ring: Option<&'a Ring>,
@@ -110,7 +111,8 @@ mod tests {
         })
     }
 
-    /// The number of restored values of a key, after an operation at each of its two replicas and at a third node.
+    /// Returns how many values of a key a restore finds. The first two `operations` run on the key's two replicas, and the third
+    /// on a node that is not a replica.
     fn values(operations: [Option<StoreOperation>; 3]) -> usize {
         let scratch = tempfile::tempdir().unwrap();
         let member = |id| RingMember { id: NodeId(id), weight: 1, zone: "z".into(), dc: "d".into() };

@@ -1,7 +1,8 @@
 //! `esker cluster restore`: writes the keys of a backup into a running cluster.
 //!
-//! The [contents] of the backup are read on this machine. The replicas of each key are [joined], turned into [pairs], and
-//! [uploaded](upload) to one node. They are new writes there, so the cluster may have any number of nodes.
+//! The command reads the [contents] of the backup on this machine. The replicas of each key are [joined], turned into [pairs],
+//! and [uploaded](upload) to one node. That node treats the pairs as new writes, so the target cluster may have any number of
+//! nodes.
 
 mod contents;
 mod joined;
@@ -42,7 +43,7 @@ impl Restore {
     pub(crate) fn run(&self) -> RunResult {
         let (directory, catalog) = Directory::for_reading(&self.source)?;
         if !self.dry_run {
-            // Finds a wrong address before the backup is read, which may take long.
+            // Detect a wrong address now, because reading the backup may take a long time.
             self.at.document(&self.at.ask("GET", "/status", None)?)?;
         }
         let damages = directory.damages(&catalog);
@@ -90,7 +91,7 @@ fn restore(mut upload: Upload, contents: &Contents, parts: &[Part]) -> RunResult
     parts.iter().try_for_each(|part| upload.set_up(part))?;
     for part in parts {
         let keys = upload.write(&part.name, pairs::of(contents, part)?)?;
-        // A closed output must not end the restore.
+        // Continue the restore even if standard output is closed.
         let _ = print_line(part.summary(keys));
     }
     match upload.end()? {

@@ -1,4 +1,4 @@
-//! Turns what a backup has stored into the pairs that a restore writes. Deleted and expired values are left out.
+//! Converts the records of a backup into the pairs that a restore writes. Deleted and expired values are left out.
 
 use super::contents::{Contents, Part, Plain};
 use super::joined::Joined;
@@ -13,7 +13,7 @@ use esker_cluster::store::{KeyspaceDefinition, Record};
 
 pub(super) type Pairs<'a> = Box<dyn Iterator<Item = Result<Pair, Failure>> + 'a>;
 
-/// The pairs of a keyspace to restore.
+/// Returns the pairs to restore for the keyspace `part`.
 pub(super) fn of<'a>(contents: &'a Contents, part: &'a Part) -> Result<Pairs<'a>, Failure> {
     match (&part.plain, &part.definition) {
         (Some(plain), _) => of_plain(plain, now_ms()),
@@ -22,7 +22,8 @@ pub(super) fn of<'a>(contents: &'a Contents, part: &'a Part) -> Result<Pairs<'a>
     }
 }
 
-/// The pairs of a replicated keyspace at the time `now`. Only here do joined records become pairs.
+/// Returns the pairs of a replicated keyspace that have not expired at the time `now`. This is the only place that converts
+/// merged records into pairs.
 pub(super) fn of_replicated<'a>(
     contents: &'a Contents,
     keyspace: &'a KeyspaceDefinition,
@@ -41,7 +42,7 @@ fn of_record(Record { key, set }: &Record, now: u64) -> Result<Option<Pair>, Fai
     let values: Option<Vec<Value>> = visible.into_iter().map(value).collect();
     let values =
         values.ok_or_else(|| unreadable(format!("a value of `{}` is missing", key.escape_ascii())))?;
-    // A journal has only changes that were not acknowledged yet.
+    // Skip journals, the hidden keys that make multi-key writes atomic. They hold only changes that were not yet acknowledged.
     Ok((!values.is_empty() && !is_journal(key)).then(|| Pair { key: key.to_vec(), values }))
 }
 

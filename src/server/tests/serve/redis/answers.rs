@@ -16,7 +16,7 @@ pub(super) struct Connection {
     received: Vec<u8>,
 }
 
-/// The timeout. Nothing takes this long unless something is wrong.
+/// The read timeout. No reply takes this long unless something is wrong.
 const PATIENCE: Option<Duration> = Some(Duration::from_secs(60));
 
 impl Connection {
@@ -100,8 +100,8 @@ fn number(answer: &[u8]) -> Option<i64> {
     std::str::from_utf8(answer.strip_prefix(b":")?).ok()?.trim_end().parse().ok()
 }
 
-/// Whether two replies to a request are the same. Times may differ by the time that has passed since the first request, and
-/// unordered lists may have any order.
+/// Returns whether the two replies to `request` are equivalent. Times may differ by `passed`, the time since the first request,
+/// plus a tolerance. The keys from `KEYS` and `SCAN` may come in any order.
 pub(super) fn same(request: &Request, redis: &[u8], esker: &[u8], passed: Duration) -> bool {
     if redis == esker {
         return true;

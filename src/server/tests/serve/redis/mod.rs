@@ -26,7 +26,7 @@ fn rounds() -> u64 {
     std::env::var("ESKER_REDIS_ROUNDS").map_or(40, |rounds| rounds.parse().unwrap())
 }
 
-/// Starts a Redis server. Without one the test is skipped, except in CI, where that is an error.
+/// Starts a Redis server. Returns `None` if `redis-server` is not installed, and the test is then skipped. In CI, panics instead.
 fn redis() -> Option<Redis> {
     let redis = Redis::start();
     if redis.is_none() {
@@ -51,7 +51,7 @@ struct Pair {
 }
 
 impl Pair {
-    /// The connections to Esker may go to different nodes.
+    /// Opens the connections. `esker` has the node for each of the two Esker connections, and the nodes may differ.
     fn new(redis: &Redis, esker: [&Server; 2], resp3: bool) -> Pair {
         let mut pair = Pair {
             redis: [redis.connect(), redis.connect()],
@@ -100,7 +100,7 @@ impl Pair {
         Some(format!("{}\n  redis  {}\n  esker  {}", show_request(request), show(&redis), show(&esker)))
     }
 
-    /// Returns a description if a key holds something else in each server.
+    /// Compares the value and expiry time of `key` in the two servers. Returns a description if they differ.
     fn compare_key(&mut self, key: &[u8]) -> Option<String> {
         ["GET", "LRANGE 0 -1", "PEXPIRETIME"].into_iter().find_map(|line| {
             let mut request = words(line);
@@ -201,7 +201,7 @@ fn random_sequences_get_the_same_replies_from_a_lone_node() {
     compare(&Server::start(&dir, &FLAGS), &redis, 1_000_000..1_000_000 + rounds());
 }
 
-/// Runs sequences of requests on lists, and compares what remains of each.
+/// Runs a random sequence of list requests for each seed. After each sequence, compares the lists in the two servers.
 fn compare_lists(esker: [&Server; 2], redis: &Redis, seeds: impl Iterator<Item = u64>) {
     for seed in seeds {
         let (mut dice, mut pair) = (Dice::new(seed), Pair::new(redis, esker, seed % 2 == 1));

@@ -92,8 +92,8 @@ const FRACTIONS: &[&[u8]] = &[
     b"0x1p-3",
 ];
 
-/// Durations in seconds or milliseconds. They are so long that nothing expires during the test, or so short that the key expires
-/// at once.
+/// Durations in seconds or milliseconds. Each valid one is either too long to elapse during the test, or so short that the key
+/// expires at once.
 const SPANS: &[&[u8]] = &[
     b"1000000",
     b"2000000",
@@ -204,7 +204,7 @@ pub(super) const SHAPES: &[&str] = &[
     "rpush K V {V}*",
     "rpush K V {V}*",
     "rpushx K V {V}*",
-    // `COUNT` is so high that all keys are returned at once, because the number of calls may differ.
+    // A valid `COUNT` is high enough to return all keys in one call, because the two servers may split a scan differently.
     "scan {0|x} {MATCH a*|MATCH *|TYPE string|TYPE list|TYPE hash|COUNT 1000|COUNT 0|COUNT x|BOGUS}*",
     "script {load return(1)|load return(|exists e0e1f9fabfc9d4800c877a703b823ac0578ff8db x|flush|flush sync|flush bogus|kill|help|bogus}",
     "select {0|0|1|15|16|-1|x}",

@@ -1,6 +1,6 @@
-//! Scripts whose replies are compared.
+//! Lua scripts that must give the same replies in Redis and Esker.
 
-/// Each runs with the keys `a` and `b`, and the arguments `1` and `x`.
+/// Each script runs with the keys `a` and `b`, and the arguments `1` and `x`.
 pub(super) const SCRIPTS: &[&str] = &[
     // From Lua to the protocol.
     "return 3.99",

@@ -17,7 +17,7 @@ impl Redis {
         let child = Command::new("redis-server")
             .args(["--port", "0", "--unixsocket"])
             .arg(dir.path().join("socket"))
-            // Redis notices the timeouts of blocked clients this often in a second.
+            // `hz` is how many times per second Redis checks the timeouts of blocked clients.
             .args(["--hz", "500"])
             .args(["--save", "", "--appendonly", "no", "--dir"])
             .arg(dir.path())
