@@ -191,7 +191,7 @@ impl World {
 
     /// Whether a node belongs to no cluster, and every member has moved away from the addresses in its `join`. Such a node cannot
     /// find the cluster until an operator restarts it with the current addresses.
-    fn has_outdated_join(&self, id: MachineId) -> bool {
+    fn has_outdated_join(&self, id: usize) -> bool {
         let (Some(process), Some(state)) = (&self.machines[id].process, &self.state) else { return false };
         let is_member = |address: &String| {
             self.machine_at(address).is_some()

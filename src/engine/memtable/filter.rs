@@ -93,8 +93,9 @@ impl Filter {
     #[inline(always)]
     pub(super) fn may_contain(&self, hash: u64) -> bool {
         let bits = bits_of(hash);
-        (0..=self.last.load(Ordering::Relaxed))
-            .any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
+        // An inclusive range would not be inlined.
+        let parts = self.last.load(Ordering::Relaxed) + 1;
+        (0..parts).any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
     }
 
     /// Whether this part and those before it are full with this many keys, and another part follows.

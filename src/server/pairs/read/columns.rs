@@ -164,23 +164,30 @@ impl Columns {
                 NULL => self.nulls += 1,
                 text => value.extend_from_slice(text),
             },
-            Value::Row => self.write_object(row, value),
+            Value::Row => self.write_object(row, value)?,
         }
         Ok(())
     }
 
-    fn write_object(&self, row: &Row, out: &mut Vec<u8>) {
+    fn write_object(&self, row: &Row, out: &mut Vec<u8>) -> Result<(), Malformed> {
+        let not_utf8 = |_| {
+            Malformed::new(
+                "the row is not UTF-8, so it cannot be stored as JSON; choose one column with `--value`, or name the encoding, \
+                 such as `--encoding windows-1252`",
+            )
+        };
         out.push(b'{');
         for (i, (name, field)) in self.names.iter().flatten().zip(row.fields()).enumerate() {
             let field = if self.is_spaced { field.trim_ascii() } else { field };
-            let field =
-                if field == NULL { serde_json::Value::Null } else { String::from_utf8_lossy(field).into() };
+            let text = (field != NULL).then(|| std::str::from_utf8(field)).transpose().map_err(not_utf8)?;
+            let field = serde_json::Value::from(text);
             let comma = if i == 0 { "" } else { "," };
             out.extend_from_slice(
                 format!("{comma}{}:{field}", serde_json::Value::from(name.as_str())).as_bytes(),
             );
         }
         out.push(b'}');
+        Ok(())
     }
 
     /// Describes which columns were used, for the summary.

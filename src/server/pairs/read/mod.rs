@@ -220,11 +220,12 @@ impl<'a> Reader<'a> {
 
 impl Records {
     fn find(sample: &Sample<'_>, is_file: bool, choices: &Choices) -> Result<Records, Malformed> {
+        let is_binary = choices.charset == Some(Charset::Binary);
         Ok(match sample.form(choices) {
             Form::Objects { is_by_line } => Records::Objects(Objects::new(is_by_line, choices)),
             Form::Table(style) => {
                 let columns = Columns::find(&style.rows(sample.text, sample.is_whole), choices)?;
-                Records::Table(Box::new(Table::new(style, columns)), style)
+                Records::Table(Box::new(Table::new(style, columns, is_binary)), style)
             }
             Form::Tabs(backslashes) => {
                 let is_chosen =
@@ -232,8 +233,7 @@ impl Records {
                 let style = Style { delimiter: b'\t', has_quotes: false, has_backslashes: false };
                 let columns =
                     is_chosen.then(|| Columns::find(&style.rows(sample.text, sample.is_whole), choices));
-                let keep = !is_file || choices.charset == Some(Charset::Binary);
-                let not_utf8 = if keep { NotUtf8::Keep } else { NotUtf8::RefuseText };
+                let not_utf8 = if is_binary || !is_file { NotUtf8::Keep } else { NotUtf8::RefuseText };
                 let is_decided = choices.marks.is_some() || sample.text.contains(&b'\\');
                 let mut tabs = Tabs::new(backslashes, is_decided, columns.transpose()?, not_utf8);
                 // Treat the first line as data, because the output of `scan` has no header. If the line looks like a

@@ -174,7 +174,11 @@ struct Fields {
 impl Fields {
     /// Puts the pair of an object into `key` and `value`. Returns whether the value was null.
     fn read(&self, text: &[u8], key: &mut Vec<u8>, value: &mut Vec<u8>) -> Result<bool, Malformed> {
-        let text = std::str::from_utf8(text).map_err(|_| super::not_utf8())?;
+        let text = std::str::from_utf8(text).map_err(|_| {
+            Malformed::new(
+                "the text is not UTF-8, and JSON cannot hold other bytes; name its encoding, such as `--encoding windows-1252`",
+            )
+        })?;
         let object: Object<'_> = serde_json::from_str(text).map_err(|e| {
             Malformed::new(format!(
                 "this is not a JSON object with a key and a value ({})",

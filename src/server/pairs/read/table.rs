@@ -114,11 +114,13 @@ pub(super) struct Table {
     /// The line in which the last row began.
     pub(super) line: u64,
     is_finished: bool,
+    /// Whether rows may have bytes that are not UTF-8.
+    is_binary: bool,
 }
 
 impl Table {
-    pub(super) fn new(style: Style, columns: Columns) -> Table {
-        Table { rows: RowReader::new(style), columns, line: 1, is_finished: false }
+    pub(super) fn new(style: Style, columns: Columns, is_binary: bool) -> Table {
+        Table { rows: RowReader::new(style), columns, line: 1, is_finished: false, is_binary }
     }
 
     /// The next pair, if a complete row has arrived.
@@ -163,7 +165,7 @@ impl Table {
     }
 
     fn pair(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Option<Result<(), Malformed>> {
-        if std::str::from_utf8(&self.rows.row.text).is_err() {
+        if !self.is_binary && std::str::from_utf8(&self.rows.row.text).is_err() {
             return Some(Err(super::not_utf8()));
         }
         self.columns.pair(&self.rows.row, key, value)

@@ -188,6 +188,13 @@ fn other_encodings_are_asked_for() {
     assert_eq!(stored(latin, &["--encoding", "Latin-1"], "windows-1252"), "name\tJ\u{fc}rgen\n");
     assert_eq!(stored(latin, &["--encoding", "binary"], " s"), "name\tJ\\xfcrgen\n");
     assert!(refused(b"key,value\nname,J\xfcrgen\n", &[]).contains("--encoding"));
+    let binary = ["--encoding", "binary"];
+    assert_eq!(stored(b"key,value\nname,J\xfcrgen\n", &binary, "CSV"), "name\tJ\\xfcrgen\n");
+    // JSON cannot hold such bytes, neither in the input nor in a stored row.
+    let json = refused(b"{\"key\":\"name\",\"value\":\"J\xfcrgen\"}\n", &binary);
+    assert!(json.contains("windows-1252") && !json.contains("binary"), "{json}");
+    let row = refused(b"id,name,city\n7,J\xfcrgen,Ulm\n", &["--encoding", "binary", "--key", "id"]);
+    assert!(row.contains("cannot be stored as JSON"), "{row}");
     // Bytes that are not text are loaded unchanged, and so is standard input.
     assert_eq!(stored(b"k\t\x01\xfc\r\nl\t\xfc\n", &["--format", "tsv"], " s"), "k\t\\x01\\xfc\nl\t\\xfc\n");
     let scratch = Scratch::new();
