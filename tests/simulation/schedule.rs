@@ -1,6 +1,6 @@
 //! A whole schedule: the cluster forms, is used while faults happen, is healed, comes to rest and is checked.
 
-use crate::history::{FinalCopy, History, KeyFacts, Known, Loss, Outcome, Violation};
+use crate::history::{FinalCopy, History, KeyFacts, Known, Loss, MachineId, Outcome, Violation};
 use crate::machine::Machine;
 use crate::plan::{Focus, Plan};
 use crate::trace::{Trace, TraceMode};
@@ -191,7 +191,7 @@ impl World {
 
     /// Whether a node belongs to no cluster, and every member has moved away from the addresses in its `join`. Such a node cannot
     /// find the cluster until an operator restarts it with the current addresses.
-    fn has_outdated_join(&self, id: usize) -> bool {
+    fn has_outdated_join(&self, id: MachineId) -> bool {
         let (Some(process), Some(state)) = (&self.machines[id].process, &self.state) else { return false };
         let is_member = |address: &String| {
             self.machine_at(address).is_some()

@@ -49,7 +49,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         what: "`MULTI` and scripts refuse `SELECT` of another database, `FLUSHDB`, `FLUSHALL`, `KEYS`, `SCAN`, `DBSIZE`, `RANDOMKEY`, `INFO`, `HELLO`, `AUTH` and `CLUSTER`.",
-        why: "They protect only keys that their commands name. The error comes at once, and `EXEC` does nothing.",
+        why: "A transaction or script is atomic only for the keys that its commands name, and these commands name none. The error comes at once, and `EXEC` does nothing.",
         applies: |name, _, redis, esker| {
             NOT_WITHIN_MULTI.contains(&name)
                 && redis == b"+QUEUED\r\n"
