@@ -1,4 +1,4 @@
-//! [`Error`]: all errors of the engine, each with its context and with advice.
+//! [`Error`]: the engine's error type. Its messages say what failed and what to do about it.
 
 use esker_table::TableError;
 use std::any::Any;
@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
-/// The `action` in an [`Error::Io`] that a table format caused.
+/// The `action` of an [`Error::Io`] when the error comes from a table format.
 pub(crate) const READ_TABLE: &str = "read or write";
 
-/// The directory that was last found [locked](Error::Locked), and who holds the lock. The error has no field for the
-/// holder, so its message takes the holder from here.
+/// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for the holder, so
+/// `Display` looks it up here.
 static LOCKED_BY: Mutex<Option<(PathBuf, String)>> = Mutex::new(None);
 
 /// The result of an operation of the engine.
@@ -21,7 +21,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// The operating system refused or failed: a full disk, missing permissions, a failing device.
+    /// A system call failed, for example because of a full disk, missing permissions or a failing device.
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -64,8 +64,8 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
-    /// Something is in the way at this path: a file instead of a directory, files that are not the store's, or something
-    /// that exists already where a new store or checkpoint should be made.
+    /// The path is occupied. It is a file instead of a directory, or it holds files that do not belong to the store, or a new
+    /// store or checkpoint cannot be created because the path exists already.
     NotEmpty {
         /// The file or directory.
         path: PathBuf,
@@ -79,7 +79,8 @@ pub enum Error {
         /// The reason.
         reason: String,
     },
-    /// The store cannot return all changes from this position on. Read the whole store again: see [`Db::keep_changes`].
+    /// The store can no longer return all changes from sequence number `since` on. Read the whole store again: see
+    /// [`Db::keep_changes`].
     ///
     /// [`Db::keep_changes`]: crate::Db::keep_changes
     ChangesGone {
@@ -92,8 +93,8 @@ pub enum Error {
     },
     /// The store was closed.
     Closed,
-    /// A hook or listener panicked, or the engine itself did, on a thread where no caller sees the panic. The
-    /// store then accepts no more writes.
+    /// A hook, a listener or the engine itself panicked, and the panic could not reach a caller. The store then accepts no more
+    /// writes.
     Panicked {
         /// Whose code panicked, or `background work`.
         who: &'static str,
@@ -121,12 +122,12 @@ pub enum Error {
     BatchTooLarge {
         /// Its size in bytes.
         len: usize,
-        /// The largest that is accepted.
+        /// The largest accepted size in bytes.
         max: usize,
     },
-    /// A store in memory has no room for the write within its [limit](crate::Builder::in_memory_limited). Nothing was written.
+    /// The write would take an in-memory store over its [size limit](crate::Builder::in_memory_limited). Nothing was written.
     Full {
-        /// The bytes of the write and of the keys that may not be evicted.
+        /// The size of the write plus the size of all data that cannot be evicted, in bytes.
         needed: u64,
         /// The limit in bytes.
         max: u64,
@@ -141,9 +142,9 @@ pub enum Error {
         /// The name.
         name: String,
     },
-    /// A key has operands that cannot be applied: the program lacks the keyspace's
-    /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. A range ends at that key, and
-    /// [`Range::after`](crate::Range::after) continues after the key.
+    /// A key has merge operands that cannot be applied: the program lacks the keyspace's
+    /// [merge operator](crate::operator::MergeOperator), or the operator returned an error. A range scan stops at that key.
+    /// [`Range::after`](crate::Range::after) resumes the scan after it.
     Unmergeable {
         /// The key.
         key: Vec<u8>,
@@ -157,8 +158,8 @@ pub enum Error {
         /// A key that was written, or the start of a range that was deleted.
         key: Vec<u8>,
     },
-    /// A transaction asked for a lock whose holder waits for this transaction, directly or through others. Drop the transaction,
-    /// so that the others can go on, and run it again.
+    /// Waiting for a key lock would deadlock: the lock's holder is waiting for this transaction, directly or through other
+    /// transactions. Drop the transaction so that the others can continue, then run it again.
     Deadlock {
         /// The key that was not locked.
         key: Vec<u8>,
@@ -182,7 +183,7 @@ impl Error {
         Error::Io { path: path.to_owned(), action, source: Arc::new(source) }
     }
 
-    /// The error for a store that is in use. `by` names who uses it, if that is known.
+    /// Creates the error for a locked store. `by` names the lock's holder, if known.
     pub(crate) fn locked(path: &Path, by: Option<String>) -> Error {
         let mut last = LOCKED_BY.lock().unwrap_or_else(PoisonError::into_inner);
         *last = by.map(|by| (path.to_owned(), by));
@@ -310,7 +311,7 @@ impl fmt::Display for Error {
     }
 }
 
-/// A key for a message: escaped, and cut after 100 bytes.
+/// Formats a key for an error message: escaped, and truncated to 100 bytes.
 fn shown(key: &[u8]) -> String {
     let (start, rest) = key.split_at(key.len().min(100));
     format!("{}{}", start.escape_ascii(), if rest.is_empty() { "" } else { "..." })

@@ -66,7 +66,7 @@ pub enum Event {
         /// The number in its name.
         number: u64,
     },
-    /// A table was removed because nobody reads it any more.
+    /// The file of an obsolete table was removed after its last reader finished.
     TableRemoved {
         /// The number in its name.
         number: u64,
@@ -84,7 +84,7 @@ pub enum Event {
         /// What went wrong.
         what: String,
     },
-    /// The store accepts no more writes until it is opened again or [`Event::Writable`] follows.
+    /// The store has become read-only. It stays so until it is reopened or emits [`Event::Writable`].
     ReadOnly {
         /// The reason.
         reason: String,

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Expiry {
-    /// This long after the call that takes it.
+    /// This long after the call that receives the `Expiry`.
     After(Duration),
     /// At this time of the system clock.
     At(SystemTime),
@@ -31,14 +31,15 @@ impl From<SystemTime> for Expiry {
     }
 }
 
-/// The latest time that is stored. Redis clients may set and read back any time up to this one.
+/// The latest expiry time that can be stored, in milliseconds since 1970. Redis clients may set and read back any time up to this
+/// limit.
 const LATEST: u64 = i64::MAX as u64;
 
 /// The end of the year 9999. Every system can represent it.
 const YEAR_9999: Duration = Duration::from_millis(253_402_300_799_999);
 
 impl Expiry {
-    /// The time in milliseconds since 1970. `now` reads the clock.
+    /// Returns the expiry time in milliseconds since 1970. `now` returns the current time in the same unit.
     pub(crate) fn millis(self, now: impl FnOnce() -> u64) -> u64 {
         let (start, span) = match self {
             Expiry::After(ttl) => (now(), ttl),
@@ -49,21 +50,21 @@ impl Expiry {
     }
 }
 
-/// A stored time as a time of the system.
+/// Converts a stored expiry time to a `SystemTime`.
 pub(crate) fn system_time(millis: u64) -> SystemTime {
     let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis.min(LATEST)));
     time.unwrap_or_else(|| SystemTime::UNIX_EPOCH + YEAR_9999)
 }
 
-/// The bytes that the time adds to a value.
+/// The length of the expiry time that is appended to a value.
 pub(crate) const TIME_LEN: usize = 8;
 
-/// The stored value of an entry that expires at `millis`.
+/// Appends the expiry time `millis` to `value`. The result is what the entry stores.
 pub(crate) fn join(value: &[u8], millis: u64) -> Vec<u8> {
     [value, &millis.to_le_bytes()].concat()
 }
 
-/// The value in an entry's stored value, and its time if it expires.
+/// Splits an entry's stored bytes into the user's value and the expiry time, if the entry has one.
 #[inline]
 pub(crate) fn split(trailer: Trailer, stored: &[u8]) -> (&[u8], Option<u64>) {
     if trailer.kind_number() == Kind::PutExpiry as u8
@@ -74,7 +75,8 @@ pub(crate) fn split(trailer: Trailer, stored: &[u8]) -> (&[u8], Option<u64>) {
     (stored, None)
 }
 
-/// The name of the collected bytes that hold a table's [`ExpiryTally::half_expired_at`], as a little-endian `u64`.
+/// The name of the table property ("collected bytes") that holds the table's [`ExpiryTally::half_expired_at`], as a little-endian
+/// `u64`.
 const COLLECTED: &str = "esker.expiry";
 
 /// Finds out when half of the bytes of a table will have expired.
@@ -82,13 +84,13 @@ const COLLECTED: &str = "esker.expiry";
 pub(crate) struct ExpiryTally {
     now: u64,
     bytes: u64,
-    /// The bytes that expire, by their remaining life in milliseconds. Lives are rounded up to four significant bits, so the map
-    /// has at most about 400 entries.
+    /// Maps a remaining lifetime in milliseconds to the number of bytes that expire after it. Lifetimes are rounded up to four
+    /// significant bits, so the map has at most about 400 entries.
     expiring: BTreeMap<u64, u64>,
 }
 
 impl ExpiryTally {
-    /// For a table that is written at `now`.
+    /// Creates an empty tally for a table that is written at the time `now`.
     pub(crate) fn new(now: u64) -> ExpiryTally {
         ExpiryTally { now, bytes: 0, expiring: BTreeMap::new() }
     }
@@ -111,8 +113,8 @@ impl ExpiryTally {
         }
     }
 
-    /// The time at which half of the bytes have expired. It is late by at most an eighth of their remaining life. `u64::MAX` if
-    /// most bytes never expire, and `None` if no entry expires.
+    /// Returns the time at which half of the bytes will have expired. Rounding makes the result late by at most an eighth of the
+    /// remaining lifetime. Returns `u64::MAX` if most bytes never expire, and `None` if no entry expires.
     pub(crate) fn half_expired_at(&self) -> Option<u64> {
         let mut expired = 0;
         let half = self.expiring.iter().find(|(_, bytes)| {
@@ -122,12 +124,12 @@ impl ExpiryTally {
         (!self.expiring.is_empty()).then(|| half.map_or(u64::MAX, |(life, _)| self.now.saturating_add(*life)))
     }
 
-    /// The result as collected bytes for the table's writer, so that a repair finds it without the MANIFEST.
+    /// Encodes `half_expired_at` as a property for the table's writer, so that repair can recover it without the MANIFEST.
     pub(crate) fn collected(&self) -> Option<(String, Vec<u8>)> {
         self.half_expired_at().map(|millis| (COLLECTED.to_owned(), millis.to_le_bytes().to_vec()))
     }
 
-    /// The result that is stored in a table.
+    /// Reads the `half_expired_at` time from a table's properties.
     pub(crate) fn stored_in(properties: &Properties) -> Option<u64> {
         properties.collected(COLLECTED)?.try_into().ok().map(u64::from_le_bytes)
     }

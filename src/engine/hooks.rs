@@ -17,14 +17,14 @@ pub enum FilterDecision {
     Replace(Vec<u8>),
 }
 
-/// Sees values in compactions and may drop or change them, for example to expire or redact data.
+/// A hook that can drop or change values during compaction, for example to expire or redact data.
 ///
 /// A compaction calls the filter for the newest version of each key in the tables that it merges, unless a snapshot needs
 /// that version. It calls the filter at most once for an entry. A filter must depend only on its arguments and on time.
 ///
-/// A snapshot taken before the compaction began sees unfiltered data. A snapshot taken during the compaction
-/// sees the newest state, which the filter changes when the compaction ends. An entry that this snapshot saw
-/// may then be gone or have the new value. Open cursors and ranges do not change.
+/// A snapshot taken before the compaction began sees unfiltered data. A snapshot taken during the compaction is not protected:
+/// when the compaction ends, an entry that the snapshot saw may disappear or get its new value. Open cursors and ranges do not
+/// change.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -60,7 +60,7 @@ pub trait CompactionFilter: Send + Sync {
     fn filter(&self, user_key: &[u8], value: &[u8]) -> FilterDecision;
 }
 
-/// A newer and an older version of a key that meet in a flush or compaction.
+/// The input of a fold: a version of a key, and an older version that it hides (shadows).
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Shadow<'a> {
@@ -68,7 +68,7 @@ pub struct Shadow<'a> {
     pub user_key: &'a [u8],
     /// The newer value. `None` if the newer entry is a delete.
     pub newer: Option<&'a [u8]>,
-    /// The older value, which is hidden and which no snapshot needs. `None` if the older entry is a delete.
+    /// The older, hidden value. No snapshot needs it. `None` if the older entry is a delete.
     pub older: Option<&'a [u8]>,
 }
 
@@ -76,22 +76,22 @@ pub struct Shadow<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Folded {
-    /// The newer entry stays unchanged, and the older one goes.
+    /// The newer entry stays unchanged, and the older one is dropped.
     Newer,
-    /// The newer entry gets this value, and the older one goes.
+    /// The newer entry gets this value, and the older one is dropped.
     Value(Vec<u8>),
 }
 
-/// Combines versions of a key. Flush and compaction call it when a newer version hides an older one that no
-/// snapshot needs, so that data of the older version can be moved into the newer.
+/// Combines versions of a key. Flushes and compactions call the fold before they drop an older version that a newer version hides
+/// and no snapshot needs. The fold can then move data from the older version into the newer one.
 ///
-/// **Reads do not fold.** A read returns the newest value as it was written, or as the last flush or compaction
-/// left it. It is not defined which versions have met by then. So a fold suits data that is stored with a value and that
-/// readers may miss for a while, such as the value's origin. It also suits totals over all versions, such as digests,
-/// that [collectors](Collector) keep. For counters, use a [merge operator](crate::operator).
+/// **Reads do not fold.** A read returns the newest value as it was written, or as the last flush or compaction left it. Which
+/// versions have been folded by then is unspecified. So a fold suits metadata that readers can do without for a while, such as a
+/// value's origin. It also suits totals over all versions that [collectors](Collector) maintain, such as digests. For counters,
+/// use a [merge operator](crate::operator).
 ///
-/// Versions are folded in pairs from the newest to the oldest. A fold must be deterministic and associative,
-/// because the time of a compaction decides which versions meet in it.
+/// Versions are folded in pairs from the newest to the oldest. A fold must be deterministic and associative, because the timing
+/// of compactions decides which versions are folded together.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -133,8 +133,8 @@ pub trait Fold: Send + Sync {
     /// Combines two versions. If the newer one is a delete, [`Folded::Value`] turns it into a put.
     fn fold(&self, shadow: &Shadow<'_>) -> Folded;
 
-    /// Whether an entry may be dropped at the bottom, where nothing older can exist. Called for deletes too.
-    /// The default drops deletes and keeps everything else.
+    /// Returns whether to drop an entry that has reached the bottom of the LSM tree, where its key has no older version. Called
+    /// for deletes too. The default drops deletes and keeps everything else.
     ///
     /// As with a [`CompactionFilter`], a snapshot taken during a compaction may see a put until the compaction
     /// ends, and not afterwards.
@@ -146,14 +146,14 @@ pub trait Fold: Send + Sync {
 
 /// Sees every put and delete that is written to a table, and stores bytes in the table's properties.
 pub trait Collector: Send {
-    /// Takes an entry, in the order of the table. `value` is `None` for a delete. Not called for range deletes.
+    /// Called for each entry, in table order. `value` is `None` for a delete. Not called for range deletes.
     fn add(&mut self, user_key: &[u8], seqno: u64, value: Option<&[u8]>);
 
-    /// The bytes to store.
+    /// Returns the bytes to store in the table: its *collected bytes*.
     fn finish(self: Box<Self>) -> Vec<u8>;
 }
 
-/// Counts entries of one table at the time of the call. See [`CollectorFactory::droppable`].
+/// A function that returns how many entries of one table are droppable right now. See [`CollectorFactory::droppable`].
 pub type EntryCount = Box<dyn Fn() -> u64 + Send + Sync>;
 
 /// Makes a [`Collector`] for each table of a keyspace.
@@ -203,8 +203,9 @@ pub trait CollectorFactory: Send + Sync {
     /// Makes a collector for one table.
     fn collector(&self) -> Box<dyn Collector>;
 
-    /// Whether a table that was written before the store was opened should be rewritten to get new collected bytes.
-    /// `collected` is what the table has, and `None` if it was written without this collector. The default asks for nothing.
+    /// Returns whether a table should be rewritten to refresh its collected bytes. Applies to tables that were written before the
+    /// store was opened. `collected` holds the table's collected bytes, or `None` if the table was written without this
+    /// collector. The default returns `false`.
     ///
     /// Background work rewrites such tables slowly, one after another, and each at most once. It skips keyspaces with
     /// [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo).
@@ -213,9 +214,10 @@ pub trait CollectorFactory: Send + Sync {
         false
     }
 
-    /// Returns a function that counts the droppable entries of a table: those for which the keyspace's [fold](Fold) would
-    /// return `true` from [`drop_at_bottom`](Fold::drop_at_bottom) at the time of the call. `collected` is what the collector
-    /// stored in the table. The default, `None`, says that there are never any.
+    /// Returns a function that counts the entries of a table that are droppable when the function is called. An entry is
+    /// droppable if the keyspace's [fold](Fold) would return `true` for it from [`drop_at_bottom`](Fold::drop_at_bottom).
+    /// `collected` is what the collector stored in the table. The default returns `None`, which means that no entry ever becomes
+    /// droppable.
     ///
     /// If nobody writes to the keyspace, background work merges tables from which the fold would drop at least one entry
     /// in ten. It calls this method once for each table, and the returned function every few seconds.
@@ -228,8 +230,8 @@ pub trait CollectorFactory: Send + Sync {
     /// If the keyspace's [fold](Fold) preserves a total over all entries, the total must be the same in both. If the totals
     /// differ, the memory, a device or a program is at fault. The default accepts everything.
     ///
-    /// If this method returns an error, which says what differs, the compaction is repeated, and the store emits
-    /// [`Event::BackgroundError`](crate::Event). If it returns an error for the repetition too (`is_repeated`), the store
+    /// Return an error that describes the difference. The store then repeats the compaction and emits
+    /// [`Event::BackgroundError`](crate::Event). If the check also fails for the repeated compaction (`is_repeated`), the store
     /// becomes read-only and keeps the old tables.
     ///
     /// Not called if range deletes, a filter, a time to live or an expiry may have removed entries, or if a table has no collected bytes.

@@ -1,7 +1,7 @@
 //! [`Metrics`]: the counters of the engine, in a group for reads and a group for writes and background work.
 //!
-//! A counter is spread over several cache lines, so that threads which count at the same time rarely share one.
-//! Its value is the sum. It may miss changes that are being made at that moment, and never decreases.
+//! Each counter is spread over several cache lines (*stripes*), so that concurrent threads rarely write to the same line. The
+//! counter's value is the sum of its stripes. A read may miss concurrent additions, but the value never decreases.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -34,7 +34,7 @@ impl Counter {
     }
 }
 
-/// The stripe of this thread. Threads take the stripes in turn.
+/// Returns the index of this thread's stripe. Stripes are assigned to threads round-robin.
 #[inline]
 fn stripe() -> usize {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
@@ -104,7 +104,7 @@ pub(crate) struct WriteMetrics {
     pub(crate) compaction_bytes: Counter,
     /// Bytes of input tables of compactions.
     pub(crate) compaction_read_bytes: Counter,
-    /// Entries with an expiry of their own that flushes and compactions removed.
+    /// Entries that flushes and compactions removed because their per-entry expiry had passed.
     pub(crate) expired: Counter,
 }
 

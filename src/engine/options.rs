@@ -54,9 +54,8 @@ pub enum TableIo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Recovery {
-    /// Cuts off a torn tail, which is a damaged end of the log that was never synced, and reports it. A power loss can
-    /// leave one. So can a process that is killed during a write, before it acknowledges that write. Damage before the
-    /// tail is an error.
+    /// Truncates a torn tail and reports it. A torn tail is damage at the unsynced end of the log. A power loss can cause one. So
+    /// can killing the process in the middle of a write that is not acknowledged yet. Damage before the tail is an error.
     #[default]
     TolerateTornTail,
     /// Treats any damage as an error, including a torn tail.
@@ -79,23 +78,23 @@ pub enum Recovery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CompactionStrategy {
-    /// Each level below L0 is one sorted run, `ratio` times the size of the level above. Reads search few places,
-    /// and little space is wasted. The default.
+    /// Each level below L0 is one sorted run, `ratio` times the size of the level above. Reads search few runs, and little space
+    /// is wasted. The default.
     Leveled {
-        /// The number of L0 runs that starts a compaction. While memtables fill up within seconds of each
-        /// other, up to four times as many runs are collected first. Default 4.
+        /// The number of L0 runs that starts a compaction. Under heavy writes, when a memtable fills up every few seconds, L0 may
+        /// collect up to four times as many runs first. Default 4.
         l0_trigger: usize,
         /// The target size of a level, divided by that of the level above. Default 10.
         ratio: u64,
         /// The target size of a table, in bytes. Default 32 MiB.
         table_bytes: u64,
     },
-    /// Runs of similar size are merged together. This writes fewer bytes, and reads search more places.
+    /// Runs of similar size are merged together. This writes fewer bytes than `Leveled`, but reads search more runs.
     Tiered {
         /// The number of similar runs that starts a compaction. Default 4.
         runs: usize,
-        /// Everything is merged when there are at least `runs` runs, and the newer ones together reach this percentage of
-        /// the oldest one's size. Default 200.
+        /// All runs are merged into one when the total size of the newer runs reaches this percentage of the oldest run's size.
+        /// Applies only if there are at least `runs` runs. Default 200.
         max_space_amp_percent: u64,
     },
     /// Tables are never merged. The oldest are dropped when the total size is too large, or when all entries of
@@ -134,7 +133,7 @@ impl fmt::Display for CompactionStrategy {
     }
 }
 
-/// A choice for each level. The last one applies to all deeper levels.
+/// An option with one value for each LSM level. The last value applies to all deeper levels.
 ///
 /// ```
 /// use esker::{ByLevel, Compression};
@@ -198,14 +197,14 @@ impl<T> ByLevel<T> {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct KeyspaceOptions {
-    /// The name of the table format, by level. Default `block`. The format `plain` is uncompressed and read
-    /// through memory maps. It suits keyspaces or levels that fit into memory: lookups of small pairs take a
-    /// third of the time and the data about twice the space. Existing tables keep their format until a
-    /// compaction rewrites them.
+    /// The name of the table format, by level. Default `block`. The format `plain` is uncompressed and read through memory maps.
+    /// It suits keyspaces or levels that fit into memory. Compared with `block`, lookups of small pairs take a third of the time,
+    /// and the data takes about twice the space. Existing tables keep their format until a compaction rewrites them.
     pub format: ByLevel<String>,
     /// Compression of data blocks, by level. Default: lz4 at every level.
     pub compression: ByLevel<Compression>,
-    /// Bits per key of each table's filter, which rules out most absent keys, by level. 0 means no filter. Default 10.
+    /// The size of each table's filter in bits per key, by level. The filter rules out most absent keys. 0 means no filter.
+    /// Default 10.
     pub filter_bits: ByLevel<u32>,
     /// The size at which a data block is closed, in bytes before compression. Default 4096. In a store larger
     /// than memory, blocks usually have between 0.75 and 1.5 times this size, so that they fit into pages.
@@ -217,15 +216,15 @@ pub struct KeyspaceOptions {
     /// would not see expired entries. For entries that must vanish on time, see
     /// [`Keyspace::put_expiring`](crate::Keyspace::put_expiring).
     ///
-    /// Younger entries never expire. An older entry may vanish at any time and for every reader, including
-    /// existing snapshots, and no older version reappears. It is gone after about twice the time to live at the
-    /// latest, whatever the strategy and even without writes. Until then reads may return it. The age counts
-    /// from when background work first saw the entry, usually within a second of the write. Entries that are
-    /// not in a table when the store is closed, and all entries after a repair, count from the next opening.
-    /// Entries that exist when a time to live is first set count from then.
+    /// An entry never expires before it reaches this age. After that it may vanish at any time and for every reader, including
+    /// existing snapshots. No older version of its key reappears. Reads may still return the entry for a while, but it is gone
+    /// after about twice the time to live at the latest, with any strategy and even without writes. An entry's age counts from
+    /// when background work first saw it, usually within a second of the write. For entries that are not in a table when the
+    /// store is closed, and for all entries after a repair, the age counts from the next opening. For entries that exist when a
+    /// time to live is first set, it counts from that moment.
     ///
-    /// The system clock decides. While it goes back, entries do not age. If it jumps forward, all entries age
-    /// by as much, and those that are then too old are lost.
+    /// Ages are measured with the system clock. While the clock goes back, entries do not age. If it jumps forward, all entries
+    /// age by the same amount, and entries that become too old are lost.
     pub ttl: Option<Duration>,
     /// Whether writes go to the log. Without the log a crash loses all data that was not flushed, and `Synced`
     /// writes are refused. This suits bulk loads and caches. A clean close flushes the keyspace and loses
@@ -237,22 +236,21 @@ pub struct KeyspaceOptions {
     pub fold: Option<Arc<dyn Fold>>,
     /// See [`CollectorFactory`]. Recorded by name.
     pub collector: Option<Arc<dyn CollectorFactory>>,
-    /// Applies the operands of [`Keyspace::merge`](crate::Keyspace::merge). Recorded by name, and fixed afterwards. The store finds
-    /// built-in operators by itself. If a program lacks the operator, it cannot merge, and cannot read keys that still have
-    /// operands, or scan past them. Compactions keep the operands. Cannot be combined with a fold or a collector, and cannot be one of
-    /// the [defaults](crate::Builder::keyspace_defaults) for all keyspaces.
+    /// Applies the operands of [`Keyspace::merge`](crate::Keyspace::merge). Recorded by name, and fixed afterwards. The store
+    /// finds built-in operators by itself. A program that lacks the operator cannot call `merge`, and cannot read or scan past
+    /// keys that still have operands. Compactions keep the operands. Cannot be combined with a fold or a collector, and cannot be
+    /// one of the [defaults](crate::Builder::keyspace_defaults) for all keyspaces.
     pub merge_operator: Option<Arc<dyn MergeOperator>>,
-    /// A label by which a program recognizes its own keyspaces, of up to 255 bytes. Empty by default. The
-    /// engine does not use it. Recorded when the keyspace is created, and fixed afterwards; see
-    /// [`Keyspace::kind`](crate::Keyspace::kind).
+    /// A label of up to 255 bytes, which a program can use to recognize its own keyspaces. Empty by default. The engine does not
+    /// use it. Recorded when the keyspace is created, and fixed afterwards; see [`Keyspace::kind`](crate::Keyspace::kind).
     pub kind: String,
-    /// Whether the store stays writable if a compaction meets a damaged table of the keyspace. Later compactions then leave the
-    /// table out until the caller gives it up; see [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables). If the
-    /// caller waits very long, writes fail in the end. For keyspaces with copies elsewhere. Default false: the store becomes
-    /// read-only.
-    /// Not recorded, and fixed while the store is open.
+    /// Whether the store stays writable if a compaction meets a damaged table of the keyspace. Later compactions then skip the
+    /// table until the caller gives up its damaged entries; see
+    /// [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables). If the caller waits too long, writes eventually fail.
+    /// Meant for keyspaces whose data has copies elsewhere. Default false: the store becomes read-only. Not recorded, and fixed
+    /// while the store is open.
     pub keep_unreadable: bool,
-    /// The options that a setter was called for, even if their values equal the defaults.
+    /// Records which setters were called, even if they set the default value.
     given: SetOptions,
 }
 
@@ -290,7 +288,7 @@ macro_rules! setters {
 }
 
 impl KeyspaceOptions {
-    /// No options set. A new keyspace gets the defaults, and an existing one does not change.
+    /// Creates options with nothing set. A new keyspace gets the defaults, and an existing one does not change.
     pub fn new() -> KeyspaceOptions {
         KeyspaceOptions::default()
     }
@@ -386,12 +384,12 @@ impl KeyspaceOptions {
         self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Whether writes go to the log, if that was set.
+    /// Returns the `log` option, or `None` if the caller did not set it.
     pub(crate) fn chosen_log(&self) -> Option<bool> {
         (self.given.has(SetOptions::LOG) || !self.log).then_some(self.log)
     }
 
-    /// Fails for options that cannot work.
+    /// Returns an error if an option is out of range or conflicts with another.
     pub(crate) fn check(&self) -> Result<()> {
         if !(64..=1 << 20).contains(&self.block_bytes) {
             return Err(Error::invalid("block_bytes", "give a size between 64 bytes and 1 MiB"));
@@ -443,8 +441,8 @@ impl KeyspaceOptions {
     }
 }
 
-/// The options that were set, in one line, such as `format plain, ttl 3600s`. Empty if none were. Leaves out
-/// hooks, `log`, `kind` and `keep_unreadable`.
+/// Prints the options that were set, in one line, such as `format plain, ttl 3600s`. Empty if none were. Leaves out hooks, `log`,
+/// `kind` and `keep_unreadable`.
 ///
 /// ```
 /// use esker::{CompactionStrategy, KeyspaceOptions};

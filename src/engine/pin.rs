@@ -19,11 +19,10 @@
 //! It waits only until the reader has counted its reference, which takes a few instructions, and not as long as
 //! the reader uses the value.
 //!
-//! This file holds `unsafe`. The argument: `current` always owns one reference to its value. A reader changes
-//! the count of `p` only after it has seen `current == p` with `p` announced. The writer that replaces `p`
-//! releases the reference of `current` only after the announcement is gone. (`p` may have been replaced and
-//! freed, and a new value with the same address stored before the second read. Then `p` refers to the new
-//! value.)
+//! This file uses `unsafe`. Why it is sound: `current` always owns one reference to its value. A reader changes the count of `p`
+//! only after it has seen `current == p` with `p` announced. The writer that replaces `p` releases the reference of `current`
+//! only after the announcement is gone. (`p` may have been replaced and freed, and a new value with the same address stored
+//! before the second read. Then `p` refers to the new value.)
 
 #![allow(unsafe_code)]
 
@@ -126,7 +125,7 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Pinned<T> {
     }
 }
 
-/// Where this thread starts to search for a free slot. Successive threads start at different slots.
+/// Returns the slot at which this thread starts to search for a free one. Successive threads start at different slots.
 #[cfg(not(loom))]
 #[inline]
 fn first_slot() -> usize {

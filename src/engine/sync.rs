@@ -24,8 +24,8 @@ pub(crate) use std::thread::yield_now;
 #[derive(Debug)]
 pub(crate) struct Apart<T>(pub(crate) T);
 
-/// Locks a mutex and ignores poisoning. A thread that panicked with the lock has left the data consistent: while
-/// an invariant is broken, the engine neither calls foreign code nor does anything that can panic.
+/// Locks a mutex and ignores poisoning. The data is consistent even if a thread panicked while it held the lock. The engine never
+/// calls user code, or anything else that can panic, while an invariant is broken.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     match mutex.lock() {
         Ok(guard) => guard,

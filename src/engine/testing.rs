@@ -37,8 +37,9 @@ mod doors {
         if wal { LogKind::Wal } else { LogKind::Manifest }
     }
 
-    /// A log with these payloads. If `synced` is set, each record states that the log was synced up to the
-    /// record's own offset, as if it were synced before each append. Otherwise each record states that nothing was synced.
+    /// Builds the bytes of a log with one record for each of `payloads`. If `synced` is set, each record states that the log was
+    /// synced up to the record's own offset, as if it were synced before each append. Otherwise each record states that nothing
+    /// was synced.
     pub fn frame(header: Header, payloads: &[&[u8]], synced: bool) -> Vec<u8> {
         let Header { wal, number, previous, previous_end } = header;
         let mut out = encode_header(&LogHeader { kind: kind(wal), number, previous, previous_end }).to_vec();
@@ -49,7 +50,7 @@ mod doors {
         out
     }
 
-    /// The payloads of the intact records at the front of a log, without empty ones.
+    /// Returns the payloads of the intact records at the start of a log. Skips empty payloads.
     ///
     /// # Errors
     /// `Corruption`, `Unsupported`, `Io`.
@@ -77,7 +78,7 @@ mod doors {
         pub read_only: bool,
     }
 
-    /// Replays all segments in a directory and, if `settle` is set, cuts the torn tail.
+    /// Replays all segments in a directory and, if `settle` is set, truncates the torn tail.
     ///
     /// # Errors
     /// `Corruption`, `MissingFile`, `Unsupported`, `Io`.

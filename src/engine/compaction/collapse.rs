@@ -1,7 +1,7 @@
 //! [`Collapse`]: decides which entries of a merged stream survive.
 //!
-//! Snapshots divide the sequence numbers into *stripes*. No reader sees any version of a key in a stripe except the
-//! newest, so only that one is kept:
+//! Snapshots divide the sequence numbers into *stripes*. Within a stripe, readers can see only the newest version of a key, so
+//! only that version is kept:
 //!
 //! ```text
 //!   snapshots            12           20
@@ -10,8 +10,8 @@
 //!   kept               11 │     17    │ 25
 //! ```
 //!
-//! Invariant: for every key, every live snapshot and the newest state, a read returns the same result before
-//! and after. There are three intended exceptions:
+//! Invariant: for every key, every live snapshot and the newest state, a read returns the same result before and after the merge.
+//! There are three intended exceptions:
 //! - A compaction filter and a fold's `drop_at_bottom` change the newest state, but never the view of a snapshot that
 //!   existed when the job was planned.
 //! - A fold may change the value of a surviving entry for every reader.
@@ -21,14 +21,15 @@
 //! - An entry is dropped if a range tombstone of its own stripe deletes it.
 //! - A delete is dropped if no older version of its key survives in the stream and none can exist below. In a keyspace
 //!   with a fold, the fold may keep such a delete.
-//! - A range tombstone is dropped if a newer one of its stripe covers the same keys. It is also dropped if it is
-//!   in the oldest stripe and the older tables have no keys in its range.
+//! - A range tombstone is dropped if a newer one of its stripe covers the same keys. It is also dropped if it is in the oldest
+//!   stripe and no older table outside the merge overlaps its range.
 //! - An entry that has outlived the time to live, and all older versions of its key, are gone for every reader, including
 //!   snapshots. A delete replaces them if older versions may exist below.
 //! - An entry whose own expiry has passed becomes a delete.
-//! - The operands of a stripe are applied to the value below them in the same stripe, or to no value if the key has no older
-//!   version. The result is a put with the sequence number of the newest operand. If the value is elsewhere or will expire, the
-//!   operands are combined. If the operator can neither apply nor combine them, the operands and the value stay.
+//! - The merge operands of a stripe are applied to the next older value in the same stripe, or to "no value" if the key has no
+//!   older version. The result is a put with the sequence number of the newest operand. If the value is in another stripe or
+//!   table, or will expire, the operands are only combined with each other. If the operator can neither apply nor combine them,
+//!   the operands and the value are kept.
 //! - An entry of an unknown kind is passed on unchanged, and so are all older versions of its key.
 //!
 //! Surviving entries keep their sequence numbers, because a repair without a MANIFEST orders the tables by them.
@@ -44,7 +45,7 @@ use std::sync::Arc;
 
 /// Receives the surviving entries, in internal key order.
 pub(crate) trait Sink {
-    /// An entry.
+    /// Receives one entry.
     fn entry(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()>;
 }
 
@@ -59,9 +60,8 @@ pub(crate) struct Stripes {
 }
 
 impl Stripes {
-    /// `visible` is the newest sequence number that was published when the job was planned. Later snapshots
-    /// are at this number or above. So each sequence number above it is a stripe of its own: a snapshot may lie
-    /// between any two of them.
+    /// `visible` is the newest sequence number that was published when the job was planned. A snapshot taken later can be at this
+    /// number or at any higher one. So each sequence number above `visible` is a stripe of its own.
     pub(crate) fn new(snapshots: &[SeqNo], visible: SeqNo) -> Stripes {
         let mut ends: Vec<SeqNo> = snapshots.iter().copied().filter(|&s| s < visible).collect();
         ends.push(visible);
@@ -92,18 +92,18 @@ impl Stripes {
         self.ends[stripe as usize]
     }
 
-    /// Whether a snapshot sees entries of this sequence number.
+    /// Returns whether any live snapshot is at or above `seqno`.
     fn is_seen(&self, seqno: SeqNo) -> bool {
         self.newest_snapshot.is_some_and(|s| seqno <= s)
     }
 }
 
-/// Which keys may have older versions in tables that are not merged.
+/// Tells which keys may have older versions in tables outside the merge.
 #[derive(Clone, Debug)]
 pub(crate) enum OlderTables {
-    /// All keys.
+    /// Any key may have older versions.
     Unknown,
-    /// Only keys in these tables. The tables of a run are ascending and do not overlap.
+    /// Only keys within the bounds of these tables may have older versions. The tables of a run are ascending and do not overlap.
     Tables(Vec<OlderRun>),
 }
 
@@ -115,7 +115,7 @@ pub(crate) struct OlderRun {
 }
 
 impl OlderTables {
-    /// The tables of older runs. An empty list means that the stream reaches the bottom.
+    /// Takes the tables of the older runs, one list for each run. An empty list means that no older data exists.
     pub(crate) fn tables(runs: &[Vec<Arc<FileMeta>>]) -> OlderTables {
         OlderTables::Tables(runs.iter().map(|tables| OlderRun { tables: tables.clone(), at: 0 }).collect())
     }
@@ -141,7 +141,7 @@ impl OlderTables {
     }
 }
 
-/// What happened to the entries.
+/// Counts the entries that a merge read, and those it dropped for each reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fate {
     /// Entries in the input.
@@ -158,11 +158,11 @@ pub(crate) struct Fate {
     pub(crate) expired: u64,
 }
 
-/// An entry whose fate depends on older versions of its key.
+/// An entry that is held back until the older versions of its key show whether to write, change or drop it.
 #[derive(Debug)]
 struct PendingEntry {
     trailer: Trailer,
-    /// The value of a put, only kept if there is a fold or if it was made from operands. Empty for a delete.
+    /// The value of a put, or empty for a delete. A put is held back only if there is a fold or if it was made from operands.
     value: Vec<u8>,
     /// Whether this is the newest surviving version of its key.
     newest: bool,
@@ -171,7 +171,7 @@ struct PendingEntry {
 /// The value that the operands of a stripe apply to.
 #[derive(Clone, Copy, Debug)]
 enum Base<'a> {
-    /// The operands apply to this value, or to no value.
+    /// The operands apply to this value. `None` if the key has no value.
     Known(Option<&'a [u8]>),
     /// The operands cannot be applied here: the value is in another stripe or table, or it will expire.
     Apart,
@@ -250,7 +250,7 @@ impl<'a> Collapse<'a> {
         self
     }
 
-    /// Removes the entries whose own expiry is not after `now_millis`.
+    /// Sets the current time. Entries whose own expiry is at or before `now_millis` are removed.
     pub(crate) fn with_clock(mut self, now_millis: u64) -> Collapse<'a> {
         self.now_millis = now_millis;
         self
@@ -299,7 +299,7 @@ impl<'a> Collapse<'a> {
         self.keep(trailer, value, stripe, sink)
     }
 
-    /// Handles an entry that some reader sees.
+    /// Handles the newest entry of its key in a stripe. Some reader can see this entry.
     #[inline]
     fn keep(&mut self, trailer: Trailer, stored: &[u8], stripe: u64, sink: &mut impl Sink) -> Result<()> {
         let (seqno, kind) = (trailer.seqno(), trailer.kind());
@@ -333,8 +333,8 @@ impl<'a> Collapse<'a> {
         Ok(())
     }
 
-    /// Handles the next older entry of a key with collected operands. Returns whether the entry was consumed, as another
-    /// operand or as the value that the operands were applied to.
+    /// Handles the next older entry of the key while `operands` is not empty. Returns `true` if the entry was consumed, either as
+    /// another operand or as the base value of the operands.
     fn add_below_operands(
         &mut self,
         trailer: Trailer,
@@ -360,7 +360,8 @@ impl<'a> Collapse<'a> {
         self.end_operands(base, sink)
     }
 
-    /// Turns the operands into a pending put if possible, and returns `true`. Otherwise writes the operands to the sink.
+    /// Tries to apply the operands to `base`. On success the result becomes the pending entry, and the function returns `true`.
+    /// Otherwise it writes the operands to the sink, combined if possible.
     fn end_operands(&mut self, base: Base<'_>, sink: &mut impl Sink) -> Result<bool> {
         if self.operands.is_empty() {
             return Ok(false);
@@ -410,8 +411,8 @@ impl<'a> Collapse<'a> {
         })
     }
 
-    /// Whether all entries from `first` to `last` would survive unchanged. The caller must know that each key has one
-    /// version, and that none is a delete or has expired.
+    /// Returns whether a block with the keys `first..=last` would survive unchanged, so that it can be copied whole. The caller
+    /// must ensure that the block has one version of each key, and no deletes or expired entries.
     pub(crate) fn passes(&self, first: &[u8], last: &[u8]) -> bool {
         let apart = !self.begun || self.key.as_slice() < first;
         let clear = || {
@@ -447,14 +448,14 @@ impl<'a> Collapse<'a> {
         if self.pending.is_some() { self.release(sink, false) } else { Ok(()) }
     }
 
-    /// Whether the pending entry is a delete and no table below holds its key. An older expired entry is then dropped
-    /// without a delete in its place.
+    /// Returns whether the pending entry is a delete and no older table may hold its key. In that case an older expired entry can
+    /// be dropped without writing a delete for it.
     fn hides_expired(&mut self) -> bool {
         let waits = self.pending.as_ref().is_some_and(|p| p.trailer.kind() == Some(Kind::Delete));
         waits && !self.below.may_hold(&self.key)
     }
 
-    /// Handles an entry that the surviving entry of the current stripe hides.
+    /// Drops an entry that a newer entry of the same stripe hides. Passes both to the fold, if there is one.
     fn shadow(&mut self, trailer: Trailer, stored: &[u8]) {
         self.fate.shadowed += 1;
         let (Some(fold), Some(pending)) = (self.fold, &mut self.pending) else { return };
@@ -466,8 +467,8 @@ impl<'a> Collapse<'a> {
         }
     }
 
-    /// The filter's decision about a put. `Keep` if there is no filter, if a newer version of the key survives,
-    /// or if a snapshot sees the put.
+    /// Asks the compaction filter about a put. Returns `Keep` without asking if there is no filter, if a newer version of the key
+    /// survives, or if a snapshot sees the put.
     fn decide(&self, trailer: Trailer, value: &[u8], newest: bool) -> FilterDecision {
         match self.filter {
             Some(filter) if newest && !self.stripes.is_seen(trailer.seqno()) => {
@@ -494,8 +495,8 @@ impl<'a> Collapse<'a> {
             }
         }
         let is_delete = pending.trailer.kind() == Some(Kind::Delete);
-        // Dropping a put changes what readers see, so no snapshot may see it. Dropping a delete changes nothing if
-        // there is no older version.
+        // Dropping a put changes what readers see, so it is allowed only if no snapshot sees the put. Dropping a delete changes
+        // nothing if there is no older version.
         let droppable = is_delete || (pending.newest && !self.stripes.is_seen(pending.trailer.seqno()));
         if !older_survives && droppable && !self.below.may_hold(&self.key) {
             let value = (!is_delete).then_some(pending.value.as_slice());

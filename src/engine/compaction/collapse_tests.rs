@@ -55,7 +55,7 @@ impl Entries {
     }
 }
 
-/// What a reader at `snapshot` sees of `key`, given entries, tombstones and older data below.
+/// Returns the value of `key` that a reader at `snapshot` sees. Each layer is a set of entries with its range tombstones.
 fn read(layers: &[(&Entries, &Fragments)], key: &[u8], snapshot: SeqNo) -> Option<Vec<u8>> {
     let newest = layers
         .iter()

@@ -11,13 +11,12 @@ use crate::memtable::Memtable;
 use esker_table::{Fragments, Kind};
 use std::sync::Arc;
 
-/// Merges sealed memtables of a keyspace into one table of L0. Makes several tables if there are very many range
-/// tombstones, and none if the memtables are empty. The run's id is the number of its first table. The memtables
-/// may come in any order. The caller syncs the tables that are returned as unsynced, and the directory, before the
-/// MANIFEST names the tables.
+/// Merges sealed memtables of a keyspace into one table of L0. Makes several tables if there are very many range tombstones, and
+/// none if the memtables are empty. The run's id is the number of its first table. The memtables may come in any order. Before it
+/// adds the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
 ///
-/// The fold and the merge operator combine versions of a key that no snapshot keeps apart. The compaction filter is not applied. Deletes
-/// are kept, because older tables may hold their keys.
+/// The fold and the merge operator combine versions of a key unless a snapshot lies between them. The compaction filter is not
+/// applied. Deletes are kept, because older tables may hold their keys.
 ///
 /// # Errors
 /// Any error of writing. Everything written is then removed. A flush does not stop early: closing a store waits

@@ -1,11 +1,11 @@
 //! [`InputMerger`]: merges the entries of all inputs in internal key order, once, from front to back.
 //!
-//! A [`RunReader`] reads one sorted run. It holds one open table and one block at a time, whatever the size of
-//! the level. The merger keeps its inputs in a short list, ordered by their current entries. As long as the
-//! first input stays ahead of the second, a step usually costs one comparison of key [`head`]s.
+//! A [`RunReader`] reads one sorted run. It holds one open table and one block at a time, whatever the size of the level. The
+//! merger keeps its inputs in a short list, ordered by their current entries. As long as the same input has the smallest entry, a
+//! step usually costs one comparison of key [`head`]s (the first eight bytes of a key).
 //!
-//! When an input has been ahead for a while, it offers its next block as it is in the file, without decoding
-//! it:
+//! When one input has supplied many entries in a row, it *offers* its next block undecoded. The merge may then copy the block
+//! straight to the output:
 //!
 //! ```text
 //!   input A    ...x y z ┃ block: first_key ... last_key ┃
@@ -31,10 +31,11 @@ pub(crate) trait MergeInput {
     fn trailer(&self) -> Trailer;
     /// The value of the current entry.
     fn value(&self) -> &[u8];
-    /// Moves to the next entry. `alone` means that no other input has entries left, or that this input has been
-    /// ahead of them for a while.
+    /// Moves to the next entry. `alone` means that no other input has entries left, or that this input has supplied many entries
+    /// in a row. The input may then offer a whole block.
     fn advance(&mut self, alone: bool) -> Result<()>;
-    /// The block that is offered instead of the current entry, and its format.
+    /// Returns the undecoded block that the input offers for copying, and its format. While there is an offer, the block replaces
+    /// the current entry.
     fn offered(&self) -> Option<(&RawBlock, FormatId)> {
         None
     }
@@ -51,7 +52,7 @@ pub(crate) trait MergeInput {
 /// Merges all inputs. See the head of this file.
 pub(crate) struct InputMerger<S> {
     sources: Vec<S>,
-    /// The heads of the inputs' current keys.
+    /// The first eight bytes of each input's current key, as a number.
     heads: Vec<u64>,
     /// The inputs that have a current entry, ascending by that entry.
     order: Vec<usize>,
@@ -59,11 +60,11 @@ pub(crate) struct InputMerger<S> {
     streak: u32,
 }
 
-/// An input counts as alone after it has been ahead for this many steps: about two blocks of small entries.
+/// An input may offer blocks after it has supplied this many entries in a row. That is about two blocks of small entries.
 const ALONE: u32 = 128;
 
 impl<S: MergeInput> InputMerger<S> {
-    /// `sources` stand on their first entries.
+    /// Creates a merger. Each of `sources` must be positioned on its first entry.
     pub(crate) fn new(sources: Vec<S>) -> InputMerger<S> {
         let heads = sources.iter().map(|s| if s.valid() { head(s.key()) } else { 0 }).collect();
         let mut merging = InputMerger { heads, order: Vec::with_capacity(sources.len()), sources, streak: 0 };
@@ -168,7 +169,7 @@ pub(crate) struct RunReader {
     run: Run,
     at: usize,
     offer: Option<RawBlock>,
-    /// How many offers were refused since one was accepted, at most 10. Each refusal doubles the next `pause`.
+    /// How many offered blocks in a row the merge declined to copy, capped at 10. Each refusal doubles the next `pause`.
     refused: u32,
     /// How many batches to read before the next offer.
     pause: u32,
@@ -180,7 +181,8 @@ struct OpenTable {
     _slot: Arc<TableSlot>,
     table: Arc<Table>,
     runs: TableRuns,
-    /// Set once a block was offered: the last entry that was read or copied. `runs` must seek past it.
+    /// The last entry that was read or copied. Set when a block is offered, because `runs` must then seek past this entry to
+    /// continue.
     copied_to: Option<(Vec<u8>, Trailer)>,
 }
 
@@ -198,8 +200,8 @@ fn check_rewritable(table: &Table) -> Result<()> {
 const WHOLE_BLOCK: usize = 1 << 20;
 
 impl RunReader {
-    /// A reader that stands on the first entry of `tables`, which are ascending and do not overlap. If `offers` is set, it
-    /// may offer whole blocks.
+    /// Creates a reader positioned on the first entry of `tables`. The tables must be ascending and must not overlap. If `offers`
+    /// is set, the reader may offer whole blocks for copying.
     pub(crate) fn new(
         cache: &TableCache,
         tables: &[Arc<FileMeta>],
@@ -247,7 +249,7 @@ impl RunReader {
         }
     }
 
-    /// Offers the next block, if it begins right after this entry.
+    /// Offers the next block if it begins right after the entry `(key, trailer)`. Returns whether there is an offer.
     fn try_offer(&mut self, key: &[u8], trailer: Trailer) -> Result<bool> {
         let Some(open) = &self.open else { return Ok(false) };
         let Some(after) = trailer.0.checked_sub(1) else { return Ok(false) };

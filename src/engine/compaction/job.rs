@@ -1,4 +1,4 @@
-//! Runs a choice of the picker. Moves and drops only edit the MANIFEST. Merges also read and write tables.
+//! Runs the compaction that a picker chose. Moves and drops only edit the MANIFEST. Merges also read and write tables.
 
 use super::collapse::{Collapse, OlderTables, Stripes};
 use super::input::{InputMerger, MergeInput, RunReader};
@@ -11,7 +11,7 @@ use crate::{Error, Result};
 use esker_table::{Fragments, RawBlock, Verify};
 use std::sync::Arc;
 
-/// Runs a choice. Does not install the result: the caller applies the edit.
+/// Runs the compaction `choice`. Does not install the result: the caller applies the edit.
 ///
 /// # Errors
 /// `Closed` if the context's stop flag was set. `Corruption` if the collector's factory rejects the output twice. Any error
@@ -66,7 +66,8 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let to = merge.output_level;
     let mut outputs = Outputs::new(context, to, Some(merge.output_run), splitter, kept)?
         .for_entries_that(|| merge.tables().any(|table| table.half_expired_at.is_some()))?;
-    // The first attempt relied on blocks that were verified earlier. Their memory may have changed since.
+    // A repeated merge verifies every block again. The first attempt trusted blocks that were verified earlier, and their memory
+    // may have been corrupted since.
     let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
     let unhooked = options.filter.is_none()
         && options.fold.is_none()
@@ -146,7 +147,7 @@ fn check_collected(
     })
 }
 
-/// The range tombstones of all inputs, without those that make no difference to any reader.
+/// Returns the range tombstones of all inputs, except those that make no difference to any reader.
 fn input_tombstones(context: &JobContext<'_>, merge: &Merge, stripes: &Stripes) -> Result<Fragments> {
     let mut all: Vec<Arc<Fragments>> = Vec::new();
     for meta in merge.tables().filter(|t| t.range_tombstones > 0) {

@@ -54,7 +54,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What a job needs.
+/// Everything that a flush or compaction job needs from the store.
 pub(crate) struct JobContext<'a> {
     pub(crate) env: &'a Arc<dyn Env>,
     /// The store's directory.
@@ -76,7 +76,7 @@ pub(crate) struct JobContext<'a> {
     pub(crate) horizon: SeqNo,
     /// Set to stop a compaction soon, which then fails with `Closed`. Flushes ignore the flag.
     pub(crate) stop: &'a AtomicBool,
-    /// A merge calls this function from time to time between entries, to run waiting flushes. An error ends the merge.
+    /// A merge calls this function periodically between entries, so that waiting flushes can run. An error ends the merge.
     pub(crate) between: Option<&'a dyn Fn() -> Result<()>>,
 }
 

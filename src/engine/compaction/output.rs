@@ -1,11 +1,11 @@
 //! [`Outputs`]: the tables that a job writes.
 //!
-//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the
-//! caller. Tables are renamed only after the MANIFEST names them, which does not happen here. A job that fails or
-//! is stopped removes what it wrote.
+//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the caller. This
+//! module does not rename the tables: that happens after the MANIFEST lists them. A job that fails or is stopped removes what it
+//! wrote.
 //!
-//! The outputs divide the whole key space without gaps into *shares*. Each range tombstone is cut at the borders of
-//! the shares, and each table gets the parts in its share:
+//! Each output table owns a contiguous key range, its *share*. Together the shares cover the whole key space. Range tombstones
+//! are split at the share boundaries, and each table gets the parts within its share:
 //!
 //! ```text
 //!   tombstones        [──────────────────)        [───)
@@ -32,10 +32,10 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-/// How many bytes are collected before they go to the operating system.
+/// The size of a table's write buffer.
 const PIECE: usize = 512 << 10;
 
-/// After this many bytes, the table's writer is asked again for the size of the table.
+/// The table's size estimate is refreshed from the writer each time this many bytes have been added.
 const ASK_SIZE_EVERY: usize = 16 << 10;
 
 /// A table ends when its range tombstones have more than this many bytes.
@@ -56,20 +56,20 @@ pub(crate) struct Outputs<'a> {
     /// The bytes of range tombstones in the current share.
     tombstone_bytes: usize,
     current: Option<TableInProgress<'a>>,
-    /// The size of the current table when its writer was last asked, and the bytes added since then.
+    /// The writer's last estimate of the current table's size. `unsized_bytes` counts the bytes added since.
     size: u64,
     unsized_bytes: usize,
     /// The start of the current share. `None` for the first share.
     start: Option<Vec<u8>>,
     /// The last key in the current table.
     last_key: Vec<u8>,
-    /// Set for ingested tables: everything up to this sequence number is older than their entries.
+    /// Set for ingested tables. Their entries are newer than every write up to this sequence number.
     ingested_after: Option<SeqNo>,
     done: Vec<AddedFile>,
     bytes: u64,
     /// The numbers of files that exist under temporary names.
     written: Vec<u64>,
-    /// The names and bytes that were collected for the tables in `done`.
+    /// The collected properties of the tables in `done`, as pairs of name and bytes.
     collected: Vec<(String, Vec<u8>)>,
     /// Set if the caller syncs the first table.
     unsynced: Option<Vec<UnsyncedTable>>,
@@ -99,7 +99,7 @@ struct TableInProgress<'a> {
 }
 
 impl<'a> Outputs<'a> {
-    /// Writes tables for `level`. `tombstones` go to the tables whose shares they overlap.
+    /// Prepares to write tables for `level`. Each table gets the parts of `tombstones` that lie in its key range.
     pub(crate) fn new(
         context: &'a JobContext<'a>,
         level: usize,
@@ -136,8 +136,8 @@ impl<'a> Outputs<'a> {
         })
     }
 
-    /// Writes `block` tables instead, if the chosen format cannot hold the entries. `expire` says whether any entry has an
-    /// expiry.
+    /// Falls back to the `block` format if the configured format cannot store merge operands or expiries and the job may write
+    /// some. `expire` returns whether any entry has an expiry.
     pub(crate) fn for_entries_that(mut self, expire: impl FnOnce() -> bool) -> Result<Outputs<'a>> {
         if !self.format.capabilities().all_kinds && (self.context.record.merge_operator.is_some() || expire())
         {
@@ -207,7 +207,8 @@ impl<'a> Outputs<'a> {
         Ok((std::mem::take(&mut self.done), self.unsynced.take().unwrap_or_default()))
     }
 
-    /// Cuts before a new user key, if the splitter or the tombstones demand it.
+    /// Called before each new user key. Ends the current table if the splitter says so, or if the table's range tombstones have
+    /// grown too large.
     fn before(&mut self, user_key: &[u8]) -> Result<()> {
         let fragments = self.tombstones.as_slice();
         while let Some(f) = fragments.get(self.fragment).filter(|f| f.start.as_slice() < user_key) {
@@ -234,8 +235,8 @@ impl<'a> Outputs<'a> {
         self.size + self.unsized_bytes as u64
     }
 
-    /// Ends the current share before `end`. `None` ends the last share. If very many tombstones follow the last
-    /// entry, they get tables of their own.
+    /// Ends the current table's key range at `end` (exclusive). `None` ends the last table. If very many tombstones follow the
+    /// last entry, they get tables of their own.
     fn cut(&mut self, end: Option<&[u8]>) -> Result<()> {
         let mut borders: Vec<Vec<u8>> = Vec::new();
         let mut bytes = 0;
@@ -257,7 +258,7 @@ impl<'a> Outputs<'a> {
         self.close(end)
     }
 
-    /// Ends the current table at `end` and adds the tombstones of its share.
+    /// Adds the range tombstones up to `end` to the current table, and finishes the table.
     fn close(&mut self, end: Option<&[u8]>) -> Result<()> {
         let share = self.tombstones.clip(self.start.as_deref(), end);
         if let Some(end) = end {
@@ -319,7 +320,7 @@ impl<'a> Outputs<'a> {
         Ok(())
     }
 
-    /// The current table. Begins one if there is none.
+    /// Returns the table that is being written. Starts a new one if there is none.
     fn open(&mut self) -> Result<&mut TableInProgress<'a>> {
         let context = self.context;
         if self.current.is_none() {

@@ -31,7 +31,7 @@ impl Splitter {
         Splitter { grandparents, at: 0, met: 0, table_bytes: table_bytes.max(1), max_overlap_bytes }
     }
 
-    /// Never cuts.
+    /// Creates a splitter that never cuts.
     pub(crate) fn never() -> Splitter {
         Splitter::new(Vec::new(), u64::MAX, u64::MAX)
     }

@@ -30,7 +30,7 @@ pub(crate) const KEPT_LOG: &str = "kept-log";
 /// The file with the checksums of tables that a backup has read.
 pub(crate) const CHECKSUMS: &str = "CHECKSUMS";
 
-/// Whether this is the name of a file or folder that belongs to the store, but that the MANIFEST does not list.
+/// Returns whether `name` is one of the store's auxiliary files or directories, which the MANIFEST does not list.
 pub(crate) fn is_side_file(name: &str) -> bool {
     [LOST, KEPT_LOG].contains(&name)
         || [CHANGES, CHECKSUMS].contains(&name.strip_suffix(".tmp").unwrap_or(name))
@@ -50,7 +50,7 @@ pub(crate) enum FileName {
 }
 
 impl FileName {
-    /// Parses a name. `None` if it is not a name that Esker gives.
+    /// Parses a name. Returns `None` if Esker does not create files with such a name.
     pub(crate) fn parse(name: &str) -> Option<FileName> {
         let number = |digits: &str| -> Option<u64> {
             let plain = digits.len() >= 6 && digits.bytes().all(|b| b.is_ascii_digit());

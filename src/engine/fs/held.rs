@@ -1,9 +1,9 @@
 //! [`HeldDir`]: an open directory in which a store's files are looked up by name.
 //!
-//! A path can lead elsewhere later: the process changes its working directory, a link in the path is switched,
-//! or the directory is moved and another takes its place. A store that looked up the whole path for each file
-//! could then spread over two directories. So a store opens its directory once, and opens each file by its name
-//! in it (openat(2) and similar calls). Paths that do not begin with the store's path are looked up as usual.
+//! A path can resolve to a different directory later: the process may change its working directory, a symlink in the path may
+//! change, or the directory may be moved and replaced. If the store resolved the full path for each file, its files could end up
+//! in two directories. So a store opens its directory once, and opens each file by its name in it (openat(2) and similar calls).
+//! Paths that do not begin with the store's path are looked up as usual.
 
 use super::lock::{self, Identity, LockDir};
 use super::mapped_log::MappedLog;
@@ -48,8 +48,8 @@ impl HeldDir {
         Ok(HeldDir { path: path.to_owned(), absolute, dir })
     }
 
-    /// The name of a file in the directory, or `.` for the directory itself. `None` if the path does not begin
-    /// with the directory's path, or continues with `..`.
+    /// Returns `path` relative to the directory, or `.` for the directory itself. Returns `None` if the path does not begin with
+    /// the directory's path, or continues with `..`.
     fn name_of<'a>(&self, path: &'a Path) -> Option<&'a Path> {
         let name = path.strip_prefix(&self.path).ok()?;
         let is_below = name.components().all(|part| matches!(part, Component::Normal(_)));
@@ -74,7 +74,7 @@ impl PathAt<'_> {
         let mut names = Vec::new();
         for entry in Dir::new(self.open(OFlags::RDONLY | OFlags::DIRECTORY)?)? {
             let entry = entry?;
-            // Esker gives only ASCII names. The lossy form of a name that is not UTF-8 never equals one of them.
+            // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.
             let name = entry.file_name().to_string_lossy().into_owned();
             if name != "." && name != ".." {
                 names.push(name);
@@ -93,7 +93,7 @@ impl PathAt<'_> {
                 continue;
             }
             let removed = rustix::fs::unlinkat(&dir, name, AtFlags::empty());
-            // With one of these errors the system refuses to unlink a directory.
+            // These errors are what `unlinkat` returns for a directory.
             if matches!(removed, Err(rustix::io::Errno::ISDIR | rustix::io::Errno::PERM)) {
                 PathAt(dir.as_fd(), Path::new(std::ffi::OsStr::from_bytes(name.to_bytes()))).clear()?;
                 rustix::fs::unlinkat(&dir, name, AtFlags::REMOVEDIR)?;
@@ -121,7 +121,7 @@ impl LockDir for HeldDir {
     }
 
     fn directory(&self) -> io::Result<Option<File>> {
-        // Opened again, because a lock belongs to one opening of a file and ends with it.
+        // Open the directory again: a lock belongs to one open file description, and is released when that is closed.
         self.path_at(&self.path).open(OFlags::RDONLY | OFlags::DIRECTORY).map(Some)
     }
 
@@ -132,7 +132,7 @@ impl LockDir for HeldDir {
     }
 }
 
-/// The operating system's files, with a store's directory held open.
+/// An `Env` that keeps the store's directory open and resolves the store's files relative to it.
 #[derive(Clone, Debug)]
 pub(super) struct HeldEnv(Arc<HeldDir>);
 
@@ -210,7 +210,8 @@ impl Env for HeldEnv {
         let dir = self.0.dir.as_fd();
         PathAt(dir, name).clear()?;
         if name == Path::new(".") {
-            // The directory's own name is in its parent. If another directory has taken that name, leave the other one alone.
+            // The directory itself must be removed by path. Skip that if it was moved, because the path may now name another
+            // directory.
             return if self.0.is_moved() { Ok(()) } else { std::fs::remove_dir(&self.0.absolute) };
         }
         Ok(rustix::fs::unlinkat(dir, name, AtFlags::REMOVEDIR)?)

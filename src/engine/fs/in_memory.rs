@@ -1,7 +1,8 @@
 //! [`MemoryEnv`]: an environment that keeps the files of one store in memory.
 //!
-//! The store's directory is [`DIRECTORY`]. All other paths lead to the file system, so a checkpoint is a real copy. Each file is an
-//! anonymous memory map, because the system gets such memory back as soon as the file and its last reader are gone.
+//! The store's directory is [`DIRECTORY`]. All other paths go to the real file system, so a checkpoint creates a copy on disk.
+//! Each file is an anonymous memory map, so its memory returns to the operating system as soon as the file and its last reader
+//! are gone.
 
 use super::{DirLock, Env, LocalEnv, LockMode, WritableFile};
 use crate::sync::std_lock;
@@ -14,10 +15,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
 
-/// The directory of a store in memory. It exists from the start.
+/// The directory name of an in-memory store. The directory always exists.
 pub(crate) const DIRECTORY: &str = ":memory:";
 
-/// The smallest map of a file. Only the pages that are written take memory.
+/// The minimum size of a file's memory map. Only the pages that are written take memory.
 const LEAST_MAP: usize = 1 << 20;
 
 /// See the head of this file.
@@ -47,7 +48,7 @@ impl Content {
         let (start, end) = (self.bytes().len(), self.bytes().len() + more.len());
         if !matches!(self, Content::Growing(map, _) if end <= map.len()) {
             let mut map = MmapMut::map_anon(end.saturating_mul(4).max(LEAST_MAP))?;
-            // A huge page would make the unused end take memory.
+            // With huge pages, the unused end of the map would take memory too.
             #[cfg(target_os = "linux")]
             let _ = map.advise(memmap2::Advice::NoHugePage);
             map[..start].copy_from_slice(self.bytes());
@@ -80,8 +81,9 @@ impl WritableFile for Arc<MemoryFile> {
     }
 }
 
-/// The first bytes of a file that may still grow. Reads copy them. If they were shared, the next append would copy the whole
-/// file, and a feed opens the log again after each write.
+/// A reader of a file that may still grow, limited to the file's length when it was opened. Reads return copies. Sharing the
+/// bytes would make the next append copy the whole file. That would happen often, because a change feed reopens the log after
+/// each write.
 struct Opened(Arc<MemoryFile>, u64);
 
 impl ByteSource for Opened {

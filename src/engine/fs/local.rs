@@ -71,7 +71,7 @@ impl Env for LocalEnv {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
-        // Esker gives only ASCII names. The lossy form of a name that is not UTF-8 never equals one of them.
+        // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.
         fs::read_dir(path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     }
 
@@ -103,7 +103,7 @@ impl Env for LocalEnv {
         File::open(if path.as_os_str().is_empty() { Path::new(".") } else { path })?.sync_all()
     }
 
-    /// Windows cannot flush a directory. Its file systems log changes of names themselves.
+    /// Does nothing: Windows cannot sync a directory, and its file systems journal name changes themselves.
     #[cfg(not(unix))]
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
         Ok(())
@@ -172,7 +172,7 @@ pub(super) fn write_again(file: &File, from: u64, end: u64) -> io::Result<()> {
     truncate(file, end)
 }
 
-/// The piece size of [`write_again`].
+/// How many bytes [`write_again`] copies at a time.
 #[cfg(unix)]
 const WRITTEN_AT_ONCE: usize = 1 << 20;
 
@@ -196,13 +196,13 @@ pub(super) fn write_zeros(file: &File, from: u64, end: u64) -> io::Result<()> {
 #[derive(Debug)]
 pub(super) struct LocalFile {
     file: File,
-    /// Where the next bytes go. Reserved zeros may follow, or a part of an append that failed.
+    /// The offset of the next append. The file may extend beyond it, with reserved zeros or part of a failed append.
     #[cfg(unix)]
     end: AtomicU64,
 }
 
 impl LocalFile {
-    /// `file` is empty.
+    /// Wraps `file`, which must be empty.
     pub(super) fn new(file: File) -> LocalFile {
         LocalFile {
             file,
@@ -235,8 +235,8 @@ impl WritableFile for LocalFile {
         self.file.sync_data()
     }
 
-    // Zeros are written, not allocated: the first sync after an allocation would also have to journal that the
-    // space is now in use.
+    // Write real zeros instead of only allocating space. With space that is only allocated, the first sync after a write would
+    // also have to journal that the space is now in use.
     #[cfg(unix)]
     fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
         write_zeros(&self.file, from, end)

@@ -4,11 +4,10 @@
 //! alone is not enough, because somebody may remove it, and the next process would then create and lock a new
 //! one. Where directories cannot be locked, [`DirLock::check`] notices that the file was replaced.
 //!
-//! An advisory lock (flock(2)) belongs to one opening of a file, not to a process. A second opening in the same
-//! process is therefore refused like one in another process, and the lock ends when its process dies. But a
-//! forked child inherits the open file and with it the lock, even if the parent closes the file. So the lock is
-//! released by an explicit call, which also releases it for the child, and only the process that took the lock
-//! makes that call.
+//! An advisory lock (flock(2)) belongs to an open file description, not to a process. So a second attempt to lock the store fails
+//! even within the same process, and the lock ends when its process dies. But a forked child inherits the open file and its lock,
+//! even if the parent closes the file. So the store unlocks explicitly, which also releases the lock for the child. Only the
+//! process that took the lock does so.
 
 use super::{DirLock, LockMode, LockState, holder};
 use crate::sync::std_lock;
@@ -17,7 +16,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-/// How often to try again when the file is replaced while it is being locked.
+/// How many times to try if the file is replaced while it is being locked.
 const ATTEMPTS: usize = 100;
 
 /// Identifies a file on this machine by its device and inode numbers. All zeros where the system has no such numbers.
@@ -46,13 +45,13 @@ pub(super) trait LockDir: Send + Sync + std::fmt::Debug {
     /// Opens the file `LOCK`. Creates it for an exclusive lock.
     fn open(&self, path: &Path, mode: LockMode) -> io::Result<File>;
 
-    /// Identifies the file that the path leads to now.
+    /// Returns the identity of the file that `path` currently resolves to.
     fn identity(&self, path: &Path) -> io::Result<Identity>;
 
-    /// Opens the directory for this lock alone. `None` where the system cannot open directories.
+    /// Opens a new descriptor of the directory, for use by one lock. Returns `None` where the system cannot open directories.
     fn directory(&self) -> io::Result<Option<File>>;
 
-    /// Whether the directory's path now leads elsewhere, or nowhere.
+    /// Returns whether the directory's path now resolves to another directory, or no longer exists.
     fn is_moved(&self) -> bool;
 }
 
@@ -69,8 +68,8 @@ pub(super) fn take(parent: Arc<dyn LockDir>, path: &Path, mode: LockMode) -> io:
     Ok(Box::new(LocalLock { parent, path: path.to_owned(), mode, file: Mutex::new(file), _dir: dir }))
 }
 
-/// Locks the file that the path leads to. Returns `None` if a reader finds no file, because a reader must also work
-/// in a directory that it cannot write to.
+/// Locks the file at `path`. For a shared lock, returns `None` if the file is missing. A reader does not create the file, because
+/// it must also work in a directory that it cannot write to.
 fn lock_file(parent: &dyn LockDir, path: &Path, mode: LockMode) -> io::Result<Option<Locked>> {
     for _ in 0..ATTEMPTS {
         let file = match parent.open(path, mode) {

@@ -1,11 +1,10 @@
 //! [`MappedLog`]: a log file whose records are copied into a memory map of the file's end.
 //!
-//! Handing a record of a hundred bytes to the operating system by a call takes longer than the rest of a write.
-//! So the log writes zeros ahead, maps them, and copies records into the map. That memory belongs to the
-//! operating system, so a record survives the death of the process just like one that was written by a call.
-//! Two kinds of records are still written by calls: long ones, and all records while the log is synced often.
-//! The system tracks changed memory in large units, so a sync after a few mapped bytes would write much more
-//! than those bytes.
+//! For a record of a hundred bytes, the write system call takes longer than all the rest of a put. So the log extends the file
+//! with zeros, maps them, and copies records into the map. The mapped pages are in the page cache, so a record survives a process
+//! crash just as if a system call had written it. The log still uses system calls for long records, and for all records while it
+//! is synced often. The kernel tracks dirty mapped memory in large units, so a sync after a few mapped bytes would write much
+//! more than those bytes.
 //!
 //! ```text
 //!   file  ├───────────── records ─────────────┤00000000000000┤
@@ -13,12 +12,12 @@
 //!                         start              len          room ends     mapped, and never touched
 //! ```
 //!
-//! This file holds `unsafe`. The argument: the engine has just created the file, and the store's directory is
-//! locked. Nobody else maps the file. The engine never reads through the map: readers of a log read by
-//! position. The engine touches nothing after the zeros, and unmaps the file before it shortens it.
+//! This file uses `unsafe`. Why it is sound: the engine has just created the file, and the store's directory is locked. Nobody
+//! else maps the file. The engine never reads through the map: readers of a log use pread. The engine touches nothing after the
+//! zeros, and unmaps the file before it shortens it.
 //!
-//! A full disk shows when the zeros are written. Each page is populated for writing before it is touched, and
-//! if that fails the record is written by a call. Two cases remain that raise a signal:
+//! If the disk is full, writing the zeros fails with an ordinary error. Each page is populated (pre-faulted) for writing before
+//! it is touched. If that fails, a system call writes the record instead. Two cases can still raise a signal:
 //! - A page was written back and evicted before it was filled, and the device fails to read it again.
 //! - A page was written back before it was filled, and a copy-on-write file system has no space for the changed page.
 //!
@@ -35,21 +34,21 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
 
-/// How much is mapped at once. Mapping and unmapping take a lock of the process that other threads may need, so
-/// they should be rare.
+/// The size of the *window*, the part of the file that is mapped at one time. Mapping and unmapping take a process-wide lock that
+/// other threads may need, so they should be rare.
 const WINDOW: usize = 16 << 20;
 
-/// The pages in the filled part of a window are released in pieces of this size. Nobody reads them, and the system
-/// evicts released pages first when memory is short.
+/// Pages of the window that are full of records are released (`MADV_DONTNEED`) in pieces of this size. Nobody reads them, and the
+/// kernel evicts released pages first when memory is short.
 const PIECE: usize = 1 << 20;
 
 /// How many zeros are written at once. A divisor of [`WINDOW`].
 const STEP: usize = 64 << 10;
 
-/// The log counts as seldom synced if this much was written since the last sync.
+/// Records go through the map only after this many bytes have been written since the last sync.
 const SELDOM: u64 = STEP as u64;
 
-/// Records from this length on are written by a call. Writing zeros first and then the record would cost more.
+/// Records of at least this length are written by a system call. Writing zeros first and then the record would cost more.
 const LONG: usize = 16 << 10;
 
 /// Windows begin at multiples of this, the page size of most machines.
@@ -69,10 +68,10 @@ struct AppendState {
     len: u64,
     /// The end of the zeros that follow `len`.
     room_end: u64,
-    /// What lies before this offset is synced, or a sync of it is running.
+    /// The bytes before this offset are synced, or are being synced.
     synced: u64,
     window: Option<MapWindow>,
-    /// Whether all records are written by calls from now on.
+    /// Whether the map is disabled, so that system calls write all further records.
     is_plain: bool,
     /// How much is mapped at once, a multiple of [`STEP`].
     mapped: usize,
@@ -82,7 +81,7 @@ struct AppendState {
 struct MapWindow {
     start: u64,
     map: MmapMut,
-    /// The length of the part that may be touched.
+    /// How many bytes at the start of the map are backed by the file and safe to write.
     ready: usize,
     /// The pages before this offset in the map were released.
     left: usize,
@@ -103,7 +102,7 @@ impl MapWindow {
 }
 
 impl MappedLog {
-    /// `file` is empty.
+    /// Wraps `file`, which must be empty.
     pub(super) fn new(file: File) -> MappedLog {
         MappedLog::with_window(file, WINDOW)
     }
@@ -116,14 +115,14 @@ impl MappedLog {
 }
 
 impl AppendState {
-    /// Whether much was written since the last sync, so that the next sync is long anyway. This is false at
-    /// first, so the header, which is synced before any record, is written by a call.
+    /// Returns whether so much was written since the last sync that the next sync will be slow anyway. This is false for a new
+    /// file. So a system call writes the header, which is synced before any record.
     #[inline]
     fn is_seldom_synced(&self) -> bool {
         self.len - self.synced >= SELDOM
     }
 
-    /// Copies as much of `bytes` into the map as there is room for. Returns how much.
+    /// Copies as much of `bytes` as fits into the ready part of the map. Returns the number of bytes copied.
     #[inline]
     fn lay(&mut self, bytes: &[u8]) -> usize {
         let Some(window) = &mut self.window else { return 0 };
@@ -185,8 +184,8 @@ impl WritableFile for MappedLog {
         if !rest.is_empty() {
             if let Err(error) = self.file.write_all_at(rest, end.len) {
                 if rest.len() < bytes.len() {
-                    // The part in the map is written again by the next attempt, which may begin before the
-                    // window.
+                    // The start of the record is already in the map. Move back, so that a retry writes the whole record again.
+                    // Drop the window too, because the record may begin before it.
                     end.len -= (bytes.len() - rest.len()) as u64;
                     end.window = None;
                 }

@@ -1,17 +1,16 @@
 //! Tables as read-only memory maps.
 //!
-//! This file holds `unsafe`. The argument: a map is sound as `&[u8]` as long as nobody changes or shortens the
-//! file. The engine maps only tables that it wrote itself. It writes a table under a temporary name, syncs it
-//! and records it in the MANIFEST before anyone maps it. After that the table is never written or truncated,
-//! only unlinked, which leaves mapped pages as they are. The directory is locked while the store is open, so no
-//! other Esker changes the file, and the mapped length is checked against the file's length first. Files from
-//! elsewhere are read by position until a compaction has rewritten them.
+//! This file uses `unsafe`. A map is sound as `&[u8]` as long as nobody changes or shortens the file. The engine maps only tables
+//! that it wrote itself. It writes a table under a temporary name, syncs it and records it in the MANIFEST before anyone maps it.
+//! After that the table is never written or truncated, only unlinked, which leaves mapped pages as they are. The directory is
+//! locked while the store is open, so no other Esker changes the file, and the mapped length is checked against the file's length
+//! first. Tables that another program wrote are read by pread until a compaction has rewritten them.
 //!
 //! Two risks remain:
 //! - Another program can write into the store's directory and change mapped bytes. No lock prevents that.
-//! - A device that fails to read a page raises a signal instead of an error. [`populate`](ByteSource::populate) returns
-//!   an error for every page that was not in memory when it was first needed. It cannot help when a page was evicted and
-//!   fails to come back. The engine's README lists this among its limits.
+//! - A device that fails to read a page raises a signal instead of an error. [`populate`](ByteSource::populate) turns that
+//!   failure into an error if the page was not in memory when it was first needed. It cannot help if a page was evicted later and
+//!   cannot be read back. The engine's README lists this among its limits.
 //!
 //! `TableIo::Pread` has neither risk.
 
@@ -51,27 +50,27 @@ struct MappedFile {
 
 /// Remembers which pages of a map have been seen in memory.
 ///
-/// A page that is in memory need not be populated. If it is evicted before its use, the second risk at the head of
-/// this file applies. Almost all pages are in memory, and asking or populating takes a system call, which would
-/// double the cost of a lookup or a short scan. So the system is asked about [`STRETCH`] pages at once, and
-/// stretches that were in memory are remembered as long as the table is open.
+/// A page that is in memory need not be populated (pre-faulted). If it is evicted before its use, the second risk at the head of
+/// this file applies. Almost all pages are in memory. But checking that with `mincore`, or populating, takes a system call, which
+/// would double the cost of a lookup or a short scan. So one call checks a *stretch* of [`STRETCH`] pages. A stretch that was in
+/// memory is remembered as long as the table is open.
 #[cfg(target_os = "linux")]
 #[derive(Debug, Default)]
 struct SeenPages {
-    /// The size of a page. 0 if this process does not own the file, because the system's answers are then unreliable.
+    /// The size of a page. 0 if this process's user does not own the file, because `mincore` is then unreliable.
     size: usize,
     /// One bit for each stretch whose pages have all been seen in memory.
     seen: Box<[AtomicU64]>,
 }
 
-/// The number of pages in a stretch.
+/// The number of consecutive pages that are checked and remembered as one unit.
 #[cfg(target_os = "linux")]
 const STRETCH: usize = 16;
 
 #[cfg(target_os = "linux")]
 impl SeenPages {
-    /// To a process that does not own the file, Linux may say that all pages are in memory. Such a process therefore
-    /// always populates.
+    /// Creates the record for a map of `len` bytes. If the process's user does not own the file, Linux may report all pages as in
+    /// memory. In that case nothing is remembered, and pages are always populated.
     fn of(file: &Metadata, len: usize) -> SeenPages {
         use std::os::unix::fs::MetadataExt;
         if file.uid() != rustix::process::geteuid().as_raw() {
@@ -235,7 +234,7 @@ impl ByteSource for MappedFile {
     }
 }
 
-/// Populating more bytes than this begins with a request to read the whole range.
+/// For ranges longer than this, `populate` first asks the kernel to read the whole range ahead.
 #[cfg(target_os = "linux")]
 const READ_AHEAD_FROM: usize = 16 << 10;
 
@@ -244,7 +243,7 @@ mod tests {
     use super::*;
     use std::path::Path;
 
-    /// A file with this many pages and further bytes, none of which is in memory.
+    /// Creates and maps a file of `pages` pages plus `bytes` bytes. None of its pages is in memory.
     fn untouched(dir: &Path, pages: usize, bytes: usize) -> io::Result<MappedFile> {
         let path = dir.join(format!("{pages}-{bytes}"));
         let len = (pages * rustix::param::page_size() + bytes) as u64;

@@ -37,9 +37,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Whether this error means that a hard link cannot be made at all and the file must be copied. The file system may
-/// have no links (FAT answers that they are not permitted), the new name may be on another device, or the file may
-/// have too many names.
+/// Returns whether an error of `hard_link` means that the link is impossible and the file must be copied instead. The file system
+/// may not support links (FAT reports "permission denied"), the new name may be on another device, or the file may have too many
+/// links.
 pub(crate) fn refuses_links(kind: io::ErrorKind) -> bool {
     use io::ErrorKind::{CrossesDevices, PermissionDenied, TooManyLinks, Unsupported};
     matches!(kind, CrossesDevices | PermissionDenied | TooManyLinks | Unsupported)
@@ -66,8 +66,8 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. The file may then end with a part of the bytes.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Whether an append that failed because the disk was full may be repeated. The bytes then go to the same
-    /// place. If `false`, nothing can be appended after such a failure.
+    /// Whether an append that failed because the disk was full may be repeated. The repeated append then writes at the same
+    /// offset. If `false`, nothing can be appended after such a failure.
     fn appends_again(&self) -> bool {
         false
     }
@@ -78,9 +78,9 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
     /// Any error of the operating system. Do not retry: data may be lost even if a later sync succeeds.
     fn sync(&self) -> io::Result<()>;
 
-    /// Writes zeros from `from` up to `end`, all of them after the appended data. Later appends overwrite them. Once the
-    /// zeros are synced, a sync of such an append need not make a new length or a new block address durable. Nobody may
-    /// append during the call. An environment that gains nothing by this may write fewer zeros, or none.
+    /// Preallocates space by writing zeros from `from` up to `end`. The range must lie after the appended data. Later appends
+    /// overwrite the zeros. Once the zeros are synced, syncing such an append need not update the file's length or block
+    /// addresses. Nobody may append during the call. An environment that gains nothing from this may write fewer zeros, or none.
     ///
     /// # Errors
     /// Any error of the operating system. Some zeros may have been written.
@@ -88,8 +88,8 @@ pub trait WritableFile: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// Cuts the zeros after `end`, where the appended data ends. From then on the file writes no zeros of its
-    /// own. Nobody may append during the call.
+    /// Truncates the file to `end`, the end of the appended data, which removes the preallocated zeros. The file then stops
+    /// writing zeros ahead by itself. Nobody may append during the call.
     ///
     /// # Errors
     /// Any error of the operating system.
@@ -116,7 +116,7 @@ pub trait DirLock: Send + Sync + fmt::Debug {
 pub enum LockState {
     /// The lock is held.
     Held,
-    /// The lock is held, but the path by which the directory was opened now leads elsewhere, or nowhere.
+    /// The lock is held, but the path by which the directory was opened now resolves to another directory, or no longer exists.
     Moved,
     /// The lock's file was removed or replaced, and this store has locked the new file. Another process may have
     /// opened the store in between.
@@ -138,7 +138,7 @@ pub enum LockMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Background {
-    /// On threads of their own.
+    /// On dedicated threads.
     Threads,
     /// Only in calls of [`crate::Db::step_background`], and in writes that would otherwise have to wait for background
     /// work. So the caller's threads do all the work, and the caller decides the order.
@@ -152,9 +152,9 @@ pub enum Background {
 /// full disk. If a hard link fails with `CrossesDevices`, `PermissionDenied`, `TooManyLinks` or `Unsupported`, the engine
 /// does without the link. All other errors are failures, unless a method says otherwise.
 pub trait Env: Send + Sync + fmt::Debug + 'static {
-    /// An environment for the store in `dir`, an existing directory. It resolves paths that begin with `dir` in
-    /// this directory, even if the path leads elsewhere later. `None` if paths never change their meaning, or
-    /// if the environment cannot do this.
+    /// Returns an environment that is pinned to the existing directory `dir`. That environment resolves all paths under `dir` in
+    /// the same directory, even if `dir` later names another one. Returns `None` if paths never change their meaning, or if this
+    /// environment cannot pin a directory.
     ///
     /// # Errors
     /// Any error of the operating system.
@@ -177,8 +177,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// Any error of the operating system.
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>>;
 
-    /// Like [`create`](Env::create), for a file that takes many short appends. The file may write zeros ahead
-    /// of them on its own. The default creates an ordinary file.
+    /// Like [`create`](Env::create), for a file that takes many short appends. The file may preallocate space for them by writing
+    /// zeros ahead. The default creates an ordinary file.
     ///
     /// # Errors
     /// See [`create`](Env::create).
@@ -214,10 +214,10 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()>;
 
-    /// Shortens a file to `end` bytes and makes all of it durable, including data that an earlier sync failed
-    /// to write and that only the page cache holds. Nobody may write to the file during the call. This reads
-    /// everything from `from` on and writes it again in place, which takes no space. After a power loss during the call, each
-    /// part holds either its old content or the content that was read.
+    /// Shortens a file to `end` bytes and makes all of it durable, including data that an earlier sync failed to write and that
+    /// only the page cache holds. Nobody may write to the file during the call. To do so, it reads everything from offset `from`
+    /// on and writes it back in place, which needs no extra disk space. After a power loss during the call, each part of the file
+    /// holds either its old content or the content that was read.
     ///
     /// # Errors
     /// `Unsupported` if the environment cannot do this and the file must be copied instead. See
@@ -250,7 +250,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a file. It stays readable for those who have it open or mapped.
+    /// Removes a file. Existing handles and maps of the file stay readable.
     ///
     /// # Errors
     /// See [`create`](Env::create).
@@ -319,7 +319,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// Runs `work` on a new thread. Not called if [`background`](Env::background) returns [`Background::Stepped`].
     ///
     /// # Errors
-    /// If the system gives no thread.
+    /// If the operating system cannot create the thread.
     fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<std::thread::JoinHandle<()>> {
         std::thread::Builder::new().name(name.to_owned()).spawn(work)
     }

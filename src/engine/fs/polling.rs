@@ -1,14 +1,12 @@
 //! [`Polling`]: reads that poll the device instead of sleeping. Only used if
 //! [`Builder::poll_reads`](crate::Builder::poll_reads) is on.
 //!
-//! A thread that sleeps until the device answers is woken by an interrupt, often on a processor that sleeps
-//! too. On a virtual machine, waking can take as long as a fast device needs for the read. So a thread that reads
-//! a single block asks repeatedly whether the block is there (`RWF_NOWAIT` of preadv2(2), which also starts the
-//! read), and yields the processor between two questions.
+//! A thread that sleeps until the device answers is woken by an interrupt, often on a processor that sleeps too. On a virtual
+//! machine, waking can take as long as a fast device needs for the read. So a thread that reads a single block polls for it with
+//! `RWF_NOWAIT` of preadv2(2), which also starts the read. The thread yields the processor between two polls.
 //!
-//! Polling costs processor time. So at most half of the processors poll at a time. Polling ends if the device
-//! is slow or if another thread needed the processor, and each such end makes more of the following reads
-//! sleep.
+//! Polling costs processor time. So at most half of the processors poll at a time. A read stops polling if the device is slow or
+//! if another thread needed the processor. The following reads then sleep instead of polling, and this back-off grows each time.
 
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use std::fs::File;
@@ -18,14 +16,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Reads of more bytes never poll: they are not single blocks, and most of them read ahead.
+/// Reads longer than this never poll. They are not single blocks, and most of them are read-ahead.
 const MOST_BYTES: usize = 16 << 10;
-/// A device that takes longer than this is slow.
+/// A read stops polling after this time, because the device is slow.
 const QUICK: Duration = Duration::from_micros(200);
-/// If more time than this passes between two questions, another thread had the processor.
+/// If more time than this passes between two polls, another thread has used the processor, and the read stops polling.
 const OTHERS: Duration = Duration::from_micros(50);
-/// How many reads sleep after a wait that took too long. The number begins at the first value and doubles with each further
-/// such wait, up to the second value.
+/// The smallest and largest back-off: the number of reads that skip polling after polling has timed out. The back-off doubles
+/// with each consecutive timeout.
 const PAUSES: (u32, u32) = (16, 4096);
 
 /// The polling state of one file.
@@ -33,7 +31,7 @@ const PAUSES: (u32, u32) = (16, 4096);
 pub(super) struct Polling {
     /// Set if the system does not support `RWF_NOWAIT` for this file.
     unknown: AtomicBool,
-    /// How many of the next reads sleep.
+    /// How many of the next reads skip polling.
     paused: AtomicU32,
     /// The last value that `paused` was set to. 0 if the last wait was successful.
     last_pause: AtomicU32,
@@ -96,7 +94,7 @@ impl Polling {
     }
 }
 
-/// Reads the bytes if all of them are in memory. Returns whether they are.
+/// Tries to fill `out` without blocking. Returns `true` if all bytes were in the page cache.
 fn ask(file: &File, offset: u64, out: &mut [u8]) -> Result<bool, Errno> {
     let len = out.len();
     match preadv2(file, &mut [IoSliceMut::new(out)], offset, ReadWriteFlags::NOWAIT) {
@@ -108,7 +106,7 @@ fn ask(file: &File, offset: u64, out: &mut [u8]) -> Result<bool, Errno> {
     }
 }
 
-/// Asks until there is an answer or too much time has passed.
+/// Calls `ask` until it returns `true` or fails, or until too much time has passed.
 fn wait(mut ask: impl FnMut() -> Result<bool, Errno>) -> Ended {
     let began = Instant::now();
     let mut asked = began;
@@ -127,17 +125,17 @@ fn wait(mut ask: impl FnMut() -> Result<bool, Errno>) -> Ended {
     }
 }
 
-/// Limits how many threads poll at a time.
+/// A counting semaphore that limits how many threads poll at a time. Each polling thread takes one *seat*.
 struct Seats {
-    /// Computed at the first use.
+    /// The number of seats. Computed at the first use.
     all: OnceLock<usize>,
     taken: AtomicUsize,
 }
 
-/// The seats of this process: half as many as processors.
+/// The process-wide limit: at most half of the processors poll at a time.
 static SEATS: Seats = Seats { all: OnceLock::new(), taken: AtomicUsize::new(0) };
 
-/// The right to poll.
+/// A permit to poll. Dropping it frees the seat.
 struct Seat<'a>(&'a Seats);
 
 impl Seats {

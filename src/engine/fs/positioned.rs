@@ -8,7 +8,7 @@ use esker_table::{ByteSource, Slice};
 use std::fs::File;
 use std::io;
 
-/// A file that nobody writes.
+/// A file that is read by pread. Nobody may write to it.
 #[derive(Debug)]
 pub(super) struct Positioned {
     file: File,

@@ -11,8 +11,7 @@
 //!   with a time to live of one hour, at 11:03:  horizon 730
 //! ```
 //!
-//! Older versions of a key have smaller sequence numbers. So everything that an expired entry hides has expired
-//! too.
+//! Older versions of a key have smaller sequence numbers. So all versions that an expired entry hides have expired too.
 //!
 //! Invariants:
 //! - Samples ascend in sequence number and time. If the clock goes back, it counts as standing still, so
@@ -21,11 +20,11 @@
 
 use esker_table::SeqNo;
 
-/// The time to live is divided into this many parts, and about two samples are kept for each. Because other samples are
-/// dropped, entries live longer by at most one part.
+/// The time to live is divided into this many intervals, and about two samples are kept for each. Dropping the other samples
+/// delays expiry by at most one interval.
 const PER_LIFE: u64 = 32;
 
-/// Everything up to this sequence number was written by this time.
+/// States that all entries up to `seqno` were written at or before `millis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AgeSample {
     pub(crate) seqno: SeqNo,
@@ -57,7 +56,8 @@ impl Ages {
         self.0.last().map_or(0, |sample| sample.seqno)
     }
 
-    /// Everything up to this sequence number is at least `ttl` milliseconds old. 0 if nothing is.
+    /// Returns the sequence number up to which all entries are known to be at least `ttl` milliseconds old. Returns 0 if there is
+    /// none.
     pub(crate) fn horizon(&self, now_millis: u64, ttl: u64) -> SeqNo {
         self.expired(now_millis, ttl).checked_sub(1).map_or(0, |last| self.0[last].seqno)
     }

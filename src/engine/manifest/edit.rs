@@ -30,7 +30,8 @@ pub(crate) struct KeyspaceRecord {
     pub(crate) kind: String,
     /// The options that were set for this keyspace.
     pub(crate) own: Chosen,
-    /// The options that were set when the store was opened, for all keyspaces without options of their own.
+    /// The options that the keyspace took from the store-wide defaults, `Builder::keyspace_defaults`. The defaults apply to
+    /// keyspaces that get no options of their own when the store is opened.
     pub(crate) inherited: Chosen,
 }
 
@@ -41,7 +42,7 @@ impl KeyspaceRecord {
     }
 }
 
-/// A table that the edit adds, and its place in the levels.
+/// A table that the edit adds, with its level and run.
 #[derive(Clone, Debug)]
 pub(crate) struct AddedFile {
     pub(crate) level: usize,
@@ -63,7 +64,7 @@ pub(crate) struct KeyspaceEdit {
     /// Pairs of level and file number. A file that is removed and added in the same edit moves.
     pub(crate) removed: Vec<(usize, u64)>,
     pub(crate) added: Vec<AddedFile>,
-    /// Replaces what was known about the ages of the entries, unless it is empty.
+    /// The keyspace's new age samples, which replace the old ones. Empty means no change.
     pub(crate) ages: Ages,
 }
 
@@ -84,8 +85,8 @@ pub(crate) struct VersionEdit {
     pub(crate) repaired: Option<u64>,
     /// All keyspace ids below this are used.
     pub(crate) next_keyspace: Option<KeyspaceId>,
-    /// Files that no version names but that may still be on disk. Recorded so that they do not count as signs
-    /// of a lost edit. Only set in edits that describe a whole state: snapshots and repairs.
+    /// Tables that are in no version but may still be on disk. Recovery would otherwise take such a file as proof that the
+    /// MANIFEST has lost an edit. Only set in edits that describe a whole state: snapshots and repairs.
     pub(crate) obsolete: Vec<u64>,
     pub(crate) keyspaces: Vec<KeyspaceEdit>,
 }
@@ -96,7 +97,7 @@ impl VersionEdit {
         self.keyspaces.iter().filter_map(|k| k.record.as_ref()).any(KeyspaceRecord::has_options)
     }
 
-    /// Describes the edit for people, with one line for each change.
+    /// Describes the edit in human-readable form. Calls `line` once for each change.
     pub(crate) fn describe(&self, line: &mut dyn FnMut(String)) {
         let numbers = [
             ("next file", self.next_file),

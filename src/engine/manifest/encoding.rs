@@ -355,7 +355,7 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
     }
 }
 
-/// The fields of a file while they are read. Required fields are still optional here.
+/// The fields of a `FileMeta` during decoding. Required fields are `None` until they have been read.
 #[derive(Default)]
 struct FileFields {
     number: Option<u64>,

@@ -43,7 +43,7 @@ pub(crate) struct FileMeta {
     pub(crate) own: bool,
     /// Range tombstones that the table format could not store.
     pub(crate) kept_tombstones: Vec<RangeTombstone>,
-    /// Collected bytes that the table format could not store.
+    /// Collected properties (name and bytes) that the table format could not store.
     pub(crate) kept_collected: Vec<(String, Vec<u8>)>,
     /// Adds the file's number to [`Reclaim`] when the file is obsolete and unreferenced. A file that moves between
     /// levels keeps its guard.
@@ -51,7 +51,7 @@ pub(crate) struct FileMeta {
 }
 
 impl FileMeta {
-    /// The record of a table that the engine wrote, from the table's properties.
+    /// Creates the record for a table that the engine wrote, from the table's properties.
     pub(crate) fn written(
         number: u64,
         format: FormatId,
@@ -112,7 +112,7 @@ pub(crate) struct Reclaim {
 }
 
 impl Reclaim {
-    /// Takes all numbers.
+    /// Removes and returns all file numbers.
     pub(crate) fn take(&self) -> Vec<u64> {
         std::mem::take(&mut *crate::sync::std_lock(&self.numbers))
     }

@@ -33,13 +33,13 @@ pub(crate) const FIRST_MANIFEST: u64 = 1;
 /// The largest length of CURRENT.
 const MAX_CURRENT_LEN: u64 = 256;
 
-/// The content of CURRENT that names this MANIFEST.
+/// Returns the content of a CURRENT file that points to MANIFEST `number`.
 pub(crate) fn encode_current(number: u64) -> String {
     let name = FileName::Manifest(number).to_string();
     format!("{name} {:08x}\n", crc32c(name.as_bytes()))
 }
 
-/// The number of the MANIFEST that this CURRENT names. `None` if it is damaged.
+/// Parses the content of a CURRENT file and returns the MANIFEST's number. Returns `None` if the content is damaged.
 pub(crate) fn decode_current(bytes: &[u8]) -> Option<u64> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (name, _) = text.split_once(' ')?;
@@ -72,7 +72,7 @@ pub(crate) fn read_current(env: &dyn Env, dir: &Path) -> Result<Option<u64>> {
     }
 }
 
-/// Writes the file `CURRENT.tmp`, which names this MANIFEST.
+/// Writes and syncs `CURRENT.tmp`, pointing to MANIFEST `number`.
 fn write_next_current(env: &dyn Env, dir: &Path, number: u64) -> Result<()> {
     let tmp = FileName::CurrentTmp.path(dir);
     let file = env.create(&tmp).map_err(|e| Error::io(&tmp, "create", e))?;
@@ -98,7 +98,7 @@ pub(crate) struct Manifest {
     len: u64,
     /// The bytes synced: everything except the last seal, which is the empty record after an edit.
     synced: u64,
-    /// The end of the snapshot.
+    /// The offset at which the first edit ends. That edit is a snapshot of the whole state.
     snapshot_end: u64,
     /// Whether the MANIFEST has the feature bit for recorded options. Versions of Esker that do not know such options
     /// then cannot write to the store.
@@ -163,7 +163,7 @@ impl Manifest {
         self.len
     }
 
-    /// The bytes of edits after the snapshot, and the length of the snapshot.
+    /// Returns the size of the edits after the initial snapshot, and the size of the snapshot, in bytes.
     pub(crate) fn growth(&self) -> (u64, u64) {
         (self.len - self.snapshot_end, self.snapshot_end)
     }
@@ -185,8 +185,8 @@ impl Manifest {
         self.write(&[])
     }
 
-    /// Appends a record, which states how far the file is synced. An edit does not claim that the seal before it is synced,
-    /// because both may be torn together.
+    /// Appends a record, which states how far the file is synced. The synced length excludes the preceding seal, because a crash
+    /// can tear that seal and this record together.
     fn write(&mut self, payload: &[u8]) -> Result<()> {
         let mut record = Vec::new();
         append_record(&mut record, self.number, self.len, self.synced, &[payload]);
@@ -211,8 +211,8 @@ pub(crate) struct Loaded {
 /// Reads the current MANIFEST.
 ///
 /// # Errors
-/// `NoStore` if there is no CURRENT and no file that needs one. `MissingFile` if CURRENT or the MANIFEST that
-/// it names is lost. `Corruption`. `Unsupported`. `Io`.
+/// `NoStore` if the directory has neither CURRENT nor other files of a store. `MissingFile` if CURRENT or the MANIFEST that it
+/// names is lost. `Corruption`. `Unsupported`. `Io`.
 pub(crate) fn load(env: &dyn Env, dir: &Path, recovery: Recovery, reclaim: &Arc<Reclaim>) -> Result<Loaded> {
     let Some(number) = read_current(env, dir)? else {
         return Err(match exists(env, dir)? {

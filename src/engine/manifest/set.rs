@@ -12,10 +12,10 @@
 //! segments and changes of keyspaces. The state has its own mutex, which is never held during I/O. Readers take
 //! neither, because they pin versions.
 //!
-//! **After a failure in step 2 or 3 the set accepts no more edits.** The edit may be durable, but it is not
-//! installed. So the tables that it names must stay on disk under whichever name they have, and nothing may be removed.
-//! The next opening finds out. If step 2 failed only for lack of space, a new MANIFEST can
-//! [replace](VersionSet::resume) the uncertain one.
+//! **After a failure in step 2 or 3 the set accepts no more edits.** The edit may be durable, but it is not installed. So the
+//! tables that it names must stay on disk under whichever name they have, and nothing may be removed. The next opening finds out
+//! whether the edit became durable. If step 2 failed only for lack of space, a new MANIFEST can [replace](VersionSet::resume) the
+//! uncertain one.
 
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, FileMeta, Reclaim};
@@ -36,14 +36,15 @@ use std::sync::{Arc, Mutex};
 /// A MANIFEST is rewritten when its edits are larger than both this many bytes and its snapshot.
 const ROTATE_AFTER: u64 = 1 << 20;
 
-/// What loading found besides the state.
+/// What `VersionSet::load` found, apart from the state itself.
 #[derive(Debug)]
 pub(crate) struct LoadReport {
     /// The MANIFEST that was read.
     pub(crate) manifest: PathBuf,
-    /// How it ends. A torn tail is an edit that was never acknowledged, or the empty record after the last edit.
+    /// How the MANIFEST ends. A torn tail is an edit that was never acknowledged, or the empty record after the last edit.
     pub(crate) end: LogEnd,
-    /// Tables that still had their temporary names. In a read-only store they still do.
+    /// Tables that the MANIFEST lists but that still had their temporary names. Loading renames them, unless the store is
+    /// read-only.
     pub(crate) rolled_forward: Vec<u64>,
     /// Files that nothing needs: to be [removed](VersionSet::remove_debris) once all of recovery has succeeded.
     pub(crate) debris: Vec<FileName>,
@@ -72,8 +73,8 @@ enum Log {
     Open(Manifest),
     /// A write failed, for this reason.
     Failed(String),
-    /// The disk was full when an edit was to be appended to MANIFEST `previous`; see [`VersionSet::resume`]. The tables
-    /// in `unpublished`, which the edit adds, still have their temporary names.
+    /// The disk filled up while an edit was being appended to MANIFEST `previous`; see [`VersionSet::resume`]. The tables in
+    /// `unpublished`, which the edit adds, still have their temporary names.
     OutOfSpace {
         previous: u64,
         reason: String,
@@ -98,8 +99,8 @@ impl Log {
 }
 
 impl VersionSet {
-    /// Creates a store in an existing directory. `first` is applied to the empty state. After a crash there is
-    /// either a complete store, or none and the directory still allows creating one.
+    /// Creates a store in an existing directory. `first` is applied to the empty state. A crash leaves either a complete store,
+    /// or a directory in which creation can be tried again.
     ///
     /// # Errors
     /// `Invalid` if the edit breaks an invariant. `Io`.
@@ -130,9 +131,9 @@ impl VersionSet {
     /// refused until [`start_writing`](VersionSet::start_writing).
     ///
     /// # Errors
-    /// `NoStore`. `MissingFile` if CURRENT, the MANIFEST, or a needed table or log segment is lost.
-    /// `Corruption` if one of them is damaged, if a table's length differs from its record, or if the MANIFEST does not
-    /// know an existing table or a segment with records. `Unsupported`. `Io`.
+    /// `NoStore`. `MissingFile` if CURRENT, the MANIFEST, or a needed table or log segment is lost. `Corruption` if one of them
+    /// is damaged, if a table's length differs from its record, or if the directory has a table or a non-empty log segment that
+    /// the MANIFEST does not list. `Unsupported`. `Io`.
     pub(crate) fn load(
         env: Arc<dyn Env>,
         dir: &Path,
@@ -141,7 +142,8 @@ impl VersionSet {
     ) -> Result<(VersionSet, LoadReport)> {
         let reclaim: Arc<Reclaim> = Arc::default();
         let mut loaded = log::load(&*env, dir, recovery, &reclaim)?;
-        // Forget the tables that the replayed edits added and removed. The state lists them in `obsolete` too.
+        // Replay has queued the tables that were added and later removed. Discard that queue: the state's `obsolete` set lists
+        // the same tables.
         drop(reclaim.take());
         if loaded.read_only && !read_only {
             return Err(Error::Unsupported {
@@ -294,9 +296,9 @@ impl VersionSet {
         matches!(*std_lock(&self.log), Log::OutOfSpace { .. })
     }
 
-    /// Accepts edits again after the disk was full. It is unknown whether the failed edit is in the old
-    /// MANIFEST. That does not matter once a new MANIFEST without the edit is the current one, because nobody has
-    /// acted on the edit and its tables still have their temporary names.
+    /// Accepts edits again after the disk was full. The failed edit may or may not be in the old MANIFEST, so this switches to a
+    /// new MANIFEST without the edit. That is safe because nobody has acted on the edit, and its tables still have their
+    /// temporary names.
     ///
     /// # Errors
     /// `Io`. If there is still no space, the call may be repeated.
@@ -395,7 +397,7 @@ impl VersionSet {
         let log = std_lock(&self.log);
         let (mode, written) = match &*log {
             Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number(), manifest.len()))),
-            // Tolerate what a failed write left, and a torn tail that was found when the store was opened.
+            // Tolerate a torn tail. A failed write may have left one, or it was already there when the store was opened.
             Log::Loaded(_) | Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => {
                 (Recovery::TolerateTornTail, None)
             }
@@ -447,7 +449,7 @@ impl VersionSet {
         }
     }
 
-    /// Takes the numbers of the tables that have lost their last reader since the last call. The caller removes
+    /// Returns the numbers of the obsolete tables whose last reader has finished since the previous call. The caller removes
     /// their files and then calls [`removed`](VersionSet::removed).
     pub(crate) fn reclaim(&self) -> Vec<u64> {
         self.reclaim.take()
@@ -525,8 +527,8 @@ struct Inventory<'a> {
 }
 
 impl Inventory<'_> {
-    /// Checks that everything the state needs exists, and that no table and no log segment with records is unknown.
-    /// Returns the tables that still have their temporary names.
+    /// Checks that all files that `state` needs exist, and that `state` knows every table and every non-empty log segment in the
+    /// directory. Returns the tables that still have their temporary names.
     fn check(&self, state: &StoreState) -> Result<Vec<u64>> {
         let mut tmp = Vec::new();
         for meta in state.tables() {

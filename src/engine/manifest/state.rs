@@ -141,8 +141,7 @@ impl StoreState {
         Ok(())
     }
 
-    /// Checks that the number of each added table was allocated, and that neither another table nor a file that is
-    /// still to be removed has this number.
+    /// Checks that the number of each added table was allocated, and that no live or obsolete table already has it.
     fn check_numbers(&self, edit: &VersionEdit, next_file: u64) -> Result<(), String> {
         let removed: BTreeSet<u64> =
             edit.keyspaces.iter().flat_map(|k| &k.removed).map(|&(_, number)| number).collect();

@@ -50,13 +50,13 @@ impl Bounds {
         Bounds::new(Bound::Included(prefix), end.as_deref().map_or(Bound::Unbounded, Bound::Excluded))
     }
 
-    /// The keys of these bounds that come after `key`.
+    /// Narrows the bounds to the keys after `key`.
     pub(crate) fn after(self, key: &[u8]) -> Bounds {
         let lower = Bounds::new(Bound::Excluded(key), Bound::Unbounded).lower;
         Bounds { lower: lower.max(self.lower), ..self }
     }
 
-    /// The keys of these bounds that come before `key`.
+    /// Narrows the bounds to the keys before `key`.
     pub(crate) fn before(self, key: &[u8]) -> Bounds {
         if self.is_above(key) { self } else { Bounds { upper: Some(Slice::copy_from(key)), ..self } }
     }

@@ -1,7 +1,7 @@
 //! Finds entries that are newer than a sequence number. A transaction uses this to check that what it read is unchanged.
 //!
-//! The caller must hold a snapshot at or below that number. Compactions then drop a newer entry only if the key has no value
-//! either way.
+//! The caller must hold a snapshot at or below that number. A compaction can then drop a newer entry only if the key has no value
+//! with or without that entry.
 
 use super::bounds::Bounds;
 use super::get::table_for;

@@ -41,7 +41,8 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// A cursor over what `visible_seqno` sees in `state` within `bounds`. It has no position yet.
+    /// Creates a cursor over the keys of `state` that lie within `bounds` and are visible at `visible_seqno`. It has no position
+    /// yet.
     ///
     /// The caller must pin the state *before* it reads the sequence number, unless the number is a
     /// snapshot's. No data is read yet, so this cannot fail.
@@ -66,7 +67,7 @@ impl Cursor {
         Value { bytes: self.value_slice(), expires_at: self.visible.expires_at() }
     }
 
-    /// Announces that values will be read as slices, so that they need not be copied.
+    /// Tells the cursor that the caller will read values with `value_slice`, so that the cursor need not copy them.
     pub(crate) fn share_values(&mut self) {
         self.visible.share_values();
     }
@@ -112,7 +113,7 @@ impl Cursor {
     ///
     /// # Errors
     /// As [`seek_first`](Cursor::seek_first).
-    // This is not an iterator's `next`: it lends the entry and it can fail.
+    // This cannot be `Iterator::next`: the entry borrows from the cursor, and the step can fail.
     #[allow(clippy::should_implement_trait)]
     #[inline]
     pub fn next(&mut self) -> Result<bool> {

@@ -1,8 +1,8 @@
 //! Point lookups: search the memtables and then the runs, from newest to oldest, until the answer is known.
 //!
-//! Each step down leads to older data. So the first entry found is the answer. A range tombstone that covers
-//! the key is an answer too, once its own memtable or table has shown no newer entry. If the entry is an operand, the lookup
-//! begins again in [`super::merged`].
+//! Each memtable or run holds older data than the one before, so the first entry found is the answer. A range tombstone that
+//! covers the key also ends the search, unless the same memtable or table has a newer entry for the key. If the entry is a merge
+//! operand, the lookup starts over in [`super::merged`].
 
 use super::state::ReadState;
 use super::visible::unknown_kind;
@@ -32,12 +32,12 @@ pub(crate) struct Value {
 }
 
 impl Value {
-    /// A value that never expires.
+    /// Creates a value that never expires.
     pub(crate) fn lasting(bytes: Slice) -> Value {
         Value { bytes, expires_at: None }
     }
 
-    /// The value of a put. `None` if it has expired at `now_millis`.
+    /// Decodes the stored bytes of a put. Returns `None` if the put has expired at `now_millis`.
     pub(crate) fn unless_expired(trailer: Trailer, stored: Slice, now_millis: u64) -> Option<Value> {
         let (value, expires_at) = expiry::split(trailer, &stored);
         let (len, is_live) = (value.len(), expires_at.is_none_or(|millis| now_millis < millis));
@@ -45,7 +45,7 @@ impl Value {
     }
 }
 
-/// Counters on the stack, added to the shared counters once.
+/// The counters of one lookup. They are added to the shared metrics once, at the end.
 #[derive(Default)]
 struct ProbeCounts {
     probes: u64,
@@ -190,7 +190,7 @@ fn search_table(
 /// key.
 #[inline(always)]
 fn newer_of(found: Option<Found>, cover: Option<SeqNo>, path: Option<&Path>) -> Result<Answer> {
-    // Most memtables and tables have neither.
+    // Fast path: most memtables and tables have neither an entry nor a tombstone for the key.
     if found.is_none() && cover.is_none() { Ok(Answer::Nothing) } else { newer_of_some(found, cover, path) }
 }
 

@@ -11,12 +11,12 @@ use std::cmp::Ordering;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How many entries the first batch after a seek has. `WANT_FEW` is for runs with so [few](FEW) entries that the
-/// scan's next entry is probably in another run.
+/// The number of entries in the first batch after a seek. A sorted run with [few](FEW) entries uses `WANT_FEW` instead, because
+/// the scan's next entry is probably in another run.
 const WANT_FIRST: usize = 4;
 const WANT_FEW: usize = 1;
 
-/// A run has few entries if the largest run has more than `FEW` times as many.
+/// A sorted run counts as small if the largest run of the scan has more than `FEW` times as many entries.
 const FEW: u64 = 8;
 
 /// How many entries a batch has in a long scan.
@@ -24,14 +24,14 @@ const WANT_MOST: usize = 64;
 
 /// A cursor over tables that do not overlap.
 ///
-/// It stands on an entry, or on none just before table `index`. From there, `next` goes to the first entry of
-/// that table, and `prev` to the last entry of the table before it. Tables outside of the bounds are never
-/// opened. Entries outside of the bounds can still appear, and the caller must stop at the first one.
+/// The cursor is either on an entry, or between tables, just before table `index`. In the second case, `next` goes to the first
+/// entry of that table, and `prev` to the last entry of the table before it. Tables outside of the bounds are never opened.
+/// Entries outside of the bounds can still appear, and the caller must stop at the first one.
 pub(crate) struct LevelCursor {
     view: Arc<LevelView>,
     bounds: Bounds,
     options: ReadOptions,
-    /// The table of the current entry. If there is none, the table before which the cursor stands.
+    /// The index of the table that holds the current entry. Without a current entry, the cursor is just before this table.
     index: usize,
     open: Option<(usize, TableRuns)>,
     run: Run,
@@ -180,8 +180,8 @@ impl LevelCursor {
         self.prev_run()
     }
 
-    /// Moves to the next entry if the batch holds it and a scan would return it next. That requires a value that the
-    /// snapshot sees, a key other than the current one, and a key below `upper`. Otherwise stays and returns `false`.
+    /// The fast path of a forward scan. Moves to the next entry if it is in the current batch, is a put that `snapshot` sees, has
+    /// a different key, and is below `upper`. Otherwise returns `false` without moving.
     #[inline]
     pub(crate) fn next_value(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
         let next = self.at + 1;
@@ -196,9 +196,9 @@ impl LevelCursor {
         true
     }
 
-    /// Moves to the previous entry if the batch shows that a scan would return it next. That requires a value that the
-    /// snapshot sees, the first entry of its key, and a key that is not below `lower`. Otherwise stays and returns
-    /// `false`. The current entry must be the first of its key.
+    /// The fast path of a backward scan. Moves to the previous entry if the current batch shows that it is the newest version of
+    /// its key, is a put that `snapshot` sees, and is not below `lower`. Otherwise returns `false` without moving. The current
+    /// entry must be the newest version of its key.
     #[inline]
     pub(crate) fn prev_value(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         if self.at < 2 || !is_visible_value(self.run.trailer(self.at - 1), snapshot) {
@@ -301,7 +301,7 @@ impl LevelCursor {
     /// Opens a cursor over table `i`, unless it is open already.
     fn open(&mut self, i: usize) -> Result<()> {
         if self.open.as_ref().is_none_or(|(open, _)| *open != i) {
-            // The batch holds entries of the old table. They must not be taken for entries of the new one.
+            // The batch holds entries of the old table. They must not be mistaken for entries of the new one.
             self.run.clear();
             let runs = self.view.slot(i).table()?.runs(&self.options);
             self.open = Some((i, runs));

@@ -1,8 +1,9 @@
-//! Lookups of keys whose newest entry is an operand: collect the operands down to a value, and apply them.
+//! Looks up keys whose newest entry is a merge operand. The lookup collects operands from newest to oldest until it reaches a
+//! value, then applies them to that value.
 //!
-//! A key that is changed often has many operands in its memtable. [`MergedValues`] keeps the results of such lookups, so that
-//! the next one applies only the operands that came since. Without it, a counter that is read after each change would take
-//! quadratic time.
+//! A key that is changed often has many operands in its memtable. [`MergedValues`] caches the results of such lookups, so that
+//! the next lookup applies only newer operands. Without the cache, a counter that is read after each change would take quadratic
+//! time.
 
 use super::get::{Value, table_for};
 use super::state::ReadState;
@@ -16,23 +17,23 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::sync::Mutex;
 
-/// A result is kept if the lookup applied at least this many operands.
+/// A result is cached if the lookup applied at least this many operands.
 const WORTH_KEEPING: usize = 8;
 
-/// The most bytes that the results of one read state take. When there are more, all are dropped.
+/// The size limit of one read state's result cache, in bytes. The cache is cleared when it would exceed the limit.
 const KEPT_BYTES: usize = 256 << 10;
 
 /// The estimated overhead of a result.
 const RESULT_BYTES: usize = 96;
 
-/// The values that keys had at some sequence number. They belong to one [`ReadState`], because a compaction may change the past:
-/// a filter or a time to live removes entries.
+/// A cache of merge results: the values that keys had at given sequence numbers. Each [`ReadState`] has its own cache, because a
+/// compaction can invalidate results when a filter or a time to live removes entries.
 #[derive(Debug, Default)]
 pub(super) struct MergedValues(Mutex<MergedByKey>);
 
 #[derive(Debug, Default)]
 struct MergedByKey {
-    /// Ascending by sequence number. Older results are for snapshots and transactions that are behind.
+    /// Ascending by sequence number. The older results serve snapshots and transactions that read at older sequence numbers.
     values: HashMap<Box<[u8]>, Vec<(SeqNo, Slice)>>,
     bytes: usize,
 }
@@ -51,8 +52,9 @@ impl MergedValues {
         let mut results = kept.values.remove(key).unwrap_or_default();
         kept.bytes -= bytes_of(&results);
         results.insert(results.partition_point(|(older, _)| *older < seqno), (seqno, value.clone()));
-        // Drop a result if its two neighbours are no further apart, in sequence numbers, than the newer neighbour is from the
-        // newest result. So the number of results stays logarithmic, and a reader's work grows only with the age of its snapshot.
+        // Thin out the results, so that they are spaced more widely the older they are. A result is dropped if its two neighbours
+        // are no further apart, in sequence numbers, than the newer neighbour is from the newest result. So the number of results
+        // stays logarithmic, and a reader's work grows only with the age of its snapshot.
         let newest = results[results.len() - 1].0;
         for at in (1..results.len() - 1).rev() {
             if results[at + 1].0 - results[at - 1].0 <= newest - results[at + 1].0 {
@@ -72,14 +74,15 @@ impl MergedValues {
     }
 }
 
-/// The entries of one key, from the newest down to the value that its operands apply to.
+/// A walk through the entries of one key, from newest to oldest. It collects operands until it reaches the value that they apply
+/// to.
 struct Descent<'a> {
     state: &'a ReadState,
     key: &'a LookupKey<'a>,
     operands: Operands,
-    /// A kept result that the snapshot sees. Looked up once there are [`WORTH_KEEPING`] operands.
+    /// A cached result that the snapshot sees. Looked up once there are [`WORTH_KEEPING`] operands.
     kept: Option<(SeqNo, Slice)>,
-    /// Whether the value expires. The result is then not kept.
+    /// Whether the base value has an expiry. If so, the result is not cached.
     expires: bool,
 }
 
@@ -106,7 +109,7 @@ impl Descent<'_> {
         }))
     }
 
-    /// Ends the descent if a kept result contains the operand with this sequence number.
+    /// Ends the walk if a cached result already includes the operand at `seqno`.
     fn reach_kept(&mut self, seqno: SeqNo) -> Step {
         if self.operands.len() == WORTH_KEEPING {
             self.kept = self.state.merged_values().get(self.key.user_key, self.key.snapshot);

@@ -1,8 +1,8 @@
 //! [`MergeCursor`]: merges the entries of several sources in internal key order, in both directions.
 //!
-//! It uses a loser tree over key heads. Each inner node stores the source that lost there, so a step compares along one
-//! path only. Most comparisons need only the heads, which are machine words. One source needs no comparison, and two
-//! sources need one.
+//! It uses a loser tree over key *heads* (the first eight bytes of a key, as a number). Each inner node stores the source that
+//! lost there, so a step compares along one path only. Most comparisons need only the heads, which are machine words. One source
+//! needs no comparison, and two sources need one.
 //!
 //! ```text
 //!              top: 2                      Going forwards, each source stands on its first entry at or after the top entry.
@@ -19,7 +19,7 @@ use crate::error::Result;
 use esker_table::{SeqNo, Slice, Trailer, key};
 use std::path::Path;
 
-/// The part of a source's state that comparisons need first.
+/// What a comparison checks first: the first eight bytes of a source's current key, and whether the source has a current entry.
 #[derive(Clone, Copy, Debug, Default)]
 struct SourceHead {
     head: u64,
@@ -70,7 +70,7 @@ impl MergeCursor {
         self.sources[self.top].key()
     }
 
-    /// After a step forwards from an entry of source `rank`, the key of that entry, if it is still in memory.
+    /// Returns the key that source `rank` was on before its last step forwards, if that key is still in memory.
     #[inline]
     pub(crate) fn key_before(&self, rank: usize) -> Option<&[u8]> {
         self.sources[rank].key_before()
@@ -145,16 +145,16 @@ impl MergeCursor {
         }
     }
 
-    /// Takes the step of [`LevelCursor::next_value`] if the only source is a sorted run. Otherwise stays and
-    /// returns `false`. The cursor must be valid and go forwards.
+    /// Tries the fast path [`LevelCursor::next_value`] if the only source is a sorted run. Otherwise returns `false` without
+    /// moving. The cursor must be valid and go forwards.
     #[inline]
     pub(crate) fn next_in_run(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
         debug_assert!(self.forward && self.valid());
         self.only_run().is_some_and(|run| run.next_value(snapshot, upper))
     }
 
-    /// Takes the step of [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise stays and
-    /// returns `false`. The cursor must be valid and go backwards.
+    /// Tries the fast path [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise returns `false` without
+    /// moving. The cursor must be valid and go backwards.
     #[inline]
     pub(crate) fn prev_in_run(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         debug_assert!(!self.forward && self.valid());
@@ -206,7 +206,7 @@ impl MergeCursor {
         self.moved(moved)
     }
 
-    /// Changes direction, or enters from an end.
+    /// Handles a step that changes direction, or that starts without a current entry.
     #[cold]
     fn enter(&mut self, forward: bool) -> Result<()> {
         if let Some(error) = &self.error {
@@ -255,7 +255,7 @@ impl MergeCursor {
         Ok(())
     }
 
-    /// Removes the position. From now on every step returns the error.
+    /// Invalidates the cursor. Every step returns `error` until the cursor is positioned again.
     #[cold]
     fn fail(&mut self, error: Error) -> Result<()> {
         self.heads.fill(SourceHead::default());

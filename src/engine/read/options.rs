@@ -20,9 +20,8 @@ impl ReadOptions {
         ReadOptions::default()
     }
 
-    /// Whether every read verifies the checksums of its blocks. It then reads them from the file and not from
-    /// the cache. Otherwise a block is verified when it is first read after its table was opened. Default
-    /// false.
+    /// Whether every read verifies the checksums of its blocks. If so, blocks are read from the file and not from the cache.
+    /// Otherwise a block is verified when it is first read after its table was opened. Default false.
     #[must_use]
     pub fn verify(mut self, yes: bool) -> ReadOptions {
         self.tables.verify = if yes { Verify::Always } else { Verify::FirstTouch };

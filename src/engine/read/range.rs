@@ -1,8 +1,8 @@
 //! [`Range`]: an iterator over keys and values from both ends.
 //!
-//! Each end has its own cursor, which is made when that end is first read. An end reads its pairs in batches, so that the
-//! keys of a batch share one allocation. The first batches are small. The ends have met when one of them reaches the
-//! key that the other returned last, or passes it.
+//! Each end has its own cursor, which is made when that end is first read. An end reads its pairs in batches, so that the keys of
+//! a batch share one allocation. The first batches are small. The iteration stops when one end reaches or passes the key that the
+//! other end returned last.
 
 use super::bounds::Bounds;
 use super::cursor::Cursor;
@@ -62,7 +62,7 @@ struct RangeEnd {
     batch: usize,
     /// The key that this end returned last.
     given: Option<Slice>,
-    /// The keys of the batch that is being read, and where each of them ends.
+    /// The concatenated keys of the batch that is being read. `ends` holds the end offset of each key.
     keys: Vec<u8>,
     ends: Vec<usize>,
 }
@@ -103,7 +103,8 @@ impl RangeEnd {
 }
 
 impl Range {
-    /// What `visible_seqno` sees in `state` within `bounds`. See [`Cursor::new`] for the arguments.
+    /// Creates a range over the keys of `state` that lie within `bounds` and are visible at `visible_seqno`. See [`Cursor::new`]
+    /// for the arguments.
     pub(crate) fn new(
         state: Arc<ReadState>,
         visible_seqno: SeqNo,
@@ -124,8 +125,8 @@ impl Range {
         }
     }
 
-    /// Leaves out `key` and all keys before it. With the last key of a page, this gives the next page. The range seeks, so the
-    /// time does not depend on the number of the page.
+    /// Leaves out `key` and all keys before it. For pagination, pass the last key of a page to get the next page. The range seeks
+    /// to that key, so later pages are no slower than earlier ones.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -151,7 +152,7 @@ impl Range {
         self.narrowed(|bounds| bounds.before(key.as_ref()))
     }
 
-    /// The keys that were not returned yet, within narrower bounds.
+    /// Applies `narrow` to the bounds, and also excludes the keys that the range has already returned.
     fn narrowed(mut self, narrow: impl FnOnce(Bounds) -> Bounds) -> Range {
         self.bounds = narrow(self.bounds);
         if let Some(given) = std::mem::take(&mut self.front).given {
@@ -163,7 +164,7 @@ impl Range {
         self
     }
 
-    /// A range that returns only this error.
+    /// Makes the range return `error` as its only item.
     pub(crate) fn failing(mut self, error: Error) -> Range {
         self.failed = Some(error);
         self

@@ -10,11 +10,12 @@ use crate::memtable::{FoundGap, GapList};
 use esker_table::SeqNo;
 use std::sync::Arc;
 
-/// The smallest number of entries that is recorded as a gap. Small in tests, so that short histories have gaps.
+/// A series of deleted entries is recorded as a gap if it has at least this many entries. Small in tests, so that short histories
+/// have gaps.
 const WORTH_NOTING: u64 = if cfg!(test) { 2 } else { 16 };
 
-/// Within a series of deleted entries, the known gaps are searched at the first two entries and then at one in this
-/// many.
+/// In a series of deleted entries, the scan looks for a known gap at the first two entries, and then every `LOOK_UP_EVERY`
+/// entries.
 const LOOK_UP_EVERY: u64 = 8;
 
 /// See the head of this file.
@@ -38,7 +39,7 @@ pub(crate) struct SkippedDeletes {
 }
 
 impl SkippedDeletes {
-    /// For a scan of `state` at `seqno`.
+    /// Creates the tracker for a scan of `state` at `seqno`.
     pub(crate) fn new(
         state: Arc<ReadState>,
         snapshot: Option<Arc<SnapshotGuard>>,

@@ -4,8 +4,8 @@
 //! reads the list under the same lock. A snapshot that is not in the list yet is therefore newer and sees
 //! everything that the compaction is about to merge.
 //!
-//! A single read takes no snapshot. It pins its [`super::ReadState`] first and then reads the visible sequence
-//! number. Whatever compaction dropped from that state was hidden by an entry that is visible at this number.
+//! A single read takes no snapshot. It pins its [`super::ReadState`] first and then reads the visible sequence number. This order
+//! is safe: any entry that compaction dropped from that state is hidden by a newer entry that the read can see.
 
 use crate::memtable::Gaps;
 use crate::sync::std_lock;
@@ -50,8 +50,8 @@ impl SnapshotList {
 pub(crate) struct SnapshotGuard {
     seqno: SeqNo,
     list: Arc<SnapshotList>,
-    /// The gaps that the snapshot's readers found, by keyspace. A gap is a key range with only deleted entries. The first
-    /// of each pair is the keyspace's own [`Gaps`] and only identifies the keyspace.
+    /// The gaps that the snapshot's readers found, by keyspace. A gap is a key range with only deleted entries. Each pair holds
+    /// the keyspace's own [`Gaps`], used only to identify the keyspace, and the snapshot's gaps for that keyspace.
     gaps: Mutex<Vec<(Arc<Gaps>, Arc<Gaps>)>>,
 }
 
@@ -61,7 +61,7 @@ impl SnapshotGuard {
         Arc::ptr_eq(&self.list, list)
     }
 
-    /// The snapshot's own gaps for the keyspace whose gaps are `of`.
+    /// Returns the snapshot's private gaps for a keyspace. `of` is the keyspace's own `Gaps`, and identifies the keyspace.
     pub(crate) fn gaps(&self, of: &Arc<Gaps>) -> Arc<Gaps> {
         let mut gaps = std_lock(&self.gaps);
         if let Some((_, own)) = gaps.iter().find(|(keyspace, _)| Arc::ptr_eq(keyspace, of)) {

@@ -21,7 +21,7 @@ pub(crate) enum Source {
     Level(LevelCursor),
 }
 
-/// A memtable cursor that remembers at which end it left the entries.
+/// A memtable cursor that remembers whether it ran off the start or the end.
 pub(crate) struct MemtableSource {
     cursor: MemtableCursor,
     after_last: bool,
@@ -131,7 +131,8 @@ impl Source {
 }
 
 impl MemtableSource {
-    /// Moves the cursor. If the cursor leaves the entries, notes at which end. Never fails.
+    /// Moves the cursor with `how`, forwards if `up` is set. If the cursor runs off the start or the end, records which. Never
+    /// fails.
     #[inline]
     fn went(&mut self, up: bool, how: impl FnOnce(&mut MemtableCursor) -> bool) -> Result<()> {
         self.after_last = !how(&mut self.cursor) && up;

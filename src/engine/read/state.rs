@@ -17,8 +17,8 @@ use crate::tables::{LevelView, TableCache, TableSlot};
 use esker_table::{ReadOptions, SeqNo};
 use std::sync::Arc;
 
-/// The memtables of one keyspace and its [`Version`], the list of its tables, at one moment. Nothing changes but the
-/// active memtable. Entries that it gains have sequence numbers that earlier readers do not see.
+/// The memtables and the [`Version`] (the list of tables) of one keyspace at one moment. Only the active memtable still changes.
+/// Its new entries have higher sequence numbers, so existing readers do not see them.
 ///
 /// A reader pins the state first and then reads the visible sequence number, or uses that of a snapshot. In this order
 /// the state holds everything that a reader at that number must see.
@@ -71,8 +71,8 @@ impl ReadState {
         ReadState { flushed: seqno, ..self }
     }
 
-    /// Whether no write after `seqno` has left the memtables. A reader at that number can then use the same gaps as a reader
-    /// without a snapshot.
+    /// Returns whether all writes after `seqno` are still in the memtables. A reader at `seqno` can then use the same gaps (known
+    /// ranges of deleted keys) as a reader without a snapshot.
     pub(crate) fn has_memtables_since(&self, seqno: SeqNo) -> bool {
         self.flushed.max(self.ingested) <= seqno
     }
@@ -82,7 +82,7 @@ impl ReadState {
         ReadState { operator, ..self }
     }
 
-    /// The same version with other memtables.
+    /// Returns a copy of this state with the same tables and the given memtables.
     pub(crate) fn with_memtables(&self, mem: Arc<Memtable>, sealed: Vec<Arc<Memtable>>) -> ReadState {
         ReadState {
             mem,
@@ -132,13 +132,13 @@ impl ReadState {
         levels.zip(&*self.runs).flat_map(|(level, view)| view.slots().iter().map(move |slot| (level, slot)))
     }
 
-    /// Whether a reader uses this state, or another one with the same tables. The keyspace itself and the caller do
-    /// not count.
+    /// Returns whether any reader holds this state, or another state with the same tables. The references held by the keyspace
+    /// and by the caller do not count.
     pub(crate) fn has_readers(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) > 2 || Arc::strong_count(&self.runs) > 1
     }
 
-    /// The counters for reads.
+    /// Returns the store's counters.
     #[inline]
     pub(crate) fn metrics(&self) -> &Metrics {
         self.cache.metrics()
@@ -149,8 +149,9 @@ impl ReadState {
         std::iter::once(&self.mem).chain(&self.sealed)
     }
 
-    /// A cursor over what `snapshot` sees within `bounds`. It has no position yet. Empty memtables are left out, and so are
-    /// runs that lie outside of the bounds or are newer than the snapshot. `held` is the snapshot's guard, if the reader has one.
+    /// Creates a cursor over the keys that `snapshot` sees within `bounds`. It has no position yet. Empty memtables are left out,
+    /// and so are runs that lie outside of the bounds or are newer than the snapshot. `held` is the snapshot's guard, if the
+    /// reader has one.
     pub(crate) fn visible(
         self: Arc<Self>,
         snapshot: SeqNo,

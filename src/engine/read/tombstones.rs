@@ -1,9 +1,9 @@
 //! [`ScanTombstones`]: the range tombstones that cover the keys of a scan.
 //!
-//! The newest tombstone that covers a key is the same for a whole *span* of keys. So the last span is stored, and most
-//! entries are only compared with its bounds. Without range tombstones there is no cost at all. Tables without range
-//! tombstones are never asked, and the others are opened when the scan reaches them. How far a tombstone reaches beyond
-//! the span is computed only when a source jumps over the deleted range.
+//! The newest tombstone that covers a key is the same for a whole *span* of keys. So the scan caches the last span, and for most
+//! entries it only compares the key with the span's bounds. Without range tombstones there is no cost at all. Only tables with
+//! range tombstones are consulted, and each is opened when the scan reaches it. How far a tombstone reaches beyond the span is
+//! computed only when a source jumps over the deleted range.
 
 use super::bounds::Bounds;
 use crate::error::Result;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(crate) struct Cover {
     /// The tombstone deletes entries with smaller sequence numbers.
     pub(crate) seqno: SeqNo,
-    /// The index of its source.
+    /// The index of the memtable or run that holds the tombstone, among the scan's sources. 0 is the newest.
     pub(crate) rank: usize,
 }
 
@@ -81,7 +81,7 @@ impl KeySpan {
 }
 
 impl ScanTombstones {
-    /// No tombstones yet.
+    /// Creates an empty set for a scan at `snapshot`.
     pub(crate) fn new(snapshot: SeqNo) -> ScanTombstones {
         ScanTombstones {
             sets: Vec::new(),
@@ -124,9 +124,9 @@ impl ScanTombstones {
         Ok(self.cover)
     }
 
-    /// The end (exclusive) of the deleted range around a key that [`covering`](ScanTombstones::covering) has just found
-    /// to be covered. Tombstones of the same memtable or table cover this range without gaps, and all of them are at
-    /// least as new as the one that `covering` returned.
+    /// Returns the exclusive end of the deleted range around `user_key`. Call it right after
+    /// [`covering`](ScanTombstones::covering) has returned a tombstone for that key. Tombstones of the same memtable or table
+    /// cover the range without gaps, and all of them are at least as new as the returned tombstone.
     pub(crate) fn reach_end(&self, user_key: &[u8]) -> Result<&[u8]> {
         let reach = match &self.sets[self.set].content {
             SetContent::Memtable(index) => index.reach_end(user_key, self.newest(), self.snapshot),
@@ -160,8 +160,8 @@ impl ScanTombstones {
         fragment.newest(self.snapshot) >= Some(self.newest())
     }
 
-    /// The fragments of the table that may hold the key, and the index of the fragment for the key. A fragment is a range
-    /// with all tombstones that cover it, and does not overlap other fragments.
+    /// Finds the table that may hold `user_key`. Returns all its fragments, and the index of the fragment for the key. Fragments
+    /// are non-overlapping key ranges, each with all the tombstones that cover it.
     fn row<'a>(&self, view: &'a LevelView, user_key: &[u8]) -> Result<Option<(&'a [Fragment], usize)>> {
         let Some(fragments) = table_fragments(view, user_key, &mut KeySpan::default())? else {
             return Ok(None);
@@ -199,8 +199,8 @@ fn interval_of(span: range_tombstone::Span<'_>, snapshot: SeqNo) -> Interval<'_>
     Interval { start: span.start, end: span.end, seqno: span.fragment.and_then(|f| f.newest(snapshot)) }
 }
 
-/// The tombstones of the table in this run that may cover `user_key`. Narrows `span` to the part that the run's
-/// other tables do not affect.
+/// Finds the table of `view` that may cover `user_key`, and returns its range tombstones. Also narrows `span`, so that it
+/// excludes the tombstones of the run's other tables.
 fn table_fragments<'a>(
     view: &'a LevelView,
     user_key: &[u8],
@@ -210,7 +210,8 @@ fn table_fragments<'a>(
     let with = view.with_tombstones();
     let at = with.partition_point(|&i| i < table);
     let Some(&i) = with.get(at) else {
-        // No tombstones follow. Where the last ones end does not matter, so the span begins at the key.
+        // No table at or after the key has range tombstones. Start the span at the key, so that it does not matter where the
+        // earlier tombstones end.
         span.start_at_least(user_key);
         return Ok(None);
     };

@@ -1,9 +1,10 @@
 //! [`VisibleCursor`]: user keys with the values that a snapshot sees, without deleted ones.
 //!
-//! Going forwards, versions of a key come newest first. The first visible one counts, and the merge cursor
-//! stays on it. Going backwards, they come oldest first, and the last visible one counts. To find it, the merge
-//! cursor usually moves on to the key before, so the key and value are saved. A scan of a single sorted run
-//! often has the entry before in memory. If that entry has another key, the merge cursor stays where it is.
+//! Going forwards, versions of a key come newest first. The first visible one counts, and the merge cursor stays on it. Going
+//! backwards, they come oldest first, and the last visible one counts. To be sure that a version is the last one, the merge
+//! cursor usually has to step on to the previous key. So `VisibleCursor` saves the key and value first. A scan of a single sorted
+//! run can often avoid this, because the previous entry is already in memory. If that entry has a different key, the merge cursor
+//! stays where it is.
 //!
 //! ```text
 //!     The current key is c, with the value of c7. The merge stands on the entry in brackets.
@@ -13,11 +14,11 @@
 //!     backwards, c7 saved          … a9 [a4] c7 c2 d5 …
 //! ```
 //!
-//! A scan of a single sorted run without range tombstones has a fast path: it steps inside the entries that the
-//! run has in memory, as long as each one is a visible value of another key.
+//! A scan of a single sorted run without range tombstones has a fast path: it steps within the run's current batch of entries, as
+//! long as each entry is a visible put with a new key.
 //!
-//! An entry with an expiry counts as a delete once that time has passed; the clock is read at the first such entry. The value
-//! of a key with operands comes from a lookup.
+//! An entry with an expiry counts as a delete once that time has passed; the clock is read at the first such entry. For a key
+//! with merge operands, a point lookup computes the value.
 //!
 //! Other threads insert into the active memtable during a scan. After a change of direction the merge can
 //! therefore meet entries out of order. All of them are newer than the snapshot. They are skipped before
@@ -39,8 +40,8 @@ use std::sync::Arc;
 /// After this many steps over versions of one key, a seek is cheaper.
 const PATIENCE: usize = 8;
 
-/// Saved values up to this length are copied. Longer ones keep their block in memory. If the reader wants
-/// slices, no value is copied.
+/// Saved values up to this length are copied. A longer value is saved as a slice, which keeps its block in memory. If the reader
+/// wants slices, no value is copied.
 const COPIED_VALUE: usize = 4096;
 
 /// The position of the cursor.
@@ -48,13 +49,13 @@ const COPIED_VALUE: usize = 4096;
 enum Position {
     /// No position yet.
     Unplaced,
-    /// On the merge's current entry. The merge goes forwards.
+    /// On the current entry of `merge`, which is moving forwards.
     Forward,
-    /// On the merge's current entry. The merge goes backwards, and its next entry has another key.
+    /// On the current entry of `merge`, which is moving backwards. The previous entry has a different key.
     Backward,
-    /// On the saved key and value. The merge goes backwards and has moved on to the key before.
+    /// On the saved key and value. `merge` is moving backwards and is already on the previous key.
     Copied,
-    /// On the saved key and value, which were derived from the merge's current entry. The merge goes forwards.
+    /// On the saved key and value, computed from the operand or expiring put that `merge` is on. `merge` is moving forwards.
     Resolved,
     BeforeFirst,
     AfterLast,
@@ -86,9 +87,9 @@ pub(crate) struct VisibleCursor {
 #[derive(Clone, Copy, Debug)]
 enum Saved {
     Put,
-    /// It expires at this time.
+    /// A put that expires at this time, in milliseconds since 1970.
     Expiring(u64),
-    /// The value must be looked up.
+    /// A merge operand. A point lookup must compute the value.
     Operand,
 }
 
@@ -146,7 +147,7 @@ impl VisibleCursor {
         self.now_millis = None;
     }
 
-    /// Announces that values will be read with [`value_slice`](VisibleCursor::value_slice).
+    /// Stops the cursor from copying values. For callers that read them with [`value_slice`](VisibleCursor::value_slice).
     pub(crate) fn share_values(&mut self) {
         self.longest_copy = None;
     }
@@ -435,7 +436,7 @@ impl VisibleCursor {
         self.end(Position::AfterLast)
     }
 
-    /// Going forwards, stays on an operand or on an entry with an expiry.
+    /// Stops a forward move at an operand or at an entry with an expiry, and computes the value.
     #[inline(never)]
     fn stop_unresolved(&mut self) -> Result<bool> {
         if self.skipped.has_begun() {
@@ -456,12 +457,12 @@ impl VisibleCursor {
         Ok(true)
     }
 
-    /// Moves backwards from the merge's entry to the first key that the snapshot sees. Saves the key and value
-    /// unless the merge can stay on the entry. With `skip`, versions of `self.key` are skipped.
+    /// Moves backwards from the merge's entry to the nearest key that the snapshot sees. Saves the key and value unless the merge
+    /// can stay on the entry. With `skip`, versions of `self.key` are skipped.
     fn find_backward(&mut self, mut skip: bool) -> Result<bool> {
         // How many versions of `self.key` were seen. 0 if no key is being read.
         let mut versions = 0;
-        // Whether the last of them is a value. It is saved then.
+        // Whether the newest version seen so far is a value. If so, that value has been saved.
         let mut live = false;
         let mut hidden = 0;
         while self.merge.valid() && !self.is_below() {
@@ -470,7 +471,7 @@ impl VisibleCursor {
                 if hidden < PATIENCE {
                     self.step(false)?;
                 } else {
-                    // Going backwards, older versions come first. So the other entries of this key in this source are hidden too.
+                    // Going backwards, older versions come first. So this source's other entries of the key are invisible too.
                     hidden = 0;
                     put(&mut self.scratch, self.merge.key());
                     self.merge.skip_before(&self.scratch, Trailer::FIRST).map_err(|e| self.fail(e))?;
@@ -525,8 +526,8 @@ impl VisibleCursor {
         self.apply_operands()
     }
 
-    /// For a key with many versions: seeks its newest visible version, saves its value if it has one, and moves
-    /// the merge before the key.
+    /// Handles a key with many versions during a backward move. Seeks the newest visible version, saves its value if it has one,
+    /// and moves the merge before the key. Returns whether the key has a value.
     fn newest_of_key(&mut self) -> Result<bool> {
         let at = Trailer::lookup(self.snapshot);
         self.merge.seek(&self.key, at).map_err(|e| self.fail(e))?;

@@ -60,11 +60,11 @@ impl Hasher for Mix {
     }
 }
 
-/// A full cache keeps 1/`KEPT_OF` of the blocks that it is offered. A block that is read often gets in soon, and
-/// one that is read once rarely evicts another.
+/// A full cache admits only one in `KEPT_OF` of the blocks that readers offer to it. So a frequently read block soon gets in,
+/// while a block that is read once rarely evicts another.
 const KEPT_OF: u64 = 4;
 
-/// The number of offers after which the cache checks again whether it is full.
+/// The cache checks whether it is full once every `LOOK` offered blocks.
 const LOOK: u64 = 64;
 
 /// A cache of blocks, decoded or as they are stored.
@@ -72,7 +72,7 @@ pub(crate) struct CachedBlocks {
     cache: Cache<BlockId, CachedBlock, ByBytes, Mix>,
     offers: AtomicU64,
     is_full: AtomicBool,
-    /// Offered blocks that the page cache holds too.
+    /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its second offer.
     seen: RecentOffers,
     metrics: Arc<Metrics>,
 }
@@ -145,8 +145,8 @@ impl BlockCache for CachedBlocks {
             let is_full = self.cache.weight() >= self.cache.capacity() / 16 * 15;
             self.is_full.store(is_full, Ordering::Relaxed);
         }
-        // Choose by a hash. If every fourth offer were chosen, a regular pattern of lookups could offer the same kind of
-        // block each time.
+        // Choose by a hash. If exactly every fourth offer were admitted, a regular pattern of lookups could make that the same
+        // kind of block each time.
         let is_chosen = Mix::default().hash_one(offer).is_multiple_of(KEPT_OF);
         is_chosen || !self.is_full.load(Ordering::Relaxed)
     }

@@ -101,8 +101,8 @@ impl LevelView {
         self.first_not_before_rest(user_key, key::head(rest))
     }
 
-    /// Like [`first_not_before`](Self::first_not_before), for a key that begins with the prefix and continues with
-    /// this head.
+    /// Like [`first_not_before`](Self::first_not_before), for a key that begins with the common prefix. `head` is the head of the
+    /// rest of the key.
     #[inline(always)]
     fn first_not_before_rest(&self, user_key: &[u8], head: u64) -> usize {
         let from = self.largest_heads.partition_point(|&h| h < head);
@@ -146,8 +146,8 @@ impl Prefix {
         Prefix { head: key::head(&bytes), mask: u64::MAX.checked_shl(missing).unwrap_or(0), bytes }
     }
 
-    /// The rest of a key that begins with the prefix. Needs no call of `memcmp` if the prefix has at most sixteen
-    /// bytes and the key at least eight.
+    /// Returns `key` without the prefix, or `None` if it does not begin with the prefix. Needs no call of `memcmp` if the prefix
+    /// has at most sixteen bytes and the key at least eight.
     #[inline]
     fn strip<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         let (front, rest) = key.split_at_checked(self.bytes.len())?;

@@ -1,25 +1,25 @@
 //! [`RecentOffers`]: which blocks were offered to the block cache lately. A reader offers a block that it had to read
 //! from a table, and the cache may refuse it.
 //!
-//! This matters while the tables are larger than memory. Readers then load blocks by pread instead of through the memory
-//! map, and the system's page cache holds each of these blocks too. So the block cache takes a block only when it is
-//! offered a second time. Most blocks are read once, and their memory serves better as page cache.
+//! This matters while the tables are larger than memory. Readers then load blocks by pread instead of through the memory map, and
+//! the system's page cache holds each of these blocks too. So the block cache takes a block only when it is offered a second
+//! time. Most blocks are read only once, and the memory to cache them is better left to the page cache.
 //!
-//! Each block has one place in an array, which keeps 16 bits of the block's hash as a *mark*. Newer blocks overwrite
-//! older ones. One block in 65,535 is mistaken for the previous block in its place.
+//! Each block hashes to one slot (*place*) of an array. The slot stores 16 bits of the block's hash as a fingerprint (*mark*).
+//! Newer blocks overwrite older ones. One block in 65,535 is mistaken for the previous block in its slot.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// There is one place for this many bytes of the cache. This makes about half as many places as cached blocks. With more places,
-/// the cache would admit more blocks that never get a hit.
+/// The array has one slot for this many bytes of cache capacity. That gives about half as many slots as cached blocks. With more
+/// slots, the cache would admit more blocks that never get a hit.
 const BYTES: u64 = 4096;
 
-/// The smallest and the largest number of places.
+/// The smallest and the largest number of slots.
 const PLACES: std::ops::RangeInclusive<u64> = 1 << 12..=1 << 24;
 
 /// The blocks that were offered lately, by their hashes.
 pub(super) struct RecentOffers {
-    /// For each place the mark of the last block offered. 0 if there was none.
+    /// For each slot, the fingerprint of the last block that was offered. 0 if there was none.
     marks: Box<[AtomicU16]>,
 }
 

@@ -25,10 +25,10 @@ pub(crate) struct ReadMode {
     polls: AtomicBool,
 }
 
-/// Tables may use 1/`OTHERS` of the files that the process may open. The rest stays free: a store that cannot open
-/// its next file takes no more writes, while a table without an open file is still readable through its map.
+/// Tables may use at most 1/`OTHERS` of the process's file descriptors. Other files need them more: a store that cannot open its
+/// next file stops accepting writes, whereas a table without a descriptor can still be read through its map.
 const OTHERS: u64 = 4;
-/// The largest number of files that tables open.
+/// The largest number of file descriptors that mapped tables hold for pread.
 const MOST_OPEN: u64 = 1024;
 
 impl ReadMode {
@@ -68,7 +68,7 @@ impl ReadMode {
     /// Counts another open file. Returns `false` if the limit is reached.
     fn count(&self) -> bool {
         let most = self.most_open.load(Ordering::Relaxed);
-        // A read at the limit only looks, so that readers do not fight for this counter.
+        // Check with a plain load first, so that readers do not contend for the counter once the limit is reached.
         if self.open.load(Ordering::Relaxed) >= most {
             return false;
         }
@@ -99,7 +99,8 @@ impl TableFile {
         Some(file)
     }
 
-    /// Opens the file if the limit of open files allows it. Otherwise the next read tries again, because tables are closed too.
+    /// Opens the file if the limit of open files allows it. Otherwise the next read tries again, because another table may have
+    /// been closed by then.
     #[cold]
     fn open_counted(&self) -> Option<&dyn ByteSource> {
         if !self.read_mode.count() {

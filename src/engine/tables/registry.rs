@@ -68,7 +68,7 @@ impl FormatRegistry {
         })
     }
 
-    /// The format of a file that ends with these bytes; see [`TableFormat::recognizes`].
+    /// Returns the format that recognizes `tail`, the last bytes of a file; see [`TableFormat::recognizes`].
     pub(crate) fn recognize(&self, tail: &[u8]) -> Option<&Arc<dyn TableFormat>> {
         self.formats.iter().find(|f| f.recognizes(tail))
     }

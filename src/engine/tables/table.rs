@@ -1,5 +1,5 @@
-//! [`Table`]: an open table, corrected by what the MANIFEST says about it. [`TableRuns`]: a cursor over its entries,
-//! which returns them in batches of neighbours. Such a batch is a [`Run`], and has nothing to do with sorted runs.
+//! [`Table`]: an open table, with the MANIFEST's corrections applied. [`TableRuns`]: a cursor over its entries, which returns
+//! them in batches of consecutive entries. Such a batch is a [`Run`], and has nothing to do with sorted runs.
 //!
 //! The MANIFEST can correct a file in three ways: it gives one sequence number to all entries of an ingested
 //! file, it narrows the file's key bounds, and it adds range tombstones that the format could not store. Tables
@@ -161,9 +161,9 @@ impl std::fmt::Debug for Table {
 /// A cursor that returns a table's entries in batches ([`Run`]), with the MANIFEST's corrections applied. The methods are
 /// those of [`TableCursor`].
 ///
-/// If a table has narrowed bounds or a sequence number of its own, each position is first moved into the
-/// bounds, and each batch is then cut to them. The format's cursor stays positioned around the uncut batch, so that
-/// stepping back from a cut end finds the last entry inside.
+/// If the MANIFEST narrows the table's bounds or overrides its sequence numbers, each seek target is first clamped to the bounds,
+/// and each batch is then trimmed to them. The format's cursor keeps the position of the untrimmed batch, so stepping back from a
+/// trimmed end finds the last entry within the bounds.
 pub(crate) struct TableRuns {
     inner: Box<dyn TableCursor>,
     plain: bool,

@@ -38,8 +38,8 @@ struct TableCacheInner {
     metrics: Arc<Metrics>,
     read_mode: Arc<ReadMode>,
     slots: Mutex<HashMap<u64, Weak<TableSlot>>>,
-    /// Whether the store is closed. A missing table is no damage then: the next process that opens the store removes tables
-    /// that only readers of this handle still need.
+    /// Whether the store is closed. A missing table is then not corruption: the next process that opens the store removes
+    /// obsolete tables, even if readers of this handle still need them.
     closed: AtomicBool,
 }
 
@@ -81,7 +81,7 @@ impl TableCache {
 
     /// The slot of this table. Opens no file.
     pub(crate) fn slot(&self, meta: &Arc<FileMeta>) -> Arc<TableSlot> {
-        // Dropping a slot takes the same lock. So a slot that does not match must be dropped after the guard.
+        // `TableSlot::drop` locks `slots` too. So a slot that does not match `meta` must be dropped after the lock is released.
         let _stale;
         let mut slots = std_lock(&self.shared.slots);
         match slots.get(&meta.number).and_then(Weak::upgrade) {
@@ -123,7 +123,7 @@ impl TableCache {
         &self.shared.read_mode
     }
 
-    /// The counters for reads.
+    /// Returns the store's counters.
     pub(crate) fn metrics(&self) -> &Arc<Metrics> {
         &self.shared.metrics
     }

@@ -1,16 +1,16 @@
 //! Drops tables whose entries have all expired, without reading them.
 //!
-//! Whatever an expired entry hides is older and has expired too. So an expired table can be dropped if all older
-//! tables that it overlaps are dropped. The picker goes from the oldest run upwards. An expired table stays if it
-//! overlaps an older table that must stay because some of its entries have not expired. The leveled and the tiered
-//! strategy later bring such tables down, and a merge drops the expired entries.
+//! An expired entry hides only older entries, which have expired too. So a fully expired table can be dropped, provided that all
+//! older tables it overlaps are dropped as well. The picker therefore visits the runs from oldest to newest. An expired table
+//! stays if it overlaps an older table that stays. The leveled and tiered strategies later move such a table down, and a merge
+//! drops its expired entries.
 
 use super::{Choice, InputRun, Pick, PickContext, Reason, TableSpan, by_age};
 use crate::manifest::{FileMeta, Version};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// All tables that can be dropped at once. Every expired table that remains overlaps an older table that must stay.
+/// Picks all expired tables that can be dropped now. Every expired table that remains overlaps an older table that must stay.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if !version.tables().any(|t| context.is_expired(t)) {
         return None;
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
     use crate::options::{CompactionStrategy, KeyspaceOptions};
 
-    /// The tables that are picked if all entries up to `horizon` have expired, and whether they are dropped.
+    /// Picks with all entries up to `horizon` expired. Returns the picked tables, and whether the pick is a drop.
     fn picked(sketch: &mut Sketch, horizon: u64) -> (Vec<u64>, bool) {
         sketch.horizon = horizon;
         let Some(pick) = sketch.pick() else { return (Vec::new(), false) };

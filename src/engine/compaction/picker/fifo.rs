@@ -1,8 +1,7 @@
 //! FIFO: tables are never merged, and the oldest are dropped when the total size is too large.
 //!
-//! A table may be dropped only together with everything older that it could hide. So runs are emptied beginning
-//! with the oldest, and the next newer run is considered only after all tables of an older one were chosen.
-//! Within a run, tables do not overlap and are dropped in the order of their creation.
+//! Dropping a table must not uncover older versions of its keys. So the oldest run is emptied first, and a newer run loses tables
+//! only once all older runs are gone. Within a run, tables do not overlap and are dropped in the order of their creation.
 
 use super::{Choice, InputRun, Pick, PickContext, Reason, by_age};
 use crate::manifest::{FileMeta, Version};

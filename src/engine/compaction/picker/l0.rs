@@ -4,14 +4,14 @@ use super::leveled::{Parameters, into_level, is_dense, is_movable};
 use super::{Choice, InputRun, Merge, PickContext, TableSpan, below, only_run, similar};
 use crate::manifest::{SortedRun, Version};
 
-/// While memtables fill up quickly, L0 is merged down only when its number of runs is `PATIENCE` times the trigger, or
-/// when it is as large as the base level may be.
+/// While memtables fill up quickly, L0 is merged down only when it has `PATIENCE` times as many runs as the trigger, or when its
+/// size reaches the base level's largest target size.
 const PATIENCE: f64 = 4.0;
 
-/// Picks a compaction once L0 has as many runs as the trigger. Usually all runs are merged into the base level.
-/// Such a merge rewrites everything in the base level that it overlaps, however few runs it takes along. So
-/// while the keyspace is being filled, more runs are collected and merged together later. Small runs are joined
-/// meanwhile, so that reads do not have to search many.
+/// Picks a compaction once L0 has as many runs as the trigger. Usually all runs are merged into the base level. Such a merge
+/// rewrites all overlapping tables of the base level, even if L0 has few runs. So during heavy writes the picker lets more runs
+/// accumulate, and merges them together later. Meanwhile it *joins* small runs (merges them within L0), so that reads do not have
+/// to search many.
 pub(super) fn pick_in_time(
     version: &Version,
     context: &PickContext<'_>,
@@ -29,15 +29,15 @@ pub(super) fn pick_in_time(
     }
 }
 
-/// Joins the newest runs of L0 into one run of L0. This requires twice as many similar runs as the trigger, each at
-/// most half the target size of a table. A joined run waits until there are more of similar size. Otherwise each
-/// join would rewrite it.
+/// Merges the newest runs of L0 into one run that stays in L0. This requires twice as many runs of similar size as the trigger,
+/// each at most half the target size of a table. The result is not merged again until there are more runs of its size. Otherwise
+/// each join would rewrite it.
 fn join_small(version: &Version, context: &PickContext<'_>, p: &Parameters) -> Option<Choice> {
     join(version, context, p, p.l0_trigger.saturating_mul(2), p.table_bytes / 2)
 }
 
-/// Joins the newest runs of L0 that are of similar size, not damaged, and not larger than `max_bytes`, if there are at least
-/// `min_runs`.
+/// Merges the newest runs of L0 into one run that stays in L0. Takes only undamaged runs of similar size, each at most
+/// `max_bytes`. Returns `None` if there are fewer than `min_runs` of them.
 fn join(
     version: &Version,
     context: &PickContext<'_>,
@@ -60,7 +60,7 @@ fn join(
     Some(Choice::Merge(Merge {
         below: below(version, &inputs, &span),
         output_level: 0,
-        // The newest input's id, so that runs flushed meanwhile stay newer.
+        // Reuse the newest input's id, so that runs flushed during the merge still sort as newer.
         output_run: inputs.first()?.run,
         grandparents: Vec::new(),
         table_bytes: p.table_bytes,
@@ -97,16 +97,16 @@ pub(super) fn pick(
     into_level(version, p, inputs, base)
 }
 
-/// The number of runs divided by the trigger. A run that consists mostly of deletes counts twice, because
-/// merging it frees space.
+/// Returns L0's compaction score: the number of runs divided by the trigger. A run that consists mostly of deletes counts twice,
+/// because merging it frees space.
 pub(super) fn score(version: &Version, p: &Parameters) -> f64 {
     let runs: usize =
         version.levels[0].runs.iter().map(|r| 1 + usize::from(r.tables.iter().all(|t| is_dense(t)))).sum();
     runs as f64 / p.l0_trigger as f64
 }
 
-/// Whether tables of L0 that consist mostly of deletes may delete a tenth or more of the entries that they overlap
-/// in the base level.
+/// Returns whether L0 may delete a tenth or more of the base level's entries that it overlaps. Considers only L0 tables that
+/// consist mostly of deletes.
 pub(super) fn deletes_much(version: &Version, base: usize) -> bool {
     let dense = || version.levels[0].tables().filter(|t| is_dense(t));
     let Some(span) = TableSpan::of(dense()) else { return false };

@@ -1,4 +1,4 @@
-//! Rewrites tables in which half of the bytes belong to entries with an expiry that has passed.
+//! Rewrites tables in which entries whose expiry has passed make up at least half of the bytes.
 //!
 //! Other merges drop such entries too. But some tables may never be merged, for example if keys are written in ascending order.
 //! A rewrite frees at least as many bytes as it writes. It leaves deletes where older tables may hold the keys, and other

@@ -44,14 +44,14 @@ impl Parameters {
         Parameters { l0_trigger: l0_trigger.max(1), ratio: ratio.max(2), table_bytes: table_bytes.max(1) }
     }
 
-    /// The largest target of the base level: `ratio` times the size of `l0_trigger` tables. While the last level is
-    /// not larger than this, L0 is merged into it directly. This writes fewer bytes and leaves fewer places to search.
-    /// A small level in between would not relieve the last level, and each merge of L0 would rewrite that small level.
+    /// Returns the largest target size of the base level: `ratio` times the size of `l0_trigger` tables. Until the last level
+    /// outgrows this size, L0 is merged directly into the last level. That writes fewer bytes and leaves fewer runs to search. A
+    /// small level in between would save the last level no work, and each merge of L0 would rewrite the small level.
     pub(super) fn base_bytes(&self) -> u64 {
         self.table_bytes.saturating_mul(self.l0_trigger as u64).saturating_mul(self.ratio)
     }
 
-    /// The most bytes of grandparents that an output table may overlap.
+    /// Returns how many bytes one output table may overlap in the level below the output level (its *grandparents*).
     pub(super) fn max_overlap_bytes(&self) -> u64 {
         self.table_bytes.saturating_mul(self.ratio)
     }
@@ -62,7 +62,7 @@ impl Parameters {
 pub(super) struct Shape {
     /// The level that L0 is merged into.
     pub(super) base: usize,
-    /// The targets from the base level on. The levels between L0 and the base level must be empty.
+    /// The target size of each level from the base level down. The levels between L0 and the base level must be empty.
     targets: [u64; MAX_LEVELS],
 }
 
@@ -74,7 +74,7 @@ pub(super) fn shape(version: &Version, p: &Parameters) -> Shape {
     let largest = sizes[1..].iter().copied().max().unwrap_or(0);
     let (base_max, base_min) = (p.base_bytes(), p.base_bytes() / p.ratio);
     let mut base = first_used.unwrap_or(LAST);
-    // The target of the first used level if the last level held `largest`.
+    // The target size of the first non-empty level, assuming that the last level has `largest` bytes.
     let mut size = (base..LAST).fold(largest, |size, _| size / p.ratio);
     if first_used.is_none() || size <= base_min {
         size = base_min + 1;
@@ -156,8 +156,8 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     idle.map(|(choice, reason)| Pick { choice, reason, score: 0.5 })
 }
 
-/// When there is nothing else to do: moves or merges a table of expired entries one level down. Older tables below
-/// such a table keep it from being dropped. The last level has no such tables, because nothing lies below it.
+/// Moves or merges a fully expired table one level down. Used when nothing else is due. Such a table could not be dropped because
+/// it overlaps older tables. This never happens in the last level, because nothing lies below it.
 fn pick_expired(version: &Version, context: &PickContext<'_>, p: &Parameters, base: usize) -> Option<Choice> {
     if version.levels[0].tables().any(|t| context.is_expired(t)) {
         return l0::pick(version, context, p, base);
@@ -236,7 +236,8 @@ fn pick_level(
     candidates.into_iter().filter_map(choice).find(|choice| context.can_run(choice))
 }
 
-/// Moves or merges table `index` of `level` into the next level, with neighbours that cause no further rewriting.
+/// Moves or merges table `index` of `level` into the next level. Includes neighbouring tables if they cause no extra rewriting
+/// there. `excess` is the number of bytes by which the level exceeds its target.
 pub(super) fn push_down(
     version: &Version,
     context: &PickContext<'_>,
@@ -298,7 +299,7 @@ pub(super) fn into_level(
     merge(version, p, inputs, to)
 }
 
-/// A merge of exactly `inputs` into the run of level `to`.
+/// Builds a merge of `inputs` into the run of level `to`. Unlike `into_level`, it adds no overlapping tables.
 pub(super) fn merge(version: &Version, p: &Parameters, inputs: Vec<InputRun>, to: usize) -> Option<Choice> {
     let tables = || inputs.iter().flat_map(|i| &i.tables);
     let span = TableSpan::of(tables())?;
@@ -317,9 +318,9 @@ pub(super) fn merge(version: &Version, p: &Parameters, inputs: Vec<InputRun>, to
     }))
 }
 
-/// When there is nothing else to do: moves or merges a table with many deletes or with range tombstones one level
-/// down. If nothing lies below the table, it is rewritten in place once no snapshot needs its deletes. Keyspaces with a
-/// fold are an exception: such a table stays.
+/// Moves or merges a table with many deletes or with range tombstones one level down. Used when nothing else is due. If no deeper
+/// table overlaps the table, it is rewritten in place once no snapshot needs its deletes. A keyspace with a fold skips that
+/// rewrite.
 fn pick_dense(version: &Version, context: &PickContext<'_>, p: &Parameters, base: usize) -> Option<Choice> {
     if l0::deletes_much(version, base) {
         return l0::pick(version, context, p, base);
@@ -427,7 +428,7 @@ mod tests {
         assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [7, 3]);
     }
 
-    /// Tables as sets of keys. Each key counts as one byte.
+    /// Simulates compaction. Each table is a set of keys. Each key counts as one byte.
     struct Simulation {
         sketch: Sketch,
         keys: BTreeMap<u64, BTreeSet<u32>>,

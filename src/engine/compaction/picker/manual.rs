@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// How many tables a step takes from a level below L0.
 const TABLES_A_STEP: usize = 8;
 
-/// A compaction that a caller asked for, and its position.
+/// A manual compaction and its progress.
 #[derive(Clone, Debug)]
 pub(crate) struct ManualPlan {
     /// Inclusive. `None` for no lower bound.
@@ -30,12 +30,12 @@ pub(crate) struct ManualPlan {
 }
 
 impl ManualPlan {
-    /// A plan to compact a range. `next_file` is the number of the next new table.
+    /// Creates a plan to compact the range from `start` to `end`. `next_file` is the number of the next new table.
     pub(crate) fn new(start: Option<Vec<u8>>, end: Option<Vec<u8>>, next_file: u64) -> ManualPlan {
         ManualPlan { start, end, level: 0, fresh: next_file }
     }
 
-    /// The next step. `None` when the range is done. The previous step must have ended or failed.
+    /// Returns the next step, or `None` when the range is done. The previous step must have ended or failed.
     pub(crate) fn next(&mut self, version: &Version, context: &PickContext<'_>) -> Option<Pick> {
         if self.start.is_some() && self.end.is_some() && self.start >= self.end {
             return None;

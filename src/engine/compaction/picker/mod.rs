@@ -5,8 +5,8 @@
 //! Only [`PickContext::tombstones`], which returns the range tombstones of a table, may have to read a file.
 //!
 //! Every choice keeps these invariants:
-//! - The inputs of a merge are neighbours in age: in the runs between the newest and the oldest input, every table
-//!   that overlaps the inputs is an input too. So the output can take the place of an input.
+//! - The inputs of a merge are adjacent in age. If a table overlaps the inputs and its run lies between the newest and the oldest
+//!   input run, the table is an input too. So the output can take the position of an input run.
 //! - All tables of the output run that overlap the range of the inputs are inputs themselves. So the output run
 //!   stays sorted.
 //!
@@ -33,11 +33,11 @@ use crate::options::{CompactionStrategy, KeyspaceOptions};
 use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
 
-/// What a picker may know besides the version.
+/// The inputs of a picker, apart from the version.
 pub(crate) struct PickContext<'a> {
     /// The keyspace's options: strategy, formats and compression by level, hooks.
     pub(crate) options: &'a KeyspaceOptions,
-    /// Whether memtables of the keyspace fill up shortly after one another.
+    /// Whether the keyspace is under heavy writes, so that its memtables fill up in quick succession.
     pub(crate) is_filling: bool,
     /// Whether nobody has written to the keyspace for a while. Freeing space is then worth more.
     pub(crate) is_quiet: bool,
@@ -47,19 +47,20 @@ pub(crate) struct PickContext<'a> {
     pub(crate) now_millis: u64,
     /// The sequence numbers of live snapshots, ascending.
     pub(crate) snapshots: &'a [SeqNo],
-    /// The range tombstones of a table that has some. `None` if the table cannot be read.
+    /// Returns the range tombstones of a table. Called only for tables that have some. Returns `None` if the table cannot be
+    /// read.
     pub(crate) tombstones: &'a dyn Fn(&Arc<FileMeta>) -> Option<Arc<Fragments>>,
-    /// How many entries of a table are shadowed by newer entries of the same table, as far as known. A snapshot
-    /// needed them when the table was written.
+    /// Returns how many entries of a table are known to be hidden by newer entries of the same table. They were kept because a
+    /// snapshot needed them when the table was written.
     pub(crate) shadowed: &'a dyn Fn(&FileMeta) -> u64,
-    /// How many entries of a table the fold would drop at the bottom, as far as known.
+    /// Returns how many entries of a table the fold is known to drop at the bottom; see `Fold::drop_at_bottom`.
     pub(crate) ended: &'a dyn Fn(&FileMeta) -> u64,
     /// Whether a table is damaged and must not be merged.
     pub(crate) is_unreadable: &'a dyn Fn(&FileMeta) -> bool,
 }
 
 impl PickContext<'_> {
-    /// Whether a choice merges no damaged table. Moves and drops do not read tables.
+    /// Returns `false` if `choice` would merge a damaged table. Moves and drops do not read tables.
     fn can_run(&self, choice: &Choice) -> bool {
         !matches!(choice, Choice::Merge(merge) if merge.tables().any(|table| (self.is_unreadable)(table)))
     }
@@ -96,7 +97,7 @@ pub(crate) enum Reason {
     Size,
     /// Too much space is used beyond the live data.
     SpaceAmplification,
-    /// Many deletes for few entries, or range tombstones.
+    /// Tables have a high proportion of deletes, or range tombstones.
     Tombstones,
     /// A range tombstone deletes whole tables.
     Covered,
@@ -106,7 +107,7 @@ pub(crate) enum Reason {
     Lapsed,
     /// A level has several runs where the strategy wants one.
     Reshape,
-    /// Deleted and obsolete entries in a keyspace without writes.
+    /// An idle keyspace holds deleted or obsolete entries.
     Quiet,
     /// The collector considers a table's collected data outdated.
     Outdated,
@@ -115,7 +116,7 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
-    /// The reason as text for people.
+    /// Returns a human-readable description of the reason.
     pub(crate) fn words(self) -> &'static str {
         match self {
             Reason::Runs => "too many runs",
@@ -156,11 +157,11 @@ pub(crate) struct Merge {
     pub(crate) output_level: usize,
     /// The run that the output tables join or form.
     pub(crate) output_run: u64,
-    /// Older tables outside of the inputs that overlap their range, by run. While such a table may hold a key,
-    /// the key's deletes must be kept.
+    /// The older tables that overlap the inputs but are not merged, grouped by run. The merge must keep a delete if one of these
+    /// tables may hold its key.
     pub(crate) below: Vec<Vec<Arc<FileMeta>>>,
-    /// Tables of the level below the output that overlap its range, ascending. Outputs are cut so that none
-    /// overlaps too many of them.
+    /// The tables one level below the output level that overlap the inputs, ascending. The output is split so that no output
+    /// table overlaps too many of them.
     pub(crate) grandparents: Vec<Arc<FileMeta>>,
     /// The target size of an output table.
     pub(crate) table_bytes: u64,
@@ -186,7 +187,7 @@ impl Merge {
     }
 }
 
-/// What to do.
+/// A compaction that a picker chose.
 #[derive(Clone, Debug)]
 pub(crate) enum Choice {
     /// The tables move to another level. Nothing is read or written.
@@ -198,7 +199,7 @@ pub(crate) enum Choice {
 }
 
 impl Choice {
-    /// Rewrites one table in its place. `None` if there is no such table.
+    /// Returns a merge that rewrites table `number` within its level and run. Returns `None` if there is no such table.
     pub(crate) fn rewrite(version: &Version, number: u64) -> Option<Choice> {
         let (level, run, table) = version.find(number)?;
         let inputs = vec![InputRun { level, run, tables: vec![table.clone()] }];
@@ -222,7 +223,7 @@ impl Choice {
         }
     }
 
-    /// The bytes that a merge moves from L0 to a lower level.
+    /// Returns how many bytes of L0 this choice merges into a deeper level.
     pub(crate) fn bytes_out_of_l0(&self) -> u64 {
         match self {
             Choice::Merge(merge) if merge.output_level > 0 => {
@@ -247,8 +248,8 @@ impl Choice {
 pub(crate) struct Pick {
     pub(crate) choice: Choice,
     pub(crate) reason: Reason,
-    /// From 1 on, the levels are out of shape, and a higher score is more urgent. Below 1, the choice is worth
-    /// doing when there is nothing else. Scores of different keyspaces can be compared.
+    /// A score of 1 or more means that the compaction is due, and a higher score is more urgent. A score below 1 means that it is
+    /// worth running only when nothing else is due. Scores of different keyspaces can be compared.
     pub(crate) score: f64,
 }
 
@@ -270,8 +271,8 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     urgent.or_else(|| quiet::pick(version, context).filter(can_run))
 }
 
-/// The bytes that must be rewritten until the levels have the shape that the strategy wants. Writers are slowed
-/// down when it is large.
+/// Returns the compaction debt: how many bytes must be rewritten before the levels meet the strategy's targets. A large debt
+/// slows down writers.
 pub(crate) fn debt(version: &Version, strategy: &CompactionStrategy) -> u64 {
     match strategy {
         CompactionStrategy::Leveled { .. } => leveled::debt(version, strategy),
@@ -335,8 +336,8 @@ fn is_older(a: (usize, u64), b: (usize, u64)) -> bool {
     a.0 > b.0 || (a.0 == b.0 && a.1 < b.1)
 }
 
-/// The tables that overlap `span` and are older than the newest of `inputs`, by run, without the runs of the
-/// inputs.
+/// Returns the tables that overlap `span` and are older than the newest of `inputs`, grouped by run. Skips the input runs
+/// themselves.
 fn below(version: &Version, inputs: &[InputRun], span: &TableSpan) -> Vec<Vec<Arc<FileMeta>>> {
     let Some(newest) = inputs.first().map(|r| (r.level, r.run)) else { return Vec::new() };
     by_age(version)
@@ -347,10 +348,11 @@ fn below(version: &Version, inputs: &[InputRun], span: &TableSpan) -> Vec<Vec<Ar
         .collect()
 }
 
-/// Runs count as similar if the older one is at most this many times as large as the average of the newer ones.
+/// A run is *similar* in size to a group of newer runs if it is at most this many times their average size.
 const SIMILAR: u64 = 2;
 
-/// The number of similar runs, beginning with the newest. `sizes` goes from the newest run to the oldest.
+/// Returns how many consecutive runs are similar in size, counting from the newest. `sizes` goes from the newest run to the
+/// oldest.
 fn similar(sizes: &[u64]) -> usize {
     let (mut count, mut bytes) = (0, 0);
     while let Some(&size) = sizes.get(count)
@@ -369,7 +371,7 @@ fn must_rewrite_at_bottom(context: &PickContext<'_>, tables: &[Arc<FileMeta>]) -
         || tables.iter().any(|t| t.deletes > 0 || t.range_tombstones > 0 || context.has_expired(t))
 }
 
-/// The id of the run that an output at `level` joins: the level's only run, or 0 for a new one.
+/// Returns the id of the run that new tables join at `level`: the level's only run, or 0 for a new one.
 fn only_run(level: &Level) -> u64 {
     level.runs.first().map_or(0, |r| r.id)
 }

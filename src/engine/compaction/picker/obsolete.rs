@@ -1,17 +1,17 @@
 //! Drops tables that a range tombstone deletes completely, without reading them.
 //!
-//! A table can be dropped if the range tombstones of one table in a newer run delete all of it for every reader. They are
-//! stored as *fragments*, ranges that do not overlap, each with the sequence numbers of all tombstones that cover it. The
-//! fragments must cover the old table without a gap. Each of them needs a sequence number `t` above the old table's newest
-//! one, with no snapshot in `min_seqno..t`. The old table's own range tombstones are dropped with it: the newer ones
-//! cover their ranges, and every reader that sees an old one sees the newer ones too.
+//! A table can be dropped if the range tombstones of one table in a newer run delete all of it for every reader. The tombstones
+//! are stored as *fragments*: non-overlapping ranges, each with the sequence numbers of all tombstones that cover it. The
+//! fragments must cover the old table without a gap. Each fragment needs a sequence number `t` above the old table's `max_seqno`,
+//! and no snapshot may lie in `min_seqno..t`. It is safe to drop the old table's own range tombstones with it: the newer
+//! tombstones cover the same keys, and every reader that sees an old tombstone also sees the newer ones.
 
 use super::{Choice, InputRun, Pick, PickContext, Reason, TableSpan, by_age, exclusive_end, is_older};
 use crate::manifest::{FileMeta, Version};
 use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
 
-/// All tables that can be dropped at once.
+/// Picks all tables that range tombstones delete completely.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let mut inputs: Vec<InputRun> = Vec::new();
     for (level, run) in by_age(version) {

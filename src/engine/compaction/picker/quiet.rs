@@ -2,14 +2,14 @@
 //!
 //! During writes, the regular merges remove deleted and overwritten entries. When writes stop, some useless entries
 //! would stay on disk forever:
-//! - Entries that the last runs of L0 hide.
+//! - Entries hidden by the runs that are left in L0.
 //! - Old versions that a snapshot needed when their table was written.
-//! - *Ended* entries, which a fold drops at the bottom after some time.
+//! - *Ended* entries: those that the keyspace's fold would now drop at the bottom (see `Fold::drop_at_bottom`).
 //!
-//! Their tables are merged if that may drop a good part of the entries.
+//! This picker merges such tables if the merge may drop a significant fraction of the entries.
 //!
-//! No table is picked again and again. L0 is empty after its merge, deletes vanish at the bottom, and a rewritten
-//! table has no overwritten entries. Ended entries that a merge at the bottom keeps are not counted again.
+//! The picker cannot loop on the same table. L0 is empty after its merge, deletes vanish at the bottom, and a rewritten table has
+//! no overwritten entries. Ended entries that a merge at the bottom keeps are not counted again.
 
 use super::leveled::{Parameters, merge, push_down, shape};
 use super::{Choice, InputRun, Pick, PickContext, Reason, TableSpan, l0, tiered};
@@ -20,8 +20,8 @@ use std::sync::Arc;
 /// A merge is worth it if it may drop at least 1/`WORTH` of the entries that it reads.
 const WORTH: u64 = 10;
 
-/// L0 probably overwrites about as many bytes as it has. It is merged if it overlaps at most `OVERWRITTEN` times its own
-/// size.
+/// L0 is merged down if the deeper tables that it overlaps are at most this many times its size. This assumes that L0 overwrites
+/// about as many bytes as it holds.
 const OVERWRITTEN: u64 = 4;
 
 /// See the head of this file.
@@ -77,20 +77,20 @@ fn is_part(part: u64, all: u64) -> bool {
     part > 0 && part.saturating_mul(WORTH) >= all
 }
 
-/// The number of entries that hide older ones and vanish with them at the bottom.
+/// Returns the number of deletes and ended entries in `table`. Both hide older entries, and are dropped with them at the bottom.
 fn deletes(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     table.deletes + ended(context, table)
 }
 
-/// The number of ended entries that a merge can drop. Some of them may be puts, and a merge drops a put only if no
-/// snapshot sees it. So the number is 0 if a snapshot sees any entry of the table.
+/// Returns how many entries of `table` the fold would drop at the bottom. Some of them may be puts, and a merge drops a put only
+/// if no snapshot sees it. So the result is 0 if a snapshot sees any entry of the table.
 fn ended(context: &PickContext<'_>, table: &FileMeta) -> u64 {
     let is_unseen = context.snapshots.last().is_none_or(|&newest| newest < table.min_seqno);
     if is_unseen { (context.ended)(table) } else { 0 }
 }
 
-/// The least number of entries that a merge of this table alone drops. `below` is the number of entries in the deeper tables
-/// that this table overlaps.
+/// Returns a lower bound on the number of entries that rewriting `table` on its own would drop. `below` is the number of entries
+/// in the deeper tables that this table overlaps.
 fn droppable(context: &PickContext<'_>, table: &FileMeta, below: u64) -> u64 {
     if !context.older_than_snapshots(table.max_seqno) {
         return 0;
@@ -114,7 +114,8 @@ fn entries_below(version: &Version, level: usize, table: &Arc<FileMeta>) -> u64 
 /// Whether L0 deletes or replaces much of the data below it or in its own tables.
 fn l0_hides_much(version: &Version, context: &PickContext<'_>) -> bool {
     let l0 = &version.levels[0];
-    // Entries that a snapshot needed are dropped when the table is merged, here or after a move down.
+    // A table may hold old versions that were kept for a snapshot. They are dropped when the table is merged, either now or after
+    // it has moved down.
     if l0.tables().any(|t| is_part(droppable(context, t, u64::MAX), t.entries)) {
         return true;
     }
@@ -135,7 +136,7 @@ mod tests {
     use crate::options::KeyspaceOptions;
     use crate::{Fold, Folded, Shadow};
 
-    /// The tables that are merged because nobody writes.
+    /// Returns the tables that are picked only when the keyspace is idle.
     fn picked(sketch: &mut Sketch) -> Vec<u64> {
         sketch.is_quiet = false;
         assert!(sketch.pick().is_none(), "a keyspace that is written to has better things to do");

@@ -77,7 +77,7 @@ impl FileMeta {
 
 type Lookup = dyn Fn(&Arc<FileMeta>) -> Option<Arc<Fragments>>;
 
-/// A version, and what a picker may know besides it.
+/// A version together with the other inputs of a picker.
 pub(crate) struct Sketch {
     pub(crate) version: Version,
     pub(crate) options: KeyspaceOptions,
@@ -191,7 +191,7 @@ impl Sketch {
         }
     }
 
-    /// Applies a choice that reads and writes nothing.
+    /// Applies a move or a drop to the version. Panics for a merge.
     pub(crate) fn apply_without_bytes(&mut self, choice: &Choice) {
         match choice {
             Choice::Move { inputs, to_level, to_run } => {

@@ -1,8 +1,8 @@
 //! Tiered: merges runs of similar size. If `runs` similar runs trigger a merge, each entry is rewritten about
 //! log(store size / memtable size) / log(`runs`) times.
 //!
-//! Runs are ordered by age, whatever their level, and only neighbours are merged. The output goes to the lowest
-//! level that keeps it above the next older run:
+//! Runs are ordered by age, whatever their level, and only neighbours are merged. The output goes to the deepest level at which
+//! it is still above the next older run:
 //!
 //! ```text
 //!   L0   run 14  ▪          newest
@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The target size of output tables. Small enough that a range delete can drop whole tables.
 const TABLE_BYTES: u64 = 64 << 20;
 
-/// If there are more runs than this many times the trigger, some neighbours are merged even if their sizes differ.
+/// If the number of runs exceeds `MOST_RUNS` times the trigger, some adjacent runs are merged even if their sizes differ.
 const MOST_RUNS: usize = 4;
 
 #[derive(Clone, Copy)]
@@ -81,13 +81,14 @@ fn deletes_much(runs: &[InputRun]) -> bool {
     runs.len() > 1 && deletes > 0 && deletes.saturating_mul(3) >= entries
 }
 
-/// The index of the newest run with a table of expired entries. Such a table could not be dropped because older
-/// tables lie below it. Merged with all older runs, it reaches the bottom.
+/// Returns the index of the newest run that has a fully expired table. Such a table could not be dropped because it overlaps
+/// older tables. Merging its run with all older runs takes it to the bottom.
 fn expired(runs: &[InputRun], context: &PickContext<'_>) -> Option<usize> {
     runs.iter().position(|run| run.tables.iter().any(|t| context.is_expired(t)))
 }
 
-/// Which neighbouring runs should become one. `sizes` goes from the newest run to the oldest.
+/// Chooses adjacent runs to merge. Returns their indexes, the reason and the score. `sizes` goes from the newest run to the
+/// oldest.
 fn window(sizes: &[u64], p: &Parameters) -> Option<(std::ops::Range<usize>, Reason, f64)> {
     let count = sizes.len();
     if count < p.runs {

@@ -1,4 +1,4 @@
-//! Realistic uses of the hooks: a folded counter, a collected digest, and values that expire.
+//! Tests of realistic hooks: a folded counter, a collected digest, and values that expire.
 
 use super::store::{Random, Store};
 use crate::hooks::{Collector, CollectorFactory, CompactionFilter, FilterDecision, Fold, Folded, Shadow};

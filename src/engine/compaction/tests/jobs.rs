@@ -252,7 +252,7 @@ fn old_tables_expire() {
     }
 }
 
-/// A store that needs a merge.
+/// Returns a store in which a merge is due, and that merge.
 fn before_a_merge() -> (Store, Choice) {
     // With another compression at the lower level, a table cannot be moved there.
     let compression = ByLevel::levels([Compression::None, Compression::Lz4]);
@@ -379,7 +379,8 @@ fn a_flush_in_the_middle_of_a_merge_stays_above_it() {
     }
 }
 
-/// The default format without the features whose data the MANIFEST can store instead.
+/// The `block` format with range tombstones, properties and block copies turned off. The MANIFEST must then store the tombstones
+/// and properties.
 #[derive(Debug)]
 struct Bare(BlockFormat);
 

@@ -211,7 +211,7 @@ impl Store {
         self.install(edit).unwrap();
     }
 
-    /// Runs a choice, and flushes the memtable during it.
+    /// Runs the compaction `choice`, and flushes the memtable in the middle of it.
     pub(super) fn run_around_a_flush(&mut self, choice: &Choice) -> Result<()> {
         let flushed = std::cell::Cell::new(false);
         let between = || {

@@ -103,12 +103,12 @@ pub enum Fault {
     /// The power fails. The crash mode decides whether this call still took effect on the device. No later call
     /// has any effect.
     Stop,
-    /// The device fails. An append may have written a part. A file's sync loses what it had to write.
+    /// The device fails. An append may be partly written. A failed sync of a file loses the unsynced data.
     Io,
-    /// The disk is full. Affects only calls that need space. An append may have written a part.
+    /// The disk is full. Affects only calls that need space. An append may be partly written.
     NoSpace,
-    /// The device fails to make data durable. Affects only calls that wait for the device. What a file's sync
-    /// had to write is lost even if a later sync succeeds.
+    /// The device fails to make data durable. Affects only calls that wait for the device. The file's unsynced data is lost, even
+    /// if a later sync succeeds.
     FailedSync,
 }
 

@@ -1,4 +1,5 @@
-//! [`Disk`]: files and directories, each as everybody sees it now and as a power loss would leave it.
+//! [`Disk`]: simulated files and directories. Each has a *live* state, which readers see, and a *durable* state, which survives a
+//! power loss.
 //!
 //! ```text
 //!   file       live     [aaaa][bbbb][cccc][dd][00000]   what readers see: the page cache
@@ -44,8 +45,8 @@ pub(super) struct File {
 }
 
 impl File {
-    /// What the device would hold of the file after a sync now. This differs from `live` after a failed sync, which
-    /// drops what it failed to write.
+    /// Returns the content that the device would hold if the file were synced now. This differs from `live` after a failed sync,
+    /// which drops what it failed to write.
     pub(super) fn kept(&self) -> Vec<u8> {
         let mut content = self.durable.clone();
         content.resize(self.dirty_from, 0);
@@ -68,8 +69,8 @@ impl File {
         self.end = end;
     }
 
-    /// Writes zeros from `from` to `len`, also over data that lies after `from`. Extends the file to at most two sectors
-    /// after the appended data, because disks are copied often.
+    /// Writes zeros from `from` to `len`, also over data that lies after `from`. The file grows at most two sectors beyond the
+    /// appended data. That keeps the simulated disk small, because tests clone it often.
     pub(super) fn reserve(&mut self, from: usize, len: usize) {
         let from = from.min(self.live.len());
         self.live[from..].fill(0);
@@ -114,7 +115,7 @@ impl File {
         self.dirty_from = self.end;
     }
 
-    /// A sync that failed. The operating system marks the pages clean, so no later sync writes them.
+    /// Simulates a failed sync. The operating system marks the pages clean, so no later sync writes them.
     pub(super) fn lose(&mut self) {
         self.dirty_from = self.end;
     }
@@ -251,7 +252,7 @@ impl Disk {
         }
     }
 
-    /// A file that must exist, because somebody has it open or a name leads to it.
+    /// Returns the file with this `id`. The file must be open or have a name.
     pub(super) fn file(&mut self, id: Id) -> &mut File {
         self.files.entry(id).or_default()
     }
@@ -344,8 +345,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes the name changes in a directory durable, in order. A rename from or to another directory also
-    /// takes the changes of that directory along, so that all changes keep their order.
+    /// Makes the name changes in a directory durable, in order. If one of them is a rename from or to another directory, that
+    /// directory's changes become durable too, so that all changes keep their order.
     pub(super) fn sync_names(&mut self, dir: Id) {
         let mut dirs = BTreeSet::from([dir]);
         loop {

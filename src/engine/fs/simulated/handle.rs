@@ -223,7 +223,7 @@ impl Drop for SimLock {
     }
 }
 
-/// Holds back syncs while it is closed.
+/// A gate at which syncs wait while any `HeldSyncs` guard exists.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     state: Mutex<GateState>,

@@ -89,14 +89,14 @@ impl SimEnv {
         SimEnv::with_state(state, Background::Stepped)
     }
 
-    /// The same disk with this kind of background work.
+    /// Sets how background work runs. The disk stays the same.
     #[must_use]
     pub fn with_background(mut self, background: Background) -> SimEnv {
         self.background = background;
         self
     }
 
-    /// The same disk in a machine with this much memory. `None` means unlimited memory.
+    /// Sets the memory size of the simulated machine. The disk stays the same. `None` means unlimited memory.
     #[must_use]
     pub fn with_memory_limit(mut self, bytes: Option<u64>) -> SimEnv {
         self.memory_limit = bytes;
@@ -108,7 +108,7 @@ impl SimEnv {
         SimEnv { shared, background, memory_limit: None }
     }
 
-    /// An environment with another state and the settings of this one.
+    /// Creates an environment from `state`, with the same settings as `self`.
     fn same_machine(&self, state: SimState) -> SimEnv {
         SimEnv::with_state(state, self.background).with_memory_limit(self.memory_limit)
     }
@@ -132,7 +132,7 @@ impl SimEnv {
         self.state().rules.push(PlannedFault { at: number, fault, and_later: true });
     }
 
-    /// Removes all planned faults. A power failure that has happened stays.
+    /// Removes all planned faults. Does not undo a power failure that has already happened.
     pub fn clear_faults(&self) {
         self.state().rules.clear();
     }
@@ -251,8 +251,8 @@ impl SimEnv {
         (state, verdict)
     }
 
-    /// A call that changes names. It has no effect if it fails. If the power fails during the call, it takes effect but is
-    /// not durable. Only a new directory is durable even then.
+    /// Runs a call that changes directory entries. A failed call has no effect, unless the fault is a power failure. In that case
+    /// the change is made but is not durable, except that a new directory is always durable.
     fn change<T>(&self, op: Op, path: &Path, act: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
         let (mut state, verdict) = self.begin(op, path, 0);
         match verdict {
@@ -268,7 +268,7 @@ impl SimEnv {
         }
     }
 
-    /// A call that changes a file and syncs it.
+    /// Runs a call that changes a file and syncs it.
     fn change_durably(
         &self,
         op: Op,
@@ -292,7 +292,7 @@ impl SimEnv {
         verdict.map_err(|(_, error)| error)
     }
 
-    /// A call that has no effect if it fails, not even if the power fails during the call.
+    /// Runs a call that has no effect if it fails, even if the fault is a power failure.
     fn look<T>(
         &self,
         op: Op,

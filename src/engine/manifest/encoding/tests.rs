@@ -107,7 +107,7 @@ fn the_specified_example() {
     };
     let specification = include_str!("../FORMAT.md");
     let example = specification.split("An example:").nth(1).unwrap().split("```").nth(1).unwrap();
-    // The bytes come before the first two spaces in a row.
+    // In each line of the example, the hex bytes end at the first double space.
     let hex = example.lines().skip(1).map(|line| line.trim().split("  ").next().unwrap());
     let expected: Vec<u8> = hex
         .flat_map(|h| h.split(' ').filter(|b| !b.is_empty()).map(|b| u8::from_str_radix(b, 16).unwrap()))

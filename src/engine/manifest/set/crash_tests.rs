@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 const DIR: &str = "store";
 
-/// The calls that create the empty directory.
+/// The number of file system calls that create the empty directory.
 const PREPARATION: u64 = 2;
 
-/// The visible content of the store: the tables of each keyspace by level.
+/// A summary of the store's state: for each keyspace, the level and number of each table.
 type Picture = BTreeMap<String, Vec<(usize, u64)>>;
 
 fn picture(set: &VersionSet) -> Picture {
@@ -118,7 +118,7 @@ fn script() -> Script {
     Script { env, acknowledged: Vec::new() }
 }
 
-/// The pictures of a run without faults.
+/// Runs the workload without faults. Returns the states that it went through, and the number of file system calls.
 fn all_pictures() -> (Vec<Picture>, u64) {
     let mut script = script();
     script.run().unwrap();

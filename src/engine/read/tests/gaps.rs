@@ -42,7 +42,7 @@ fn within(model: &Model, from: &[u8], to: &[u8]) -> Model {
     model.iter().filter(|(k, _)| from <= &k[..] && &k[..] < to).map(|(k, v)| (k.clone(), v.clone())).collect()
 }
 
-/// A cursor that changes its direction again and again.
+/// Moves `cursor` at random, with many changes of direction, and compares it with `expected`.
 fn wander(random: &mut Random, mut cursor: Cursor, expected: &Model, keys: u64) {
     use std::ops::Bound::{Excluded, Unbounded};
     let mut at: Option<Vec<u8>> = None;

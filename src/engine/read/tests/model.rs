@@ -10,9 +10,9 @@ use esker_table::key::compare;
 use esker_table::{LookupKey, TableFormat};
 use std::sync::Arc;
 
-/// Makes random moves and compares the cursor with `expected`. `at` is the index of the current entry. If there is
-/// none, the cursor stands before entry `gap`: 0 before all entries, and their number after all. A new cursor has
-/// neither.
+/// Makes random moves and compares the cursor with `expected`. `at` is the index of the current entry. Without a current entry,
+/// `gap` is 0 if the cursor is before the first entry, and `expected.len()` if it is after the last. For a new cursor both are
+/// `None`.
 fn walk(random: &mut Random, cursor: &mut Cursor, expected: &Pairs, keys: u64, steps: u64) {
     let mut gap = None::<usize>;
     let mut at = None::<usize>;
@@ -179,8 +179,8 @@ fn merged(random: &mut Random, state: &Arc<ReadState>) {
     let mut merge = MergeCursor::new(sources());
     let mut next = 0;
     for _ in 0..400 {
-        // `next` is the entry after a step forwards. The cursor stands on the entry before it, or before all
-        // entries.
+        // `next` is the index of the entry that a step forwards would reach. The cursor stands on the entry before it, or before
+        // all entries.
         match random.below(20) {
             0 if !all.is_empty() => {
                 let i = random.below(all.len() as u64) as usize;

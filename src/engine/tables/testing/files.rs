@@ -35,7 +35,7 @@ impl TestFiles {
         self.fail_from(if yes { 0 } else { i64::MAX });
     }
 
-    /// Makes all reads fail after this many.
+    /// Lets the next `reads` reads succeed, and makes all later ones fail.
     pub(crate) fn fail_from(&self, reads: i64) {
         self.good_reads.store(reads, Ordering::Relaxed);
     }
