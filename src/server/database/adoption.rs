@@ -10,9 +10,9 @@
 //!   stage   copied     every pair is at its replicas; the plain pairs are not read any more, and are to be deleted
 //! ```
 //!
-//! No stage is stored before and after an adoption. The last step deletes the pairs and the stage in one batch. The plain pairs
-//! do not change once a stage is stored. So if the cluster knows a key, it has the plain value of the key or something newer. An
-//! adoption that was interrupted can therefore be repeated: it writes only keys that the cluster does not know.
+//! The stage exists only during an adoption: the last step deletes the pairs and the stage in one batch. The plain pairs do not
+//! change once a stage is stored. So if the cluster knows a key, it has the key's plain value or a newer one. An adoption writes
+//! only keys that the cluster does not know, so it is safe to repeat after an interruption.
 
 use super::plain::PlainKeyspace;
 use super::replicated::ReplicatedKeyspace;
@@ -44,22 +44,22 @@ pub(crate) enum AdoptionProgress {
     /// No adoption was requested.
     #[default]
     None,
-    /// It is under way.
+    /// The adoption is in progress.
     Running,
-    /// It failed for this reason, and can be requested again.
+    /// The adoption failed for the given reason. It can be requested again.
     Failed(String),
-    /// It is done.
+    /// The adoption has finished.
     Done,
 }
 
-/// The adoption of a keyspace.
+/// Tracks the conversion of one plain keyspace to a replicated one.
 #[derive(Debug, Default)]
 pub(crate) struct Adoption {
     progress: Mutex<AdoptionProgress>,
     pairs: AtomicU64,
 }
 
-/// The stage that a store has recorded.
+/// How far an adoption has got, as recorded durably in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Copying,
@@ -99,7 +99,7 @@ pub(super) fn remove(plain: &PlainKeyspace, name: &str) -> esker::Result<()> {
 }
 
 impl Adoption {
-    /// The progress, and how many pairs are at their replicas.
+    /// Returns the state of the adoption and the number of pairs copied so far.
     pub(crate) fn progress(&self) -> (AdoptionProgress, u64) {
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner).clone();
         (progress, self.pairs.load(Ordering::Relaxed))
@@ -175,7 +175,8 @@ async fn is_empty(replicated: &ReplicatedKeyspace, id: KeyspaceId) -> Result<boo
     if !page.records.is_empty() || !page.is_whole() {
         return Ok(false);
     }
-    // After `FLUSHDB`, the context of every key names the deleted writes, and `copy_pair` would skip all pairs.
+    // After `FLUSHDB`, the causal context of every key covers the deleted writes. `copy_pair` would then treat every key as
+    // already written, and skip it.
     match replicated.get(id, Slice::default(), Level::Quorum).await {
         Response::Found { context, .. } if context.names_a_write() => return Ok(false),
         Response::Rejected(why) => return Err(why.to_string()),
@@ -188,8 +189,8 @@ async fn is_empty(replicated: &ReplicatedKeyspace, id: KeyspaceId) -> Result<boo
     }
 }
 
-/// Makes the plain keyspace refuse writes, and records that. If the cluster would refuse a pair, or the store returns an error,
-/// this fails, and the keyspace accepts writes again.
+/// Makes the plain keyspace refuse writes, and records the stage `copying`. Fails if a pair is too large for the cluster, or if
+/// the store returns an error. The keyspace then accepts writes again.
 fn close(plain: &PlainKeyspace, name: &str, max_pair_bytes: u64) -> Result<(), String> {
     plain.close();
     let checked = check(plain, max_pair_bytes)
@@ -223,7 +224,7 @@ fn check(plain: &PlainKeyspace, max_pair_bytes: u64) -> Result<(), String> {
 
 type Pair = (Slice, Slice, Option<u64>);
 
-/// Returns the next pairs, without those that have expired. At the end there are none.
+/// Returns up to `AT_ONCE` unexpired pairs, starting at `from`. An empty result means the end of the keyspace.
 fn page(plain: &PlainKeyspace, from: Bound<Slice>) -> esker::Result<Vec<Pair>> {
     let mut pairs = Vec::new();
     for pair in plain.data.range((from, Bound::<Slice>::Unbounded)) {

@@ -14,9 +14,9 @@
 //! twice, but none is missed. Some clients store the cursor as a double, so it has at most 53 bits.
 //!
 //! Replicated keyspaces are sorted by token, so the high bits of a token are enough to continue. Plain keyspaces are sorted by
-//! key, and 51 bits cannot tell keys with the same beginning apart. There the cursor has the hash of the next key, and
-//! [`ScanPositions`] remembers the key itself. If it has forgotten the key, the keyspace is searched for it. If the search finds
-//! nothing, because the key was deleted, the scan starts from the beginning.
+//! key, and 51 bits cannot distinguish keys with a long common prefix. So their cursor holds the hash of the next key, and
+//! [`ScanPositions`] caches the key itself. On a cache miss, the scan searches the keyspace for a key with that hash. If that key
+//! was deleted, the scan starts from the beginning.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
@@ -26,17 +26,17 @@ const CURSOR_BITS: u32 = 51;
 const GIVEN: u64 = 1 << (CURSOR_BITS + 1);
 const BY_HASH: u64 = 1 << CURSOR_BITS;
 
-/// The bits of a token or hash that are part of a cursor.
+/// Returns the *cursor bits* of a token or hash: its highest 51 bits, which go into a `SCAN` cursor.
 pub(crate) fn cursor_bits(bits: u64) -> u64 {
     bits >> (u64::BITS - CURSOR_BITS)
 }
 
-/// The cursor bits of a key's hash.
+/// Hashes `key`, and returns the bits of the hash that go into a cursor.
 pub(super) fn hash_bits(key: &[u8]) -> u64 {
     cursor_bits(xxh3_64(key))
 }
 
-/// The lowest token with these cursor bits.
+/// Returns the lowest token whose highest 51 bits are `bits`.
 pub(crate) fn first_token(bits: u64) -> u64 {
     bits << (u64::BITS - CURSOR_BITS)
 }
@@ -46,9 +46,9 @@ pub(crate) fn first_token(bits: u64) -> u64 {
 pub(crate) enum ScanPosition {
     /// At the beginning.
     Start,
-    /// At the first key of a replicated keyspace whose token has these cursor bits or higher ones.
+    /// In a replicated keyspace: at the first key whose token's highest 51 bits are at least this number.
     Token(u64),
-    /// At the key of a plain keyspace whose hash has these cursor bits.
+    /// In a plain keyspace: at the key whose hash has this number as its highest 51 bits.
     Hash(u64),
 }
 
@@ -73,12 +73,12 @@ impl ScanPosition {
     }
 }
 
-/// How many keys are remembered, and how many bytes they may have.
+/// The most keys, and the most bytes of keys, that `ScanPositions` caches.
 const REMEMBERED: usize = 16_384;
 const REMEMBERED_BYTES: usize = 16 << 20;
 
-/// The keys at which scans of plain keyspaces continue, by database and cursor bits. This only saves time; see
-/// [`PlainKeyspace::page_at`](super::PlainKeyspace::page_at).
+/// A cache that maps a database and a cursor to the key at which a scan of a plain keyspace continues. Scans are correct without
+/// the cache, only slower; see [`PlainKeyspace::page_at`](super::PlainKeyspace::page_at).
 #[derive(Debug, Default)]
 pub(crate) struct ScanPositions(Mutex<Remembered>);
 
@@ -92,7 +92,7 @@ struct Remembered {
 }
 
 impl ScanPositions {
-    /// Remembers the key whose hash has these cursor bits.
+    /// Caches `key` for the cursor whose hash bits are `bits`. Evicts the oldest keys if the cache is full.
     pub(crate) fn remember(&self, database: usize, bits: u64, key: Vec<u8>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.calls += 1;
@@ -111,7 +111,7 @@ impl ScanPositions {
         }
     }
 
-    /// The key whose hash has these cursor bits, if it is remembered.
+    /// Returns the cached key for the cursor whose hash bits are `bits`.
     pub(crate) fn key(&self, database: usize, bits: u64) -> Option<Vec<u8>> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.keys.get(&(database, bits)).map(|(_, key)| key.clone())
@@ -149,7 +149,7 @@ mod tests {
             positions.remember(0, 8, b"l".to_vec());
         }
         assert_eq!((positions.key(0, 7), positions.key(0, 8).as_deref()), (None, Some(&b"l"[..])));
-        // Long keys displace more of the others.
+        // A long key evicts other keys through the limit on bytes.
         positions.remember(0, 9, vec![0; REMEMBERED_BYTES]);
         assert_eq!(positions.key(0, 8), None);
         assert!(positions.key(0, 9).is_some());

@@ -33,7 +33,7 @@ impl ServedKeyspace<'_> {
     }
 }
 
-/// A keyspace that is served under a number.
+/// A Redis database: a keyspace that clients choose by number with `SELECT`.
 #[derive(Debug)]
 pub(crate) struct Database {
     pub(crate) name: String,
@@ -46,7 +46,7 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    /// Whether the keyspace of this database does not exist yet, and the first write creates it.
+    /// Whether the database is *absent*: its keyspace does not exist yet, and the first write will create it.
     pub(crate) fn is_absent(&self) -> bool {
         self.on_demand && self.replicated.id().is_none()
     }
@@ -58,7 +58,7 @@ impl Database {
         !self.is_absent() || members() == 1
     }
 
-    /// The keyspace that its commands use.
+    /// Returns the keyspace that commands on this database use.
     pub(crate) fn keyspace(&self) -> ServedKeyspace<'_> {
         match &self.plain {
             Some(plain) if !self.adopted.load(Ordering::Acquire) => ServedKeyspace::Plain(plain),
@@ -66,12 +66,12 @@ impl Database {
         }
     }
 
-    /// The replicated keyspace of this name, even if it does not exist yet.
+    /// Returns the replicated keyspace with the database's name, even if the cluster has not created it yet.
     pub(crate) fn replicated(&self) -> &Arc<ReplicatedKeyspace> {
         &self.replicated
     }
 
-    /// The progress of the adoption, and how many pairs are at their replicas. Without a plain keyspace, the adoption counts as
+    /// Returns the state of the adoption and the number of pairs copied so far. Without a plain keyspace, the adoption counts as
     /// done.
     pub(crate) fn adoption(&self) -> (AdoptionProgress, u64) {
         match self.plain {
@@ -95,7 +95,7 @@ impl Database {
         }
         let copied = self.adoption.copy(&self.name, plain, &self.replicated, max_pair_bytes).await;
         let ended = copied.and_then(|()| {
-            // From here on commands use the replicated keyspace. It has all pairs, and that is recorded.
+            // From here on, commands use the replicated keyspace. It has all pairs, and the stage `copied` is durable.
             self.adopted.store(true, Ordering::Release);
             tokio::task::block_in_place(|| adoption::remove(plain, &self.name)).map_err(|e| e.to_string())
         });
@@ -110,7 +110,8 @@ const EXPECTED: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Databases {
     list: Vec<Database>,
-    /// The databases after those in `list`. The first write to each creates its keyspace, and only in a cluster of one node.
+    /// The databases numbered after those in `list`. The first write to such a database creates its keyspace. This works only in
+    /// a cluster of one node.
     on_demand: Vec<Database>,
     /// Where scans of plain keyspaces continue.
     pub(crate) scan_positions: ScanPositions,
@@ -147,8 +148,9 @@ impl From<esker::Error> for OpenError {
 }
 
 impl Databases {
-    /// Opens the keyspaces of these names. A keyspace that has plain pairs, as the library and `esker load` write them, is plain.
-    /// Every other one is replicated. In a store with a size limit, all are plain. `more` adds databases up to the number that clients of Redis expect.
+    /// Opens one database for each of `names`. A keyspace is plain if it holds plain pairs, as written by the library or
+    /// `esker load`. Otherwise it is replicated. In a store with a size limit (a cache), all keyspaces are plain. If `more` is
+    /// set, adds databases up to the 16 that Redis clients expect.
     pub(crate) fn open(
         db: &Db,
         node: &NodeHandle,

@@ -1,7 +1,7 @@
 //! Removes the expired keys of a plain keyspace on disk, even if nobody writes.
 //!
-//! The engine hides an expired key at once, but removes and counts it only in a flush or a compaction. An idle server has none. So
-//! the server starts one when a key has expired.
+//! The engine hides an expired key at once, but removes and counts it only in a flush or a compaction. An idle server runs
+//! neither. So this module starts a flush or a compaction when a key has expired.
 //!
 //! A small keyspace is compacted, which removes every expired key. A large one is only flushed: the engine rewrites its tables when
 //! half of their bytes have expired.
@@ -14,20 +14,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// A keyspace of at most this many bytes is small.
+/// A keyspace of at most this many bytes is *small*: it is compacted to remove expired keys. A larger one is only flushed.
 const SMALL_BYTES: u64 = 16 << 20;
 
 /// How often the next expiry is compared with the clock.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// Each removal is followed by a pause of a second for this many bytes of the keyspace. This limits the extra writes, because even
-/// a small flush may lead to a merge with most of the keyspace.
+/// After each flush or compaction, the task pauses for the keyspace's size divided by this rate. The pause limits write
+/// amplification: even a small flush may lead to a merge with most of the keyspace.
 const BYTES_PER_SECOND: u64 = 256 << 10;
 
 impl PlainKeyspace {
     /// Removes expired keys until the future is dropped.
     pub(crate) async fn remove_expired_keys(self: Arc<Self>) {
-        // A cache counts its expired keys by itself. FIFO never merges, so small tables would pile up.
+        // An in-memory cache counts its expired keys itself. FIFO compaction never merges, so extra flushes would pile up small
+        // tables.
         let is_fifo = matches!(self.data.options().compaction, CompactionStrategy::Fifo { .. });
         if is_fifo || self.db.memory_usage().is_some() {
             return;
@@ -42,24 +43,27 @@ impl PlainKeyspace {
         }
     }
 
-    /// Errors are ignored: the clients that read or write get the same ones.
+    /// Runs `work` on a blocking thread, and returns 0 if it fails. The error is not reported here, because clients get the same
+    /// error when they read or write.
     async fn work(self: &Arc<Self>, work: fn(&PlainKeyspace) -> esker::Result<u64>) -> u64 {
         let keyspace = self.clone();
         tokio::task::spawn_blocking(move || work(&keyspace).unwrap_or(0)).await.unwrap_or(0)
     }
 
-    /// Flushes or compacts. Returns the size that the keyspace had.
+    /// Compacts a small keyspace, or flushes a large one. Returns the size of the keyspace before that.
     fn remove_expired(&self) -> esker::Result<u64> {
-        // Writers note an expiry while their stripe is locked. So each write is either visible after this, or notes it again.
+        // Writers lower `next_expiry` while they hold their key's lock. So with all locks held, each write is either visible
+        // already, or will lower `next_expiry` after this reset.
         let held = self.locks.exclusive(Stripes::ALL);
         self.next_expiry.store(u64::MAX, Ordering::Relaxed);
         drop(held);
-        // This comes before the compaction, because it does not see a key that has expired in between.
+        // Scan before compacting. The scan skips expired keys, so in the opposite order both steps would miss a key that expires
+        // between them.
         let bytes = self.note_stored_expiries()?;
         if bytes <= SMALL_BYTES { self.data.compact(..) } else { self.data.flush() }.map(|()| bytes)
     }
 
-    /// Notes the expiries of all keys if the keyspace is small. Returns its size.
+    /// If the keyspace is small, scans it and lowers `next_expiry` to the earliest expiry. Returns the size of the keyspace.
     fn note_stored_expiries(&self) -> esker::Result<u64> {
         let bytes = self.data.approximate_size(..)?;
         let mut cursor = self.data.cursor_with(&ReadOptions::new().fill_cache(false))?;
@@ -71,9 +75,9 @@ impl PlainKeyspace {
         Ok(bytes)
     }
 
-    /// Notes that a key expires at this time.
+    /// Lowers `next_expiry` to `expires_at`, if that is earlier.
     pub(super) fn note_expiry(&self, expires_at: Option<u64>) {
-        // Most writes only read the shared value.
+        // Compare first, so that most writes need not modify the shared atomic.
         if let Some(at) = expires_at.filter(|at| *at < self.next_expiry.load(Ordering::Relaxed)) {
             self.next_expiry.fetch_min(at, Ordering::Relaxed);
         }
@@ -87,7 +91,7 @@ mod tests {
     use esker::testing::SimEnv;
     use esker::{Db, Durability};
 
-    /// The keyspace has a table with this many bytes that never expire.
+    /// Creates a keyspace with one table, which holds a value of `bytes` bytes that never expires.
     fn keyspace(env: &SimEnv, bytes: u64) -> PlainKeyspace {
         let options =
             esker::KeyspaceOptions::new().compression(esker::ByLevel::all(esker::Compression::None));

@@ -22,13 +22,13 @@ impl Glob {
         Glob { pattern: pattern.to_vec(), prefix }
     }
 
-    /// The literal beginning that every match has.
+    /// Returns the literal prefix that every match starts with.
     pub(crate) fn prefix(&self) -> &[u8] {
         &self.prefix
     }
 
-    /// Whether the pattern matches all of `text`. After a mismatch, only the last star that was reached takes one more byte. So
-    /// the time is at most proportional to the product of the two lengths.
+    /// Whether the pattern matches all of `text`. After a mismatch, the search backtracks only to the most recent `*`, which then
+    /// consumes one more byte. So the time is at most proportional to the product of the two lengths.
     pub(crate) fn matches(&self, text: &[u8]) -> bool {
         let pattern = self.pattern.as_slice();
         let (mut p, mut t) = (0, 0);
@@ -61,7 +61,7 @@ impl Glob {
     }
 }
 
-/// The length of the part of the pattern that matches this byte. `None` if it does not match.
+/// Matches `byte` against the first element of `pattern`. Returns the length of that element, or `None` on a mismatch.
 fn one(pattern: &[u8], byte: u8) -> Option<usize> {
     match *pattern.first()? {
         b'?' => Some(1),

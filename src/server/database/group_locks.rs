@@ -1,6 +1,8 @@
-//! [`GroupLocks`]: lets the clients of one node take turns at the keys of a linearizable keyspace.
+//! [`GroupLocks`]: serializes this node's clients that write the same group of a linearizable keyspace. A *group* is all keys
+//! with the same hash tag, or one key without a tag.
 //!
-//! The locks only save work. Without them, n clients that increment one key would need about n² attempts.
+//! The locks are not needed for correctness. They avoid retries: without them, n clients that increment one key would need about
+//! n² attempts.
 
 use esker_cluster::consensus::Group;
 use std::collections::BTreeMap;
@@ -14,7 +16,7 @@ pub(crate) struct GroupLocks(Mutex<Table>);
 #[derive(Debug, Default)]
 struct Table {
     locks: BTreeMap<Group, Weak<FairLock<()>>>,
-    /// Unused locks are removed when there are this many locks.
+    /// When `locks` reaches this length, its unused locks are removed.
     sweep_at: usize,
 }
 

@@ -6,8 +6,8 @@
 //!   └───────────────┴────────────────┴───────┴────────────────┴───────┴──
 //! ```
 //!
-//! The type is part of the value, because records and messages between nodes have no field for it. So whatever copies values also
-//! keeps lists: replication, adoption, backups, `esker scan` and `esker load`.
+//! The type is part of the value, because records and messages between nodes have no field for it. So everything that copies
+//! values also preserves lists: replication, adoption, backups, `esker scan` and `esker load`.
 //!
 //! A value is a list only if it has exactly this form. Every other value is a string. Two things keep the types apart:
 //!
@@ -18,10 +18,11 @@ use super::value::{Change, Expiry};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-/// The beginning of every list. Its text tells the reader of an export what the value is. It must never change.
+/// The prefix of every stored list. It must never change. It contains readable text, so that a person can recognise a list in an
+/// export.
 const MARK: &[u8] = b"\xe8esker-list\x3b\xbb\xbd\x3f\xd3\x7d\x9f\xc1\x8c\x9a\xc0\xa3\x6e\x1c\x10\x97";
 
-/// Why a client cannot write a string for which [`is_list`] is true.
+/// The error message for a client that writes a string for which [`is_list`] is true.
 pub(crate) const STRING_LIKE_LIST: &str = "this value is the stored form of a list, and cannot be a string; push its elements with RPUSH, or encode the value";
 
 /// Whether a stored value is a list.
@@ -57,7 +58,7 @@ impl<'a> List<'a> {
         Some(List { elements })
     }
 
-    /// The change that stores this list. The key keeps its expiry. Without elements, the key is deleted.
+    /// Returns the change that stores this list and keeps the key's expiry. For an empty list, the change deletes the key.
     pub(crate) fn to_change(&self) -> Change<'static> {
         match self.elements.is_empty() {
             true => Change::Delete,
@@ -70,7 +71,7 @@ impl<'a> List<'a> {
         let mut value = Vec::with_capacity(MARK.len() + bytes);
         value.extend_from_slice(MARK);
         for element in &self.elements {
-            // A list with a longer element is over the limit for pairs, and is never stored.
+            // An element of more than `u32::MAX` bytes exceeds the size limit for pairs, so such a list is never stored.
             value.extend_from_slice(&u32::try_from(element.len()).unwrap_or(u32::MAX).to_le_bytes());
             value.extend_from_slice(element);
         }

@@ -1,15 +1,15 @@
 //! [`KeyLocks`]: locks that make a read-modify-write atomic.
 //!
-//! The engine has no conditional write. So whoever writes something that depends on a read must keep others from writing the key
-//! in between. The locks are striped: keys are distributed over stripes by their hash, and each stripe has a readers-writer lock.
+//! The engine has no conditional write. So a command whose write depends on a read must block other writes to the key in between.
+//! The locks are striped: keys are distributed over stripes by their hash, and each stripe has a readers-writer lock.
 //!
 //! - A read-modify-write locks the stripes of its keys *exclusively*, from before its read until its write is visible.
 //! - A blind write locks the stripes of its keys *shared* while it becomes visible. Blind writes do not block each other, because
 //!   the engine orders them. But none of them can come between the read and the write of a read-modify-write.
 //! - A read locks nothing. It sees a consistent state of the store, because every write becomes visible atomically.
 //!
-//! So the writes of a key have an order in which each read-modify-write directly follows the write whose value it read. Nobody
-//! waits for durability while a stripe is locked.
+//! So no other write to the key comes between the read and the write of a read-modify-write. No thread waits for durability while
+//! it holds a stripe.
 //!
 //! Each operation locks all its stripes together, in ascending order. So there is no deadlock.
 
@@ -31,7 +31,7 @@ pub(crate) struct Stripes(u64);
 impl Stripes {
     pub(crate) const ALL: Stripes = Stripes(u64::MAX);
 
-    /// The stripe of the key with this hash.
+    /// Returns the stripe of the key whose hash is `hash`.
     pub(crate) fn of(hash: u64) -> Stripes {
         Stripes(1 << (hash >> 58))
     }
@@ -42,7 +42,8 @@ impl Stripes {
     }
 }
 
-/// Keeps stripes locked until it is dropped. Most writes lock a single stripe, which needs no list.
+/// Keeps stripes locked until it is dropped. Most writes lock a single stripe, so the first guard is stored inline, without an
+/// allocation.
 #[derive(Debug)]
 #[must_use = "the stripes are held as long as this lives"]
 pub(crate) struct StripeGuards<G> {

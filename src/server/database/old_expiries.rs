@@ -1,19 +1,20 @@
-//! Expiries of plain keyspaces as earlier versions stored them, and their [move](migrate) into the entries.
+//! Reads the old format of expiry times in plain keyspaces, and [migrates](migrate) it. The current format stores each time with
+//! its value.
 //!
-//! Those versions kept the expiries of a keyspace in a second one, named `<name>.expiry`. It maps a key to milliseconds since 1970,
-//! as a little-endian `u64`. A server moves them before it serves the keyspace. Backups, and stores that no server has opened
-//! since, still have them, so tools read them through [`ExpiryLookup`].
+//! Earlier releases kept the expiries of a keyspace in a second keyspace, named `<name>.expiry`. It maps a key to milliseconds
+//! since 1970, as a little-endian `u64`. The server migrates a keyspace before serving it. The old format remains in backups, and
+//! in stores that no newer server has opened. So tools read expiries through [`ExpiryLookup`].
 
 use super::value::{millis_of, time_of};
 use esker::{Db, Durability, Keyspace, WriteBatch, WriteOptions};
 
-/// Suffixes of keyspaces that belong to another keyspace. Such keyspaces are not served.
+/// Name suffixes of auxiliary keyspaces, which hold data about another keyspace. The server does not serve them.
 pub(crate) const RESERVED_SUFFIXES: &[&str] = &[".expiry", ".adopting"];
 
 /// The size of the batches of a migration, in bytes.
 const BATCH_BYTES: usize = 64 << 10;
 
-/// The keyspace with the old expiries of this one, if it exists.
+/// Opens `<keyspace>.expiry`, which holds expiry times in the old format. Returns `None` if it does not exist.
 fn old_expiries(db: &Db, keyspace: &str) -> esker::Result<Option<Keyspace>> {
     match db.keyspace(&format!("{keyspace}{}", RESERVED_SUFFIXES[0])) {
         Err(esker::Error::NoSuchKeyspace { .. }) => Ok(None),
@@ -21,16 +22,17 @@ fn old_expiries(db: &Db, keyspace: &str) -> esker::Result<Option<Keyspace>> {
     }
 }
 
-/// Decodes an expiry. Other bytes are no expiry.
+/// Decodes an expiry time. Returns `None` unless `bytes` has exactly 8 bytes.
 fn decode(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_le_bytes)
 }
 
-/// Writes every value that has an old expiry again, with that expiry, and then drops the old keyspace. Nobody else may write `data`
-/// meanwhile.
+/// Rewrites every value of `data` that has an old-format expiry, so that the engine stores the expiry with the value. Then drops
+/// `<name>.expiry`. No other thread may write `data` meanwhile.
 ///
-/// An old expiry is deleted only after its value is written, and writing a value twice does no harm. So the next call continues
-/// after a crash at any point. Entries that are no expiries stay, and so does their keyspace.
+/// An old expiry is deleted only after its value is written, and writing a value twice does no harm. So after a crash at any
+/// point, the next call finishes the migration. If `<name>.expiry` has entries that are not valid expiries, those entries and the
+/// keyspace are kept.
 pub(super) fn migrate(db: &Db, data: &Keyspace) -> esker::Result<()> {
     let Some(old) = old_expiries(db, data.name())? else { return Ok(()) };
     let (mut batch, buffered) = (WriteBatch::new(), WriteOptions::new(Durability::Buffered));
@@ -38,7 +40,7 @@ pub(super) fn migrate(db: &Db, data: &Keyspace) -> esker::Result<()> {
         let (key, bytes) = pair?;
         let Some(at) = decode(&bytes) else { continue };
         match data.get(&key)? {
-            // Only a single write may be larger than a batch.
+            // Write a large value on its own: a single put may exceed the size limit of a batch.
             Some(value) if value.len() > BATCH_BYTES => {
                 data.put_expiring_with(&key, value, time_of(at), buffered)?;
                 if !data.options().log {
@@ -62,7 +64,8 @@ pub(super) fn migrate(db: &Db, data: &Keyspace) -> esker::Result<()> {
     Ok(())
 }
 
-/// The expiries of a plain keyspace in either form, for reading without a server.
+/// Looks up the expiry times of a plain keyspace, in the old or the current format. Tools use it to read a store without a
+/// server.
 #[derive(Debug)]
 pub(crate) struct ExpiryLookup {
     data: Keyspace,
@@ -70,29 +73,31 @@ pub(crate) struct ExpiryLookup {
 }
 
 impl ExpiryLookup {
-    /// For the keyspace of this name, which must exist.
+    /// Creates a lookup for `keyspace`, which must exist.
     pub(crate) fn of(db: &Db, keyspace: &str) -> esker::Result<ExpiryLookup> {
         Ok(ExpiryLookup { data: db.keyspace(keyspace)?, old: old_expiries(db, keyspace)? })
     }
 
-    /// Whether a value that the engine has returned for this key has expired nevertheless.
+    /// Whether `key` has an old-format expiry that has passed at `now`. The engine does not know such expiries, and still returns
+    /// the value.
     pub(crate) fn is_expired(&self, key: &[u8], now: u64) -> esker::Result<bool> {
         Ok(self.old_expiry(key)?.is_some_and(|at| at <= now))
     }
 
-    /// When the value of this key expires, in milliseconds since 1970. 0 if it has expired since it was read.
+    /// Returns when `key` expires, in milliseconds since 1970. Returns 0 if the key has expired since the caller read it.
     pub(crate) fn expires_at(&self, key: &[u8]) -> esker::Result<Option<u64>> {
         let Some((_, own)) = self.data.get_expiring(key)? else { return Ok(Some(0)) };
         Ok(self.old_expiry(key)?.or(own.map(millis_of)))
     }
 
-    /// The expiry of a key in the old form. It overrides that of the entry.
+    /// Returns the old-format expiry of `key`. It overrides an expiry that is stored with the value.
     pub(crate) fn old_expiry(&self, key: &[u8]) -> esker::Result<Option<u64>> {
         let Some(old) = &self.old else { return Ok(None) };
         Ok(old.get(key)?.and_then(|bytes| decode(&bytes)))
     }
 
-    /// Whether a keyspace of this name belongs to another one. `exists` tells which keyspaces there are.
+    /// Whether `name` is an auxiliary keyspace: the name of an existing keyspace plus a reserved suffix. `exists` tells whether a
+    /// keyspace exists.
     pub(crate) fn is_name(name: &str, exists: impl Fn(&str) -> bool) -> bool {
         RESERVED_SUFFIXES.iter().any(|suffix| name.strip_suffix(suffix).is_some_and(&exists))
     }
@@ -112,7 +117,7 @@ mod tests {
         Db::builder().env(Arc::new(env.clone())).memory_budget(1 << 20).open("/db").unwrap()
     }
 
-    /// A value and its expiry. A quarter of the keys has none, and a quarter has expired.
+    /// Returns the test value and expiry of `key`. A quarter of the keys have no expiry, and a quarter have expired.
     fn stored(key: u8) -> (Vec<u8>, Option<u64>) {
         let expiries = [None, Some(1), Some(i64::MAX as u64), Some((1 << 42) + u64::from(key))];
         (vec![key; if key == 7 { 600_000 } else { 9000 }], expiries[usize::from(key % 4)])

@@ -1,9 +1,10 @@
 //! [`PlainKeyspace`]: a keyspace with keys and values as the user wrote them, and a single copy.
 //!
-//! The engine stores the expiry of a key with its value, and hides the value once it has expired. [`super::expired`] removes it.
+//! The engine stores the expiry of a key with its value, and hides the value once it has expired. [`super::expired`] removes
+//! expired values from disk.
 //!
 //! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of the connection:
-//! they take microseconds, and the number of levels limits how much they read from the device.
+//! they take microseconds, and the number of LSM levels limits how much they read from the device.
 
 use super::locks::{KeyLocks, Stripes};
 use super::value::{Change, Expiry, StoredValue, millis_of, time_of};
@@ -13,7 +14,8 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The hash that distributes keys over locks. It is neither stored nor sent, so it can change.
+/// Returns the hash that assigns `key` to a lock. The hash is neither stored nor sent, so the function may change between
+/// releases.
 pub(crate) fn hash(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
@@ -31,8 +33,8 @@ pub(crate) struct PlainKeyspace {
     pub(super) watches: Watches,
     /// The earliest known expiry of a key that is not removed yet. `u64::MAX` if there is none.
     pub(super) next_expiry: AtomicU64,
-    /// Whether writes are refused. A writer checks this while it has its stripe locked. So whoever sets this, and then locks
-    /// every stripe once, knows that no write is under way.
+    /// Whether writes are refused. A writer checks this flag while it holds its key's lock. So once `close` has set the flag and
+    /// taken every lock, no write is in progress.
     closed: AtomicBool,
     durability: Durability,
 }
@@ -82,7 +84,8 @@ impl PlainKeyspace {
         Ok(found.map(|(value, time)| StoredValue { value, expires_at: time.map(millis_of) }))
     }
 
-    /// Adds a write to a batch. `stored` is what the key holds, if the write keeps its expiry. Returns when the key expires.
+    /// Adds a put to `batch`, and returns when the key will expire. `stored` is the key's current value, which only
+    /// `Expiry::Keep` needs.
     pub(crate) fn put_to(
         &self,
         batch: &mut WriteBatch,
@@ -103,7 +106,7 @@ impl PlainKeyspace {
         expires_at
     }
 
-    /// Tells the watches of a key that it is written, and notes its expiry. Its stripe must be locked.
+    /// Marks `key` as changed for the clients that `WATCH` it, and updates `next_expiry`. The caller must hold the key's lock.
     pub(crate) fn note_write(&self, key: &[u8], expires_at: Option<u64>) {
         self.watches.touch(key);
         self.note_expiry(expires_at);
@@ -149,7 +152,7 @@ impl PlainKeyspace {
         Ok(Some(self.submit(&batch)?))
     }
 
-    /// Adds the change of a key that holds `stored` to a batch.
+    /// Adds `change` to `batch`. `stored` is the current value of `key`.
     fn change_to(
         &self,
         batch: &mut WriteBatch,
@@ -169,8 +172,8 @@ impl PlainKeyspace {
         self.note_write(key, expires_at);
     }
 
-    /// Makes a batch visible. If the store stalls writers, this blocks, and the other tasks of the thread move to another thread
-    /// first.
+    /// Writes `batch` and makes it visible, without waiting for durability. Blocks during a write stall, but first moves this
+    /// thread's other tokio tasks to another thread.
     pub(crate) fn submit(&self, batch: &WriteBatch) -> esker::Result<Commit> {
         self.submit_with(batch, WriteOptions::new(self.durability))
     }

@@ -45,7 +45,7 @@ impl ReplicatedKeyspace {
         }
     }
 
-    /// The same keyspace, with synced writes.
+    /// Returns another handle to this keyspace, whose writes use `Durability::Synced`.
     pub(crate) fn synced(&self) -> ReplicatedKeyspace {
         ReplicatedKeyspace::new(self.node.clone(), &self.name, Durability::Synced, self.timeout)
     }
@@ -60,7 +60,8 @@ impl ReplicatedKeyspace {
         self.node.single_copy(&self.name)
     }
 
-    /// The id of the keyspace, if it is linearizable and other nodes take part.
+    /// Returns the id of the keyspace if its requests go through consensus: it is linearizable, and the cluster has other
+    /// members.
     pub(crate) fn by_consensus(&self) -> Option<KeyspaceId> {
         self.node.by_consensus(&self.name)
     }
@@ -79,8 +80,8 @@ impl ReplicatedKeyspace {
             && self.node.status().await.is_some_and(|status| status.ready)
     }
 
-    /// Whether this node is the only member of its cluster, and no write has sealed the ring yet: the keys are not assigned to
-    /// nodes.
+    /// Whether this node is the only member of its cluster, and the ring is not sealed yet. The cluster's first write seals the
+    /// ring, which assigns the keys to nodes.
     pub(crate) fn is_unsealed_alone(&self) -> bool {
         let state = self.node.cluster_state();
         state.is_some_and(|state| state.ring.is_none() && state.members.len() == 1)
@@ -141,7 +142,7 @@ impl ReplicatedKeyspace {
         Ok(found.map(|(value, expires_at)| StoredValue { value, expires_at }))
     }
 
-    /// Reads, decides and writes in this node's store. Nobody else writes the key in between.
+    /// Runs an atomic read-modify-write of `key` in this node's store. `decide` gets the current value and returns the update.
     pub(crate) fn update_here<R>(
         &self,
         keyspace: KeyspaceId,

@@ -15,12 +15,12 @@ pub(crate) struct ScanFilter {
     pub(crate) pattern: Option<Glob>,
     /// How many keys a page looks at, including those that do not match.
     pub(crate) count: usize,
-    /// The name of the type that the values must have, in any case.
+    /// The type that the values must have, such as `string`. The comparison ignores case.
     pub(crate) type_name: Option<Vec<u8>>,
 }
 
 impl ScanFilter {
-    /// The beginning that all matching keys have.
+    /// Returns the prefix that all matching keys share.
     fn prefix(&self) -> &[u8] {
         self.pattern.as_ref().map_or(&[][..], |glob| glob.prefix())
     }
@@ -35,7 +35,7 @@ impl ScanFilter {
     }
 }
 
-/// Keys, and where to continue. At the end, `next` is [`ScanPosition::Start`].
+/// One page of a scan: its keys, and the position of the next page. After the last page, `next` is [`ScanPosition::Start`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ScanPage {
     pub(crate) keys: Vec<Vec<u8>>,
@@ -56,8 +56,8 @@ impl PlainKeyspace {
         })
     }
 
-    /// Looks at the next keys from a position on, and returns those that match. `positions` remembers where scans of this
-    /// database continue.
+    /// Examines the next `wanted.count` keys from `position` on, and returns those that match. `positions` caches the key that
+    /// each cursor stands for.
     ///
     /// Every key that exists during the whole scan is returned at least once, even if the process restarts in between.
     pub(crate) fn page_at(
@@ -83,7 +83,8 @@ impl PlainKeyspace {
         Ok(ScanPage { keys, next })
     }
 
-    /// Finds the key with this prefix whose hash has these cursor bits. May read all keys with the prefix.
+    /// Finds the key that a cursor stands for: it starts with `prefix`, and its `hash_bits` equal `wanted`. May read all keys
+    /// with the prefix.
     fn key_with(&self, wanted: u64, prefix: &[u8]) -> esker::Result<Option<Vec<u8>>> {
         let mut cursor = self.data.cursor_with(&ReadOptions::new().fill_cache(false))?;
         let mut more = cursor.seek(prefix)?;
@@ -211,7 +212,7 @@ mod tests {
         (0..200).for_each(|n| keyspace.data.put(key(n), "v").unwrap());
         let expected: BTreeMap<Vec<u8>, usize> = (0..200).map(|n| (key(n), 1)).collect();
         assert_eq!(walk(&keyspace, |_, positions| positions), expected);
-        // No position is remembered, so each is searched for.
+        // The cache is empty for each page, so the scan must search for the cursor's key.
         assert_eq!(walk(&keyspace, |_, _| ScanPositions::default()), expected);
         // After one of the pages, the key at which the scan would continue is deleted. Keys are returned again, but none is
         // missed.

@@ -1,4 +1,4 @@
-//! Commands with several keys on a replicated keyspace of which this node has the only copy.
+//! Multi-key reads and writes of a replicated keyspace, for the case that this node has the only copy.
 
 use super::replicated::ReplicatedKeyspace;
 use super::value::{StoredValue, now_ms};
@@ -22,7 +22,8 @@ impl ReplicatedKeyspace {
         Ok(found.into_iter().map(stored).collect())
     }
 
-    /// Reads keys, decides and writes. Nobody else writes any of them in between, and all writes become visible atomically.
+    /// Runs an atomic read-modify-write of `keys` in this node's store. `decide` gets their current values and returns an update
+    /// for each. All updates become visible together.
     pub(crate) fn update_all_here<T, E: From<StoreFailure>>(
         &self,
         keyspace: KeyspaceId,

@@ -10,12 +10,12 @@ pub(crate) fn now_ms() -> u64 {
     millis_of(SystemTime::now())
 }
 
-/// A time in the unit of expiries.
+/// Converts `time` to milliseconds since 1970.
 pub(super) fn millis_of(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
-/// An expiry as the engine takes it.
+/// Converts milliseconds since 1970 to the engine's expiry type.
 pub(super) fn time_of(millis: u64) -> esker::Expiry {
     let since = Duration::from_millis(millis);
     UNIX_EPOCH.checked_add(since).map_or(esker::Expiry::After(since), esker::Expiry::At)
@@ -37,18 +37,18 @@ pub(crate) struct StoredValue {
 /// What happens to the expiry of a key when its value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expiry {
-    /// It is removed.
+    /// Removes the expiry.
     Never,
-    /// It stays.
+    /// Keeps the current expiry.
     Keep,
-    /// It is set to this time, in milliseconds since 1970.
+    /// Sets the expiry to this time, in milliseconds since 1970.
     At(u64),
 }
 
 /// How a read-modify-write changes a key.
 #[derive(Clone, Debug)]
 pub(crate) enum Change<'a> {
-    /// Nothing.
+    /// Leaves the key unchanged.
     None,
     /// Writes a value.
     Put(Cow<'a, [u8]>, Expiry),

@@ -1,7 +1,7 @@
 //! [`Waiters`]: the clients of this node that wait for an element of a list.
 //!
 //! Each key has a queue in the order of arrival. A write wakes only the first client. When that client leaves the queue, it wakes
-//! the next one. So one push does not make all clients try.
+//! the next one. So one push does not wake all clients at once.
 
 use super::plain::hash;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ impl QueueId {
     }
 }
 
-/// How to wake each client, by queue and ticket.
+/// The notifier of each waiting client, by queue and ticket. Tickets number the clients in order of arrival.
 type Queues = BTreeMap<(QueueId, u64), Arc<Notify>>;
 
 /// The queues of all keys.
@@ -30,7 +30,7 @@ pub(crate) struct Waiters {
     count: AtomicUsize,
 }
 
-/// The ticket of the first client in a queue, and how to wake it.
+/// Returns the ticket and the notifier of the first client in `queue`.
 fn first(queues: &Queues, queue: QueueId) -> Option<(u64, &Notify)> {
     let ((_, ticket), wake) = queues.range((queue, 0)..=(queue, u64::MAX)).next()?;
     Some((*ticket, wake))
@@ -46,7 +46,7 @@ impl Waiters {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Adds a client to the end of these queues. It must read the keys after this, so that it misses no write.
+    /// Adds a client to the end of each of `queues`. The client must read the keys after this call, or it could miss a write.
     pub(crate) fn join(self: &Arc<Self>, queues: Vec<QueueId>) -> Waiter {
         let (ticket, wake) = (self.next_ticket.fetch_add(1, Ordering::Relaxed), Arc::new(Notify::new()));
         self.queues().extend(queues.iter().map(|queue| ((*queue, ticket), wake.clone())));
@@ -54,7 +54,7 @@ impl Waiters {
         Waiter { waiters: self.clone(), queues, ticket, wake }
     }
 
-    /// Wakes the first client of a queue. The write to its key must be visible.
+    /// Wakes the first client in `queue`. Call this only after the write to the key is visible.
     pub(crate) fn wake(&self, queue: QueueId) {
         if let Some((_, wake)) = first(&self.queues(), queue) {
             wake.notify_one();

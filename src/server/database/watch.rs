@@ -1,8 +1,8 @@
 //! [`Watches`]: the watched keys of a plain keyspace. [`Watch`]: whether a watched key was written.
 //!
-//! Keys in a plain keyspace have no version number. So each writer reports the key here, while the key's stripe of `KeyLocks` is
-//! locked. A watch starts while the stripe is locked exclusively. So each write is either reported to the watch, or was visible
-//! before the watch started.
+//! Keys in a plain keyspace have no version number that `WATCH` could compare. Instead, each writer reports its key here while it
+//! holds the key's lock in `KeyLocks`. A new watch takes the same lock exclusively. So each write is either reported to the
+//! watch, or was visible before the watch started.
 
 use super::locks::Stripes;
 use super::plain::{PlainKeyspace, hash};
@@ -26,7 +26,7 @@ impl Watches {
         self.by_key.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports that a key is written. Its stripe must be locked.
+    /// Marks all watches of `key` as broken. The caller must hold the key's lock.
     pub(super) fn touch(&self, key: &[u8]) {
         if self.count.load(Ordering::Acquire) > 0 {
             self.by_key()
@@ -37,7 +37,8 @@ impl Watches {
         }
     }
 
-    /// Reports that all keys are deleted. Keys that do not exist count as not written. All stripes must be locked.
+    /// Marks the watches of all existing keys as broken, because the keyspace is being cleared. `is_there` tells whether a key
+    /// exists. The caller must hold all key locks.
     pub(super) fn touch_all(&self, is_there: impl Fn(&[u8]) -> bool) {
         if self.count.load(Ordering::Acquire) > 0 {
             let by_key = self.by_key();
@@ -72,7 +73,7 @@ impl Watch {
         Ok(Watch { keyspace: keyspace.clone(), key: key.to_vec(), touched, was_there })
     }
 
-    /// Whether the key is in this keyspace.
+    /// Whether the watched key belongs to `keyspace`.
     pub(crate) fn is_in(&self, keyspace: &Arc<PlainKeyspace>) -> bool {
         Arc::ptr_eq(&self.keyspace, keyspace)
     }

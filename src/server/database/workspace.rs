@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::time::Instant;
 
-/// Keys, what they hold, and whether they were changed.
+/// An in-memory copy of the keys that a transaction or script uses. It records which keys were changed.
 #[derive(Debug, Default)]
 pub(crate) struct Workspace {
     keys: HashMap<Vec<u8>, KeyState>,
@@ -24,7 +24,7 @@ struct KeyState {
 }
 
 impl Workspace {
-    /// Creates a workspace from keys and what they hold in the store.
+    /// Creates a workspace from keys and their stored values.
     pub(crate) fn of<'k>(held: impl Iterator<Item = (&'k [u8], Option<StoredValue>)>) -> Workspace {
         let state = |(key, stored): (&[u8], _)| (key.to_vec(), KeyState { stored, changed: false });
         Workspace { keys: held.map(state).collect(), ..Workspace::default() }
@@ -35,7 +35,7 @@ impl Workspace {
         self.keys.contains_key(key)
     }
 
-    /// Adds a key and what it holds in the store.
+    /// Adds `key` with its stored value.
     pub(crate) fn add(&mut self, key: &[u8], stored: Option<StoredValue>) {
         self.keys.insert(key.to_vec(), KeyState { stored, changed: false });
     }
@@ -76,7 +76,7 @@ impl Workspace {
         self.changed_bytes += len(&state.stored);
     }
 
-    /// Bytes of the values that are to be written.
+    /// Returns the total size of the changed values.
     pub(crate) fn changed_bytes(&self) -> usize {
         self.changed_bytes
     }
@@ -86,7 +86,7 @@ impl Workspace {
         self.keys.values().any(|state| state.changed)
     }
 
-    /// The change that all commands together make to a key.
+    /// Returns the net change that the commands have made to `key`.
     pub(crate) fn outcome(&self, key: &[u8]) -> Change<'static> {
         match self.keys.get(key).filter(|state| state.changed) {
             None => Change::None,

@@ -37,7 +37,8 @@ async fn begin(State((server, checkpoints)): Node, caller: Caller) -> Result<Str
         return Err(conflict("it does not have all its data yet"));
     }
     let (id, files) = block_in_place(|| checkpoints.create(&server.db)).map_err(|why| conflict(&why))?;
-    // The cluster state says which keys the checkpoint has, so the state must not have changed meanwhile.
+    // The cluster state determines which keys this node stores. If the state changed during the checkpoint, the listing might not
+    // describe the checkpoint.
     if server
         .node
         .cluster_state()

@@ -44,7 +44,7 @@ fn write_checkpoint(
     Ok(path)
 }
 
-/// Whether a name stays within the directory on every system.
+/// Whether `name` is a simple file name, which cannot point outside its parent directory on any operating system.
 pub(crate) fn is_plain_name(name: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     (1..=100).contains(&name.len()) && name.chars().all(is_plain) && !name.starts_with('.')

@@ -12,10 +12,11 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// How long the response to a command may take. The node may wait for a majority of the members twice, four seconds each time.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(12);
 
-/// How long a transfer may pause. The node reads or writes megabytes for it, and closes connections that are idle for this long.
+/// The read and write timeout of `transfer`. It is long because the node reads or writes megabytes for one request. The node
+/// closes idle connections after the same time.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The longest response of a node.
+/// The most bytes of a response that the client reads.
 const MAX_ANSWER: u64 = 16 << 20;
 
 /// The response of a node.
@@ -39,7 +40,7 @@ impl HttpResponse {
 pub(crate) enum HttpError {
     /// The node cannot be reached, or the connection broke.
     Io(io::Error),
-    /// The response is not that of a node.
+    /// The response does not come from an Esker node.
     Foreign,
     /// The connection ended before the response did.
     Incomplete,

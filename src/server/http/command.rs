@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 /// Why a request is refused: a status and a sentence.
 pub(super) type Refused = (StatusCode, String);
 
-/// Who sends a request.
+/// The sender of a request: its address, and the headers that it sent.
 #[derive(Debug)]
 pub(super) struct Caller {
     headers: HeaderMap,

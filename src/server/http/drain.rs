@@ -38,7 +38,8 @@ async fn answer(server: &Server, begins: bool, query: &str, caller: &Caller) -> 
     if let Some(why) = too_few_copies(&state, id, query).filter(|_| !is_leaving) {
         return Err((StatusCode::CONFLICT, why));
     }
-    // A member without data repeats its request at each call, until the cluster has removed it.
+    // The cluster can remove a member without data directly. Repeat that request on every call, even a `GET`, until the member is
+    // removed.
     if begins || status.draining && state.can_remove(id) {
         server.node.tell(if allows_fewer_copies(query) { Event::Drain } else { Event::DrainKeepingCopies });
     }
@@ -62,7 +63,7 @@ pub(super) fn too_few_copies(state: &ClusterState, id: NodeId, query: &str) -> O
     })
 }
 
-/// A plain keyspace with pairs. No other node has them.
+/// Returns the name of a plain keyspace that has pairs, if any. No other node has a copy of such pairs.
 fn plain_keyspace(server: &Server) -> Option<String> {
     let has_pairs = |name: &String| {
         let keyspace = server.db.keyspace(name);
@@ -71,7 +72,7 @@ fn plain_keyspace(server: &Server) -> Option<String> {
     server.db.keyspaces().into_iter().find(has_pairs)
 }
 
-/// Why this node cannot leave its cluster, even if all others are up.
+/// Returns the reason, if any, why this node cannot leave its cluster even with all other nodes up.
 pub(super) fn must_stay(server: &Server, state: &ClusterState, id: NodeId) -> Option<String> {
     if state.members.len() == 1 {
         return Some("this is the only node of its cluster, and has the only copy of the data".to_owned());

@@ -114,7 +114,7 @@ async fn answer(server: &Server, begins: bool, query: &str, caller: &Caller) -> 
     }))
 }
 
-/// Why a change of the cluster does not begin.
+/// Returns a message that explains why a change of the cluster has not begun.
 pub(super) fn obstacle(status: &NodeStatus) -> String {
     let absent = status.members.iter().find(|member| member.liveness != Liveness::Alive);
     let absent = absent

@@ -99,7 +99,8 @@ async fn ready(State(server): State<Arc<Server>>) -> Response {
     }
 }
 
-/// Whether any one node of the cluster may be stopped now, and the reason.
+/// Handles `/safe-to-stop`: reports whether the cluster can now tolerate stopping one node, whichever it is, and gives the
+/// reason.
 async fn safe_to_stop(State(server): State<Arc<Server>>) -> Response {
     match may_take_one_down(&server, server.node.status().await.as_ref()) {
         Ok(why) => format!("yes: {why}\n").into_response(),

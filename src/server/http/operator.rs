@@ -1,8 +1,8 @@
 //! The commands of an operator:
-//! - `POST /forget?node=ID` removes a member that has no data yet, or is gone for good. If the member is leaving and up, it stays
-//!   instead.
-//! - `POST /move?node=ID` accepts a copy of a member's directory in place of the member. The copy runs at another address.
-//! - `POST /replace?node=ID` gives the place of a member that is down to a new node. `&with=HOST:PORT` names its peer address.
+//! - `POST /forget?node=ID` removes a member that has no data yet, or is gone for good. If the member is up and in the middle of
+//!   leaving, this cancels its departure instead.
+//! - `POST /move?node=ID` lets a member continue at a new address, where a node runs on a copy of the member's data directory.
+//! - `POST /replace?node=ID` replaces a member that is down with a new node. `&with=HOST:PORT` gives the new node's peer address.
 //! - `POST /accept-loss` lets a node that waits for lost data continue without it.
 
 use super::command::{Caller, Refused, check_operator, decoded};
@@ -66,7 +66,7 @@ async fn is_down(server: &Server, id: NodeId) -> Result<bool, Refused> {
     Ok(members.iter().any(|member| member.id == id && member.liveness == Liveness::Down))
 }
 
-/// Removes a member that is gone for good, and has a part of the data.
+/// Removes a member that holds data and is permanently lost.
 async fn remove_lost(server: &Server, state: &ClusterState, id: NodeId) -> Result<String, Refused> {
     let conflict = |why: String| Err((StatusCode::CONFLICT, why));
     if !is_down(server, id).await? {
@@ -229,7 +229,7 @@ pub(super) async fn status(server: &Server) -> Result<NodeStatus, Refused> {
     server.node.status().await.ok_or(stopped)
 }
 
-/// Waits until the status fulfils a condition. Returns `false` if that takes too long.
+/// Polls the node's status until `is_so` returns `true`. Returns `false` if that takes longer than `DONE_WITHIN`.
 pub(super) async fn until(server: &Server, is_so: impl Fn(&NodeStatus) -> bool) -> bool {
     let looks = async {
         while !server.node.status().await.is_some_and(|status| is_so(&status)) {

@@ -1,5 +1,5 @@
 //! `GET /plan` describes a change of the cluster before it is made, and changes nothing:
-//! - `?change=drain`: this node leaves. `&allow_fewer_copies=true` is as for `/drain`.
+//! - `?change=drain`: this node leaves. `&allow_fewer_copies=true` has the same meaning as for `/drain`.
 //! - `?change=replace&node=ID`: a new node takes the place of a member that is down.
 //! - `?change=join`: a new node joins. `&weight=N`, `&zone=NAME` and `&dc=NAME` are its options.
 
@@ -39,7 +39,7 @@ async fn answer(server: &Server, query: &str) -> Result<Value, Refused> {
     Ok(document(&plan, &status))
 }
 
-/// The change that the query names.
+/// Parses the proposed change from `query`.
 async fn proposal(server: &Server, query: &str) -> Result<Proposal, Refused> {
     let wrong = |why: &str| (StatusCode::BAD_REQUEST, why.to_owned());
     let or = |name: &str, default: String| {

@@ -1,6 +1,7 @@
 //! The routes of `esker cluster restore`:
 //! - `POST /restore` takes an [`Announcement`], and returns `true` if it continues an interrupted restore, else `false`.
-//! - `POST /restore/keyspace?name=NAME&conflicts=MODE` sets up a keyspace. It returns its number of copies, and whether it is served.
+//! - `POST /restore/keyspace?name=NAME&conflicts=MODE` sets up a keyspace. The response gives the keyspace's number of copies,
+//!   and whether this node serves it.
 //! - `POST /restore/pairs?keyspace=NAME&repeated=false` writes a [`Batch`]. After status 503, send it with `repeated=true`.
 //! - `DELETE /restore` records that the restore is complete.
 
@@ -65,7 +66,8 @@ async fn keyspace(State(server): Node, uri: Uri, caller: Caller) -> Result<Strin
 async fn pairs(State(server): Node, uri: Uri, caller: Caller, body: Body) -> Result<(), Refused> {
     check_operator(&server.access, &caller)?;
     let given = |name| parameter(uri.query().unwrap_or_default(), name);
-    // The last key of a full batch may have the most siblings, each of the largest size.
+    // A batch can exceed `BATCH_BYTES` by its last key. That key may have the maximum number of siblings, each of the maximum
+    // size.
     let pair_bytes = usize::try_from(server.config.max_pair_bytes).unwrap_or(usize::MAX);
     let limit =
         pair_bytes.saturating_mul(StoreConfig::default().max_siblings).saturating_add(2 * BATCH_BYTES);

@@ -6,7 +6,7 @@ use esker_cluster::membership::Liveness;
 use esker_cluster::{MemberStatus, NodeStatus};
 use serde_json::{Value, json};
 
-/// The whole document. `node` is null if the node is stopped.
+/// Builds the `/status` document. Its field `node` is null if the node is stopped.
 pub(super) fn document(server: &Server, node: Option<&NodeStatus>, readiness: &Result<(), String>) -> Value {
     let addresses = server.addresses.get();
     json!({

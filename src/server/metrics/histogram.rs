@@ -22,7 +22,7 @@ pub(crate) struct Histogram {
 }
 
 impl Histogram {
-    /// Adds a duration `times` times.
+    /// Records `times` observations of the duration `took`.
     pub(crate) fn observe(&self, took: Duration, times: u64) {
         let micros = took.as_micros() as u64;
         let index = BOUNDS.partition_point(|bound| *bound < micros);
@@ -32,7 +32,8 @@ impl Histogram {
         self.micros.add(micros.saturating_mul(times));
     }
 
-    /// For each bound, how many durations are at most that long. The last number counts all.
+    /// Returns each bucket's upper bound in microseconds, with the number of durations up to that bound. The last item has no
+    /// bound, and counts all durations.
     pub(crate) fn cumulative(&self) -> impl Iterator<Item = (Option<u64>, u64)> {
         let mut sum = 0;
         let bounds = BOUNDS.iter().copied().map(Some).chain([None]);
@@ -42,7 +43,7 @@ impl Histogram {
         })
     }
 
-    /// The sum of all durations.
+    /// Returns the sum of all durations, in microseconds.
     pub(crate) fn micros(&self) -> u64 {
         self.micros.get()
     }

@@ -1,4 +1,4 @@
-//! The size and free space of a file system, and the processors and processor time of the process.
+//! Machine statistics: the size and free space of a file system, and the CPU count and CPU time of this process.
 
 use rustix::fs::statvfs;
 use rustix::time::{ClockId, clock_gettime};

@@ -7,8 +7,8 @@
 //! reports it through the inbox, once for all writes of a batch. Messages to other nodes and responses to callers are sent after
 //! each batch of events.
 //!
-//! If an operation may take long, because it syncs, reads much or waits for a store that stalls, the other tasks of the thread
-//! move to another thread first.
+//! A store operation may take long if it syncs, reads much data, or waits in a write stall. Before such an operation, the driver
+//! moves its thread's other tasks to another thread.
 
 use super::handle::{NodeHandle, Shared};
 use super::identity::{Opened, wall_millis};
@@ -43,8 +43,8 @@ use tokio::time::Sleep;
 /// responses.
 const BATCH: usize = 64;
 
-/// After how many writes the driver checks again whether the store stalls. Until then, a stalled store takes some writes without
-/// the delay of a few milliseconds, which does little harm.
+/// The driver checks for a write stall once in this many writes. So a few writes may escape the throttle of a few milliseconds
+/// when a stall begins, which does little harm.
 const STALL_CHECK_INTERVAL: u64 = 16;
 
 /// About how many bytes a record takes in addition to its value.
@@ -165,14 +165,15 @@ async fn supervise(driver: JoinHandle<Option<String>>, shared: Arc<Shared>, fata
     }
 }
 
-/// The node is stopping.
+/// The state of a node that is stopping.
 struct Stopping {
     until: Instant,
     /// The callers that wait for the node to stop.
     callers: Vec<oneshot::Sender<Result<(), StoreFailure>>>,
 }
 
-/// The version of a view: the node, the cluster with its epoch, and the number of keyspaces that cannot be used yet.
+/// Identifies a view, so that the driver can tell when to publish a new one. Holds the node's id, the cluster's id and epoch, and
+/// the number of keyspaces that cannot be used yet.
 type Edition = (NodeId, Option<(u128, u64)>, usize);
 
 struct Driver {
@@ -195,13 +196,14 @@ struct Driver {
     pending_commits: PendingCommits,
     /// How many writes the store has received.
     writes: u64,
-    /// Whether the store stalled at the last check.
+    /// Whether the store was in a write stall at the last check.
     stalled: bool,
     /// The responses of the current batch.
     answers: Vec<(Responder, Response)>,
     /// When the next timer of the node expires.
     wake: Duration,
-    /// How many events the current batch has from items with several events: `Messages` and `Requests`.
+    /// The number of events in the current batch that came from `InboxItem::Messages` and `InboxItem::Requests`. Each such item
+    /// holds many events.
     events: usize,
     fatal: Option<String>,
     /// When this node announced that it leaves.
@@ -260,8 +262,8 @@ impl Driver {
         }
     }
 
-    /// Reads the clock. This happens for each batch, and after each operation that may have blocked. The events in between have
-    /// the same time.
+    /// Reads the clock. The driver calls this for each batch, and after each operation that may have blocked. All events between
+    /// two calls get the same timestamp.
     fn update_clock(&mut self) -> Moment {
         self.now = Moment { monotonic: self.base.elapsed(), wall_millis: wall_millis() };
         self.now
@@ -275,7 +277,8 @@ impl Driver {
         wait.min(if leave_delay_left.is_zero() { left } else { leave_delay_left })
     }
 
-    /// How long to wait until the other nodes know that this one leaves.
+    /// Returns how much of `LEAVE_DELAY` remains since this node announced that it is stopping. Returns zero if it has not, or
+    /// has no peers.
     fn leave_delay_left(&self) -> Duration {
         let others = self.views.borrow().state.as_ref().is_some_and(|state| state.members.len() > 1);
         let announced = self.left.filter(|_| others);
@@ -420,7 +423,8 @@ impl Driver {
         }
     }
 
-    /// The writes up to `upto` are durable, or have failed.
+    /// Tells the node that all writes with `durability`, up to the ticket `upto`, are durable or have failed. `result` is the
+    /// result of the last one.
     fn durable(&mut self, durability: Durability, upto: Ticket, result: esker::Result<()>) {
         while let Some((ticket, commit)) = self.pending_commits.next(durability, upto) {
             // The log becomes durable in order, so an earlier write has a result by now, unless the log has failed.
@@ -477,7 +481,7 @@ pub(super) fn reject(item: InboxItem) {
 /// Waits until the inbox has an item, or the time is over.
 async fn arrival(inbox: &Inbox, wait: Duration, mut timer: Pin<&mut Sleep>) {
     let until = tokio::time::Instant::now() + wait;
-    // An early timer causes one extra check. That is cheaper than a reset for every batch.
+    // Keep a timer that fires too early: one spurious wake-up is cheaper than resetting the timer for every batch.
     if timer.is_elapsed() || timer.deadline() > until {
         timer.as_mut().reset(until);
     }
@@ -508,7 +512,7 @@ fn may_block(operation: &StoreOperation) -> bool {
     )
 }
 
-/// The event for the result of a write.
+/// Creates the event that tells the node whether the write with `ticket` became durable.
 fn durable(ticket: Ticket, result: esker::Result<()>) -> Event {
     let result = result.map_err(|error| match error {
         esker::Error::ReadOnly { reason } => StoreFailure::ReadOnly(reason),

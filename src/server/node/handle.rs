@@ -118,7 +118,7 @@ impl NodeHandle {
     /// members.
     ///
     /// # Errors
-    /// If the node is of no cluster yet, or is stopped.
+    /// If the node has not joined a cluster yet, or is stopped.
     pub async fn define_keyspace(&self, name: &str, mode: ConflictMode, replicas: u8) -> Result<(), String> {
         let (done, answered) = oneshot::channel();
         let item = InboxItem::Define { name: name.to_owned(), mode, replicas, done };
@@ -141,7 +141,7 @@ impl NodeHandle {
         self.view.borrow().clone()
     }
 
-    /// Receives each new view. The channel closes when the node stops.
+    /// Returns a channel that receives each new view. The channel closes when the node stops.
     pub fn views(&self) -> watch::Receiver<Arc<View>> {
         self.view.clone()
     }
@@ -168,7 +168,8 @@ impl NodeHandle {
         view.keyspace(name).filter(|_| view.is_alone()).map(|keyspace| keyspace.id)
     }
 
-    /// The id of the keyspace of this name, if it is linearizable and other nodes take part.
+    /// Returns the id of the keyspace `name` if its requests go through consensus: it is linearizable, and the cluster has other
+    /// members.
     pub(crate) fn by_consensus(&self, name: &str) -> Option<KeyspaceId> {
         let view = self.view.borrow();
         let has_others = || view.state.as_ref().is_some_and(|state| state.members.len() > 1);
@@ -177,7 +178,8 @@ impl NodeHandle {
             .map(|keyspace| keyspace.id)
     }
 
-    /// Makes a request keep the guarantees of a session. Linearizable keyspaces keep them anyway.
+    /// Adjusts `request` to give the session guarantees of `token`. Leaves a request to a linearizable keyspace unchanged,
+    /// because it has those guarantees anyway.
     pub(crate) fn in_session(&self, token: SessionToken, request: &mut Request) -> PendingToken {
         let is_it = |keyspace: &KeyspaceDefinition| {
             keyspace.id == request.keyspace && keyspace.mode == ConflictMode::Linearizable
@@ -220,7 +222,7 @@ impl NodeHandle {
         fault.map_or(Ok(()), Err)
     }
 
-    /// Counts a stream from another node that ends because its bytes cannot be decoded.
+    /// Counts a stream from another node that was closed because its bytes could not be decoded.
     pub(crate) fn count_malformed(&self) {
         count(&self.shared.traffic.malformed, 1);
     }
@@ -237,7 +239,8 @@ impl NodeHandle {
         Ok(())
     }
 
-    /// Tells the other nodes that this one is about to stop, so that they send it no new work. It continues with what it has.
+    /// Tells the other nodes that this one is about to stop, so that they send it no new work. The node continues the work that
+    /// it already has.
     pub fn leave(&self) {
         self.shared.inbox.tell(Event::Leave);
     }

@@ -1,11 +1,12 @@
 //! [`open`]: opens the store of a data directory, with fingerprints of the directory and of the machine's boot. They tell the
 //! store whether the directory is a copy, and whether the machine was restarted since the store was last open.
 //!
-//! The fingerprint of the directory distinguishes it from a copy or a restored backup. It is made from the inode. The number of
-//! the device is left out: it changes when disks are found in another order, and with every mount of a network or overlay file
-//! system. If the number counted, a whole cluster could then take its directories for copies. But inodes are reused, and the root
-//! of a new volume always has the same inode. So the creation time of the directory is compared too, if the file system has it.
-//! Some copies look the same nevertheless, such as a snapshot of the whole volume. The other nodes detect these.
+//! The fingerprint distinguishes the directory from a copy or a restored backup. It is a hash of the inode number. It omits the
+//! device number, which changes when disks are detected in another order, and with every mount of a network or overlay file
+//! system. With the device number, all nodes of a cluster could mistake their directories for copies at once. The inode alone is
+//! not enough either: inodes are reused, and the root of a new volume always has the same inode. So the store also compares the
+//! directory's creation time, if the file system records one. Some copies still look the same, such as a snapshot of the whole
+//! volume. The other nodes detect those copies.
 
 use esker_cluster::store::{Continuity, OpenError, Store, StoreConfig};
 use std::fs;

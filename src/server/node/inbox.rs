@@ -29,9 +29,9 @@ pub(super) enum InboxItem {
     Requests(Vec<(Request, BatchResponder)>),
     /// A caller wants the status of the node.
     Status(oneshot::Sender<NodeStatus>),
-    /// A keyspace is to be defined.
+    /// A caller wants to define a replicated keyspace.
     Define { name: String, mode: ConflictMode, replicas: u8, done: oneshot::Sender<Result<(), String>> },
-    /// The node is to stop.
+    /// A caller wants the node to stop.
     Stop(oneshot::Sender<Result<(), StoreFailure>>),
 }
 
@@ -88,7 +88,7 @@ impl Inbox {
         self.permits.clone().acquire_many_owned(units).await.ok()
     }
 
-    /// Ready if there is an item. Otherwise the caller is woken when there is one.
+    /// Returns `Ready` if the inbox has an item. Otherwise registers the caller's waker for the next item.
     pub(super) fn poll_arrival(&self, context: &Context<'_>) -> Poll<()> {
         let mut state = self.state();
         if !state.items.is_empty() {

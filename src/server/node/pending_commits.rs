@@ -20,7 +20,7 @@ pub(super) struct PendingCommits {
 /// The pending writes with the same durability.
 #[derive(Debug, Default)]
 struct CommitQueue {
-    /// Writes about which the engine does not notify, in the order of the log.
+    /// All pending writes except the last of each batch, in log order. The engine sends no notification for them.
     earlier: VecDeque<(Ticket, Commit)>,
     /// The last write of the current batch.
     last: Option<(Ticket, Commit)>,

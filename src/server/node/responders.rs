@@ -1,4 +1,4 @@
-//! Where the response to a request goes, and what it is if the node stops first.
+//! Delivers responses to the callers of requests, also when the node stops before it has answered.
 
 use esker_cluster::request::{Rejection, Request, Response};
 use std::sync::Arc;

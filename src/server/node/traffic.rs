@@ -17,7 +17,7 @@ macro_rules! counters {
         }
 
         impl Traffic {
-            /// The current values. They are read one after the other, so they may not fit together exactly.
+            /// The current values. They are read one after the other, so they are not an atomic snapshot.
             pub fn counts(&self) -> TrafficCounts {
                 TrafficCounts { $($name: self.$name.load(Ordering::Relaxed),)* }
             }

@@ -36,7 +36,8 @@ use tonic::transport::{Channel, Endpoint};
 const QUEUE_BYTES: usize = 64 << 20;
 /// About how many bytes are written to a stream at once.
 const COALESCE_BYTES: usize = 256 << 10;
-/// The longest message between nodes. It has room for all siblings of a key, the values of concurrent writes, at practical sizes.
+/// The size limit of a message between nodes. At practical value sizes, one message can hold all siblings (concurrent values) of
+/// a key.
 pub(crate) const FRAME_MAX: usize = 96 << 20;
 
 const BACK_OFF_FIRST: Duration = Duration::from_millis(50);
@@ -64,11 +65,11 @@ pub(super) struct Transport {
     shared: Arc<Shared>,
 }
 
-/// The messages to one address.
+/// The driver's side of the connection to one peer address: the current batch, the send queue, and the task that sends.
 struct PeerConnection {
     queue: Arc<Queue>,
     task: JoinHandle<()>,
-    /// The messages of the current batch, one after the other, and the end of each.
+    /// `bytes` holds the encoded messages of the current batch, back to back. `ends` holds the end offset of each message.
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
@@ -152,7 +153,7 @@ struct QueueState {
     waker: Option<Waker>,
 }
 
-/// The queue of one address.
+/// Encoded messages that wait to be sent to one peer address.
 #[derive(Default)]
 struct Queue {
     waiting: Mutex<QueueState>,
@@ -255,7 +256,7 @@ impl Stream for FrameStream {
     }
 }
 
-/// The task of one address.
+/// The task that connects to one peer address, sends the queued messages, and reconnects after a failure.
 struct Peer {
     address: Address,
     queue: Arc<Queue>,

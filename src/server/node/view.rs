@@ -18,7 +18,7 @@ pub struct View {
 }
 
 impl View {
-    /// The replicated keyspace of this name, once a majority of the members has stored its definition.
+    /// Returns the replicated keyspace `name`, once a majority of the members have stored its definition.
     pub fn keyspace(&self, name: &str) -> Option<&KeyspaceDefinition> {
         let keyspace = self.state.as_ref()?.keyspaces.iter().find(|keyspace| keyspace.name == name);
         keyspace.filter(|keyspace| !self.undecided.contains(&keyspace.id))

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The user if `AUTH` gives only a password.
+/// The user name that applies when `AUTH` gives only a password.
 pub(crate) const DEFAULT_USER: &str = "default";
 
 /// A user.
@@ -36,7 +36,7 @@ impl User {
 #[derive(Debug)]
 pub(crate) struct Access {
     accounts: RwLock<Arc<Accounts>>,
-    /// The number of changes of the users.
+    /// Counts how often `accounts` was replaced.
     changes: AtomicU64,
     /// In protected mode, only clients on this machine may connect without a password.
     protected: bool,
@@ -84,10 +84,11 @@ impl Access {
         self.accounts.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes the users of a changed configuration. Returns whether they differ.
+    /// Replaces the users with those in `config`. Returns whether anything changed.
     ///
     /// # Errors
-    /// If everybody could then connect without a password. Half of a file may look like that.
+    /// If the new configuration would let everybody connect without a password. A half-written configuration file can look like
+    /// that.
     pub(crate) fn replace(&self, config: &Config) -> Result<bool, String> {
         let new = Arc::new(Accounts::new(config));
         let mut accounts = self.accounts.write().unwrap_or_else(PoisonError::into_inner);
@@ -104,13 +105,13 @@ impl Access {
         Ok(true)
     }
 
-    /// The number of changes of the users since the server started.
+    /// Returns how often the users have been replaced since the server started.
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// The user of an existing connection after a change. A user who is gone, or who has not authenticated and must do so now, is
-    /// `None`. Whoever has authenticated stays so if only the password has changed, as in Redis.
+    /// Looks up a connection's `user` again after the users have changed. Returns `None` if the user was removed, or if the
+    /// connection has not authenticated and now must. As in Redis, a change of the password alone does not log a connection out.
     pub(crate) fn current(&self, user: Option<&User>) -> Option<Arc<User>> {
         let accounts = self.accounts();
         match user.filter(|user| user.password.is_some()) {
@@ -139,7 +140,7 @@ impl Access {
     pub(crate) fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         let accounts = self.accounts();
         let user = accounts.user(name);
-        // The passwords are compared even if there is no such user, so that the time does not tell which names exist.
+        // The passwords are compared even if there is no such user, so that the response time does not reveal which names exist.
         let wanted = user.and_then(|user| user.password.as_deref()).unwrap_or_default();
         let same = equal_in_constant_time(password, wanted.as_bytes());
         user.filter(|user| same || user.password.is_none()).cloned()
@@ -155,10 +156,10 @@ fn named(user: &UserConfig) -> User {
     }
 }
 
-/// Why a request that only an unrestricted user may make is refused.
+/// Why a request that needs an unrestricted user was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotAllowed {
-    /// It has no valid user and password.
+    /// The request has no valid user name and password.
     Unauthenticated,
     /// The user is restricted.
     Restricted,

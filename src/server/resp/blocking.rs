@@ -1,10 +1,10 @@
 //! [`Blocking`]: how `BLPOP` and `BRPOP` wait.
 //!
 //! Each attempt is a pop that does not wait, so it is as atomic as `LPOP`. If it finds nothing, the connection waits, and the
-//! command runs again. It holds no lock and no thread in between.
+//! command runs again. A waiting connection holds no lock and no thread.
 //!
-//! A push through this node wakes the client that has waited longest. Other nodes do not announce their pushes. So on several nodes
-//! that client also looks by itself: often at first, and then every [`LONGEST_PAUSE`].
+//! A push through this node wakes the client that has waited longest. Other nodes do not announce their pushes. So in a cluster
+//! of several nodes, that client also polls: often at first, and then every [`LONGEST_PAUSE`].
 
 use super::context::CommandContext;
 use crate::database::{QueueId, Waiter, Waiters};
@@ -12,25 +12,26 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The bounds of the pause between two attempts that look for pushes through other nodes. Within them, the pause is an eighth of
-/// the time waited.
+/// The bounds of the interval at which the first client in a queue polls for pushes made through other nodes. Within the bounds,
+/// the interval is an eighth of the time waited so far.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// The pause of all other clients. They look too, because a restore wakes nobody, and the first client may be slow.
+/// The polling interval of all other waiting clients. They poll too, because restoring a backup wakes no client, and because the
+/// first client in the queue may be slow.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
-/// What the running command of a connection waits for, and whom it must wake.
+/// A connection's state for blocking list commands: its own wait, and the wait queues that its current command must wake.
 #[derive(Debug, Default)]
 pub(crate) struct Blocking {
     /// Boxed, so that an idle connection needs only a pointer.
     pub(crate) wait: Option<Box<Wait>>,
-    /// The keys in which the command may have stored a list.
+    /// The wait queues of the keys in which the current command may have stored a list.
     pushed: BTreeSet<QueueId>,
 }
 
 impl Blocking {
-    /// Ends the wait of a command that has its reply, and wakes the clients that wait for its pushes.
+    /// Finishes the current command: ends its wait, and wakes the clients that wait for the keys it pushed to.
     pub(crate) fn end_command(&mut self, waiters: &Waiters) {
         self.wait = None;
         while let Some(queue) = self.pushed.pop_first() {
@@ -78,8 +79,8 @@ impl Wait {
 }
 
 impl CommandContext<'_> {
-    /// Records that the command may store a list in this key. A client that waits for the key is woken when the command has ended,
-    /// or its transaction or script.
+    /// Records that the command may store a list in this key. A client that waits for the key is woken when the command ends, or
+    /// when the enclosing transaction or script ends.
     pub(crate) fn wake_later(&mut self, key: &[u8]) {
         self.session.blocking.pushed.insert(QueueId::of(self.session.database, key));
     }

@@ -2,8 +2,8 @@
 //!
 //! Each client has limits of its own, but many clients below their limits can still use too much. So each connection records how
 //! much it holds while it waits for its client: a part of a request, or replies that the client has not read. While the total is
-//! over the limit, no connection starts new requests. If that lasts, the client that holds the most is disconnected, as in Redis.
-//! Requests that are answered without a wait are not counted, except for long replies.
+//! over the limit, no connection starts new requests. If the total stays over the limit, the client that holds the most is
+//! disconnected, as in Redis. Requests that are answered without a wait are not counted, except for long replies.
 
 use super::clients::{Client, Clients};
 use crate::rpc::Memory;
@@ -18,8 +18,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 pub(crate) struct ClientMemory {
     limit: u64,
     held: AtomicU64,
-    /// The part that gRPC calls hold. Once it is half of the limit, further calls are refused, so that RESP clients never wait
-    /// only for gRPC calls.
+    /// The part of `held` that belongs to gRPC calls. New calls are refused once it reaches half of the limit, so gRPC calls
+    /// alone cannot make RESP clients wait.
     grpc_held: AtomicU64,
     freed: Notify,
     /// How long to wait for free memory before the client that holds the most is disconnected.
@@ -99,7 +99,7 @@ impl ClientMemory {
             if tokio::time::timeout(self.patience, freed).await.is_err()
                 && self.is_full()
                 && let Some(client) = clients.largest()
-                // If the client was killed before, it frees its memory soon.
+                // A client that is already killed will free its memory soon.
                 && !client.is_killed()
             {
                 client.disconnect(format!(
@@ -168,7 +168,7 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         assert!(large.disconnect_reason().unwrap().contains("899 bytes"));
-        // Its connection ends.
+        // Simulates the end of the large client's connection.
         memory.set_held(&large, 0);
         waits.await.unwrap();
         assert_eq!(memory.held(), 101);
@@ -195,7 +195,7 @@ mod tests {
         let (memory, clients) = (Arc::new(memory), Arc::new(Clients::default()));
         let client = connected(&clients);
         memory.set_held(&client, 10);
-        // As `CLIENT KILL` does.
+        // Simulates `CLIENT KILL`.
         client.kill();
         let room = memory.wait_for_room(&clients, &client);
         tokio::time::timeout(Duration::from_secs(60), room).await.expect("it does not wait for itself");

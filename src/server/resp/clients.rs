@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 use tokio::sync::Notify;
 
-/// What other connections may know of a client.
+/// The part of a connection's state that other connections can see, for example in `CLIENT LIST`.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) id: u64,
@@ -17,16 +17,16 @@ pub(crate) struct Client {
     /// What the client says about itself.
     pub(crate) info: Mutex<ClientInfo>,
     pub(crate) database: AtomicUsize,
-    /// The index of its last command in the table.
+    /// The index in `COMMANDS` of the client's last command.
     pub(crate) last_command: AtomicUsize,
     /// When that command ran, in milliseconds after `since`.
     pub(crate) last_active: AtomicU64,
     pub(crate) commands: AtomicU64,
     pub(crate) protocol: AtomicU8,
-    /// Bytes of requests and answers that it holds while the server waits for it.
+    /// Bytes of requests and replies that the connection buffers while it waits for the client.
     pub(super) held: AtomicU64,
     killed: AtomicBool,
-    /// Why the server disconnected the client, if it did so by itself.
+    /// The reason, if the server disconnected the client on its own initiative. `CLIENT KILL` sets none.
     why: OnceLock<String>,
     wake: Notify,
 }
@@ -47,23 +47,23 @@ impl Client {
         self.wake.notify_one();
     }
 
-    /// Disconnects the client for a reason that goes to the log and to the client.
+    /// Disconnects the client. `why` is logged and sent to the client.
     pub(super) fn disconnect(&self, why: String) {
         let _ = self.why.set(why);
         self.kill();
     }
 
-    /// Whether it holds memory while the server waits for it.
+    /// Whether any memory of this client counts against the limit for all clients.
     pub(super) fn holds_memory(&self) -> bool {
         self.held.load(Ordering::Relaxed) != 0
     }
 
-    /// Why the server disconnected it, if it did so by itself.
+    /// Returns the reason that was passed to `disconnect`, if any.
     pub(super) fn disconnect_reason(&self) -> Option<&str> {
         self.why.get().map(String::as_str)
     }
 
-    /// Whether the client is to be disconnected.
+    /// Whether `kill` or `disconnect` was called.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.load(Ordering::Acquire)
     }
@@ -73,7 +73,8 @@ impl Client {
         self.wake.notified().await;
     }
 
-    /// Passes a notification on to the next waiter of this client, because the current one cannot act on it.
+    /// Repeats a notification, so that the next call of `notified` gets it. A caller uses this if it consumed a notification that
+    /// it cannot act on.
     pub(crate) fn renotify(&self) {
         self.wake.notify_one();
     }
@@ -128,7 +129,7 @@ impl Clients {
         }
     }
 
-    /// How many are connected.
+    /// Returns the number of connected clients.
     pub(crate) fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }

@@ -2,10 +2,10 @@
 //!
 //! - *Pipelines*: the server runs the requests that it has received until none is left, the replies fill a chunk, or a command
 //!   has to wait. Then it waits once for durability, and sends the replies together.
-//! - *Back pressure*: nothing is received while replies wait to be sent. So a client that does not read holds at most one chunk
-//!   of replies, plus the reply that went over the chunk, and the node's responses to one pipeline. If they exceed a chunk and
-//!   `client-output-limit` together, or the client reads nothing for `client-write-timeout`, the server closes the connection and
-//!   logs why.
+//! - *Back pressure*: the server receives nothing while replies wait to be sent. So a client that does not read holds at most one
+//!   chunk of replies, the reply that overflowed the chunk, and the node's responses to one pipeline. The server closes the
+//!   connection and logs the reason if the output exceeds one chunk plus `client-output-limit`, or if the client reads nothing
+//!   for `client-write-timeout`.
 //! - *Memory*: there is a limit for all clients together; see [`ClientMemory`](super::client_memory::ClientMemory).
 //! - *Idle connections* have a task and a socket, but no buffers. Bytes are received into a buffer of the thread. A
 //!   [`Pipeline`](super::pipeline::Pipeline) is taken from the pool only when bytes have arrived.
@@ -36,10 +36,11 @@ use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
 /// Bytes that one read receives at most.
 const RECEIVE_BYTES: usize = 64 << 10;
 
-/// How long the first replies from the node wait for the others, so that all are sent together.
+/// How long a connection waits for all of the node's responses to a pipeline, so that it can send the replies together. After
+/// that it sends those that are ready.
 const BATCH_WAIT: Duration = Duration::from_millis(5);
 
-/// Replies of this length or more are counted in the memory of all clients before they are sent.
+/// Replies of at least this length count against the memory limit for all clients even before they are sent.
 const LONG_REPLY: usize = 16 << 10;
 
 thread_local! {
@@ -167,7 +168,7 @@ impl Connection {
         let mut pipeline = self.pipeline.take()?;
         let mut began = Instant::now();
         loop {
-            // If replies are waiting to be sent, this does not wait for memory, because sending them frees some.
+            // Wait for memory only if no replies are pending: sending them frees memory.
             if pipeline.output.is_empty() {
                 self.server.client_memory.wait_for_room(&self.server.clients, &self.session.client).await;
                 if self.is_disconnected() {
@@ -176,7 +177,7 @@ impl Connection {
             }
             let pause = pipeline.run(&self.server, &mut self.session);
             if pipeline.output.len() >= LONG_REPLY {
-                // This is recorded now, so that other tasks see it before they produce long replies too.
+                // Record the memory now, so that other connections see it before they produce long replies too.
                 self.record_held_bytes(pipeline.held_bytes());
             }
             let status = pipeline.writes.finish();
@@ -255,8 +256,8 @@ impl Connection {
         None
     }
 
-    /// Waits until a blocked command is to run again. Keeps reading from the socket, so that no element is popped for a client
-    /// that has disconnected.
+    /// Waits until it is time to retry a blocked `BLPOP` or `BRPOP`. Keeps reading from the socket to notice a disconnect, so
+    /// that no element is popped for a client that has left.
     async fn wait_while_blocked(&mut self, pipeline: &mut Pipeline) -> Option<End> {
         let (client, limit) = (self.session.client.clone(), self.server.limits.request);
         let why = loop {
@@ -292,8 +293,8 @@ impl Connection {
         None
     }
 
-    /// Whether a client in a blocked command has closed its connection. On several nodes an attempt waits for the others, and may
-    /// find an element that was pushed after the client had left.
+    /// Whether the client has closed its connection during `BLPOP` or `BRPOP`. In a cluster, each attempt to pop waits for other
+    /// nodes. So the attempt may find an element that was pushed after the client left.
     fn has_left_blocked(&mut self, pipeline: &mut Pipeline) -> bool {
         if !self.session.blocking.wait.as_ref().is_some_and(|wait| wait.has_blocked) {
             return false;
@@ -308,7 +309,8 @@ impl Connection {
         })
     }
 
-    /// Whether the server has disconnected the client by itself. Sends the reason, so call this only between replies.
+    /// Whether the server has decided to disconnect the client. If so, also sends the reason as an error reply, so call this only
+    /// between replies.
     fn is_disconnected(&mut self) -> bool {
         let why = self.session.client.disconnect_reason();
         if let Some(why) = why {
@@ -339,11 +341,12 @@ impl Connection {
         let responses = pipeline.node_requests.send()?;
         let mut ended = tokio::select! {
             biased;
-            // This comes first: if all responses are there, the other branch need not be polled.
+            // Poll this branch first: if all responses have arrived, the other branch need not be polled.
             _ = tokio::time::timeout(BATCH_WAIT, responses.wait_all()) => false,
             () = wait_until_killed(&self.session.client) => true,
         };
-        // Slow requests, and clients that do not read, must not keep other connections from sending requests.
+        // Release the permits now. A slow request, or a client that does not read, must not keep other connections from sending
+        // requests.
         drop(permits);
         if responses.value_bytes() >= LONG_REPLY {
             self.record_held_bytes(pipeline.held_bytes() + responses.value_bytes());
@@ -380,8 +383,8 @@ impl Connection {
             return None;
         }
         let limit = self.server.config.client_output_limit;
-        // Replies are collected until they reach `OUTPUT_CHUNK`. So if the output is longer than that and the limit together, its
-        // last reply alone is over the limit.
+        // The output was shorter than `OUTPUT_CHUNK` before its last reply was added. So if it exceeds `limit + OUTPUT_CHUNK`,
+        // that reply alone is over the limit.
         if output.len() as u64 > limit + OUTPUT_CHUNK as u64 {
             return Some(End::SlowReader(format!(
                 "a reply of {} bytes is over the limit of {limit} bytes that client-output-limit sets",
@@ -420,7 +423,8 @@ impl Connection {
         flushed.err().map(|_| End::Closed)
     }
 
-    /// Waits until the client has read enough for this operation, which sends some of `left` bytes.
+    /// Runs `send`, which waits until the client has read enough. Gives up after `client-write-timeout`, or if the client is
+    /// killed. `left` is the number of unsent bytes, for the error message.
     async fn wait_for_reader<T>(
         &mut self,
         left: usize,
@@ -449,8 +453,8 @@ fn poll_append(stream: &mut Stream, cx: &mut Context<'_>, input: &mut Vec<u8>) -
     })
 }
 
-/// Waits until the client is killed. If the notification is that the server stops, this passes it on to the next wait, that of
-/// `Connection::receive`.
+/// Waits until the client is killed. The same notification also signals that the server is stopping. In that case this function
+/// repeats the notification, so that `Connection::receive` still gets it.
 async fn wait_until_killed(client: &Client) {
     let mut notified = false;
     while !client.is_killed() {

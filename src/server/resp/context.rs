@@ -1,11 +1,11 @@
-//! [`CommandContext`]: what a command works with. Commands access keys only through its methods, which support every kind of
-//! keyspace.
+//! [`CommandContext`]: the environment in which a command runs. Commands access keys only through its methods, which support
+//! every kind of keyspace.
 //!
 //! There are three kinds of access: [`read`](CommandContext::read); the blind write [`put`](CommandContext::put); and
-//! read-modify-writes, such as [`modify`](CommandContext::modify) and [`delete`](CommandContext::delete). On a single copy nobody
-//! else writes the key between the read and the write. On several copies, commands that need this guarantee are refused. For
-//! other commands, a concurrent write is kept as a sibling, unless the keyspace has the mode `last_write_wins`. On linearizable
-//! keyspaces, commands that need the guarantee run on a workspace; see [`super::linearizable`].
+//! read-modify-writes, such as [`modify`](CommandContext::modify) and [`delete`](CommandContext::delete). If the keyspace has a
+//! single copy, a read-modify-write is atomic. If it has several copies, commands that need atomicity are refused. For other
+//! commands, a concurrent write is kept as a sibling, unless the keyspace has the mode `last_write_wins`. On linearizable
+//! keyspaces, commands that need atomicity run on a workspace; see [`super::linearizable`].
 
 use super::command::Command;
 use super::error_reply::ErrorReply;
@@ -30,45 +30,45 @@ use std::sync::Arc;
 /// A reply that is not ready yet.
 pub(crate) type PendingReply = Pin<Box<dyn Future<Output = Result<Vec<u8>, ErrorReply>> + Send>>;
 
-/// The keys that a command must read before it can run.
+/// Work that a command must wait for, usually a read of its keys. The result says how the command continues.
 pub(crate) type PendingRead = Pin<Box<dyn Future<Output = Result<Resume, ErrorReply>> + Send>>;
 
 /// How a command continues after it has waited.
 #[derive(Debug, Default)]
 pub(crate) enum Resume {
-    /// It runs from its beginning.
+    /// The command runs again from its beginning.
     #[default]
     Again,
-    /// It runs with these keys.
+    /// The command runs again with these values, which were read from the replicas.
     WithKeys(FetchedKeys),
-    /// It runs with these keys of a linearizable keyspace.
+    /// The command runs again with these values of a linearizable keyspace.
     WithAttempt(Box<Attempt>),
-    /// It is done, and this is its reply.
+    /// The command has finished with this encoded reply.
     Reply(Vec<u8>),
 }
 
 /// How far a command got.
 pub(crate) enum Completion {
-    /// Its reply is written.
+    /// The reply is in the output.
     Done,
-    /// Its reply is written. The connection ends after it.
+    /// The reply is in the output. The connection closes after sending it.
     Close,
-    /// Its reply comes later. The next requests wait for it.
+    /// The future produces the reply. Later requests wait for it.
     ReplyPending(PendingReply),
-    /// It must run again once these keys are read.
+    /// The command must wait for the future, whose result says how to continue.
     ReadPending(PendingRead),
-    /// Its requests go to the node together with those of other commands.
+    /// The command has queued requests for the node, which are sent together with those of other commands.
     SentToNode,
-    /// It has done nothing, and must run again once all earlier commands are answered.
+    /// The command has done nothing. It must run again once all earlier commands are answered.
     RunAgain,
-    /// It has found no element, and must run again once the wait that is registered in the session ends.
+    /// A blocking pop has found no element. It must run again once the wait in `Session::blocking` ends.
     Blocked,
 }
 
 /// What a command returns.
 pub(crate) type CommandResult = Result<Completion, ErrorReply>;
 
-/// What a command works with.
+/// The environment in which a command runs: the server, the connection's session and output, and the pipeline's pending work.
 pub(crate) struct CommandContext<'a> {
     pub(crate) server: &'a Arc<Server>,
     pub(crate) session: &'a mut Session,
@@ -99,7 +99,8 @@ impl<'a> CommandContext<'a> {
         Ok(self.database()?.keyspace())
     }
 
-    /// Whether earlier commands wait for the node. A command that does not go to the node with them must wait.
+    /// Whether earlier commands of the pipeline still wait for the node's responses. If so, the current command must either add
+    /// its requests to theirs, or wait.
     pub(crate) fn has_node_requests(&self) -> bool {
         !self.node_requests.is_empty()
     }
@@ -324,7 +325,7 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Runs slow work on a plain keyspace in a thread for blocking work, and replies when it is done.
+    /// Runs `work` on the selected plain keyspace in a blocking thread. Then `answer` writes the reply.
     pub(crate) fn run_blocking<R: Send + 'static>(
         &mut self,
         work: impl FnOnce(&PlainKeyspace) -> Result<R, ErrorReply> + Send + 'static,

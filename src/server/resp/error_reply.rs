@@ -25,12 +25,12 @@ impl ErrorReply {
     pub(crate) const PANICKED: ErrorReply =
         ErrorReply(Cow::Borrowed("ERR the server failed in this command; see its log"));
 
-    /// An error with this code and sentence.
+    /// Creates an error from `text`: a code in capitals, followed by the message.
     pub(crate) const fn fixed(text: &'static str) -> ErrorReply {
         ErrorReply(Cow::Borrowed(text))
     }
 
-    /// An error with this code and sentence.
+    /// Creates an error from `text`: a code in capitals, followed by the message.
     pub(crate) fn new(text: impl Into<String>) -> ErrorReply {
         ErrorReply(Cow::Owned(text.into()))
     }
@@ -45,7 +45,7 @@ impl ErrorReply {
         ErrorReply::new(format!("ERR invalid expire time in '{command}' command"))
     }
 
-    /// The code and the sentence.
+    /// Returns the whole text: the code and the message.
     pub(crate) fn text(&self) -> &str {
         &self.0
     }

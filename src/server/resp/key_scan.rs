@@ -16,7 +16,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Keys in a page when the whole keyspace is read.
+/// The number of keys per page when the whole keyspace is read.
 const PAGE: usize = 1000;
 
 /// How many deleted and expired records one call of `SCAN` may skip, in addition to `COUNT`. After that the call returns,
@@ -56,7 +56,7 @@ impl KeyScan {
         }
     }
 
-    /// Runs work on this node's store in a thread for blocking work.
+    /// Runs `work` on this node's store, in a blocking thread.
     async fn here<R: Send + 'static>(
         &self,
         work: impl FnOnce(&Store, KeyspaceId) -> Result<R, StoreFailure> + Send + 'static,
@@ -66,8 +66,8 @@ impl KeyScan {
         Ok(done.map_err(|_| ErrorReply::PANICKED)??)
     }
 
-    /// Returns the next keys that match. Keys whose tokens have the same cursor bits stay in one page, so that the cursor after
-    /// them has the same meaning on every node.
+    /// Returns the matching keys of the `SCAN` page at `position`. A cursor holds only the high bits of a token. So keys that
+    /// share those bits stay in one page, and the next cursor has the same meaning on every node.
     pub(super) async fn page(
         &self,
         position: ScanPosition,
@@ -140,7 +140,7 @@ impl KeyScan {
         Ok(())
     }
 
-    /// Counts the keys. If this node has all of them, it counts its own.
+    /// Counts the keys. If this node has a copy of every key, counts in the local store only.
     pub(super) async fn count(&self) -> Result<u64, ErrorReply> {
         if self.keyspace.has_every_key().await
             && let Ok((count, _)) = self.here(|store, id| store.count(id, now_ms())).await
@@ -156,7 +156,8 @@ impl KeyScan {
         Ok(count)
     }
 
-    /// Returns the keys that match, encoded, and their number.
+    /// Returns the number of keys that match `pattern`, and those keys encoded as bulk strings. Fails if they take more than
+    /// `limit` bytes.
     pub(super) async fn keys(&self, pattern: Glob, limit: usize) -> Result<(usize, Vec<u8>), ErrorReply> {
         let (mut count, mut bytes) = (0, Vec::new());
         self.visit(Vec::new(), |key| {
@@ -203,8 +204,8 @@ impl KeyScan {
         Ok(None)
     }
 
-    /// Deletes all keys with one request. Replicas that are absent learn of it later. If a node has an earlier release that
-    /// cannot do this, each key is deleted separately.
+    /// Deletes all keys with one request. Replicas that are unreachable catch up later. If a node runs an older release without
+    /// that request, deletes each key separately.
     pub(super) async fn clear(&self) -> Result<(), ErrorReply> {
         let mut clear = self.keyspace.request(self.id, Operation::Clear, self.write);
         clear.timeout = CLEARING;
@@ -248,7 +249,7 @@ pub(super) fn first_of_slot(slot: u16) -> Token {
     Token(u64::from(slot) << (u64::BITS - 14))
 }
 
-/// Records that one call of `sweep` looks at.
+/// How many records one call of `sweep` examines.
 const SWEEP_RECORDS: usize = 2000;
 
 /// Removes expired keys and unneeded tombstones from a replicated keyspace with a single copy.
@@ -264,7 +265,7 @@ fn cursor_bits_of(key: &[u8]) -> u64 {
     cursor_bits(Token::of_key(key).0)
 }
 
-/// The token at the beginning of a stored key, which may be shorter than a token.
+/// Reads the token at the beginning of a stored key. If `stored` is shorter than 8 bytes, it is padded with zeros.
 fn token_of(stored: &[u8]) -> u64 {
     let mut bytes = [0; 8];
     let len = stored.len().min(8);
@@ -272,7 +273,8 @@ fn token_of(stored: &[u8]) -> u64 {
     u64::from_be_bytes(bytes)
 }
 
-/// The first index from `count` on at which the cursor bits change.
+/// Finds where a page of at least `count` keys can end: the first index from `count` on whose key has different cursor bits than
+/// the key before it.
 fn end_of_page(keys: &[Slice], count: usize) -> Option<usize> {
     (count.max(1)..keys.len()).find(|&at| cursor_bits_of(&keys[at]) != cursor_bits_of(&keys[at - 1]))
 }

@@ -1,7 +1,7 @@
 //! Commands, transactions and scripts on linearizable keyspaces with several nodes.
 //!
-//! A command runs here, on a [`Workspace`] with the values that its keys probably hold. Its changes go to the cluster as a
-//! compare-and-set. If a key holds something else, the cluster returns the current values, and the command runs again. A client
+//! A command runs on this node, on a [`Workspace`] with the values that its keys probably hold. Its changes go to the cluster as
+//! a compare-and-set. If a key holds something else, the cluster returns the current values, and the command runs again. A client
 //! gets only a reply that was computed from confirmed values.
 
 use super::context::{CommandContext, CommandResult, Completion, Resume};
@@ -27,7 +27,7 @@ const CROSS_SLOT: ErrorReply = ErrorReply::fixed(
 const CONTENDED: ErrorReply =
     ErrorReply::fixed("TRYAGAIN other clients kept using these keys, and nothing was done");
 
-/// The most bytes that are read from this node's store for a first attempt.
+/// A first attempt stops reading values from the local store after this many bytes.
 const GUESSED_BYTES: usize = 8 << 20;
 
 /// A linearizable keyspace with several nodes.
@@ -37,19 +37,19 @@ pub(super) struct Linearizable {
     id: KeyspaceId,
 }
 
-/// The values on which a command runs.
+/// One attempt to run a command: the values that its keys are assumed to hold.
 #[derive(Debug)]
 pub(crate) struct Attempt {
     values: BTreeMap<Slice, Option<Version>>,
-    /// How often the cluster has returned values. While this is 0, they are those of this node's store.
+    /// How often the cluster has returned the current values. While this is 0, `values` is only a guess from the local store.
     answers: u8,
     deadline: Instant,
-    /// Held until the command ends.
+    /// The lock on the keys' group, held until the command ends.
     _lock: Option<OwnedMutexGuard<()>>,
 }
 
 impl Attempt {
-    /// The dot of the write that produced the key's value.
+    /// Returns the dot (identifier) of the write that produced the value of `key`.
     pub(super) fn dot_of(&self, key: &[u8]) -> Option<Dot> {
         Some(self.values.get(key)?.as_ref()?.dot)
     }
@@ -66,7 +66,7 @@ impl Attempt {
 }
 
 impl Linearizable {
-    /// The selected keyspace, if it is of this kind.
+    /// Returns the selected keyspace if it is linearizable and the cluster has several nodes.
     pub(super) fn of(context: &CommandContext<'_>) -> Option<Linearizable> {
         let Ok(ServedKeyspace::Replicated(keyspace)) = context.keyspace() else { return None };
         keyspace.by_consensus().map(|id| Linearizable { keyspace: keyspace.clone(), id })
@@ -101,7 +101,8 @@ impl Linearizable {
         Ok(Completion::ReadPending(Box::pin(self.compare_and_set(attempt, workspace, reply, acks))))
     }
 
-    /// Waits for the turn of this client, and takes the values in this node's store as a first guess.
+    /// Prepares the first attempt. If the command may write, locks the group of `keys` against this node's other clients, and
+    /// reads the local values as a first guess.
     async fn begin(self, keys: BTreeSet<Slice>, may_write: bool) -> Result<Resume, ErrorReply> {
         let (count, deadline) = (keys.len(), Instant::now() + self.keyspace.timeout);
         let lock = match Group::of_all(keys.iter().map(|key| &key[..])) {
@@ -126,7 +127,7 @@ impl Linearizable {
         Ok(Resume::WithAttempt(Box::new(Attempt { values, answers: 0, deadline, _lock: lock })))
     }
 
-    /// What a key holds in this node's store.
+    /// Reads `key` from the local store. The value may be stale.
     fn guess(&self, key: &Slice) -> Option<Version> {
         let read = StoreOperation::Read { keyspace: self.id, key: key.clone(), bodies: true };
         let (StoreOutcome::Set { set }, _) = self.keyspace.node.store().execute(read) else { return None };
@@ -134,7 +135,8 @@ impl Linearizable {
         Some(Version { value: newest.bytes()?.clone(), dot: newest.dot, expires_at: newest.expires_at })
     }
 
-    /// Writes the changes of a workspace if the keys hold the values of the attempt. Otherwise, or without changes, reads the keys.
+    /// Writes the changes in `workspace` if the keys still hold the values in `attempt`. If they do not, or if there are no
+    /// changes, returns a new attempt with the current values.
     async fn compare_and_set(
         self,
         mut attempt: Box<Attempt>,

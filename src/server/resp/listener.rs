@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 /// How long to wait after an error of `accept`, for example because the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What clients on other machines get in protected mode. It begins as in Redis.
+/// The error that clients on other machines get in protected mode. It starts with the same words as in Redis.
 const DENIED: &[u8] = b"-DENIED this server is in protected mode and has no password, so it accepts only clients on its own machine. Set `password` \
  (ESKER_PASSWORD), or turn `protected-mode` off to accept everybody\r\n";
 
@@ -30,7 +30,7 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
                 continue;
             }
         };
-        // Replies are complete when they are sent, so a delay to collect more bytes has no use.
+        // The server sends only complete replies, so Nagle's algorithm would only add delay.
         let _ = stream.set_nodelay(true);
         let _ = probe_when_silent(&stream);
         let local = stream.local_addr().unwrap_or(address);
@@ -51,8 +51,8 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
     }
 }
 
-/// Makes the system end a connection whose other machine has vanished, after at most ten minutes, as in Redis. Otherwise a client
-/// in `BLPOP` would stay first in its queue for ever, and the next element would be lost.
+/// Enables TCP keepalive, so that the operating system closes the connection within ten minutes if the client's machine vanishes,
+/// as in Redis. Otherwise a dead client in `BLPOP` would stay first in its queue forever, and the next element would be lost.
 fn probe_when_silent(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, Duration::from_secs(300))?;
@@ -60,10 +60,11 @@ fn probe_when_silent(stream: &TcpStream) -> rustix::io::Result<()> {
     sockopt::set_tcp_keepcnt(stream, 3)
 }
 
-/// How many refused clients are told the reason at the same time. They do not count as clients, and each takes a file descriptor.
+/// Limits how many refused connections are being sent their error at once. They do not count as clients, but each takes a file
+/// descriptor.
 static REFUSALS: Semaphore = Semaphore::const_new(64);
 
-/// How long a refused client may take to connect with TLS and to read why.
+/// How long a refused client may take to complete the TLS handshake and read the error.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 async fn refuse(mut stream: Stream, why: &'static [u8]) {

@@ -77,7 +77,8 @@ impl CommandContext<'_> {
         };
         let session_acks = self.session.acks.clone();
         self.send_all_to_node(keyspace, distinct(keys).0.into_iter().map(delete).collect(), move |responses, reply| {
-            // Even if the deletes fail, they are the session's last write, to which `acks` refers.
+            // Reset the count of acknowledgements first: if the deletes fail, `WAIT` must not report the count of an earlier
+            // write.
             let acks_before = session_acks.swap(0, Ordering::Relaxed);
             let (mut deleted, mut min_acks, mut failed) = (0, u32::MAX, None);
             for response in responses {
@@ -104,8 +105,8 @@ impl CommandContext<'_> {
         })
     }
 
-    /// Sends the requests of one command to the node, each for a different key, together with those of neighbouring commands. If
-    /// there are too many for that, they are sent in batches.
+    /// Sends the requests of one command to the node, each for a different key, together with those of neighbouring commands.
+    /// More than `MAX_PIPELINE_REQUESTS` requests are sent on their own, in several batches.
     fn send_all_to_node(
         &mut self,
         keyspace: &ReplicatedKeyspace,
@@ -138,7 +139,7 @@ impl CommandContext<'_> {
     }
 }
 
-/// The keys without duplicates, and for each original key its index among them.
+/// Removes duplicates from `keys`. Returns the distinct keys and, for each original key, its index among them.
 fn distinct<'k>(keys: impl Iterator<Item = &'k [u8]>) -> (Vec<Slice>, Vec<usize>) {
     let (mut known, mut distinct, mut positions) = (HashMap::new(), Vec::new(), Vec::new());
     for key in keys {

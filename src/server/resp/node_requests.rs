@@ -39,16 +39,16 @@ pub(crate) const MAX_NODE_REQUESTS: usize = 4096;
 /// Writes the reply to a command from what the node answered.
 type WriteReply<R> = Box<dyn FnOnce(R, &mut Reply<'_>) -> Result<(), ErrorReply> + Send>;
 
-/// Writes the reply to a command.
+/// A callback that turns the node's responses into the reply to a command.
 enum ReplyWriter {
-    /// From the response to its one request.
+    /// For a command with one request.
     One(WriteReply<Response>),
-    /// From the responses to its `count` requests, which are consecutive.
+    /// For a command with `count` consecutive requests.
     Many { count: usize, write: WriteReply<Vec<Response>> },
 }
 
 impl ReplyWriter {
-    /// How many responses it needs.
+    /// Returns the number of responses that the reply needs.
     fn response_count(&self) -> usize {
         match self {
             ReplyWriter::One(_) => 1,
@@ -67,12 +67,13 @@ impl ReplyWriter {
     }
 }
 
-/// Looks at the response to a request. Returns the next request for the same key, or the response that is final.
+/// A callback that gets the response to a request. It returns `Ok` with another request for the same key, or `Err` with the final
+/// response.
 pub(super) type FollowUp = Box<dyn FnOnce(Response) -> Result<Request, Response> + Send>;
 
 /// Where a reply is inserted into the output.
 struct ReplySlot {
-    /// In the output without the inserted replies.
+    /// The position in the output, not counting inserted replies.
     offset: usize,
     resp3: bool,
     /// Whether the client asked for no reply.
@@ -85,7 +86,7 @@ struct ReplySlot {
 pub(crate) struct NodeRequests {
     node: Option<NodeHandle>,
     requests: Vec<Request>,
-    /// By the index of the request.
+    /// The follow-up of each request that has one, by index in `requests`.
     follow_ups: HashMap<usize, FollowUp>,
     /// Hashes of the keys in `requests`. If two keys have the same hash, the second one waits. That is slower, but not wrong.
     key_hashes: HashSet<u64>,
@@ -197,7 +198,7 @@ impl NodeRequests {
         missing as u64
     }
 
-    /// Inserts the next reply; without responses, an error.
+    /// Inserts the next reply. If `responses` is `None`, inserts an error instead.
     fn insert_next(&mut self, output: &[u8], responses: Option<&NodeResponses>) {
         let Some(ReplySlot { offset, resp3, suppressed, writer }) = self.slots.pop_front() else { return };
         self.merged.extend_from_slice(output.get(self.copied..offset).unwrap_or_default());
@@ -215,7 +216,8 @@ impl NodeRequests {
         }
     }
 
-    /// The output that can be sent. Call [`clear_merged`](NodeRequests::clear_merged) before more replies are inserted.
+    /// Returns the output that is ready to send. Call [`clear_merged`](NodeRequests::clear_merged) before more replies are
+    /// inserted.
     pub(crate) fn merged(&self) -> &[u8] {
         &self.merged
     }
@@ -279,7 +281,7 @@ pub(crate) struct NodeResponses {
     me: Weak<NodeResponses>,
 }
 
-/// Stores the response to a follow-up as the response to the first request.
+/// Receives the response to a follow-up request, and stores it in the slot of the original request.
 struct FollowUpResponse {
     responses: Arc<NodeResponses>,
     index: usize,
@@ -306,7 +308,7 @@ impl NodeResponses {
         NodeResponses { state: Mutex::new(state), node: None, me: Weak::new() }
     }
 
-    /// Sends requests to the node. `follow_ups` are by the index of their request.
+    /// Sends `requests` to the node. `follow_ups` maps the index of a request to its follow-up.
     pub(super) fn request(
         node: &NodeHandle,
         requests: Vec<Request>,
@@ -420,7 +422,7 @@ mod tests {
     use esker_cluster::store::KeyspaceId;
     use std::time::Duration;
 
-    /// Slots at these offsets, and the responses that the node will give. The flag suppresses the reply.
+    /// Creates a reply slot for each `(offset, suppressed)` in `slots`, and an empty `NodeResponses` for them.
     fn requests(slots: &[(usize, bool)]) -> (NodeRequests, NodeResponses) {
         let mut requests = NodeRequests::default();
         for &(offset, suppressed) in slots {

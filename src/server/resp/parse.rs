@@ -116,7 +116,7 @@ impl KeptArgs {
         Args { bytes: &self.bytes, spans: &self.spans }
     }
 
-    /// About how many bytes they take.
+    /// Returns the approximate memory use, in bytes.
     pub(crate) fn cost(&self) -> usize {
         self.bytes.len() + self.spans.len() * size_of::<Range<usize>>() + size_of::<KeptArgs>()
     }
@@ -126,7 +126,7 @@ impl KeptArgs {
 #[derive(Debug, Default)]
 pub(crate) struct Parser {
     spans: Vec<Range<usize>>,
-    /// Arguments that have not been parsed yet.
+    /// The number of arguments that remain to be parsed.
     missing: usize,
     /// The announced length of the next argument.
     bulk: Option<usize>,
@@ -137,12 +137,12 @@ pub(crate) struct Parser {
     inline: bool,
 }
 
-/// Longer span lists are freed after each request.
+/// `Parser::spans` shrinks to this capacity before each request.
 const KEEP_SPANS: usize = 1024;
 
 impl Parser {
-    /// Finds the end of the request that `input` begins with. Returns its length, or `None` if it is incomplete. Then the next
-    /// call must get the same bytes and more. A request without arguments has no reply.
+    /// Finds the end of the request that `input` begins with. Returns its length, or `None` if it is incomplete. After `None`,
+    /// call again with the same bytes followed by the new ones. A request without arguments has no reply.
     pub(crate) fn next(&mut self, input: &[u8], limits: &Limits) -> Result<Option<usize>, ProtocolError> {
         if self.at == 0 {
             self.begin();
@@ -241,7 +241,8 @@ impl Parser {
     }
 }
 
-/// The number on the line that begins at `at`, and where the next line begins. `None` if the line is incomplete.
+/// Parses the number on the line that begins at `at`. Returns it with the offset of the next line, or `None` if the line is
+/// incomplete.
 fn line_number(input: &[u8], at: usize, invalid: &str) -> Result<Option<(i64, usize)>, ProtocolError> {
     let rest = input.get(at..).unwrap_or_default();
     let mut number = 0i64;

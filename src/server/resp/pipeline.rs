@@ -20,7 +20,7 @@ use std::time::Instant;
 /// When the output reaches this size, it is sent, even if there are more requests.
 pub(super) const OUTPUT_CHUNK: usize = 256 << 10;
 
-/// Larger buffers are freed when a pipeline returns to the pool.
+/// A buffer shrinks to this capacity when its pipeline returns to the pool.
 pub(super) const KEEP_BUFFER: usize = 64 << 10;
 
 /// How many unused pipelines the pool keeps.
@@ -34,11 +34,11 @@ pub(crate) enum Pause {
     OutputFull,
     /// The reply to the last command comes later.
     ReplyPending(PendingReply),
-    /// The last command must run again once these keys are read.
+    /// The last command waits for this future, usually a read of its keys, and may then run again.
     ReadPending(PendingRead),
     /// The last command must run again once all commands before it are answered.
     RunAgain,
-    /// The last command must run again once the wait that is registered in the session ends.
+    /// The last command is a blocking pop. It must run again once the wait in `Session::blocking` ends.
     Blocked,
     /// The connection ends after these replies.
     Close,
@@ -65,7 +65,7 @@ pub(crate) struct Pipeline {
     pub(crate) writes: PipelineWrites,
     pub(crate) node_requests: NodeRequests,
     command_run: CommandRun,
-    /// The length of the request that must run again.
+    /// The length in bytes of the suspended request, which will run again.
     rerun_len: usize,
     /// The index of the command that ran last.
     last_command: usize,
@@ -79,12 +79,12 @@ impl Pipeline {
         self.input.len() == self.start && self.output.is_empty()
     }
 
-    /// Bytes that were received after the request that must run again.
+    /// Returns the number of bytes received after the suspended request.
     pub(crate) fn bytes_behind(&self) -> usize {
         self.input.len().saturating_sub(self.start + self.rerun_len)
     }
 
-    /// Bytes that its buffers take.
+    /// Returns the memory that the pipeline's buffers use, in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
         self.input.capacity() + self.output.capacity() + self.node_requests.merged().len()
     }
@@ -195,7 +195,7 @@ impl Pipeline {
         // The next command must not see the result that this command has waited for.
         session.resume = Resume::Again;
         self.last_command = index.unwrap_or(COMMANDS.len());
-        // A command that must run again is counted when it does.
+        // A command that will run again is counted only when it completes.
         if !matches!(completion, Completion::ReadPending(_) | Completion::RunAgain | Completion::Blocked) {
             session.blocking.end_command(&server.databases.waiters);
             self.count(server, self.last_command, failed);
@@ -333,7 +333,7 @@ impl PipelinePool {
         self.pipelines().pop().unwrap_or_default()
     }
 
-    /// Returns a pipeline, which must be idle.
+    /// Puts `pipeline` back into the pool. It must be idle.
     pub(crate) fn give_back(&self, mut pipeline: PooledPipeline) {
         debug_assert!(pipeline.is_idle());
         if pipeline.input.capacity() > KEEP_BUFFER || pipeline.output.capacity() > KEEP_BUFFER {

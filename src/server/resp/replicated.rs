@@ -26,7 +26,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What keys hold. If a command needs this, it is read from the replicas, and then the command runs again.
+/// The values and causal contexts of a command's keys. A read-modify-write first fetches them from the replicas, and then runs
+/// again with them.
 #[derive(Debug, Default)]
 pub(crate) struct FetchedKeys {
     stored_values: Vec<Option<StoredValue>>,
@@ -78,7 +79,7 @@ pub(super) fn found(response: Response) -> Result<(Vec<Version>, causality::Cont
     }
 }
 
-/// The causal context after a write, and how many replicas have it.
+/// Returns the causal context from the response to a write, and the number of replicas that acknowledged the write.
 pub(super) fn written(response: Response) -> Result<(causality::Context, u32), ErrorReply> {
     match response {
         Response::Written { context, acks, .. } => Ok((context, acks)),
@@ -86,7 +87,8 @@ pub(super) fn written(response: Response) -> Result<(causality::Context, u32), E
     }
 }
 
-/// The one value that a Redis command works with. If the key has several siblings, this is the newest, or an error.
+/// Reduces a key's siblings (concurrent values) to the one value that a Redis command needs. If there are several, `siblings`
+/// decides between returning the newest and an error.
 pub(super) fn single_value(
     versions: Vec<Version>,
     siblings: Siblings,
@@ -128,12 +130,13 @@ const ATOMIC_COMMANDS: [&str; 16] = [
     "setbit",
     "setnx",
     "setrange",
-    // This is `SET` with a condition or GET. Without these and KEEPTTL it is a blind write and does not get here.
+    // Only `SET` with a condition or `GET` is refused. `SET` with only `KEEPTTL` is exempt, and any other `SET` is a blind write,
+    // which never reaches this check.
     "set",
 ];
 
-/// Seals the ring: the current members get all keys, so it is certain whether this node has the only copy. Then runs the command
-/// again.
+/// Seals the ring, and then runs the command again. Sealing assigns the keys to the current members, which decides whether this
+/// node has the only copy.
 pub(super) fn run_after_seal(keyspace: &ReplicatedKeyspace) -> Completion {
     let node = keyspace.node.clone();
     Completion::ReadPending(Box::pin(async move {
@@ -159,7 +162,7 @@ impl CommandContext<'_> {
         ))
     }
 
-    /// Replies when the future is done.
+    /// Makes the connection wait for `work`. Then `answer` writes the reply from the result.
     pub(super) fn reply_later<R: Send + 'static>(
         &self,
         work: impl Future<Output = Result<R, ErrorReply>> + Send + 'static,
@@ -267,8 +270,8 @@ impl CommandContext<'_> {
         })
     }
 
-    /// Writes pairs without a read. On a single copy all of them become visible atomically. On several copies each is a separate
-    /// write, and the reply has the first error.
+    /// Writes pairs without a read. If this node has the only copy, all pairs become visible atomically. Otherwise each pair is a
+    /// separate write, and the reply reports the first error.
     pub(super) fn put_replicated<'k>(
         &mut self,
         keyspace: &Arc<ReplicatedKeyspace>,
@@ -357,7 +360,8 @@ impl CommandContext<'_> {
     ) -> CommandResult {
         let session_acks = self.session.acks.clone();
         self.send_to_node(keyspace, request, move |response, reply| {
-            // Even if this write fails, it is the session's last write, to which `acks` refers.
+            // Reset the count of acknowledgements first: if this write fails, `WAIT` must not report the count of an earlier
+            // write.
             session_acks.store(0, Ordering::Relaxed);
             let Response::Written { context, acks, .. } = &response else { return Err(unexpected(response)) };
             session_acks.store(*acks, Ordering::Relaxed);
@@ -427,7 +431,8 @@ impl CommandContext<'_> {
         let work = write_all(keyspace.clone(), id, writes, self.session.levels.write);
         let session_acks = self.session.acks.clone();
         Ok(Completion::ReplyPending(Box::pin(async move {
-            // Even if this write fails, it is the session's last write, to which `acks` refers.
+            // Reset the count of acknowledgements first: if this write fails, `WAIT` must not report the count of an earlier
+            // write.
             session_acks.store(0, Ordering::Relaxed);
             session_acks.store(work.await?, Ordering::Relaxed);
             Ok(bytes)
@@ -441,7 +446,7 @@ impl CommandContext<'_> {
         }
     }
 
-    /// Reads, decides and writes in one step in this node's store.
+    /// Runs an atomic read-modify-write of `keys` in this node's store.
     fn modify_here<'v, R>(
         &mut self,
         keyspace: &Arc<ReplicatedKeyspace>,
@@ -487,7 +492,8 @@ impl CommandContext<'_> {
     }
 }
 
-/// Converts a change for a store that keeps each value together with its expiry.
+/// Converts a command's change to the replicated store's form, in which every put carries both a value and an expiry. `stored`
+/// supplies the part that the change keeps. Returns `None` if there is nothing to write.
 pub(super) fn as_stored(change: Change<'_>, stored: Option<&StoredValue>) -> Option<store::Change> {
     let kept = |expiry: Expiry| match expiry {
         Expiry::Never => None,
@@ -507,7 +513,7 @@ pub(super) fn as_stored(change: Change<'_>, stored: Option<&StoredValue>) -> Opt
     }
 }
 
-/// Converts the outcome of a transaction for one key.
+/// Converts a transaction's net change of one key to an update of the replicated store.
 pub(super) fn update_of_outcome(change: Change<'_>) -> Update {
     update_of(as_stored(change, None))
 }

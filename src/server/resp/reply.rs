@@ -11,7 +11,7 @@ pub(crate) struct Reply<'a> {
 }
 
 impl<'a> Reply<'a> {
-    /// Appends replies to `out`.
+    /// Creates an encoder that appends to `out`.
     pub(crate) fn new(out: &'a mut Vec<u8>, resp3: bool) -> Reply<'a> {
         Reply { out, resp3 }
     }
@@ -31,7 +31,7 @@ impl<'a> Reply<'a> {
         self.out.len()
     }
 
-    /// Removes what was written after this length.
+    /// Truncates the output to `len` bytes.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.out.truncate(len);
     }
@@ -82,7 +82,7 @@ impl<'a> Reply<'a> {
         self.count(b':', count);
     }
 
-    /// 1 for yes and 0 for no, in both versions. Commands that are older than RESP3 use this.
+    /// Writes the integer 1 or 0, in both RESP2 and RESP3. Commands that are older than RESP3 use it instead of a boolean.
     pub(crate) fn flag(&mut self, yes: bool) {
         self.integer(i64::from(yes));
     }
@@ -103,7 +103,7 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Text for people.
+    /// Writes human-readable text: a verbatim string in RESP3, a bulk string in RESP2.
     pub(crate) fn verbatim(&mut self, text: &str) {
         if self.resp3 {
             self.count(b'=', text.len() + 4);
@@ -115,12 +115,12 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Yes or no; in RESP2, 1 or 0.
+    /// Writes a boolean. RESP2 has none, and gets 1 or 0.
     pub(crate) fn boolean(&mut self, yes: bool) {
         if self.resp3 { self.line(b'#', if yes { "t" } else { "f" }) } else { self.flag(yes) }
     }
 
-    /// A number with a fraction, as text.
+    /// Writes a floating-point number that is already formatted.
     pub(crate) fn double(&mut self, number: &str) {
         if self.resp3 { self.line(b',', number) } else { self.bulk(number.as_bytes()) }
     }

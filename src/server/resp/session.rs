@@ -14,13 +14,13 @@ use std::sync::atomic::AtomicU32;
 /// Which replies are sent; see `CLIENT REPLY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replies {
-    /// All.
+    /// Every reply is sent.
     On,
-    /// None.
+    /// No reply is sent.
     Off,
-    /// All except the next one.
+    /// The reply to the next command is skipped.
     SkipNext,
-    /// All except the current one.
+    /// The reply to the current command is skipped.
     Skip,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Session {
     pub(crate) database: usize,
     /// `None` until the client has authenticated, if that is needed.
     pub(crate) user: Option<Arc<User>>,
-    /// [`Access::changes`] when `user` was last compared with the users of the server.
+    /// The value of [`Access::changes`] when `user` was last refreshed.
     known_changes: u64,
     pub(crate) resp3: bool,
     pub(crate) replies: Replies,
@@ -40,7 +40,7 @@ pub(crate) struct Session {
     pub(crate) levels: Levels,
     /// How many replicas acknowledged the last write.
     pub(crate) acks: Arc<AtomicU32>,
-    /// What the keys of a command hold, if the command had to wait for that. The command takes this when it runs again.
+    /// The values that a suspended command has waited for. The command takes them when it runs again.
     pub(crate) resume: Resume,
     pub(crate) transaction: Transaction,
     pub(crate) blocking: Blocking,
@@ -83,7 +83,7 @@ impl Session {
         self.user = user;
     }
 
-    /// Gives the connection the rights that its user has now.
+    /// Refreshes `user` if the server's users have changed since the last call.
     pub(crate) fn update_user(&mut self, access: &Access) {
         let changes = access.changes();
         if self.known_changes != changes {
@@ -102,7 +102,7 @@ impl Session {
         self.client.protocol.store(if yes { 3 } else { 2 }, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// The limits for its requests.
+    /// Returns the size limits for this connection's requests. They are lower before authentication.
     pub(crate) fn limits<'a>(&self, server: &'a Server) -> &'a Limits {
         if self.user.is_some() { &server.limits } else { &Limits::UNAUTHENTICATED }
     }

@@ -38,7 +38,8 @@ pub(crate) enum Watched {
     Plain(Watch),
     /// In a replicated keyspace, where keys have versions. `keyspace` is `None` if nothing was ever written to it.
     Replicated { keyspace: Option<KeyspaceId>, version: KeyVersion, was_there: bool },
-    /// In a linearizable keyspace with several nodes: the write whose value the key held.
+    /// In a linearizable keyspace with several nodes. Holds the dot (identifier) of the write that produced the value, or `None`
+    /// if the key did not exist.
     Linearizable(Option<Dot>),
 }
 
@@ -54,7 +55,7 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
-    /// About how many bytes it takes.
+    /// Returns the approximate memory use of the queued commands and the watched keys, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.watched_bytes + self.queue.as_ref().map_or(0, |queue| queue.bytes)
     }

@@ -13,7 +13,7 @@ use esker_cluster::store::{KeyspaceId, Pair};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A batch of this size is written without waiting for more.
+/// The batch is written as soon as it reaches this many bytes.
 const BATCH_BYTES: usize = 128 << 10;
 
 /// A key in the batch. Its bytes end at `end` in [`PipelineWrites::keys`].
@@ -28,17 +28,17 @@ struct BatchedKey {
 #[derive(Debug)]
 struct CommandPairs {
     end: usize,
-    /// Whether one of the unconfirmed replies is to this command.
+    /// Whether this command has an entry in `PipelineWrites::unconfirmed`.
     has_reply: bool,
 }
 
 /// The blind writes of a pipeline.
 #[derive(Debug, Default)]
 pub(crate) struct PipelineWrites {
-    /// Where `batch` goes.
+    /// The plain keyspace that `batch` is written to.
     plain: Option<Arc<PlainKeyspace>>,
     batch: WriteBatch,
-    /// Where `pairs` go: a replicated keyspace of which this node has the only copy.
+    /// The replicated keyspace that `pairs` are written to. This node has its only copy.
     replicated: Option<(Arc<ReplicatedKeyspace>, KeyspaceId)>,
     pairs: Vec<Pair>,
     pair_bytes: usize,
@@ -46,7 +46,7 @@ pub(crate) struct PipelineWrites {
     /// The keys in `batch`, one after the other.
     keys: Vec<u8>,
     batched_keys: Vec<BatchedKey>,
-    /// Where the unconfirmed replies are in the output.
+    /// The byte ranges in the output of the *unconfirmed* replies: those whose writes are not yet known to be durable.
     unconfirmed: Vec<Range<usize>>,
     /// How many of the unconfirmed replies are to writes that are visible already.
     visible: usize,
@@ -88,12 +88,12 @@ impl PipelineWrites {
         self.pairs.push(pair);
     }
 
-    /// Whether a reply is unconfirmed or has to be corrected. Offsets in the output can change while this is so.
+    /// Whether any reply may still be replaced by an error. A replacement shifts later offsets in the output.
     pub(crate) fn has_unconfirmed(&self) -> bool {
         !self.unconfirmed.is_empty() || !self.failed.is_empty()
     }
 
-    /// Records where the reply to the writes added last is in the output.
+    /// Ends the writes of one command. `reply` is the byte range of that command's reply in the output.
     pub(crate) fn add_reply(&mut self, reply: Range<usize>) {
         self.unconfirmed.push(reply);
         self.commands.push(CommandPairs { end: self.pairs.len(), has_reply: true });
@@ -110,7 +110,8 @@ impl PipelineWrites {
         self.last = Some(commit);
     }
 
-    /// Forgets the replies from this offset on, because they are removed from the output. The writes stay.
+    /// Stops tracking the replies at or after offset `from`, which the caller removes from the output. Their writes still take
+    /// effect.
     pub(crate) fn forget_replies(&mut self, from: usize) {
         while self.unconfirmed.last().is_some_and(|reply| reply.start >= from) {
             self.unconfirmed.pop();
@@ -273,7 +274,7 @@ mod tests {
         writes.forget_replies(output.len() - 5);
         output.truncate(output.len() - 5);
         assert!(matches!(writes.finish(), WritesStatus::Done));
-        // Offsets are not final while a reply is to be corrected.
+        // Offsets are not final until the replies to failed writes are replaced.
         assert!(writes.has_unconfirmed());
         writes.correct_replies(&mut output);
         assert!(!writes.has_unconfirmed());

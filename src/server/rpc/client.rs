@@ -65,13 +65,13 @@ impl fmt::Debug for ClientDefaults {
 /// The header with the token of a session.
 const SESSION: &str = "esker-session";
 
-/// Keys in one page of a scan.
+/// The number of keys in one page of a scan.
 const PIECE: usize = 500;
 
 /// How many pages of a scan may wait for a slow client.
 const PIECES_AHEAD: usize = 2;
 
-/// The service.
+/// The gRPC service for clients.
 pub(super) struct Clients {
     node: NodeHandle,
     defaults: ClientDefaults,
@@ -191,8 +191,8 @@ impl Esker for Clients {
     }
 }
 
-/// Reads one page after another. Ends when the client has as many keys as it wants or has disconnected, at the end of the
-/// keyspace, and after a rejection.
+/// Reads the pages of a scan and sends them to `sender`. Stops after `limit` keys (0 means no limit), at the end of the keyspace,
+/// after a rejection, or when the client disconnects.
 async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sender<proto::ScanAnswer>) {
     let Operation::Scan { mut from, values, .. } = template.operation.clone() else { return };
     let mut left = if limit == 0 { u64::MAX } else { limit };

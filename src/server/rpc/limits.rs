@@ -15,9 +15,9 @@ use tonic::server::NamedService;
 
 /// A memory limit that calls share with other clients.
 pub trait Memory: Send + Sync {
-    /// Takes this many bytes. Returns `false`, and takes nothing, if the limit is reached.
+    /// Reserves `bytes` bytes. Returns `false`, and reserves nothing, if the limit is reached.
     fn take(&self, bytes: usize) -> bool;
-    /// Returns bytes that were taken.
+    /// Releases `bytes` bytes that `take` reserved.
     fn give_back(&self, bytes: usize);
 }
 

@@ -55,7 +55,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// 3.4](https://www.rfc-editor.org/rfc/rfc9113#section-3.4)).
 const HANDSHAKE_BYTES: usize = 24 + 9;
 
-/// Accepts the next connection, and returns the listener for the one after it.
+/// A future that accepts one connection. It owns the listener, and hands it back with the connection.
 type Next = Pin<Box<dyn Future<Output = (LimitedStream, LimitedListener)> + Send>>;
 
 /// The accepted connections. Dropping this closes the listener.

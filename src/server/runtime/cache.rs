@@ -33,7 +33,7 @@ pub(super) fn open(config: &Config, store: &Store) -> Result<Option<Db>, ServeEr
     cache.map(Some).map_err(|error| ServeError::Store(OpenError::Engine(error)))
 }
 
-/// A plain or replicated keyspace that has pairs, or that cannot be read.
+/// Returns the name of a plain or replicated keyspace that has pairs or cannot be read, if there is one.
 fn keyspace_with_pairs(db: &Db) -> Result<Option<String>, OpenError> {
     let offline = Offline::of(db)?;
     let mut replicated = offline.keyspaces().map(|keyspace| keyspace.name.clone());

@@ -6,8 +6,8 @@
 use crate::{http, rpc};
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Descriptors for the store and for the connections of the other listeners. 1024 of them are for tables that are read with
-/// `pread`.
+/// The number of file descriptors reserved for the store and for HTTP and gRPC connections. 1024 of them are for tables that are
+/// read with `pread`.
 const RESERVE: u64 = 1024 + 512 + (http::CONNECTIONS + rpc::CONNECTIONS) as u64;
 
 /// Raises the process's limit as far as needed and possible. Returns how many connections are possible, at most `wanted`.
@@ -34,7 +34,8 @@ pub(super) fn warn_if_fewer(possible: usize, wanted: usize) {
     }
 }
 
-/// How many of `wanted` connections fit into this many descriptors. If there are few, half of them are reserved for the store.
+/// Returns how many of `wanted` connections fit within a limit of `descriptors`. The reserve for the store takes at most half of
+/// the limit.
 fn connections_within(descriptors: u64, wanted: usize) -> usize {
     let possible = descriptors - RESERVE.min(descriptors / 2);
     usize::try_from(possible).unwrap_or(usize::MAX).min(wanted)

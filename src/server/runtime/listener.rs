@@ -1,4 +1,4 @@
-//! [`ReservedAddress`]: an address that is bound at the start. It listens only once the server can answer.
+//! [`ReservedAddress`]: an address that is bound at the start. The socket starts to listen only when the server can answer.
 //!
 //! Until then clients are refused at once and can try another node. They do not wait for a store that is still opening.
 use super::ServeError;
@@ -20,7 +20,7 @@ pub(super) struct ReservedAddress {
 }
 
 impl ReservedAddress {
-    /// Binds an address. `option` is the option that has set it.
+    /// Binds `address`. `option` names the configuration option that set it, for error messages.
     ///
     /// # Errors
     /// If the host name cannot be resolved, or the address cannot be bound, for example because it is in use.
@@ -41,7 +41,7 @@ impl ReservedAddress {
     /// Starts to listen.
     ///
     /// # Errors
-    /// If another process listens there by now.
+    /// If another process has started to listen on the address since it was bound.
     pub(super) fn listen(self) -> Result<TcpListener, ServeError> {
         let ReservedAddress { option, address, socket, .. } = self;
         socket.listen(BACKLOG).map_err(|source| ServeError::Listen { option, address, source })
@@ -50,7 +50,7 @@ impl ReservedAddress {
 
 fn bound(address: SocketAddr) -> io::Result<(TcpSocket, SocketAddr)> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    // So the port can be bound after a restart, while old connections are still closing.
+    // Allows binding the port after a restart, while old connections are still closing.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     let at = socket.local_addr()?;

@@ -34,7 +34,7 @@ pub(crate) fn lost_lines() -> u64 {
     LOST.load(Ordering::Relaxed)
 }
 
-/// The running log. When it is dropped, it waits a moment until the last lines are written.
+/// A guard for the log thread. Dropping it waits up to `FLUSH_WAIT` for the last lines to be written.
 #[derive(Debug)]
 pub(super) struct Log(Queue);
 
@@ -44,10 +44,10 @@ impl Drop for Log {
     }
 }
 
-/// Starts the log. If the process has a log already, as in tests, that one stays.
+/// Starts the log thread. If the process already has a `tracing` subscriber, as in tests, that subscriber stays in use.
 ///
 /// # Errors
-/// If the system provides no thread.
+/// If the thread cannot be spawned.
 pub(super) fn start(level: Level) -> io::Result<Log> {
     let queue = Queue::default();
     // The standard library's handle is not used, because its lock would be held while a write blocks.

@@ -42,7 +42,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tonic::Status;
 
-/// The exit status after a second signal: that of a process that SIGINT has ended.
+/// The exit status after a second signal. It is the usual status of a process killed by SIGINT.
 const STATUS_FORCED: u8 = 130;
 
 /// Longer than any server runs.
@@ -61,7 +61,7 @@ pub(crate) enum ServeError {
     Databases(OpenError),
     /// The server cannot listen on an address, for example because it is in use.
     Listen { option: &'static str, address: String, source: io::Error },
-    /// The system provides no threads or signals.
+    /// The operating system refused a resource, such as a thread or a signal handler.
     System(io::Error),
 }
 
@@ -87,7 +87,7 @@ impl fmt::Display for ServeError {
     }
 }
 
-/// Takes a line for each listener, once the server is ready.
+/// A callback that runs once the server is ready. It gets one line of text for each listener.
 type Announce = Box<dyn FnOnce(&[String]) + Send>;
 
 /// Runs the server until it is told to stop. `announce` gets a line for each listener, once the server is ready.
@@ -101,13 +101,13 @@ pub(crate) fn run(
     config.max_clients = descriptors::available_connections(wanted_clients);
     let runtime = runtime(config.threads).map_err(ServeError::System)?;
     let ended = runtime.block_on(serve(config, sources, wanted_clients, Box::new(announce)));
-    // This does not wait for tasks that are left, such as those of clients that did not read their replies in time, or of a store
-    // that is still opening.
+    // Do not wait for the remaining tasks. They may be serving clients that do not read their replies, or still opening the
+    // store.
     runtime.shutdown_background();
     ended
 }
 
-/// The threads that serve connections.
+/// Builds the tokio runtime, with `threads` worker threads.
 fn runtime(threads: usize) -> io::Result<Runtime> {
     let build = || {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -118,12 +118,12 @@ fn runtime(threads: usize) -> io::Result<Runtime> {
             .thread_stack_size(8 << 20)
             .enable_all()
             .build()?;
-        // Blocking work needs a thread in addition to those that serve. This starts the first one now, because a blocking call
-        // would panic later if there were none. It does not matter if the system provides no more after that.
+        // Start the first blocking thread now: a later blocking call would panic if there were no such thread and none could be
+        // spawned. Once one exists, a failure to spawn more is harmless.
         runtime.spawn_blocking(|| ());
         Ok(runtime)
     };
-    // The runtime panics if the system provides no thread. The empty hook hides the message of the panic.
+    // The runtime panics if it cannot spawn a thread. The empty hook hides the message of the panic.
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let built = catch_unwind(AssertUnwindSafe(build));
@@ -170,7 +170,7 @@ async fn serve(
     // The server must be ready before the addresses are printed.
     server.set_ready(true);
     let lines = lines(addresses, &server.config);
-    // This does not wait, because the reader of the output may be slow, or may not read at all.
+    // Announce on another thread, because the reader of the output may be slow, or may not read at all.
     tokio::task::spawn_blocking(move || announce(&lines));
     let why = tokio::select! {
         () = signals.stop() => None,
@@ -198,14 +198,15 @@ async fn serve(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Duplicates a listener for two tasks that accept one after the other. Connections in its queue are not lost in between.
+/// Duplicates `listener`, so that one task can accept while the store opens, and another task afterwards. Both share one backlog,
+/// so no connection is lost at the handover.
 fn split_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener)> {
     let listener = listener.into_std()?;
     let other = listener.try_clone()?;
     Ok((TcpListener::from_std(listener)?, TcpListener::from_std(other)?))
 }
 
-/// What is printed once the server is ready.
+/// Returns the lines to print once the server is ready, one for each listener.
 fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String; 3] {
     let tls = config.tls_files();
     let authority = tls.as_ref().map(|files| files.authority.display());
@@ -233,7 +234,8 @@ fn load_tls(config: &Config, bound: Addresses) -> Result<Option<Arc<Tls>>, Serve
     Ok(Some(tls))
 }
 
-/// The shared state, the listener for peers if the server has one, and the reason if the node ends by itself.
+/// The result of `open`: the shared state, the peer listener (a cache has none), and a channel that receives the reason if the
+/// node fails.
 type OpenServer = (Arc<Server>, Option<TcpListener>, oneshot::Receiver<String>);
 
 /// Opens the store, starts the node and creates the shared state. After a crash this replays the log first.
@@ -329,8 +331,8 @@ async fn wait_until_formed(server: &Server) {
     let _ = tokio::time::timeout(Duration::from_secs(2), views.wait_for(has_all)).await;
 }
 
-/// Defines the keyspaces of the databases in the cluster. The member that leads does so at once. Another member waits first,
-/// because the leader may be about to define them, with its own settings.
+/// Defines the keyspaces of the databases in the cluster. The leader does so at once. Any other member waits first, because the
+/// leader may be about to define them, with its own settings.
 async fn define_databases(server: Arc<Server>) {
     const WAIT: Duration = Duration::from_secs(3);
     let mut views = server.node.views();
@@ -357,7 +359,7 @@ async fn define_databases(server: Arc<Server>) {
                 tracing::warn!("the keyspace `{}` is not defined: {why}", database.name);
             }
         }
-        // The definition is repeated if it was lost on the way.
+        // Wait for a new view, but not forever: if the request was lost, the next round sends it again.
         if matches!(tokio::time::timeout(WAIT, views.changed()).await, Ok(Err(_))) {
             return;
         }

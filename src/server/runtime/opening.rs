@@ -1,6 +1,6 @@
 //! Answers health checks while the store is opening, which may take long after a crash.
 //!
-//! Each response closes its connection, so that the next check reaches the server itself.
+//! Each response closes its connection, so that a check after the store has opened reaches the regular HTTP routes.
 use super::ServeError;
 use crate::http;
 use crate::limited_listener::{IdleTimeout, LimitedListener};
@@ -21,7 +21,7 @@ const LONG: Duration = Duration::from_secs(3);
 /// How long a connection may be idle.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// A store that is opening.
+/// The state that health checks report while the store is opening.
 #[derive(Debug)]
 pub(super) struct Opening {
     since: Instant,

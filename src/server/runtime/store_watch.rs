@@ -8,8 +8,8 @@ use std::time::Duration;
 /// How often the store is checked.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Writes a log message when a table is damaged or replaced, and when the store stops or resumes accepting writes. Once the store
-/// accepts writes, lets the node accept them too. Runs until the future is dropped.
+/// Writes a log message when a table is damaged or replaced, and when the store stops or resumes accepting writes. When the store
+/// accepts writes again, tells the node to accept them too. Runs until the future is dropped.
 pub(super) async fn watch_store(server: &Server) {
     let (mut refused, mut damaged) = (None, BTreeSet::new());
     loop {
@@ -26,7 +26,8 @@ pub(super) async fn watch_store(server: &Server) {
             }
             refused.clone_from(&reason);
         }
-        // The node remembers that the store refused a write, even if that was over before this task noticed it.
+        // Check the node even if the store's state looks unchanged. The node stays read-only after one refused write, and the
+        // store may have failed and recovered between two checks.
         let node = if reason.is_none() { server.node.status().await } else { None };
         if node.is_some_and(|node| node.read_only.is_some()) && server.node.recover().await.is_ok() {
             tracing::info!("the node accepts writes from other nodes again");

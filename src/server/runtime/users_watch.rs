@@ -1,4 +1,4 @@
-//! Applies changes of the users in the configuration file while the server runs. Other options are read only at the start.
+//! Reloads the users from the configuration file while the server runs. Other options are read only at the start.
 
 use crate::config::Sources;
 use crate::server::Server;
@@ -8,9 +8,10 @@ use std::time::Duration;
 /// How often the file is read.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Reads the file from time to time, and replaces the server's users if others are there. Runs until the future is dropped.
+/// Reads the configuration file once a second, and replaces the server's users if they have changed. Runs until the future is
+/// dropped.
 pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
-    // A pipe can be read only once.
+    // Watch only a regular file: a pipe can be read only once.
     if !sources.file.as_ref().is_some_and(|file| file.is_file()) {
         return;
     }
@@ -33,7 +34,7 @@ pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
             }
             handled = users;
         } else {
-            // An editor may have written only a part of the file. So two reads must find the same.
+            // An editor may have written only part of the file. So apply a change only after two consecutive reads agree.
             seen = users;
         }
         tokio::time::sleep(EVERY).await;

@@ -14,7 +14,8 @@ pub(super) fn run_on_absent(context: &mut CommandContext<'_>, args: Args<'_>) ->
     }
     if command.keys.step == 0 && command.name != "flushall" {
         match (command.run)(context, args) {
-            // Commands check their arguments first. Then they find no keyspace, which is an empty database here.
+            // The command has accepted its arguments and then failed because the keyspace is missing. Reply below as for an empty
+            // database.
             Err(error) if error.text().starts_with("CLUSTERDOWN") => {}
             result => return result,
         }

@@ -28,7 +28,7 @@ pub(super) fn parse_integer(text: &[u8]) -> Option<i64> {
     if text.len() > digits.len() { Some(number) } else { number.checked_neg() }
 }
 
-/// Whether an argument is this word, which is given in capitals. The case of the argument does not matter.
+/// Whether `argument` equals `word`, ignoring case. Callers pass `word` in upper case.
 pub(super) fn is(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }
@@ -36,7 +36,7 @@ pub(super) fn is(argument: &[u8], word: &str) -> bool {
 /// The unit of an expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TimeUnit {
-    /// From the current time on.
+    /// Relative to the current time.
     Seconds,
     Millis,
     /// Since 1970.

@@ -1,4 +1,4 @@
-//! Which commands need a compare-and-set on a linearizable keyspace, and how one of them runs on a workspace.
+//! Decides which commands need a compare-and-set on a linearizable keyspace, and runs such a command on a workspace.
 
 use super::{KeyAccess, strings};
 use crate::resp::context::{CommandContext, CommandResult};
@@ -7,8 +7,8 @@ use crate::resp::parse::Args;
 use crate::resp::reply::Reply;
 use esker_cluster::consensus::Group;
 
-/// The selected keyspace, if it is linearizable and the command needs a compare-and-set. Separate reads and blind writes need none:
-/// they go to the node as in other keyspaces.
+/// Returns the selected keyspace if it is linearizable and the command needs a compare-and-set. Reads and blind writes of
+/// individual keys need none: they go to the node as in other keyspaces.
 ///
 /// The cheapest check comes first: the command, then the keyspace, then the arguments.
 pub(super) fn keyspace_for(context: &CommandContext<'_>, args: Args<'_>) -> Option<Linearizable> {

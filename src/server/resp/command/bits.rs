@@ -8,7 +8,8 @@ use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;
 use std::borrow::Cow;
 
-/// The index of the byte that has this bit, and a mask for the bit. Bit 0 is the highest bit of the first byte.
+/// Parses a bit offset. Returns the index of its byte and the mask of the bit in that byte. Bit 0 is the highest bit of the first
+/// byte.
 fn locate(offset: &[u8]) -> Result<(usize, u8), ErrorReply> {
     let offset = parse_integer(offset).and_then(|offset| u32::try_from(offset).ok());
     let offset = offset.ok_or(ErrorReply::fixed("ERR bit offset is not an integer or out of range"))?;

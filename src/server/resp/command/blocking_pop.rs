@@ -10,7 +10,7 @@ use crate::resp::linearizable::Linearizable;
 use crate::resp::parse::Args;
 use std::time::Duration;
 
-/// Whether a command waits if it finds no element. In a transaction, none does.
+/// Whether `command` blocks when it finds no element. Inside a transaction, no command blocks.
 pub(super) fn waits(command: &Command) -> bool {
     matches!(command.name, "blpop" | "brpop")
 }
@@ -30,7 +30,8 @@ fn timeout(args: Args<'_>) -> Result<Duration, ErrorReply> {
     }
 }
 
-/// Makes one attempt. If it finds nothing and time is left, this takes its reply back, and the connection waits.
+/// Tries the pop once. If it finds no element and the timeout has not passed, removes the null reply from the output and makes
+/// the connection wait.
 pub(super) fn run(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     if context.session.blocking.wait.is_none() {
         let timeout = timeout(args)?;
@@ -56,7 +57,7 @@ pub(super) fn run(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
 /// Pops from the first key that has a list, and replies with the key and the element.
 fn pop_first(context: &mut CommandContext<'_>, args: Args<'_>, end: End) -> CommandResult {
     timeout(args)?;
-    // As in Redis, a string is an error only before the wait begins.
+    // As in Redis, a key that holds a string is an error only before the wait begins. Later attempts skip such a key.
     let skips_strings = context.session.blocking.wait.as_ref().is_some_and(|wait| wait.has_blocked);
     let keys = args.from(1).iter().take(args.len().saturating_sub(2));
     let decide = |stored_values: &[Option<StoredValue>]| {

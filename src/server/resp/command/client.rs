@@ -82,7 +82,7 @@ pub(super) fn client(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
             context.reply.array(0);
         }
         "UNPAUSE" => context.reply.ok(),
-        // NO-EVICT and NO-TOUCH have no effect, because nothing is evicted.
+        // NO-EVICT and NO-TOUCH are accepted, but have no effect.
         _ if is(argument, "ON") || is(argument, "OFF") => context.reply.ok(),
         _ => return Err(ErrorReply::SYNTAX),
     }
@@ -181,7 +181,7 @@ fn kill(context: &mut CommandContext<'_>, filters: Args<'_>) -> Result<(), Error
     Ok(())
 }
 
-/// A client as a line of `CLIENT LIST`.
+/// Formats `client` as a line of `CLIENT LIST`.
 fn line(client: &Client) -> String {
     let info = client.info().clone();
     let index = client.last_command.load(Ordering::Relaxed);

@@ -2,8 +2,8 @@
 //!
 //! Clients of Redis Cluster send a key to the master of its slot. To count or scan all keys they ask every master and add up the
 //! results. In Esker any node answers for every key. So each node reports itself as the master of all slots and the other nodes
-//! as its replicas. Sums are then right, and clients that ask different nodes spread the load. A node that cannot take requests
-//! itself names another member as the master. A plain keyspace is on one node, which reports no replicas.
+//! as its replicas. A client's sum then counts each key once, and clients that ask different nodes spread the load. A node that
+//! cannot take requests itself names another member as the master. A plain keyspace is on one node, which reports no replicas.
 
 use super::arguments::{integer, is};
 use crate::database::ServedKeyspace;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// The number of slots in Redis Cluster.
 const SLOTS: u32 = 16384;
 
-/// A node id in the form of Redis: forty hexadecimal digits.
+/// Formats a node id as Redis does: forty hexadecimal digits.
 fn name(id: NodeId) -> String {
     format!("{:040x}", id.0)
 }
@@ -32,7 +32,7 @@ fn host_and_port(address: &str) -> (&str, i64) {
     (host.trim_matches(['[', ']']), port.parse().unwrap_or(0))
 }
 
-/// What the replies of `CLUSTER` are made from.
+/// The cluster information from which the replies to `CLUSTER` are built.
 struct Known {
     status: NodeStatus,
     state: Option<Arc<ClusterState>>,
@@ -64,8 +64,8 @@ impl Known {
         members
     }
 
-    /// The numbers of slots that are available (a quorum of replicas is alive and ready), doubtful (a quorum exists only with
-    /// replicas that are not ready or suspected to be down), and unavailable.
+    /// Counts the slots that are available, doubtful and unavailable. A slot is available if a quorum of its replicas is alive
+    /// and ready. It is doubtful if a quorum needs replicas that are not ready, or are suspected to be down.
     fn slots(&self) -> (u32, u32, u32) {
         let Some(state) = self.state.as_deref().filter(|_| !self.is_plain) else { return (SLOTS, 0, 0) };
         let member = |id: NodeId| self.status.members.iter().find(|member| member.id == id);
@@ -146,7 +146,7 @@ pub(super) fn cluster(context: &mut CommandContext<'_>, args: Args<'_>) -> Comma
     })
 }
 
-/// Up to `most` keys of a slot.
+/// Collects up to `most` keys of a Redis Cluster slot, and passes them to `answer`.
 fn keys_in_slot(
     context: &mut CommandContext<'_>,
     slot: &[u8],

@@ -72,7 +72,8 @@ pub(super) fn auth(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
     Ok(Completion::Done)
 }
 
-/// Checks a name that is shown in lists. It may have no spaces or line ends, since these separate fields.
+/// Validates a name that `CLIENT LIST` shows. The name must not contain spaces or line breaks, which separate fields and lines
+/// there.
 pub(super) fn printable(text: &[u8]) -> Result<String, ErrorReply> {
     let fits = text.len() <= 256 && text.iter().all(u8::is_ascii_graphic);
     fits.then(|| String::from_utf8_lossy(text).into_owned())

@@ -46,8 +46,8 @@ pub(super) fn command(context: &mut CommandContext<'_>, args: Args<'_>) -> Comma
     Ok(Completion::Done)
 }
 
-/// Name, arity, flags, positions of the keys and categories, followed by tips, key specifications and subcommands, which are
-/// empty.
+/// Writes the `COMMAND INFO` entry of `command`: name, arity, flags, key positions and categories. The last three fields (tips,
+/// key specifications and subcommands) are empty.
 fn describe(command: &Command, reply: &mut Reply<'_>) {
     reply.array(10);
     reply.bulk(command.name.as_bytes());
@@ -80,7 +80,7 @@ fn document(command: &Command, reply: &mut Reply<'_>) {
     }
 }
 
-/// The keys among the arguments of a command.
+/// Replies to `COMMAND GETKEYS`: lists the keys of the command in `args`.
 fn keys_of(args: Args<'_>, reply: &mut Reply<'_>) -> Result<(), ErrorReply> {
     let command = find(args.get(0)).and_then(|index| COMMANDS.get(index));
     let command = command.ok_or(ErrorReply::fixed("ERR Invalid command specified"))?;

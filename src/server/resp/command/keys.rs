@@ -9,7 +9,7 @@ use crate::resp::writes::wait_durable;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// The selected keyspace, if other nodes have copies of it or may get some.
+/// Returns the selected keyspace if it is replicated and this node is not known to have the only copy.
 fn shared<'a>(context: &CommandContext<'a>) -> Result<Option<&'a Arc<ReplicatedKeyspace>>, ErrorReply> {
     Ok(match context.keyspace()? {
         // Within a transaction, commands use only the workspace.

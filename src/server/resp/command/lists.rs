@@ -11,7 +11,7 @@ use std::ops::Range;
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// The left one, with the index 0.
+    /// The left end, at index 0.
     Head,
     Tail,
 }
@@ -32,12 +32,13 @@ impl End {
     }
 }
 
-/// The list that a key holds. It is empty if the key does not exist.
+/// Decodes a stored value as a list. A missing key gives an empty list, and a string gives an error.
 pub(super) fn list(stored: Option<&StoredValue>) -> Result<List<'_>, ErrorReply> {
     stored.map_or(Ok(List::default()), |stored| List::of(&stored.value).ok_or(ErrorReply::WRONG_TYPE))
 }
 
-/// Counts a negative index from the tail. The result may be outside of the list.
+/// Converts a Redis index, which counts from the tail if negative, to an offset from the head. The result may be outside the
+/// list.
 fn from_head(list: &List<'_>, index: i64) -> i64 {
     if index < 0 { index.saturating_add(list.elements.len() as i64) } else { index }
 }
@@ -166,7 +167,7 @@ pub(super) fn lset(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
     )
 }
 
-/// A positive count removes the first matches, a negative one the last, and 0 all.
+/// `LREM`: removes the first `count` matches if `count` is positive, the last `-count` if it is negative, and all if it is 0.
 pub(super) fn lrem(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (count, unwanted) = (integer(args.get(2))?, args.get(3));
     context.modify(

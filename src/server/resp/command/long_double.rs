@@ -11,7 +11,7 @@ const DIGITS: i32 = 64;
 /// Numbers of `2^MOST` and more are infinite. Numbers below `2^LEAST` are zero.
 const MOST: i32 = 16384;
 const LEAST: i32 = -16446;
-/// Texts from this length on are refused.
+/// `parse` rejects a text of this length or longer.
 const LONGEST: usize = 5 << 10;
 /// Decimal places that are shown.
 const PLACES: usize = 17;
@@ -63,8 +63,8 @@ impl LongDouble {
         if small.digits == 0 {
             return large;
         }
-        // The sum has 62 more bits than the larger number. Lower bits of the smaller number are lost. Rounding needs to know only
-        // whether one of them was set, so the lowest bit of the sum records that.
+        // The sum has 62 more bits than the larger number. Lower bits of the smaller number are lost. Rounding only needs to know
+        // whether any lost bit was set, so the lowest bit records that (a sticky bit).
         let distance = (large.exponent - small.exponent).unsigned_abs();
         let (high, low) = (u128::from(large.digits) << 62, u128::from(small.digits) << 62);
         let shifted = low.checked_shr(distance).unwrap_or(0);
@@ -83,8 +83,8 @@ impl LongDouble {
         let text = if self.exponent >= 0 {
             Natural::from(u128::from(self.digits)).shifted(self.exponent.unsigned_abs()).decimal()
         } else {
-            // `digits` times 10^17, which has at most 64 + 57 bits. Shifted by the exponent and rounded, this is the number times
-            // 10^17 as an integer.
+            // `scaled` has at most 64 + 57 bits. Shifting it by the exponent and rounding gives the number times 10^17, as an
+            // integer.
             let scaled = u128::from(self.digits) * 10u128.pow(PLACES as u32);
             let down = self.exponent.unsigned_abs();
             let whole = match down {
@@ -105,7 +105,7 @@ impl LongDouble {
     }
 }
 
-/// The nearest number to `bits · 2^exponent`. `more` says that the exact value is slightly larger.
+/// Rounds `bits · 2^exponent` to the nearest `LongDouble`. `more` means that nonzero digits below `bits` were dropped.
 fn nearest(bits: u128, exponent: i32, more: bool) -> LongDouble {
     if bits == 0 {
         return LongDouble::ZERO;
@@ -135,7 +135,7 @@ fn limited(number: LongDouble) -> LongDouble {
     }
 }
 
-/// Parses the digits after the letter of an exponent.
+/// Parses the exponent that follows `e` or `p`.
 fn parse_exponent(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
         [b'-', rest @ ..] => (true, rest),
@@ -224,7 +224,7 @@ fn parse_decimal(text: &[u8]) -> Option<LongDouble> {
     or_none(quotient(number, divisor), &digits)
 }
 
-/// The nearest number to a quotient of integers.
+/// Divides `number` by `divisor`, and rounds to the nearest `LongDouble`.
 fn quotient(number: Natural, divisor: Natural) -> LongDouble {
     // Shifted so that the quotient has 66 or 67 bits.
     let up = DIGITS + 2 - (number.length() as i32 - divisor.length() as i32);
@@ -243,7 +243,7 @@ fn quotient(number: Natural, divisor: Natural) -> LongDouble {
     nearest(bits, -up, rest.length() > 0)
 }
 
-/// An unsigned integer of any size: 32-bit digits, the lowest first, without zeros at the end.
+/// An unsigned integer of any size: 32-bit digits, least significant first. The most significant digit is never 0.
 #[derive(Clone, Debug, Default)]
 struct Natural(Vec<u32>);
 
@@ -262,7 +262,7 @@ impl Natural {
         }
     }
 
-    /// How many bits it has.
+    /// Returns the number of significant bits.
     fn length(&self) -> usize {
         self.0.last().map_or(0, |last| self.0.len() * 32 - last.leading_zeros() as usize)
     }
@@ -296,7 +296,7 @@ impl Natural {
         self.0.len().cmp(&other.0.len()).then_with(|| self.0.iter().rev().cmp(other.0.iter().rev()))
     }
 
-    /// Subtracts a number that is not larger.
+    /// Subtracts `other`, which must not be larger than `self`.
     fn subtract(&mut self, other: &Natural) {
         let mut borrow = 0i64;
         for (at, part) in self.0.iter_mut().enumerate() {
@@ -307,7 +307,8 @@ impl Natural {
         self.trim();
     }
 
-    /// Its highest bits, up to 128; the power of two to multiply them by; and whether any lower bit is set.
+    /// Returns the highest bits (at most 128), the exponent of the power of two that scales them, and whether any lower bit is
+    /// set.
     fn top(&self) -> (u128, i32, bool) {
         let below = self.0.len().saturating_sub(4);
         let (low, high) = self.0.split_at(below);

@@ -43,18 +43,18 @@ use std::sync::LazyLock;
 /// How a command accesses keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyAccess {
-    /// It accesses no keys.
+    /// The command accesses no keys.
     None,
-    /// It only reads.
+    /// The command only reads.
     Read,
-    /// What it writes does not depend on what is stored.
+    /// A blind write: the written value does not depend on stored values.
     Write,
-    /// It writes something that depends on what it reads.
+    /// The command's write depends on the value that it reads.
     ReadModifyWrite,
 }
 
 impl KeyAccess {
-    /// Whether it writes.
+    /// Whether the command may write keys.
     pub(crate) fn writes(self) -> bool {
         matches!(self, KeyAccess::Write | KeyAccess::ReadModifyWrite)
     }
@@ -83,12 +83,12 @@ pub(crate) struct Command {
 }
 
 impl Command {
-    /// Whether it runs a script. Then its arguments say how many of them are keys.
+    /// Whether the command is `EVAL` or one of its variants. These commands take the number of their keys as an argument.
     pub(crate) fn runs_script(&self) -> bool {
         self.name.starts_with("eval")
     }
 
-    /// The keys among these arguments.
+    /// Returns the arguments in `args` that are keys.
     pub(crate) fn keys_of<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let KeySpec { first, last, step } = match self.runs_script() {
             true => scripting::declared_keys(args),
@@ -193,7 +193,8 @@ pub(crate) fn run(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     run_once(context, args)
 }
 
-/// Runs a command in the way that the selected database needs.
+/// Runs a command once. Commands on a database that does not exist yet, and atomic commands on a linearizable keyspace, take
+/// their own paths.
 fn run_once(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     if context.command.access != KeyAccess::None && context.database()?.is_absent() {
         return absent_database::run_on_absent(context, args);
@@ -213,7 +214,8 @@ pub(crate) fn is_http(args: Args<'_>) -> bool {
         || args.len() == 3 && args.get(2).starts_with(b"HTTP/")
 }
 
-/// Refuses a subcommand to restricted users, because it concerns other connections or the whole server.
+/// Returns an error if the session's user is restricted. Guards subcommands that affect other connections or the whole server.
+/// `what` names the subcommand.
 fn check_unrestricted(session: &Session, what: &str) -> Result<(), ErrorReply> {
     match &session.user {
         Some(user) if !user.is_unrestricted() => Err(ErrorReply::new(format!(

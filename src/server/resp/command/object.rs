@@ -29,7 +29,7 @@ pub(super) fn object(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
             (None, _) => reply.null(),
             (Some(stored), "ENCODING") => reply.bulk(encoding(&stored.value)),
             (Some(_), "REFCOUNT") => reply.integer(1),
-            // The server does not record when keys are used.
+            // The idle time of a key is not available, so report 0.
             (Some(_), "IDLETIME") => reply.integer(0),
             (Some(_), _) => {
                 return Err(ErrorReply::fixed(

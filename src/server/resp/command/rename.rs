@@ -18,12 +18,13 @@ enum Moved {
     Taken,
 }
 
-/// Writes the same value with the same expiry.
+/// Returns a change that writes the value and the expiry of `stored`.
 fn same(stored: &StoredValue) -> Change<'static> {
     Change::Put(Cow::Owned(stored.value.to_vec()), stored.expires_at.map_or(Expiry::Never, Expiry::At))
 }
 
-/// Copies or moves the value of the first key to the second.
+/// Copies the value of the first key to the second. Deletes the first key unless `stays` is set. Overwrites an existing second
+/// key only if `replaces` is set.
 fn put_under(
     context: &mut CommandContext<'_>,
     keys: Args<'_>,

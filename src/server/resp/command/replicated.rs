@@ -19,12 +19,12 @@ struct Options<'a> {
     level: Option<Level>,
     /// The context in hexadecimal digits.
     context: Option<&'a [u8]>,
-    /// With a token, the reply is a list that begins with the next token.
+    /// The session token. If the client gives one, the reply is an array that begins with the token for its next request.
     session: Option<SessionToken>,
 }
 
 impl Options<'_> {
-    /// Decodes the context, which must belong to this key.
+    /// Decodes the causal context that the client gave. It must belong to `key`.
     fn context_of(&self, key: ContextKey) -> Result<Option<causality::Context>, ErrorReply> {
         let Some(digits) = self.context else { return Ok(None) };
         let context = causality::Context::from_text(text(digits)?, key);

@@ -63,7 +63,7 @@ fn keys_answer(keys: &[Vec<u8>], reply: &mut Reply<'_>) {
     keys.iter().for_each(|key| reply.bulk(key));
 }
 
-/// Keys are encoded as they are read, so that they are not held twice.
+/// `KEYS`. Encodes each key into the reply as it is read, so that the keys are not in memory twice.
 pub(super) fn keys(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let pattern = Glob::new(args.get(1));
     let limit = context.server.config.client_output_limit as usize;

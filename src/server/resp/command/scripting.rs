@@ -22,12 +22,12 @@ fn key_count(args: Args<'_>) -> Result<usize, ErrorReply> {
     }
 }
 
-/// Where the keys are that a script declares. If their number is invalid, there are none.
+/// Returns the positions of a script's declared keys in `args`. If the key count is invalid, the range is empty.
 pub(super) fn declared_keys(args: Args<'_>) -> KeySpec {
     KeySpec { first: 3, last: 2 + key_count(args).unwrap_or(0) as i64, step: 1 }
 }
 
-/// Keeps a script that can be compiled, and returns its digest.
+/// Checks that a script compiles, adds it to the script cache, and returns its digest.
 fn keep(scripts: &Scripts, text: &[u8]) -> Result<Digest, ErrorReply> {
     let digest = Scripts::digest(text);
     if !scripts.has(&digest) {

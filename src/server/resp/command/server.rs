@@ -28,9 +28,9 @@ pub(super) fn time(context: &mut CommandContext<'_>, _args: Args<'_>) -> Command
 /// The longest time that `WAIT` waits.
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 
-/// Replies how many replicas had acknowledged the last write of this connection when that write was answered, minus one: Redis
-/// does not count the master. Later acknowledgements are not counted. So if the client wants more replicas, the reply comes when
-/// the timeout has passed.
+/// `WAIT`. Replies with the number of replicas that had acknowledged this connection's last write when the write was answered,
+/// minus one, because Redis does not count the master. Later acknowledgements are not counted. So if the client asks for more
+/// replicas, the command waits for the whole timeout.
 pub(super) fn wait(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let replicas = integer(args.get(1))?;
     let millis = integer(args.get(2))
@@ -45,7 +45,8 @@ pub(super) fn wait(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
         context.reply.integer(others);
         return Ok(Completion::Done);
     }
-    // 0 means no limit in Redis. While this waits, it does not notice that the client has left, so there is a limit.
+    // In Redis, 0 means no limit. Here the wait is always limited, because a waiting connection does not notice that its client
+    // has left.
     let limit = if millis == 0 { LONGEST_WAIT } else { Duration::from_millis(millis).min(LONGEST_WAIT) };
     let server = context.server.clone();
     Ok(Completion::ReplyPending(Box::pin(async move {
@@ -148,8 +149,8 @@ pub(super) fn info(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
         if is_requested(name) || everything || default && *name != "Commandstats" {
             let _ = write!(text, "{}# {name}\r\n", if text.is_empty() { "" } else { "\r\n" });
             match *name {
-                // `RedisCluster` of redis-py before version 5 checks this to see whether `CLUSTER` is supported. It is, even on a
-                // single node.
+                // `RedisCluster` of redis-py before version 5 reads this field to see whether `CLUSTER` is supported. Esker
+                // supports it even on a single node.
                 "Cluster" if sections.len() == 0 => text.push_str("cluster_enabled:1\r\n"),
                 _ => write(context.server, &mut text),
             }

@@ -12,7 +12,7 @@ fn value(stored: Option<&StoredValue>) -> Option<&[u8]> {
     stored.map(|stored| stored.value.as_bytes())
 }
 
-/// The string that a key holds. A list is an error.
+/// Returns the stored value as a string, or an error if it is a list.
 pub(super) fn string(stored: Option<&StoredValue>) -> Result<Option<&[u8]>, ErrorReply> {
     match value(stored) {
         Some(value) if is_list(value) => Err(ErrorReply::WRONG_TYPE),
@@ -30,9 +30,9 @@ pub(super) fn get(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
 /// The options of `SET` and `GETEX`. As in Redis, an option may be repeated.
 #[derive(Clone, Copy, Default)]
 struct Options<'a> {
-    /// `XX` is `true` and `NX` is `false`.
+    /// `Some(true)` for `XX` (the key must exist), `Some(false)` for `NX` (it must not).
     only_if_there: Option<bool>,
-    /// The value of `IFEQ` or `IFNE`, and whether the key must have it.
+    /// The argument of `IFEQ` or `IFNE`. The flag is `true` for `IFEQ`.
     compared: Option<(&'a [u8], bool)>,
     answer_old: bool,
     keep: bool,
@@ -77,7 +77,7 @@ impl<'a> Options<'a> {
         self.only_if_there.is_some() || self.compared.is_some() || self.answer_old
     }
 
-    /// Whether the conditions hold.
+    /// Whether `stored` satisfies the options `NX`, `XX`, `IFEQ` and `IFNE`.
     fn allows(&self, stored: Option<&StoredValue>) -> bool {
         self.only_if_there.is_none_or(|there| there == stored.is_some())
             && self.compared.is_none_or(|(other, is_equal)| (value(stored) == Some(other)) == is_equal)
@@ -202,7 +202,7 @@ pub(super) fn getex(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
 pub(super) fn mget(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let limit = usize::try_from(context.server.config.client_output_limit).unwrap_or(usize::MAX);
     context.read_many(args.from(1), move |stored_values, reply| {
-        // Values share memory until they are written to the reply, so one key repeated many times could make a very large reply.
+        // Repeated keys share one value in memory, but the reply copies each. So check the size before building the reply.
         let bytes: usize = stored_values.iter().flatten().map(|stored| stored.value.len()).sum();
         if bytes > limit {
             return Err(ErrorReply::new(format!(
@@ -216,7 +216,7 @@ pub(super) fn mget(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
     })
 }
 
-/// The pairs after the command's name.
+/// Returns the key-value pairs that follow the command's name.
 fn pairs<'a>(
     args: Args<'a>,
     command: &str,

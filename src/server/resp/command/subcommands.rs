@@ -4,8 +4,8 @@ use crate::resp::context::CommandContext;
 use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;
 
-/// The names of subcommands, each with its arity as in [`Command`](super::Command): the names of command and subcommand count,
-/// and a negative number is a minimum.
+/// The names of a command's subcommands, each with its arity as in [`Command`](super::Command). The arity includes the names of
+/// the command and the subcommand. A negative arity is a minimum.
 pub(super) type Subcommands = &'static [(&'static str, i64)];
 
 /// Returns the subcommand in capitals. `HELP` is answered here and returns `None`.

@@ -2,8 +2,8 @@
 //!
 //! After `MULTI`, commands are checked and queued. `EXEC` locks all their keys and reads them into a [`Workspace`]. It runs the
 //! commands on the workspace and writes the result in one batch, so that others see either all of it or nothing, also after a
-//! restart. This works only if no other node has copies of the keys: in a plain keyspace, or on the only node of a cluster.
-//! A linearizable keyspace uses a compare-and-set instead. Elsewhere `MULTI` is refused, and so is every command up to `EXEC` or
+//! restart. This works only if no other node has copies of the keys: in a plain keyspace, or on the only node of a cluster. A
+//! linearizable keyspace uses a compare-and-set instead. All other keyspaces refuse `MULTI` and every command up to `EXEC` or
 //! `DISCARD`. So a client that checks only the reply to `EXEC` learns that nothing was done.
 
 use super::arguments::{integer, is};
@@ -28,18 +28,19 @@ use std::sync::Arc;
 
 const ABORTED: ErrorReply = ErrorReply::fixed("EXECABORT Transaction discarded because of previous errors.");
 
-/// What clients may do where there are no transactions.
+/// The advice in the error message when a keyspace does not support transactions.
 const WITHOUT: &str = "send them without it (in most libraries: a pipeline without a transaction)";
 
-/// Before a transaction of more bytes runs, the other tasks of the thread move to another thread.
+/// A transaction with more bytes of commands than this runs in `block_in_place`, so that it does not delay the thread's other
+/// tasks.
 const BLOCKING_BYTES: usize = 64 << 10;
 
-/// Whether a command runs at once within a transaction.
+/// Whether `command` runs immediately after `MULTI`, instead of being queued.
 fn is_immediate(command: &Command) -> bool {
     matches!(command.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
 }
 
-/// Whether the command is to be queued.
+/// Whether the current command must be queued for `EXEC`.
 pub(super) fn queues(context: &CommandContext<'_>) -> bool {
     context.session.transaction.is_open() && !is_immediate(context.command)
 }
@@ -380,7 +381,7 @@ true => run(context, commands, &mut workspace, &mut answers)?,
 false => Reply::new(&mut answers, context.session.resp3).null_array(), }
 Ok((workspace, answers)) })?;
     if !matches!(completion, Completion::Done) {
-        // `EXEC` may run again.
+        // Put the transaction back, because `EXEC` may run again.
         context.session.transaction = transaction;
     }
     Ok(completion)

@@ -11,23 +11,23 @@ use crate::resp::error_reply::ErrorReply;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// How long a script may run on a thread that serves connections. After this it begins again, and the other tasks of the thread
-/// move to another one.
+/// How long a script may run on a thread that serves connections. A slower script is restarted in `block_in_place`, which moves
+/// the thread's other tasks to another thread.
 const SHORT: Duration = Duration::from_millis(10);
 
 /// How long the scripts of a transaction may run. Its keys are locked meanwhile.
 const IN_TRANSACTION: Duration = Duration::from_millis(100);
 
-/// What a script has done.
+/// The result of a completed script: its encoded reply, and the commit of its writes.
 struct Done {
     reply: Vec<u8>,
     commit: Option<esker::Commit>,
 }
 
-/// Why a script has done nothing.
+/// Why a script did not complete. None of its writes were applied.
 enum Undone {
     Stopped(Stopped),
-    /// During each of its runs, other clients wrote keys that it uses.
+    /// Every run conflicted with other clients' writes to the script's keys.
     Overtaken,
     /// The database must be created first.
     NeedsDatabase,
@@ -46,7 +46,7 @@ pub(crate) fn run(context: &mut CommandContext<'_>, invocation: &Invocation<'_>)
     };
     let began = Instant::now();
     let in_transaction = matches!(place, Place::Transaction);
-    // All scripts of a transaction share its time.
+    // All scripts of a transaction share one deadline.
     let deadline = match &mut context.workspace {
         Some(workspace) => *workspace.scripts_end.get_or_insert(began + IN_TRANSACTION),
         None => began + SHORT,
@@ -78,7 +78,8 @@ pub(crate) fn run(context: &mut CommandContext<'_>, invocation: &Invocation<'_>)
     }
 }
 
-/// Runs a script that takes longer, without keeping other connections waiting.
+/// Runs a script again under `script-time-limit`, after it exceeded `SHORT`. Uses `block_in_place`, so that other connections do
+/// not wait.
 fn run_long(
     context: &mut CommandContext<'_>,
     place: &Place<'_>,
@@ -96,7 +97,8 @@ fn run_long(
     tokio::task::block_in_place(|| repeat(context, place, invocation, &limits))
 }
 
-/// Runs a script until nobody else has written its keys in the meantime.
+/// Runs a script and writes its changes. If another client changed one of the script's keys meanwhile, retries until the
+/// deadline.
 fn repeat(
     context: &mut CommandContext<'_>,
     place: &Place<'_>,

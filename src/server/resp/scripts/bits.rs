@@ -40,7 +40,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(table)
 }
 
-/// The last digits of the number in hexadecimal. A negative count of digits asks for capitals.
+/// Formats `number` in hexadecimal, and returns the last `digits` digits (8 by default). A negative `digits` selects upper case.
 fn hexadecimal(number: f64, digits: Option<f64>) -> String {
     let count = digits.map_or(8, bits_of);
     let text = format!("{:08x}", bits_of(number));

@@ -1,4 +1,4 @@
-//! [`Scripts`]: the scripts that clients have sent, by their digest, and the number of scripts that run for long.
+//! [`Scripts`]: caches the scripts that clients have sent, by digest, and counts the long-running scripts.
 
 use crate::resp::error_reply::ErrorReply;
 use std::collections::{HashMap, VecDeque};
@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The SHA-1 of a script, in hexadecimal digits.
 pub(crate) type Digest = String;
 
-/// Bytes of scripts that are kept. Beyond this, the oldest ones are forgotten, and their clients send them again.
+/// The capacity of the cache in bytes. Beyond it, the oldest scripts are evicted, and their clients must send them again.
 const KEPT_BYTES: usize = 16 << 20;
 
 /// About how many bytes a script takes besides its text.
@@ -43,19 +43,19 @@ impl Scripts {
         sha1_smol::Sha1::from(text).digest().to_string()
     }
 
-    /// The script with this digest. The case of its letters does not matter.
+    /// Returns the cached script for `digest`, ignoring the digest's case.
     pub(crate) fn get(&self, digest: &[u8]) -> Option<(Digest, Arc<[u8]>)> {
         let digest = String::from_utf8_lossy(digest).to_lowercase();
         let text = self.kept().by_digest.get(&digest).cloned()?;
         Some((digest, text))
     }
 
-    /// Whether it has a script.
+    /// Whether the script with `digest` is cached.
     pub(crate) fn has(&self, digest: &Digest) -> bool {
         self.kept().by_digest.contains_key(digest)
     }
 
-    /// Keeps a script.
+    /// Adds a script to the cache, and evicts the oldest scripts if the cache is full.
     pub(crate) fn add(&self, digest: &Digest, text: &[u8]) {
         let mut kept = self.kept();
         if kept.by_digest.contains_key(digest) {
@@ -76,7 +76,7 @@ impl Scripts {
         *self.kept() = Kept::default();
     }
 
-    /// Registers a script that runs for long, until the result is dropped.
+    /// Counts a script as long-running until the returned guard is dropped. Fails if there are too many such scripts.
     pub(super) fn begin_long(&self) -> Result<LongRun<'_>, ErrorReply> {
         let run = LongRun(self);
         if self.running.fetch_add(1, Ordering::AcqRel) >= MOST_LONG {
@@ -87,19 +87,19 @@ impl Scripts {
         Ok(run)
     }
 
-    /// How often [`kill`](Scripts::kill) was called. When this grows, scripts that run for long stop.
+    /// How often [`kill`](Scripts::kill) was called. A long-running script stops when it sees this number change.
     pub(super) fn kills(&self) -> u64 {
         self.kills.load(Ordering::Acquire)
     }
 
-    /// Stops the scripts that run for long. Returns whether there are any.
+    /// Tells all long-running scripts to stop. Returns whether there are any.
     pub(crate) fn kill(&self) -> bool {
         self.kills.fetch_add(1, Ordering::AcqRel);
         self.running.load(Ordering::Acquire) > 0
     }
 }
 
-/// A script that runs for long.
+/// A guard that counts one long-running script until it is dropped.
 #[derive(Debug)]
 pub(super) struct LongRun<'a>(&'a Scripts);
 

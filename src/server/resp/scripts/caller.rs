@@ -1,4 +1,5 @@
-//! [`Caller`]: runs the commands that a script calls. They are the commands of clients, with the rights of the script's user.
+//! [`Caller`]: runs the commands that a script calls. These are the ordinary client commands, run with the rights of the script's
+//! user.
 
 use super::place::Place;
 use crate::database::{StoredValue, Workspace};
@@ -11,7 +12,7 @@ use crate::resp::reply::Reply;
 use crate::resp::writes::PipelineWrites;
 use std::collections::BTreeMap;
 
-/// What the keys held when the script first used them.
+/// The script's read set: the value of each key when the script first used it.
 pub(super) type Seen = BTreeMap<Vec<u8>, Option<StoredValue>>;
 
 /// Commands that a script cannot call, as in Redis.
@@ -69,7 +70,7 @@ impl<'c, 'a> Caller<'c, 'a> {
         Caller { context, place, workspace, seen, seen_bytes: 0, read_only }
     }
 
-    /// What the script has read and written.
+    /// Returns the script's read set and the workspace with its writes. Fails if they are too large together.
     pub(super) fn finish(self) -> Result<(Seen, Workspace), ErrorReply> {
         self.check_size()?;
         Ok((self.seen, self.workspace))

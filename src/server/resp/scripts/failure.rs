@@ -15,12 +15,13 @@ fn line(lua: &Lua) -> usize {
     (0..).map_while(|level| lua.inspect_stack(level, is_script)).flatten().next().unwrap_or(0)
 }
 
-/// The text of an error reply, if a command has raised it.
+/// Returns the text of the error reply if `error` came from a Redis command.
 fn of_command(error: &mlua::Error) -> Option<String> {
     error.downcast_ref::<Raised>().map(|raised| raised.0.text().to_owned())
 }
 
-/// An error as the script sees it: a text, or whatever else the script has raised.
+/// Converts `error` to the value that a script catches. A Rust error, or a table with a string in `err`, becomes a string. Any
+/// other value is unchanged.
 pub(super) fn seen_by_script(lua: &Lua, error: Value) -> mlua::Result<Value> {
     let text = match &error {
         Value::Error(error) => of_command(error).unwrap_or_else(|| innermost(error)),
@@ -33,7 +34,7 @@ pub(super) fn seen_by_script(lua: &Lua, error: Value) -> mlua::Result<Value> {
     Ok(Value::String(lua.create_string(text)?))
 }
 
-/// An error as a handler of `xpcall` sees it: that of a command is a table with `err`.
+/// Converts `error` for an `xpcall` handler. The error of a Redis command becomes a table with the field `err`.
 pub(super) fn as_table(lua: &Lua, error: Value) -> mlua::Result<Value> {
     match &error {
         Value::Error(raised) if of_command(raised).is_some() => {
@@ -45,7 +46,8 @@ pub(super) fn as_table(lua: &Lua, error: Value) -> mlua::Result<Value> {
     }
 }
 
-/// The error reply for what a script has raised and not caught. Call this before the stack is unwound.
+/// Builds the error reply for an error that the script did not catch. Call this before the Lua stack unwinds, because it reads
+/// the line number there.
 pub(super) fn describe(lua: &Lua, error: &Value, digest: &str) -> mlua::Result<String> {
     let line = line(lua);
     let text = match error {
@@ -67,7 +69,7 @@ pub(super) fn describe(lua: &Lua, error: &Value, digest: &str) -> mlua::Result<S
     Ok(format!("{text} script: {digest}, on @{NAME}:{line}."))
 }
 
-/// The message without the stack of Lua.
+/// Returns the message of the root cause, without the Lua traceback.
 fn innermost(error: &mlua::Error) -> String {
     match error {
         mlua::Error::CallbackError { cause, .. } | mlua::Error::WithContext { cause, .. } => innermost(cause),

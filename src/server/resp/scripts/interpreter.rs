@@ -1,6 +1,6 @@
 //! [`Interpreter`]: Lua, with limits on time and memory.
 //!
-//! A new interpreter takes about 100 µs, which is longer than most scripts. So each thread keeps one and uses it again.
+//! Creating an interpreter takes about 100 µs, longer than most scripts run. So each thread keeps one and uses it again.
 //! `sandbox.lua` says how scripts are kept apart.
 
 use super::failure::{NAME, as_table, describe, seen_by_script};
@@ -15,10 +15,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
 
-/// An interpreter that holds more than this after a script is not used again.
+/// An interpreter is discarded if it still uses more than this many bytes after a script.
 const KEEP_MEMORY: usize = 1 << 20;
 
-/// Compiled scripts that an interpreter keeps.
+/// The most compiled scripts that an interpreter caches.
 const KEEP_COMPILED: usize = 64;
 
 /// The limits are checked after this many instructions. The number is low, because a single instruction may copy a long text.
@@ -89,14 +89,14 @@ impl Interpreter {
 
     /// Compiles a script.
     fn compile(&self, text: &[u8]) -> Result<Function, mlua::Error> {
-        // Compiled code is not checked by Lua, and could do anything.
+        // Reject precompiled bytecode, which starts with byte 27. Lua does not verify bytecode, so it could do anything.
         if text.first() == Some(&27) {
             return Err(mlua::Error::runtime(format!("{NAME}: compiled code is not accepted")));
         }
         self.lua.load(text).set_name(format!("@{NAME}")).into_function()
     }
 
-    /// Compiles a script, unless it has run here before.
+    /// Returns the compiled script from this interpreter's cache, or compiles and caches it.
     fn compile_once(&self, invocation: &Invocation<'_>) -> Result<Function, mlua::Error> {
         let mut compiled = self.compiled.borrow_mut();
         if let Some(script) = compiled.get(invocation.digest) {
@@ -150,7 +150,7 @@ pub(super) fn run(
         interpreter.running.begin(limits);
         interpreter.digest.borrow_mut().clone_from(invocation.digest);
         let result = interpreter.run(invocation, resp3, call);
-        // What stopped the script counts, whatever it did afterwards.
+        // If the script was stopped, report that, even if the script caught the error and continued.
         Ok(match interpreter.running.end() {
             Some(stopped) => Err(stopped),
             None => result.map_err(|_| Stopped::Memory),
@@ -230,15 +230,15 @@ fn raise(error: ErrorReply) -> mlua::Error {
     mlua::Error::external(redis::Raised(error))
 }
 
-/// `redis.call`, `redis.pcall` and `redis.setresp` of a run.
+/// Implements `redis.call`, `redis.pcall` and `redis.setresp` for one run of a script.
 struct Calls<F> {
-    /// The version of the protocol whose types the script wants.
+    /// The RESP version, 2 or 3, that the script has chosen with `redis.setresp`.
     version: Cell<i64>,
     call: RefCell<F>,
 }
 
 impl<F: FnMut(Args<'_>, bool) -> Result<Vec<u8>, ErrorReply>> Calls<F> {
-    /// Runs a command. The outer error is one of Lua, the inner one is that of the command.
+    /// Runs a Redis command. The outer `Result` carries Lua errors, and the inner one carries the command's error reply.
     fn call(&self, lua: &Lua, args: MultiValue) -> mlua::Result<Result<Value, ErrorReply>> {
         let resp3 = self.version.get() == 3;
         let reply = command(args).and_then(|args| (self.call.borrow_mut())(args.args(), resp3));
@@ -257,7 +257,7 @@ impl<F: FnMut(Args<'_>, bool) -> Result<Vec<u8>, ErrorReply>> Calls<F> {
     }
 }
 
-/// The arguments of a command that a script calls.
+/// Converts the Lua arguments of `redis.call` or `redis.pcall` to the arguments of a command.
 fn command(args: MultiValue) -> Result<KeptArgs, ErrorReply> {
     if args.is_empty() {
         return Err(ErrorReply::fixed("ERR Please specify at least one argument for this redis lib call"));

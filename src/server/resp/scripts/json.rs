@@ -43,7 +43,8 @@ fn cannot<T>(what: &str, why: &str) -> mlua::Result<T> {
     Err(mlua::Error::runtime(format!("Cannot serialise {what}: {why}")))
 }
 
-/// The largest index, if the table has only positive integers as keys. An empty table is an object.
+/// Returns the largest index if all keys of `table` are positive integers. Otherwise, or if the table is empty, returns `None`:
+/// the table is then encoded as a JSON object.
 fn array_length(table: &Table) -> mlua::Result<Option<i64>> {
     let (mut largest, mut count) = (0, 0);
     for pair in table.pairs::<Value, Value>() {

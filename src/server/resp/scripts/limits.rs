@@ -1,7 +1,7 @@
 //! [`Running`]: the limits of the script that an interpreter runs, and why it was stopped.
 //!
-//! Lua checks them after some instructions, but not while a function in C or Rust runs. If such a function may take long or
-//! produce much, it checks them itself, or `sandbox.lua` has a wrapper that does.
+//! A Lua hook checks the limits at regular instruction counts, but cannot run during a C or Rust function. So a function that may
+//! take long or produce much output checks the limits itself, or has a wrapper in `sandbox.lua` that checks them.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -10,17 +10,18 @@ use std::time::Instant;
 /// Memory that a script may take.
 pub(super) const MAX_MEMORY: usize = 64 << 20;
 
-/// The most steps of a function that a script may call on a thread that serves connections. They take about a millisecond.
+/// The most steps that one library call may need while the script runs on a thread that serves connections. This many steps take
+/// about a millisecond.
 const QUICK_STEPS: f64 = 1e6;
 
-/// Why a script was stopped. Nothing that it has done counts.
+/// Why a script was stopped. All its writes are discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stopped {
-    /// It took too long, or was about to.
+    /// The script passed its deadline, or was about to make a library call that would take too long.
     Time,
     Memory,
     Killed,
-    /// Its reply is too long.
+    /// The script's reply is too long.
     LongReply,
 }
 
@@ -28,11 +29,12 @@ pub(super) enum Stopped {
 #[derive(Clone)]
 pub(super) struct Limits {
     pub(super) deadline: Instant,
-    /// Whether other connections wait for the script. Then it is stopped before a function that may take long.
+    /// Whether the script runs on a thread that serves connections. If so, it is stopped before any library call that may take
+    /// long.
     pub(super) is_short: bool,
     /// Whether the script must stop, because of `SCRIPT KILL`, because its client is killed, or because the server stops.
     pub(super) is_killed: Rc<dyn Fn() -> bool>,
-    /// The longest reply.
+    /// The size limit of the reply, in bytes.
     pub(super) reply_bytes: usize,
 }
 
@@ -54,7 +56,8 @@ impl Running {
         self.stopped.take()
     }
 
-    /// Stops the script. It can catch the error, and gets it again soon.
+    /// Records `why`, and returns the Lua error that stops the script. If the script catches the error, the next check raises it
+    /// again.
     fn stop(&self, why: Stopped) -> mlua::Result<()> {
         self.stopped.set(self.stopped.get().or(Some(why)));
         Err(mlua::Error::runtime("the script is stopped"))
@@ -84,8 +87,8 @@ impl Running {
         }
     }
 
-    /// Like [`check`](Running::check), but also returns an error if a function of so many steps would keep other connections
-    /// waiting.
+    /// Like [`check`](Running::check), but also returns an error if a library call with an estimated `steps` steps would keep
+    /// other connections waiting.
     pub(super) fn check_steps(&self, steps: f64) -> mlua::Result<()> {
         match &*self.limits.borrow() {
             Some(limits) if limits.is_short && steps > QUICK_STEPS => self.stop(Stopped::Time),

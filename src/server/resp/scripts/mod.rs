@@ -1,9 +1,10 @@
 //! Scripts in Lua 5.1, as `EVAL` runs them.
 //!
-//! [`atomic`] runs a script on a workspace, as `EXEC` runs its commands, but without locks: a script may use keys that it does
-//! not declare, and may take long. Afterwards it locks all keys that the script has used. If they still hold what the script has
-//! read, the changes are written in one batch. Otherwise the script runs again. So nobody waits for a running script, and there
-//! is no deadlock. Only a script in a transaction runs while keys are locked: those of the transaction.
+//! [`atomic`] runs a script on a workspace (an in-memory copy of its keys), as `EXEC` does with its commands. But it takes no
+//! locks while the script runs, because a script may use undeclared keys and may take long. Afterwards it locks all keys that the
+//! script has used. If they still hold the values that the script read, it writes the changes in one batch. Otherwise the script
+//! runs again. So no client waits for a running script, and there is no deadlock. The exception is a script inside a transaction:
+//! it runs while the transaction's keys are locked.
 //!
 //! | file | purpose |
 //! |---|---|

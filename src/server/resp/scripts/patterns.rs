@@ -1,17 +1,17 @@
 //! The patterns of Lua 5.1, as `string.find`, `match`, `gmatch` and `gsub` use them.
 //!
-//! The search of Lua itself can neither be stopped nor limited: a short pattern may run for hours, or overflow the stack. This
-//! search checks the limits of the script while it runs.
+//! Lua's own matcher can be neither interrupted nor limited: a short pattern may run for hours, or overflow the stack. This
+//! matcher checks the script's limits while it runs.
 
 use super::limits::Running;
 use memchr::memmem;
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 use std::rc::Rc;
 
-/// How many parts of a pattern may wait for the rest of it to match. Later versions of Lua have the same limit.
+/// The recursion limit of the matcher. Later versions of Lua have the same limit.
 const MAX_DEPTH: u32 = 200;
 const MAX_CAPTURES: usize = 32;
-/// The limits are checked after so many steps.
+/// The matcher checks the script's limits once in this many steps.
 const CHECK_AFTER: u32 = 4096;
 /// A pattern without these bytes is a plain text.
 const SPECIALS: &[u8] = b"^$*+?.([%-";
@@ -59,19 +59,19 @@ fn nothing() -> MultiValue {
     MultiValue::from_vec(vec![Value::Nil])
 }
 
-/// The first and the last position, which Lua counts from 1.
+/// Converts the range `start..end` to Lua's form: the first and the last position, counted from 1.
 fn range(start: usize, end: usize) -> MultiValue {
     MultiValue::from_vec(vec![Value::Integer(start as i64 + 1), Value::Integer(end as i64)])
 }
 
-/// Where a search begins. Negative positions count from the end.
+/// Converts Lua's start position `from` to an offset in a text of `len` bytes. Negative positions count from the end.
 fn position(from: Option<f64>, len: usize) -> usize {
     let from = from.unwrap_or(1.0) as i64;
     let from = if from < 0 { from.saturating_add(len as i64 + 1) } else { from };
     usize::try_from(from.saturating_sub(1)).unwrap_or(0).min(len)
 }
 
-/// The replacement of a match: `%0` stands for all of it, and `%1` to `%9` for its captures.
+/// Expands a `gsub` replacement string: `%0` stands for the whole match, and `%1` to `%9` for its captures.
 fn expand(
     lua: &Lua,
     (replacement, whole, captures): (LuaString, LuaString, MultiValue),
@@ -101,7 +101,7 @@ fn fault(what: &str) -> mlua::Error {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Capture {
-    /// It began here and has not ended.
+    /// A capture that starts at this offset and is not closed yet.
     Open(usize),
     Text(usize, usize),
     Position(usize),
@@ -122,7 +122,7 @@ impl<'a> Search<'a> {
         Search { text, pattern, captures: Vec::new(), depth: 0, steps: 0, running }
     }
 
-    /// The first match from a position on.
+    /// Returns the start and end of the first match at or after `from`. A leading `^` is an anchor only if `anchors` is set.
     fn next(&mut self, from: usize, anchors: bool) -> mlua::Result<Option<(usize, usize)>> {
         let is_anchored = anchors && self.pattern.first() == Some(&b'^');
         for start in from..=self.text.len() {
@@ -137,7 +137,7 @@ impl<'a> Search<'a> {
         Ok(None)
     }
 
-    /// A capture of the match. Without captures, the first one is the whole match.
+    /// Returns capture `number` of the match `start..end`. If the pattern has no captures, capture 0 is the whole match.
     fn capture(&self, lua: &Lua, number: usize, start: usize, end: usize) -> mlua::Result<Value> {
         let (start, end) = match self.captures.get(number) {
             None => (start, end),
@@ -265,7 +265,7 @@ impl<'a> Search<'a> {
         Ok(end)
     }
 
-    /// `%1` to `%9`: the text of an earlier capture again.
+    /// Matches a back-reference, `%1` to `%9`, at `s`. Returns the end of the matched text.
     fn repeated(&self, s: usize, digit: u8) -> mlua::Result<Option<usize>> {
         let number = usize::from(digit).checked_sub(usize::from(b'1'));
         match number.and_then(|number| self.captures.get(number)) {
@@ -278,7 +278,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// `%bxy`: from an x to the y that closes it.
+    /// Matches `%bxy` at `s`: the text from an `x` to the `y` that balances it. Returns the end of that text.
     fn balanced(&mut self, s: usize, p: usize) -> mlua::Result<Option<usize>> {
         let (Some(&open), Some(&close)) = (self.pattern.get(p), self.pattern.get(p + 1)) else {
             return Err(fault("unbalanced pattern"));
@@ -313,7 +313,7 @@ impl<'a> Search<'a> {
         Ok((!is_in(before) && is_in(after)).then_some(end))
     }
 
-    /// Where the class of characters ends that begins at `p`.
+    /// Returns the end of the character class that begins at `p` in the pattern.
     fn class_end(&self, p: usize) -> mlua::Result<usize> {
         match self.pattern.get(p) {
             Some(b'%') if p + 1 == self.pattern.len() => Err(fault("malformed pattern (ends with '%')")),
@@ -349,11 +349,11 @@ impl<'a> Search<'a> {
 
 /// How an item of a pattern matches.
 enum Item {
-    /// One character. The next item begins here.
+    /// The item matched one character. Holds the offset of the pattern's next item.
     One(usize),
-    /// No character. The next item begins here.
+    /// The item matched the empty string. Holds the offset of the pattern's next item.
     None(usize),
-    /// The rest of the pattern was tried too. This is the end of the match, if there is one.
+    /// The result for the whole rest of the pattern is known. Holds the end of the match, or `None` if there is no match.
     Ends(Option<usize>),
 }
 

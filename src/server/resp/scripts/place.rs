@@ -1,4 +1,5 @@
-//! [`Place`]: the keyspace of a script, as a store that compares before it writes.
+//! [`Place`]: where a script reads and writes its keys. A write succeeds only if the keys still hold the values that the script
+//! read.
 
 use super::caller::Seen;
 use crate::database::{PlainKeyspace, ReplicatedKeyspace, ServedKeyspace, StoredValue, Workspace};
@@ -21,7 +22,7 @@ pub(super) enum Place<'a> {
     Absent,
 }
 
-/// What clients may do where there are no scripts.
+/// The advice in the error message when a keyspace does not support scripts.
 const WITHOUT: &str = "use a plain keyspace or a single node";
 
 /// Why nothing was written.
@@ -54,7 +55,8 @@ fn is_same(before: Option<&StoredValue>, now: Option<&StoredValue>) -> bool {
 }
 
 impl<'a> Place<'a> {
-    /// The place of the selected database, or what must be waited for first.
+    /// Returns where a script on the selected database reads and writes. The inner `Err` means that the ring must be sealed first
+    /// (its keys assigned to nodes). It holds the completion that does so and runs the command again.
     pub(super) fn of(context: &CommandContext<'a>) -> Result<Result<Place<'a>, Completion>, ErrorReply> {
         if context.workspace.is_some() {
             return Ok(Ok(Place::Transaction));
@@ -80,8 +82,8 @@ impl<'a> Place<'a> {
         })
     }
 
-    /// Writes what a script has changed, if all keys that it has used still hold what it has read. Nobody else writes them in
-    /// between.
+    /// Writes the changes in `workspace` if all keys in `seen` still hold the values that the script read. The check and the
+    /// write are atomic.
     pub(super) fn write(&self, seen: &Seen, workspace: &Workspace) -> Result<Option<Commit>, Unwritten> {
         let keys: Vec<&[u8]> = seen.keys().map(Vec::as_slice).collect();
         // A script that only reads one key has nothing to compare.

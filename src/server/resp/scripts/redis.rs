@@ -7,18 +7,18 @@ use mlua::{Lua, MultiValue, Table, Value};
 /// The version of Redis that scripts see.
 const VERSION: (&str, i64) = ("7.0.0", 0x0007_0000);
 
-/// A log message ends after the word that reaches this many bytes.
+/// `redis.log` ignores further arguments once its message is longer than this many bytes.
 const MAX_LOGGED: usize = 64 << 10;
 
 const LOG_LEVELS: [(&str, i64); 4] =
     [("LOG_DEBUG", 0), ("LOG_VERBOSE", 1), ("LOG_NOTICE", 2), ("LOG_WARNING", 3)];
 
-/// An error whose text goes to the client as it is.
+/// Creates a Lua error whose `text` reaches the client unchanged.
 pub(super) fn error(text: impl Into<String>) -> mlua::Error {
     mlua::Error::external(Raised(ErrorReply::new(text)))
 }
 
-/// The error of a command, within an error of Lua.
+/// Wraps a command's error reply, so that it can travel inside a Lua error.
 #[derive(Debug)]
 pub(super) struct Raised(pub(super) ErrorReply);
 
@@ -41,12 +41,12 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     table.set("sha1hex", lua.create_function(sha1hex)?)?;
     table.set("status_reply", lua.create_function(|lua, args| reply(lua, "ok", args))?)?;
     table.set("error_reply", lua.create_function(|lua, args| reply(lua, "err", args))?)?;
-    // Since Redis 5 this changes nothing, and older scripts still call it.
+    // This function has had no effect since Redis 5, but older scripts still call it.
     table.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
     Ok(table)
 }
 
-/// A table that stands for a simple string or an error.
+/// Implements `redis.status_reply` and `redis.error_reply`: returns a table with the text in `field`, which is `ok` or `err`.
 fn reply(lua: &Lua, field: &str, args: MultiValue) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let text = match (args.len(), args.front()) {

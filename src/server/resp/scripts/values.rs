@@ -15,10 +15,11 @@ use super::numbers::general;
 use crate::resp::reply::Reply;
 use mlua::{Lua, Table, Value};
 
-/// How deeply the tables of a reply may be nested. In Redis only the stack of Lua limits this, and the error is the same.
+/// How deeply the tables of a reply may be nested. Redis is limited only by the Lua stack, and gives the same error message at
+/// its limit.
 const MAX_DEPTH: usize = 100;
 
-/// Converts the reply at the beginning of `rest`, and removes it from there.
+/// Converts the RESP reply at the beginning of `rest` to a Lua value, and advances `rest` past it.
 pub(super) fn from_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
     let end = rest.iter().position(|byte| *byte == b'\r').unwrap_or(rest.len());
     let (line, after) = rest.split_at(end);
@@ -61,7 +62,7 @@ pub(super) fn from_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
     }
 }
 
-/// Writes the reply to a script.
+/// Encodes a script's return value as a RESP reply.
 pub(super) struct Writer<'w, 'r> {
     pub(super) reply: &'w mut Reply<'r>,
     pub(super) running: &'w Running,
