@@ -130,6 +130,11 @@ impl Access {
         self.accounts().unauthenticated_user.clone()
     }
 
+    /// Whether a user of this name exists now.
+    pub(crate) fn has_user(&self, name: &[u8]) -> bool {
+        self.accounts().user(name).is_some()
+    }
+
     /// Whether the default user has a password.
     pub(crate) fn has_default_password(&self) -> bool {
         self.accounts().user(DEFAULT_USER.as_bytes()).is_some_and(|user| user.password.is_some())

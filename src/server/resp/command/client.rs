@@ -149,8 +149,7 @@ fn kill(context: &mut CommandContext<'_>, filters: Args<'_>) -> Result<(), Error
             w if is(w, "ID") => return Err(ErrorReply::fixed("ERR client-id should be greater than 0")),
             w if is(w, "ADDR") || is(w, "LADDR") => {}
             w if is(w, "USER") => {
-                let is_named = context.server.config.users.iter().any(|user| user.name.as_bytes() == value);
-                if !is_named && value != DEFAULT_USER.as_bytes() {
+                if !context.server.access.has_user(value) && value != DEFAULT_USER.as_bytes() {
                     let name = String::from_utf8_lossy(value);
                     return Err(ErrorReply::new(format!("ERR No such user '{name}'")));
                 }

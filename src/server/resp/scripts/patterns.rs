@@ -12,7 +12,7 @@ use std::rc::Rc;
 const MAX_DEPTH: u32 = 200;
 const MAX_CAPTURES: usize = 32;
 /// The matcher checks the script's limits once in this many steps.
-const CHECK_AFTER: u32 = 4096;
+const CHECK_AFTER: usize = 4096;
 /// A pattern without these bytes is a plain text.
 const SPECIALS: &[u8] = b"^$*+?.([%-";
 
@@ -51,7 +51,8 @@ pub(super) fn functions(lua: &Lua, running: &Rc<Running>) -> mlua::Result<Table>
         Ok(values)
     };
     table.set("next_match", lua.create_function(next)?)?;
-    table.set("expand", lua.create_function(expand)?)?;
+    let of_run = running.clone();
+    table.set("expand", lua.create_function(move |lua, args| expand(lua, &of_run, args))?)?;
     Ok(table)
 }
 
@@ -74,6 +75,7 @@ fn position(from: Option<f64>, len: usize) -> usize {
 /// Expands a `gsub` replacement string: `%0` stands for the whole match, and `%1` to `%9` for its captures.
 fn expand(
     lua: &Lua,
+    running: &Running,
     (replacement, whole, captures): (LuaString, LuaString, MultiValue),
 ) -> mlua::Result<LuaString> {
     let (replacement, mut text) = (replacement.as_bytes(), Vec::new());
@@ -90,6 +92,10 @@ fn expand(
             }
             (b'%', Some(other)) => text.push(*other),
             (byte, _) => text.push(*byte),
+        }
+        // Lua's memory limit does not count `text`.
+        if *byte == b'%' {
+            running.check_text(text.len())?;
         }
     }
     lua.create_string(text)
@@ -113,7 +119,8 @@ struct Search<'a> {
     pattern: &'a [u8],
     captures: Vec<Capture>,
     depth: u32,
-    steps: u32,
+    /// The steps since the last check of the limits.
+    steps: usize,
     running: &'a Running,
 }
 
@@ -148,9 +155,14 @@ impl<'a> Search<'a> {
         lua.create_string(&self.text[start..end]).map(Value::String)
     }
 
-    fn step(&mut self) -> mlua::Result<()> {
-        self.steps += 1;
-        if self.steps.is_multiple_of(CHECK_AFTER) { self.running.check() } else { Ok(()) }
+    /// Counts work, and checks the script's limits if a check is due. A step is the comparison of one byte.
+    fn count(&mut self, steps: usize) -> mlua::Result<()> {
+        self.steps += steps;
+        if self.steps < CHECK_AFTER {
+            return Ok(());
+        }
+        self.steps = 0;
+        self.running.check()
     }
 
     /// Matches the pattern from `p` on with the text from `s` on. Returns where the match ends.
@@ -166,7 +178,7 @@ impl<'a> Search<'a> {
 
     fn items(&mut self, mut s: usize, mut p: usize) -> mlua::Result<Option<usize>> {
         loop {
-            self.step()?;
+            self.count(1)?;
             let next = self.pattern.get(p + 1).copied();
             match (self.pattern.get(p), next) {
                 (None, _) => return Ok(Some(s)),
@@ -198,7 +210,7 @@ impl<'a> Search<'a> {
     /// Matches a class of characters, with its repetition.
     fn item(&mut self, s: usize, p: usize) -> mlua::Result<Item> {
         let end = self.class_end(p)?;
-        let is_match = self.is_in(s, p, end);
+        let is_match = self.is_in(s, p, end)?;
         Ok(match self.pattern.get(end) {
             Some(b'?') => {
                 let with_it = if is_match { self.rest(s + 1, end + 1)? } else { None };
@@ -214,8 +226,7 @@ impl<'a> Search<'a> {
 
     fn longest(&mut self, s: usize, p: usize, end: usize) -> mlua::Result<Option<usize>> {
         let mut last = s;
-        while self.is_in(last, p, end) {
-            self.step()?;
+        while self.is_in(last, p, end)? {
             last += 1;
         }
         for last in (s..=last).rev() {
@@ -231,7 +242,7 @@ impl<'a> Search<'a> {
             if let Some(last) = self.rest(s, end + 1)? {
                 return Ok(Some(last));
             }
-            if !self.is_in(s, p, end) {
+            if !self.is_in(s, p, end)? {
                 return Ok(None);
             }
             s += 1;
@@ -266,11 +277,12 @@ impl<'a> Search<'a> {
     }
 
     /// Matches a back-reference, `%1` to `%9`, at `s`. Returns the end of the matched text.
-    fn repeated(&self, s: usize, digit: u8) -> mlua::Result<Option<usize>> {
+    fn repeated(&mut self, s: usize, digit: u8) -> mlua::Result<Option<usize>> {
         let number = usize::from(digit).checked_sub(usize::from(b'1'));
         match number.and_then(|number| self.captures.get(number)) {
             Some(Capture::Text(start, end)) => {
                 let text = &self.text[*start..*end];
+                self.count(text.len())?;
                 Ok(self.text[s..].starts_with(text).then_some(s + text.len()))
             }
             Some(Capture::Position(_)) => Ok(None),
@@ -288,7 +300,7 @@ impl<'a> Search<'a> {
         }
         let mut depth = 1;
         for at in s + 1..self.text.len() {
-            self.step()?;
+            self.count(1)?;
             if self.text[at] == close {
                 depth -= 1;
                 if depth == 0 {
@@ -302,11 +314,12 @@ impl<'a> Search<'a> {
     }
 
     /// `%f[set]`: the place between a character outside of a set and one in it. The ends of the text count as the character 0.
-    fn frontier(&self, s: usize, p: usize) -> mlua::Result<Option<usize>> {
+    fn frontier(&mut self, s: usize, p: usize) -> mlua::Result<Option<usize>> {
         if self.pattern.get(p) != Some(&b'[') {
             return Err(fault("missing '[' after '%f' in pattern"));
         }
         let end = self.class_end(p)?;
+        self.count(end - p)?;
         let before = s.checked_sub(1).map_or(0, |at| self.text[at]);
         let after = self.text.get(s).copied().unwrap_or(0);
         let is_in = |byte| is_in_set(byte, &self.pattern[p + 1..end - 1]);
@@ -336,14 +349,15 @@ impl<'a> Search<'a> {
     }
 
     /// Whether the character at `s` is in the class from `p` to `end`.
-    fn is_in(&self, s: usize, p: usize, end: usize) -> bool {
-        let Some(&byte) = self.text.get(s) else { return false };
-        match self.pattern[p] {
+    fn is_in(&mut self, s: usize, p: usize, end: usize) -> mlua::Result<bool> {
+        self.count(end - p)?;
+        let Some(&byte) = self.text.get(s) else { return Ok(false) };
+        Ok(match self.pattern[p] {
             b'.' => true,
             b'%' => is_of_class(byte, self.pattern[p + 1]),
             b'[' => is_in_set(byte, &self.pattern[p + 1..end - 1]),
             other => other == byte,
-        }
+        })
     }
 }
 

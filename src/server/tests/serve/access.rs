@@ -122,6 +122,7 @@ fn users_change_without_a_restart() {
         SET k w => -NOPERM User auditor has no permissions to run the 'set' command
         ",
     );
+    writer.play("CLIENT KILL USER auditor => :...\nCLIENT KILL USER reader => -ERR No such user 'reader'");
 }
 
 #[test]

@@ -277,6 +277,8 @@ fn what_runs_outside_of_lua_is_stopped_too() {
         "return (('a'):rep(45)):find(('a?'):rep(45)..('a'):rep(45))",
         "return (('('):rep(1000000)):find('%b()')",
         "local function f(n) return function() for i=1,500 do if n>0 then coroutine.wrap(f(n-1))() end end end end f(5)()",
+        "return ('a'):rep(100000):find('[' .. ('b'):rep(10000000) .. ']')",
+        "return ('a'):rep(100000):find('%f[' .. ('b'):rep(10000000) .. ']')",
         "while true do string.rep('', 2147483647) end",
         "local t = {} for i = 1, 300000 do t[i] = i end while true do table.insert(t, 1, 0) end",
     ] {
@@ -325,6 +327,7 @@ fn a_script_that_takes_too_much_memory_is_stopped() {
         &[
             ("redis.call('set', 'a', 1) return ('x'):rep(1e9)", memory),
             ("local t = {} for i = 1, 1e9 do t[i] = i end", memory),
+            ("return #('a'):rep(1e6):gsub('.+', ('%0'):rep(1e5))", memory),
             ("local t = ('x'):rep(1e5) for i = 1, 60 do t = {t, t, t} end return cjson.encode(t)", memory),
             ("return ('x'):rep(2e6)", "-ERR nothing of the script was done: its answer takes more than..."),
             ("return 1", ":1"),
