@@ -18,27 +18,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-/// The largest number of ranges in a question. The answer then has 8 KiB.
+/// The largest number of ranges in one request for digests. The answer then has 8 KiB.
 const RANGES: usize = 64;
 /// The number of leaves (small ranges of keys) whose keys are listed together.
 const LEAVES: usize = 16;
-/// A comparison ends if nothing happens for this time.
+/// A comparison fails if it makes no progress for this long.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a comparison needs next.
+/// The state of a comparison after a step.
 #[derive(Debug, PartialEq)]
 pub(super) enum Progress {
-    /// An answer or an outcome.
+    /// The comparison waits for the other node or for the store.
     Waiting,
-    /// These leaves differ, with the difference of their two digests. [`Comparison::examine`] continues with some of them.
+    /// The digests are compared. The map has each leaf that differs, with the difference of its two digests. The caller passes
+    /// the leaves to examine to [`Comparison::examine`].
     Leaves(BTreeMap<u16, u64>),
-    /// Nothing: all keys that differed were exchanged, except unreadable ones.
+    /// The comparison has finished. All keys that differed were exchanged, except unreadable ones.
     Done,
-    /// Nothing: one of the two nodes cannot continue, or refused a key.
+    /// The comparison has failed: one of the two nodes cannot continue, or refused a key.
     Failed,
 }
 
-/// The answers of this node's store and of the other node to the same question.
+/// A request that was sent both to this node's store and to the other node, with the answers received so far.
 #[derive(Debug)]
 struct BothSides<A> {
     ticket: Ticket,
@@ -48,7 +49,7 @@ struct BothSides<A> {
 }
 
 impl<A> BothSides<A> {
-    /// Asks both. `message` makes the question to the other node.
+    /// Sends `operation` to this node's store, and the matching request to the node at `address`. `message` builds that request.
     fn ask(
         operation: StoreOperation,
         address: &Address,
@@ -61,7 +62,7 @@ impl<A> BothSides<A> {
         BothSides { ticket, question, mine: None, theirs: None }
     }
 
-    /// Both answers, once both have arrived.
+    /// Takes both answers. Returns `None` until both have arrived.
     fn take(&mut self) -> Option<(A, A)> {
         if self.mine.is_none() || self.theirs.is_none() {
             return None;
@@ -85,12 +86,12 @@ pub(super) struct Comparison {
     /// The leaves that both nodes store.
     shared: Vec<Range<u32>>,
     step: Step,
-    /// Ranges that differ, and are still to be divided.
+    /// Ranges that differ and whose parts have not been compared yet.
     ranges: Vec<DigestRange>,
     differing: BTreeMap<u16, u64>,
-    /// Leaves whose keys are still to be listed.
+    /// Leaves whose keys have not been listed yet.
     leaves: Vec<u16>,
-    /// Where the list of the current leaves continues.
+    /// The token at which the next list of keys begins.
     from: Token,
     /// Examined leaves in which no key differed.
     equal: BTreeSet<u16>,
@@ -99,8 +100,7 @@ pub(super) struct Comparison {
     /// Keys that differed.
     keys: BTreeSet<Token>,
     transfers: Transfers,
-    /// Whether both sides always get what the other one has. Otherwise, the side with the newer write of a key gets nothing for
-    /// this key.
+    /// Whether each differing key is exchanged in both directions. If false, only the side with the newer write sends the key.
     is_thorough: bool,
     progress_at: Duration,
 }
@@ -153,7 +153,7 @@ impl Comparison {
         std::mem::take(&mut self.keys)
     }
 
-    /// The examined leaves in which no write up to this counter differed.
+    /// Returns the examined leaves in which only writes with counters above `watermark` differed.
     pub(super) fn equal_up_to(&self, watermark: u64) -> impl Iterator<Item = u16> + '_ {
         self.oldest.iter().filter(move |(_, oldest)| **oldest > watermark).map(|(leaf, _)| *leaf)
     }
@@ -279,7 +279,8 @@ impl Comparison {
         Progress::Waiting
     }
 
-    /// Compares two lists, and notes what to exchange. Both lists are complete up to the position at which the first one ends.
+    /// Compares this node's list of keys with the other node's, and queues transfers for the keys that differ. Either list may be
+    /// cut short, so only the keys before the earlier cut are compared.
     fn compare_keys(&mut self, mine: &KeyList, theirs: &KeyList) {
         let end = match (mine.next, theirs.next) {
             (Some(mine), Some(theirs)) => Some(mine.min(theirs)),
@@ -301,7 +302,8 @@ impl Comparison {
             self.oldest.entry(leaf).and_modify(|least| *least = oldest.map_or(*least, |o| o.min(*least)));
             self.keys.insert(*token);
             let newest = |key: Option<&KeyDigest>| key.map_or(0, |key| key.newest);
-            // The side with the newest write usually has everything. So only a thorough comparison sends it the key.
+            // The side with the newest write usually has all writes of the key. So that side receives the key only in a thorough
+            // comparison.
             let (mine, theirs) = (newest(mine), newest(theirs));
             if mine >= theirs || self.is_thorough {
                 self.transfers.add(Transfer::send(*token));

@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub(super) struct GivenUp {
     /// The last epoch for which a removal began.
     epoch: u64,
-    /// What remains. The last one is next.
+    /// The removals that remain. They run from the end of the list.
     removals: Vec<Removal>,
     /// The operation in progress.
     ticket: Option<Ticket>,
@@ -32,8 +32,8 @@ struct Removal {
 }
 
 impl GivenUp {
-    /// Begins to remove the keys that this node does not store in the current epoch, unless this was done. Call this once no
-    /// other node needs them from this one.
+    /// Begins to remove the keys of partitions that this node does not store in the current epoch. Does nothing if a removal
+    /// already began in this epoch. Call this only once no other node needs those keys from this node.
     pub(super) fn begin(&mut self, view: &ClusterView) {
         if self.epoch == view.epoch || self.ticket.is_some() {
             return;
@@ -53,8 +53,8 @@ impl GivenUp {
         (self.ticket.is_none() && !self.removals.is_empty()).then_some(self.next_step)
     }
 
-    /// Takes the next step if it is due. In another epoch than that of the last [`begin`](GivenUp::begin), this node may store the
-    /// keys again, so the removal ends.
+    /// Starts the next step if it is due. Cancels the removal if `epoch` has changed since the last [`begin`](GivenUp::begin),
+    /// because this node may be a replica of the keys again.
     pub(super) fn tick(&mut self, epoch: u64, out: &mut Outbox<'_>) {
         if self.epoch != epoch {
             self.removals.clear();
@@ -68,8 +68,8 @@ impl GivenUp {
         });
     }
 
-    /// Handles the outcome of a step. Returns whether the ticket belongs to a step. After a failure, a later round begins
-    /// again.
+    /// Handles the outcome of a step. Returns whether `ticket` belongs to a step. After a failure, a later anti-entropy round
+    /// restarts the removal.
     pub(super) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome, now: Duration) -> bool {
         if self.ticket.take_if(|expected| *expected == ticket).is_none() {
             return false;
@@ -113,7 +113,7 @@ mod tests {
         let ticket = given_up.ticket.unwrap();
         let next = StoreOutcome::Tidied { next: Some(vec![1]) };
         assert!(given_up.on_store_outcome(ticket, &next, now.monotonic));
-        // The node may store these keys again.
+        // In the next epoch the node may be a replica of these keys again, so the removal must stop.
         out.now.monotonic += PAUSE;
         given_up.tick(8, &mut out);
         assert_eq!((given_up.ticket, given_up.next_timer()), (None, None));

@@ -4,12 +4,16 @@
 //! replicas store. It begins with the digests of 16 large ranges, and subdivides only the ranges that differ, down to single
 //! leaves. If nothing differs, it reads no records and sends a few bytes.
 //!
-//! A write reaches the replicas at slightly different times, so digests also differ when nothing is missing. But a digest is
-//! a sum over writes. So if a replica lacks a write, the two digests differ by the same number in each round, whatever else
-//! is written. A leaf is examined if it differs by the same number in two consecutive rounds, unless the other node examined it
-//! in between. It is also examined if it differs in `MOST_ROUNDS` consecutive rounds. In a repair that an operator requested,
-//! every leaf that differs is examined. To examine a leaf, both sides list its keys. Keys that differ are sent, fetched, or both,
-//! and each side joins what it gets.
+//! A write reaches the replicas at slightly different times, so digests also differ when nothing is missing. But a digest is a
+//! sum over writes. So if a replica really lacks a write, the two digests differ by the same amount in each round, even while
+//! other writes arrive.
+//!
+//! To *examine* a leaf, both replicas list its keys. Keys that differ are sent, fetched, or both, and each side joins what it
+//! gets. A node examines a leaf in three cases:
+//!
+//! - The leaf differs by the same amount in two consecutive rounds, and the other node did not examine it in between.
+//! - The leaf differs in `MOST_ROUNDS` consecutive rounds.
+//! - The leaf differs during a repair that an operator requested.
 //!
 //! If the lists are equal, one of the digests may be wrong, for example after damage. This node then computes its digest
 //! from the records again. The other node does the same when it examines the leaf itself.
@@ -52,7 +56,7 @@ const REQUESTED_PAUSE: Duration = Duration::from_secs(1);
 const MOST_ROUNDS: u8 = 5;
 /// The pause between two [`StoreOperation::RemoveEnded`] operations, so that other work continues.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(10);
-/// Reading records to correct digests takes at most 1/`RECOUNT_SHARE` of the time, so that other work continues.
+/// Recomputing digests takes at most 1/`RECOUNT_SHARE` of the node's time, so that other work continues.
 const RECOUNT_SHARE: u32 = 4;
 
 /// A record that a replica cannot read.
@@ -90,15 +94,15 @@ pub struct AntiEntropyCounters {
 /// The state of a repair that an operator requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairStatus {
-    /// Whether the repair is over. It ends after a round in which no comparison failed and no key differed, or only keys that
-    /// were equal in the round before.
+    /// Whether the repair has finished. It finishes after a round in which no comparison failed, and no key differed that also
+    /// differed in the previous round. If there was no previous round, no key may differ at all.
     pub done: bool,
     /// Keys that were sent to other replicas.
     pub sent: u64,
     /// Keys that were fetched from other replicas.
     pub fetched: u64,
-    /// Whether a round of all keyspaces was complete since the repair began. Then this node and each other replica have exchanged
-    /// all earlier writes.
+    /// Whether a round has compared all keyspaces with all replicas since the repair began. If so, this node and each other
+    /// replica have exchanged all writes from before the repair.
     pub exchanged: bool,
     /// Members that could not be compared: they cannot be reached, are not ready, take no writes, or run the first
     /// release.
@@ -108,7 +112,7 @@ pub struct RepairStatus {
 /// A repair that an operator requested.
 #[derive(Debug)]
 struct Repair {
-    /// `None` for all keyspaces.
+    /// The keyspace to repair, or `None` for all keyspaces.
     keyspace: Option<KeyspaceId>,
     since: AntiEntropyCounters,
     /// See [`RepairStatus::exchanged`].
@@ -131,7 +135,7 @@ struct Recount {
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     in_round: bool,
-    /// What remains of this round.
+    /// The comparisons that remain in this round, each as a replica and a keyspace.
     remaining: VecDeque<(NodeId, KeyspaceId)>,
     comparison: Option<Comparison>,
     suspects: BTreeMap<(NodeId, KeyspaceId), BTreeMap<u16, Suspect>>,
@@ -142,19 +146,19 @@ pub(crate) struct AntiEntropy {
     /// Members that could not be compared in this round.
     missed: BTreeSet<NodeId>,
     next_round: Duration,
-    /// When the next [`StoreOperation::RemoveEnded`] is due, if the last one left something to do.
+    /// When the next [`StoreOperation::RemoveEnded`] is due. `None` if the last one left no work.
     next_removal: Option<Duration>,
     recount: Option<Recount>,
     /// The number of the last round that began early, after a recount.
     repetition: u64,
-    /// Replicas for which hints did not fit. They are compared first.
+    /// Replicas for which the store dropped hints for lack of space. Each round compares them first.
     overflowed: BTreeSet<NodeId>,
     /// Whether [`StoreOperation::ForgetOverflows`] was requested since the node started. Until then the store may still
     /// list replicas for which hints did not fit in an earlier run.
     has_forgotten: bool,
     counters: AntiEntropyCounters,
     given_up: GivenUp,
-    /// The period to verify next, with its watermark.
+    /// The period to verify next, and its watermark: the highest counter of a write from before the period.
     wanted: Option<(Period, u64)>,
     verification: Option<Verification>,
     /// The last verified period.
@@ -167,7 +171,7 @@ pub(crate) struct AntiEntropy {
 }
 
 impl AntiEntropy {
-    /// What happened since the node started.
+    /// Returns the counters of anti-entropy's work since the node started.
     pub(crate) fn counters(&self) -> AntiEntropyCounters {
         self.counters
     }
@@ -184,8 +188,9 @@ impl AntiEntropy {
         self.suspects.values().map(BTreeMap::len).sum()
     }
 
-    /// Begins rounds at once, of one keyspace or of all, until no key differs in two rounds in a row. If a repair of another
-    /// keyspace is running, the new one replaces it and covers all keyspaces.
+    /// Starts a repair of `keyspace`, or of all keyspaces if it is `None`. Rounds begin immediately, and repeat until no key
+    /// differs in two consecutive rounds. If a repair of another keyspace is running, the new repair replaces it and covers all
+    /// keyspaces.
     pub(crate) fn repair(&mut self, keyspace: Option<KeyspaceId>) {
         let running = self.repair.take();
         self.repair = Some(Repair {
@@ -215,7 +220,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Verifies a period from the next round on. If another period is being verified, its verification ends first.
+    /// Requests the verification of `period`, starting with the next round. `watermark` is the highest counter of a write from
+    /// before `period`. A verification that is already running finishes first.
     pub(crate) fn verify(&mut self, period: Period, watermark: u64) {
         self.wanted = Some((period, watermark)).filter(|_| period > self.verified);
     }
@@ -225,7 +231,7 @@ impl AntiEntropy {
         self.verified
     }
 
-    /// Compares this replica first, because hints for it did not fit.
+    /// Makes rounds compare `target` first, because the store dropped hints for it.
     pub(crate) fn prefer(&mut self, target: NodeId) {
         self.overflowed.insert(target);
     }
@@ -238,7 +244,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Begins what is due.
+    /// Starts the work that is due: a recount step, a removal step, or the next comparison.
     pub(crate) fn tick(&mut self, view: &ClusterView, out: &mut Outbox<'_>) {
         self.tick_recount(out);
         self.given_up.tick(view.epoch, out);
@@ -263,9 +269,9 @@ impl AntiEntropy {
                 self.missed.insert(peer);
                 continue;
             }
-            // In a thorough round, both sides always get what the other one has. Two rounds are thorough, the next two are not,
-            // and so on. A leaf that stays different is examined in every second or third round, so a thorough round examines it
-            // soon.
+            // A thorough round exchanges each differing key in both directions. Two thorough rounds alternate with two normal
+            // ones. A leaf that stays different is examined in every second or third round, so it soon falls into a thorough
+            // round.
             let is_thorough = self.repair.is_some() || self.counters.rounds % 4 >= 2;
             self.comparison = Comparison::begin(peer, keyspace, is_thorough, view, out);
             if self.comparison.is_some() {
@@ -277,7 +283,8 @@ impl AntiEntropy {
 
     fn begin_round(&mut self, view: &ClusterView) {
         if !view.is_agreed {
-            // Nothing is verified: another member may not know yet which keys it shares with this node.
+            // Verify nothing until the members agree on the cluster state. Another member may not know yet which keys it shares
+            // with this node.
             self.verification = None;
         } else if self.verification.is_none() {
             self.verification = self.wanted.take().map(|(period, mark)| Verification::new(period, mark));
@@ -319,9 +326,9 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends a requested repair if no comparison failed in this round, and no key differed, or only keys that were equal in the
-    /// round before. A key that clients write may differ in any round, but hardly in two in a row. `is_complete` says that all
-    /// keyspaces were compared with all other replicas in this round.
+    /// Finishes a requested repair if this round had no failed comparison, and each key that differed was equal in the previous
+    /// round. A key that clients are writing may differ in any round, but rarely in two consecutive rounds. `is_complete` is true
+    /// if this round compared all keyspaces with all other replicas.
     fn end_repair(&mut self, is_complete: bool) {
         let Some(mut repair) = self.repair.take() else { return };
         repair.exchanged |= is_complete;
@@ -452,8 +459,8 @@ impl AntiEntropy {
         recount.next_at = now + (now - recount.asked_at) * (RECOUNT_SHARE - 1);
         if !matches!(outcome, StoreOutcome::Recounted { complete: false }) {
             self.recount = None;
-            // The last round lacked these digests. It is repeated at once, before a newly settled period can invalidate them
-            // again. Only every other round may begin early, so rounds cannot loop without a pause.
+            // The last round could not use these digests. Repeat the round immediately, before a newly settled period can
+            // invalidate them again. Only every other round may begin early, so rounds cannot loop without a pause.
             if !self.in_round && self.counters.rounds != self.repetition {
                 (self.next_round, self.repetition) = (now, self.counters.rounds + 1);
             }
@@ -476,7 +483,8 @@ fn peers(view: &ClusterView) -> Vec<NodeId> {
     others(view).filter(|(_, member)| member.periods.is_some()).map(|(node, _)| *node).collect()
 }
 
-/// Decides which differing leaves are examined now. The others stay suspects for the next round.
+/// Returns the differing leaves to examine now. `found` maps each differing leaf to the difference of its digests. The remaining
+/// leaves of `found` become the `suspects` for the next round.
 fn judge(suspects: &mut BTreeMap<u16, Suspect>, found: BTreeMap<u16, u64>) -> Vec<u16> {
     let before = std::mem::take(suspects);
     let mut examined = Vec::new();
@@ -500,7 +508,7 @@ mod tests {
     use crate::event::Moment;
     use crate::outbox::Sender;
 
-    /// Runs a round in which there is no other replica. Returns whether everything counts as exchanged.
+    /// Runs one round without other replicas. Returns whether the repair then reports both `done` and `exchanged`.
     fn exchanged(anti_entropy: &mut AntiEntropy) -> bool {
         let sender = Sender { cluster: 1, me: NodeId(1), reply_to: "n1:1".into() };
         let (mut effects, mut local, mut last_number) = (Vec::new(), VecDeque::new(), 0);
@@ -548,7 +556,7 @@ mod tests {
         anti_entropy.examined_by(peer, keyspace, &[7]);
         assert_eq!(judged(&mut anti_entropy), [8]);
         assert_eq!(judged(&mut anti_entropy), [7]);
-        // If the other node never finds what is wrong, this one examines the leaf nevertheless.
+        // If the other node keeps examining a leaf without fixing it, this node eventually examines the leaf itself.
         let found: Vec<usize> = (0..2 * MOST_ROUNDS)
             .map(|_| {
                 anti_entropy.examined_by(peer, keyspace, &[7, 8]);

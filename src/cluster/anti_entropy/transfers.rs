@@ -13,18 +13,18 @@ use crate::store::{KeyspaceId, Page, Record, StoreFailure, StoreOperation, Store
 use esker::Slice;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The largest number of keys that are exchanged at the same time. Each is written to a device, and clients' writes wait
-/// for the same device.
+/// The largest number of keys that are exchanged at the same time. Each exchanged key causes a disk write, which competes with
+/// the writes of clients.
 const WINDOW: usize = 32;
 /// The approximate size of the records that are exchanged at the same time, in bytes. This limit leaves room for clients'
 /// writes in the queue of messages to the other node.
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// The exchange of the keys with one token. There is nearly always one such key.
+/// A transfer of the keys that have one token, to or from the other replica. A token nearly always has just one key.
 ///
-/// The other replica may have deleted the key and dropped the tombstone. So if this store sends a record with a write up to the
-/// watermark (the highest counter of settled writes), it also reads the key from the other replica. The clock of the answer shows
-/// whether the write was replaced.
+/// The other replica may lack a key because it has deleted the key and dropped the tombstone. That is possible for writes at or
+/// below the watermark (the highest counter of settled writes). So when this store sends such a write, it also reads the key from
+/// the other replica. The clock in the answer shows whether the write was replaced.
 #[derive(Clone, Debug)]
 pub(super) struct Transfer {
     token: Token,
@@ -34,17 +34,18 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Sends what this store has.
+    /// Creates a transfer that sends this store's records for `token`.
     pub(super) fn send(token: Token) -> Transfer {
         Transfer { token, is_fetch: false, from: token.to_be_bytes().to_vec() }
     }
 
-    /// Fetches what the other replica has.
+    /// Creates a transfer that fetches the other replica's records for `token`.
     pub(super) fn fetch(token: Token) -> Transfer {
         Transfer { is_fetch: true, ..Transfer::send(token) }
     }
 
-    /// The records and the unreadable keys of a page that belong to the transfer, and the rest of the transfer.
+    /// Extracts the records and the unreadable keys with this transfer's token from `page`. Also returns a follow-up transfer if
+    /// more keys with the token remain after the page.
     fn split(&self, page: Page) -> (Vec<Record>, Vec<Slice>, Option<Transfer>) {
         let is_its = |key: &Slice| Token::of_key(key) == self.token;
         let next = page.next.filter(|next| next.starts_with(&self.token.to_be_bytes()));
@@ -75,7 +76,7 @@ pub(super) struct Transfers {
     fetching: BTreeMap<QuestionId, Transfer>,
     /// Keys that this store sends, and also reads from the other replica, which may have deleted them.
     checking: BTreeMap<QuestionId, Slice>,
-    /// The approximate size of the next record, judged by the last ones.
+    /// An estimate of the next record's size in bytes, based on recent records.
     record_bytes: usize,
     /// The highest counter of writes that are settled.
     watermark: u64,
@@ -131,7 +132,7 @@ impl Transfers {
         }
     }
 
-    /// Handles a record that this store read.
+    /// Handles a page that this node's store has read, by sending its records to the other replica.
     pub(super) fn on_store_outcome(
         &mut self,
         ticket: Ticket,

@@ -25,7 +25,8 @@ impl Verification {
         Verification { period, watermark, differing: BTreeMap::new() }
     }
 
-    /// Records a comparison in which only these leaves differed.
+    /// Records a comparison in which only the leaves `found` differed. `subject` names the replica and the keyspace. All other
+    /// leaves are now verified.
     pub(super) fn compared(&mut self, subject: (NodeId, KeyspaceId), found: impl Iterator<Item = u16>) {
         let found: BTreeSet<u16> = found.collect();
         match self.differing.get_mut(&subject) {
@@ -36,7 +37,7 @@ impl Verification {
         }
     }
 
-    /// Records that only writes above the watermark differ in these leaves.
+    /// Marks `leaves` as verified, because only writes above the watermark differ in them.
     pub(super) fn equal(&mut self, subject: (NodeId, KeyspaceId), leaves: impl Iterator<Item = u16>) {
         if let Some(differing) = self.differing.get_mut(&subject) {
             for leaf in leaves {

@@ -12,10 +12,10 @@
 //! otherwise cover writes of another key that the client has never seen. Clients treat the bytes as opaque. In text they are
 //! hexadecimal digits.
 //!
-//! A version vector alone cannot describe what a client has seen if the client writes without reading first. The dot of the
-//! client's write is above the dots of writes that the same store accepted from other clients. So a vector that covers the
-//! client's write would cover those writes too. The context therefore lists exceptions: the dots of the siblings that the
-//! client's write did not replace. A key has few siblings, so the list is short.
+//! A version vector alone cannot describe what a client has seen if the client writes without reading first. Suppose that a store
+//! accepts a write from client A, and then one from client B. B's dot is higher, so a vector that covers B's write also covers
+//! A's, which B has never seen. The context therefore lists *exceptions*: the dots of the siblings that the client's write did
+//! not replace. A key has few siblings, so the list is short.
 
 use super::dot::{Actor, Dot};
 use super::sibling_set::SiblingSet;
@@ -34,7 +34,7 @@ const EXCEPTION: usize = 9;
 pub struct ContextKey(u32);
 
 impl ContextKey {
-    /// The context key of `key` in the keyspace with this number.
+    /// Returns the context key of `key` in the keyspace with the number `keyspace`.
     pub fn new(keyspace: u32, key: &[u8]) -> ContextKey {
         ContextKey(xxh3_64_with_seed(key, u64::from(keyspace)) as u32)
     }
@@ -74,24 +74,24 @@ impl Context {
     /// The largest number of actors, and of exceptions, that the encoded form holds.
     pub const MAX_ENTRIES: usize = 255;
 
-    /// A context that covers what `clock` covers, except these dots. Exceptions that the clock does not cover are
-    /// dropped.
+    /// Creates a context that covers every write that `clock` covers, except the dots in `exceptions`. Drops the exceptions that
+    /// `clock` does not cover.
     pub fn new(mut clock: VectorClock, mut exceptions: Vec<Dot>) -> Context {
         exceptions.retain(|&dot| clock.covers(dot));
         exceptions.sort_unstable();
         exceptions.dedup();
-        // The encoding refers to the entry of each exception's actor. A watermark may have replaced it.
+        // The encoding stores an exception's actor as an index into the clock's entries, so the actor needs an entry. It may have
+        // none if only the watermark covers the exception.
         exceptions.iter().for_each(|&dot| clock.insert(dot));
         Context { clock, exceptions }
     }
 
-    /// The context for the writer of `own`, after `own` was put into `set`: everything that the set knows, except the
-    /// siblings that `own` did not replace.
+    /// Returns the context for the client that wrote `own`, after `own` was put into `set`. The context covers every write that
+    /// `set` knows, except the siblings that `own` did not replace.
     ///
-    /// The clock is that of the whole set. A smaller clock, which covers only the write and what its writer had seen,
-    /// would be wrong: it would also cover earlier writes of the same store, but not the writes that those had
-    /// replaced. A replica that joined this clock would count such an earlier write as known, but keep the values that
-    /// the write had replaced.
+    /// The context uses the clock of the whole set. A smaller clock that covers only `own` and what the client had seen would be
+    /// wrong. Suppose that the same store accepted an earlier write W. The smaller clock would cover W, but not the values that W
+    /// replaced. A replica that joined this clock would count W as known, but would keep those values.
     pub(crate) fn after_write(own: Dot, set: &SiblingSet) -> Context {
         let beside = set.siblings().iter().map(|sibling| sibling.dot).filter(|&dot| dot != own);
         Context::new(set.clock().clone(), beside.collect())
@@ -112,23 +112,23 @@ impl Context {
         self.clock.is_empty()
     }
 
-    /// Whether the context covers any write of its key. Once a period is settled, even the context of a key that was never
-    /// written has a watermark, and is not [empty](Context::is_empty).
+    /// Returns whether the context covers any write of its key. This differs from not being [empty](Context::is_empty): once a
+    /// period is settled, even the context of a key that was never written has a watermark.
     pub fn names_a_write(&self) -> bool {
         self.clock.len() > usize::from(self.clock.watermark() > 0)
     }
 
-    /// Whether the client has seen this write, or another write has replaced it.
+    /// Returns whether the context covers the write `dot`: the client has seen that write, or another write has replaced it.
     pub fn covers(&self, dot: Dot) -> bool {
         self.clock.covers(dot) && self.exceptions.binary_search(&dot).is_err()
     }
 
-    /// A copy that fits the encoded form. The oldest entries are dropped. If there are too many exceptions, the
-    /// counters of some actors are lowered until the clock no longer covers the excess ones. The result never covers
-    /// more than `self` does.
+    /// Returns a copy that is small enough to encode. Drops the oldest clock entries. If there are too many exceptions, lowers
+    /// the counters of some actors until the clock no longer covers the excess exceptions. The copy never covers more than `self`
+    /// does.
     fn bounded(&self) -> Context {
         let mut clock = self.clock.clone();
-        // The watermark would still cover the exceptions that are left out below.
+        // Drop the watermark, because it would still cover the exceptions that the loop below removes.
         clock.drop_watermark();
         clock.truncate(Context::MAX_ENTRIES, |_| false);
         let mut bounded = Context::new(clock, self.exceptions.clone());
@@ -143,7 +143,7 @@ impl Context {
         bounded
     }
 
-    /// Encodes the context for clients of this key.
+    /// Encodes the context for a client. The bytes are valid only for `key`.
     pub fn to_bytes(&self, key: ContextKey) -> Vec<u8> {
         let is_bounded = self.clock.len().max(self.exceptions.len()) <= Context::MAX_ENTRIES;
         let Context { clock, exceptions } = if is_bounded { self.clone() } else { self.bounded() };

@@ -30,7 +30,8 @@ pub struct Dot {
 }
 
 impl Dot {
-    /// The sort key of last-write-wins: the time, then the actor. This order is total, and the same on every node.
+    /// Returns the sort key for last-write-wins: the counter (a timestamp), then the actor. The order is total, and the same on
+    /// every node.
     pub fn age(self) -> (u64, Actor) {
         (self.counter, self.actor)
     }

@@ -4,16 +4,16 @@
 //! and others, "Logical Physical Clocks", 2014). A new counter is always above the last one, and above those of the
 //! writes that it must follow, even if the wall clock is behind them.
 
-/// The number of bits below the milliseconds.
+/// The number of low bits of a counter that count within one millisecond. The higher bits hold the milliseconds.
 pub const MILLIS_SHIFT: u32 = 16;
 
-/// How far a new lease reaches beyond the next counter, in milliseconds.
+/// How far a new lease (the stored upper limit for counters) is above the next counter, in milliseconds.
 pub const LEASE_MILLIS: u64 = 500;
 
 /// A counter that leads the wall clock by more than this came from a node whose clock was wrong.
 const WRONG_MILLIS: u64 = 60 * 1000;
 
-/// Whether a counter is so far ahead of the wall clock that the clock it came from must have been wrong.
+/// Returns whether `counter` is so far ahead of `wall_millis` that it must have come from a wrong clock.
 pub(crate) fn is_of_wrong_clock(counter: u64, wall_millis: u64) -> bool {
     millis_of(counter) > wall_millis.saturating_add(WRONG_MILLIS)
 }
@@ -25,8 +25,9 @@ pub fn millis_of(counter: u64) -> u64 {
 
 /// Issues the counters of one actor.
 ///
-/// The clock issues only counters up to its lease, and the lease is stored before they are used. After a restart the
-/// clock continues above the lease, so every new counter is above every counter in use.
+/// The *lease* is an upper limit for the counters that the clock may issue. The store writes a new lease before it uses the
+/// counters up to that lease. After a restart the clock continues above the lease, so every new counter is above every counter in
+/// use.
 #[derive(Clone, Debug)]
 pub struct HybridClock {
     last: u64,
@@ -34,8 +35,8 @@ pub struct HybridClock {
 }
 
 impl HybridClock {
-    /// A clock that continues above `lease`. The lease is all that a restarted store knows of the counters that it
-    /// issued.
+    /// Creates a clock that continues above `lease`. A restarted store does not know its last counter, only that it issued none
+    /// above `lease`.
     pub fn resumed(lease: u64) -> HybridClock {
         HybridClock { last: lease, lease }
     }
@@ -56,19 +57,20 @@ impl HybridClock {
         Some(next)
     }
 
-    /// The counter that [`next`](HybridClock::next) would issue under a sufficient lease.
+    /// Returns the counter that [`next`](HybridClock::next) would issue if the lease allowed it.
     pub fn peek(&self, wall_millis: u64, floor: u64) -> u64 {
         let wall = wall_millis.min(u64::MAX >> MILLIS_SHIFT) << MILLIS_SHIFT;
         wall.max(self.last.saturating_add(1)).max(floor.saturating_add(1))
     }
 
-    /// The lease to store before `counter` is issued. It reaches a little further, so that leases are seldom stored. It
-    /// does not reach far, because after a crash the clock starts at the lease, ahead of the time of day.
+    /// Returns the lease to store before `counter` is issued. The lease is a little above `counter`, so that the store seldom has
+    /// to write a new lease. The margin is small, because after a crash the clock starts at the lease, which is ahead of the wall
+    /// clock.
     pub fn lease_for(counter: u64) -> u64 {
         counter.saturating_add(LEASE_MILLIS << MILLIS_SHIFT)
     }
 
-    /// Raises the lease to one that was stored.
+    /// Raises the clock's lease to `lease`. The caller must have stored `lease` first.
     pub fn extend(&mut self, lease: u64) {
         self.lease = self.lease.max(lease);
     }

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub enum Body {
     /// The bytes are loaded.
     Here(Slice),
-    /// The bytes are stored apart from the key's record, and were not read or not sent.
+    /// The bytes are stored outside the key's record, and were not read or not sent.
     Elsewhere,
 }
 
@@ -32,7 +32,7 @@ pub enum Content {
 /// A value or a tombstone, with the write that made it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sibling {
-    /// The write.
+    /// The identifier of the write that made this sibling.
     pub dot: Dot,
     /// What the write stored.
     pub content: Content,
@@ -41,7 +41,7 @@ pub struct Sibling {
 }
 
 impl Sibling {
-    /// A value that is loaded.
+    /// Creates a sibling for a value whose `bytes` are in memory.
     pub fn value(dot: Dot, bytes: Slice, expires_at: Option<u64>) -> Sibling {
         let (hash, len) = (xxh3_64(&bytes), u32::try_from(bytes.len()).unwrap_or(u32::MAX));
         Sibling { dot, content: Content::Value { hash, len, body: Body::Here(bytes) }, expires_at }
@@ -65,12 +65,12 @@ impl Sibling {
         }
     }
 
-    /// Whether it is a value that has expired at this time.
+    /// Returns whether the sibling is a value that has expired at the time `wall_millis`.
     pub fn has_expired(&self, wall_millis: u64) -> bool {
         self.expires_at.is_some_and(|end| end <= wall_millis)
     }
 
-    /// Whether a reader sees a value at this time: it is no tombstone and has not expired.
+    /// Returns whether readers see the sibling at the time `wall_millis`: it is not a tombstone and has not expired.
     pub fn is_visible(&self, wall_millis: u64) -> bool {
         !self.is_tombstone() && self.expires_at.is_none_or(|end| end > wall_millis)
     }

@@ -61,7 +61,7 @@ impl SiblingSet {
         &self.siblings
     }
 
-    /// The dots and contents of the siblings, for loading the bytes of their values.
+    /// Returns each sibling's dot and mutable content, so that the caller can load the bytes of the values.
     pub fn siblings_mut(&mut self) -> impl Iterator<Item = (Dot, &mut Content)> {
         self.siblings.iter_mut().map(|sibling| (sibling.dot, &mut sibling.content))
     }
@@ -85,15 +85,15 @@ impl SiblingSet {
         self.siblings.binary_search_by_key(&dot, |sibling| sibling.dot).ok().map(|at| &self.siblings[at])
     }
 
-    /// An exception of `seen` that this set does not know, if there is one. The set must not take a write with such a
-    /// context: its clock would then cover the unknown write without holding its value, and joins would drop that value
-    /// everywhere.
+    /// Returns an exception of `seen` (a write that the client has not seen) that this set does not know either, if there is one.
+    /// The set must not accept a write with such a context. Its clock would then cover the unknown write although the set lacks
+    /// its value. Joins would treat that value as replaced, and drop it on every replica.
     pub fn unknown_to(&self, seen: &Context) -> Option<Dot> {
         seen.exceptions().iter().copied().find(|&dot| !self.clock.covers(dot))
     }
 
-    /// Adds a new write whose writer has seen `seen`. Siblings that `seen` covers are removed. In causal mode the
-    /// others stay.
+    /// Adds `sibling`, a new write from a client with the context `seen`. Removes the siblings that `seen` covers. In causal mode
+    /// the other siblings stay.
     ///
     /// The write's dot must be new: above all counters of its actor in the clock. In causal mode, the set must know
     /// [every exception](SiblingSet::unknown_to) of `seen`.
@@ -108,8 +108,8 @@ impl SiblingSet {
         self.settle(mode);
     }
 
-    /// Joins everything that `other` knows into this set. Returns whether the clock covers more writes than before, or the
-    /// siblings have other dots than before. A higher watermark alone does not count.
+    /// Joins everything that `other` knows into this set. Returns whether the set changed: its clock covers more writes, or its
+    /// siblings have different dots. A higher watermark alone does not count as a change.
     pub fn join(&mut self, other: &SiblingSet, mode: ConflictMode) -> bool {
         let mut joined: Vec<Sibling> = Vec::with_capacity(self.siblings.len().max(other.siblings.len()));
         for mine in &self.siblings {
@@ -141,7 +141,8 @@ impl SiblingSet {
         }
     }
 
-    /// Covers the writes of all actors up to this counter. Siblings stay, except those for which `has_ended` is true.
+    /// Raises the clock's watermark, so that the clock covers the writes of all actors up to `counter`. Removes only the siblings
+    /// for which `has_ended` returns true.
     pub(crate) fn raise_watermark(&mut self, counter: u64, has_ended: impl Fn(&Sibling) -> bool) {
         self.clock.raise_watermark(counter);
         self.siblings.retain(|sibling| !has_ended(sibling));
@@ -183,7 +184,7 @@ fn same_dots(a: &[Sibling], b: &[Sibling]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.dot == b.dot)
 }
 
-/// Of two equal siblings, the one whose bytes are loaded.
+/// Returns `mine`, or `theirs` if only `theirs` has its bytes loaded. Both must be copies of the same sibling.
 fn with_body(mine: &Sibling, theirs: &Sibling) -> Sibling {
     match &mine.content {
         Content::Value { body: Body::Elsewhere, .. } if theirs.bytes().is_some() => theirs.clone(),

@@ -3,13 +3,13 @@
 use super::dot::{Actor, Dot};
 use std::fmt;
 
-/// The actor of the entry with the [watermark](VectorClock::watermark). No store has this actor.
+/// The reserved actor whose clock entry holds the [watermark](VectorClock::watermark). No store has this actor.
 const EVERY_ACTOR: Actor = Actor(0);
 
 /// A version vector: the highest known counter of each actor. It covers every dot of the actor up to that counter.
 ///
-/// A *watermark* covers the dots of all actors up to one counter. It is an entry of the actor 0, so nodes of the first
-/// release can store it and send it.
+/// A *watermark* covers the dots of all actors up to one counter. The clock holds it as an ordinary entry for actor 0, so nodes
+/// that run Esker's first release can store it and send it.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct VectorClock {
     /// Sorted by actor, one entry each.
@@ -42,7 +42,7 @@ impl VectorClock {
         self.entry(actor).max(self.watermark())
     }
 
-    /// The counter in the entry of this actor, or 0.
+    /// Returns the counter in the entry of `actor`, or 0 if there is no such entry. Ignores the watermark.
     pub(crate) fn entry(&self, actor: Actor) -> u64 {
         self.position(actor).map_or(0, |at| self.entries[at].counter)
     }
@@ -52,14 +52,15 @@ impl VectorClock {
         self.entries.first().filter(|entry| entry.actor == EVERY_ACTOR).map_or(0, |entry| entry.counter)
     }
 
-    /// Covers the dots of all actors up to this counter.
+    /// Raises the watermark, so that the clock covers the dots of all actors up to `counter`.
     pub fn raise_watermark(&mut self, counter: u64) {
         if counter > 0 {
             self.insert(Dot { actor: EVERY_ACTOR, counter });
         }
     }
 
-    /// Drops the entries, and a watermark, that are not above this counter. Returns whether it dropped an actor's entry.
+    /// Drops all entries that are at or below `counter`, including the watermark. Returns whether it dropped any entry other than
+    /// the watermark.
     pub(crate) fn drop_up_to(&mut self, counter: u64) -> bool {
         let has_any = self.entries.iter().any(|dot| dot.actor != EVERY_ACTOR && dot.counter <= counter);
         self.entries.retain(|entry| entry.counter > counter);
@@ -85,7 +86,7 @@ impl VectorClock {
         other.entries.iter().all(|&dot| dot.actor == EVERY_ACTOR || self.covers(dot))
     }
 
-    /// Covers this write and all earlier ones of its actor.
+    /// Extends the clock to cover `dot` and all earlier writes of the same actor.
     pub fn insert(&mut self, dot: Dot) {
         match self.position(dot.actor) {
             Ok(at) => self.entries[at].counter = self.entries[at].counter.max(dot.counter),
@@ -93,7 +94,7 @@ impl VectorClock {
         }
     }
 
-    /// Covers everything that `other` covers.
+    /// Extends the clock to cover everything that `other` covers.
     pub fn join(&mut self, other: &VectorClock) {
         if self.entries.is_empty() {
             return self.entries.clone_from(&other.entries);
@@ -111,7 +112,8 @@ impl VectorClock {
     /// Drops the oldest entries until `limit` are left, except the watermark and those of actors for which `keep` is true.
     /// Returns how many were dropped.
     ///
-    /// Without an actor's entry, known writes of this actor may count as concurrent. Unknown writes never count as known.
+    /// Dropping an actor's entry is safe. Known writes of that actor may then count as concurrent, but unknown writes never count
+    /// as known.
     pub fn truncate(&mut self, limit: usize, keep: impl Fn(Actor) -> bool) -> usize {
         let before = self.entries.len();
         while self.entries.len() > limit {

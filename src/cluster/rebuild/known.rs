@@ -1,7 +1,8 @@
-//! [`Known`]: digests of what this store has in the leaves of the next page. The source sends only leaves whose digests differ. So a
-//! store does not copy the same data again, after a restart or from a second member.
+//! [`Known`]: this store's digests of the leaves that it requests next. The source sends only the leaves whose digests differ. So
+//! after a restart, or when it reads a second member, the store does not copy the same data again.
 //!
-//! The digests are read anew for each page. With older ones, every range that clients have written to since would be copied again.
+//! The store reads fresh digests for each page. With stale digests, it would copy every range again that clients have written to
+//! in the meantime.
 
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -13,13 +14,13 @@ use crate::store::{
 };
 use std::ops::Range;
 
-/// The number of leaves with a common digest in a question.
+/// The number of leaves that share one digest in a request.
 const WIDTH: u32 = FANOUT as u32;
 
 /// The ranges of leaves to request next, each with this store's digest of it.
 #[derive(Debug)]
 pub(super) struct Known {
-    /// A digest is 0 if it is not known.
+    /// The ranges and their digests. A digest is 0 if it is not known.
     pub(super) leaves: Vec<CopiedLeaves>,
     /// The store operation that reads the digests. `None` once it has ended.
     ticket: Option<Ticket>,
@@ -46,7 +47,7 @@ impl Known {
         self.ticket.is_none()
     }
 
-    /// Handles the answer of the store. Returns `false` if it belongs to another question.
+    /// Stores the digests from `outcome`. Returns `false` if `ticket` belongs to another store operation.
     pub(super) fn on_store_outcome(&mut self, ticket: Ticket, outcome: &StoreOutcome) -> bool {
         if self.ticket.take_if(|asked| *asked == ticket).is_none() {
             return false;
@@ -64,7 +65,8 @@ impl Known {
     }
 }
 
-/// The indexes of the smallest [`DigestRange`]s that contain these leaves. Each range of leaves touches one or two.
+/// Returns the indexes of the smallest [`DigestRange`]s that contain `leaves`. Each element of `leaves` overlaps one or two of
+/// them.
 fn digest_ranges(leaves: &[CopiedLeaves]) -> Vec<u32> {
     let ends = leaves.iter().flat_map(|copied| [copied.leaves.start, copied.leaves.end - 1]);
     let mut indexes: Vec<u32> = ends.map(|leaf| leaf / WIDTH).collect();
@@ -72,7 +74,7 @@ fn digest_ranges(leaves: &[CopiedLeaves]) -> Vec<u32> {
     indexes
 }
 
-/// The gained leaves from a storage key on, in small ranges.
+/// Returns the gained leaves of `keyspace`, starting at the storage key `from`, in ranges of at most `WIDTH` leaves.
 pub(super) fn next_leaves(
     gained: &KeyspaceLeaves,
     keyspace: KeyspaceId,
@@ -82,7 +84,7 @@ pub(super) fn next_leaves(
         let end = leaves.end;
         (leaves.start..end).step_by(WIDTH as usize).map(move |start| start..end.min(start + WIDTH))
     };
-    // No leaf follows the last one, so there is no first key to compare with.
+    // `first_key(LEAVES)` would wrap around to 0, so handle a range that ends with the last leaf separately.
     let is_next = |leaves: &Range<u32>| leaves.end == LEAVES || first_key(leaves.end)[..] > *from;
     gained.get(&keyspace).into_iter().flatten().flat_map(small).filter(is_next)
 }

@@ -3,16 +3,16 @@
 //! Until the rebuild is done, the store creates no versions, and only other rebuilds may read it. It takes writes of other
 //! coordinators once all members know its address; see `node/address.rs`.
 //!
-//! A partition is done when enough of its other replicas were read to contain every write that a quorum acknowledged.
-//! That takes N − Q + 1 complete replicas, where Q is a quorum of N. Every member that answers reads must also have been
-//! read. Each member is read once, keyspace by keyspace, in the order of the storage keys.
+//! A partition is done when the rebuild has read enough of its other replicas to find every write that a quorum acknowledged.
+//! That takes N − Q + 1 complete replicas, where Q is a quorum of N. The rebuild must also have read every member that answers
+//! reads. It reads each member (a *source*) once, keyspace by keyspace, in the order of the storage keys.
 //!
 //! After a restore of all directories from a backup, all nodes are rebuilt at the same time and read each other. So a
 //! partition is also done when all its other replicas were read, because there is no more data.
 //!
-//! There is one exception: all replicas, including this one, started with empty directories. This happens when disks
-//! are replaced one after the other, each before the previous node was rebuilt. The nodes may then have only parts of
-//! the data. They answer no reads until an operator [accepts](Rebuild::accept) the loss.
+//! There is one exception to that rule: a partition is not done if all its replicas, including this one, started with empty
+//! directories. This happens when disks are replaced one after the other, each before the previous node was rebuilt. The nodes
+//! may then have only parts of the data. They answer no reads until an operator [accepts](Rebuild::accept) the loss.
 //!
 //! If a record of this store itself is damaged, the rebuild skips it. Reads of that key are refused until the record is
 //! healed.
@@ -20,7 +20,8 @@
 //! A store that joins a cluster copies each key from one member. If it becomes a replica of every key, it then
 //! compares its data with each member, and copies the ranges that differ.
 //!
-//! A store in use that gains partitions copies only those. It copies each of them from one member that has it.
+//! A store that is already serving requests and gains partitions copies only those partitions. It copies each from one member
+//! that has it.
 
 mod known;
 mod pace;
@@ -45,12 +46,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::time::Duration;
 
-/// The largest number of ranges of leaves (small ranges of keys) in a question. With little data, a page has the records of many
-/// ranges.
+/// The largest number of ranges of leaves (small ranges of keys) in one request for a page. If there is little data, one page
+/// holds the records of many ranges.
 const RANGES: usize = 256;
 /// The number of records in a page while this node serves clients. Requests wait while the node stores a page.
 const RECORDS_IN_USE: u32 = 64;
-/// The most time that idle nodes are assumed to work on a page.
+/// An upper estimate of the processing time for a page on idle nodes. The rest of the fastest page's time counts as network
+/// delay.
 const PAGE_WORK: Duration = Duration::from_millis(5);
 /// The longest pause after a page. A page may have been slow for other reasons than load.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -67,7 +69,7 @@ enum AfterPage {
     NextKeyspace,
 }
 
-/// The progress of reading one source.
+/// The progress of copying from one source (another member).
 #[derive(Debug, Default)]
 struct SourceProgress {
     /// The index of the current keyspace.
@@ -77,7 +79,7 @@ struct SourceProgress {
     asked: Option<QuestionId>,
     /// Set while the records of a page are being stored.
     after_page: Option<AfterPage>,
-    /// The number of records of this page that are not stored yet.
+    /// The number of records of the current page that are not stored yet.
     records_left: usize,
     next_try: Duration,
     /// When the current page was requested, and [`Rebuild::served`] at that time.
@@ -86,16 +88,17 @@ struct SourceProgress {
     pause: u32,
     /// The shortest time that a page has taken.
     fastest: Option<Duration>,
-    /// The leaves of the next page, while their digests are read.
+    /// The leaves to request next, with this store's digests of them. Set from the time the store is asked for the digests until
+    /// the request is sent.
     known: Option<Known>,
     done: bool,
     /// The leaves to copy. `None` for all data.
     gained: Option<KeyspaceLeaves>,
     /// Whether the source lacked data itself, or could not read some of its records.
     incomplete: bool,
-    /// Whether this store has taken over the source's highest promise.
+    /// Whether this store has adopted the highest Paxos ballot that the source has promised; see `promises.rs`.
     has_promises: bool,
-    /// The operation that stores this promise.
+    /// The ticket of the store operation that records the source's ballot.
     promising: Option<Ticket>,
 }
 
@@ -112,13 +115,13 @@ pub(crate) enum Obstacle {
 #[derive(Debug)]
 pub(crate) struct Rebuild {
     keyspaces: Vec<KeyspaceId>,
-    /// Whether this copies only leaves that a store in use gains.
+    /// Whether this rebuild copies only newly gained leaves into a store that is already serving requests.
     is_of_gained: bool,
     sources: BTreeMap<NodeId, SourceProgress>,
-    /// The leaves to read from each member once all sources were read. The questions then have digests of what this store has, so
-    /// that members send only the leaves that differ.
+    /// The second pass of a joining store: the leaves to read from each member once all `sources` were read. Its requests carry
+    /// this store's digests, so that members send only the leaves that differ.
     rest: BTreeMap<NodeId, KeyspaceLeaves>,
-    /// Whether all data was copied once, and the sources are those of `rest` now.
+    /// Whether the second pass has begun: all data was copied once, and `rest` has replaced `sources`.
     reads_rest: bool,
     tickets: BTreeMap<Ticket, NodeId>,
     records: u64,
@@ -145,7 +148,7 @@ impl Rebuild {
         }
     }
 
-    /// Begins to copy the leaves that this store gains. `gained` has them by the member to copy them from.
+    /// Begins to copy the leaves that this store gains. `gained` maps each source member to the leaves to copy from it.
     pub(crate) fn of_gained(gained: BTreeMap<NodeId, KeyspaceLeaves>) -> Rebuild {
         let keyspaces: BTreeSet<KeyspaceId> =
             gained.values().flat_map(|leaves| leaves.keys().copied()).collect();
@@ -162,8 +165,9 @@ impl Rebuild {
         }
     }
 
-    /// Begins to copy the data of a store that joins, each leaf from one member. If the store becomes a replica of every key, it then
-    /// reads what differs from all members: one of them may lack a write that a quorum acknowledged.
+    /// Begins to copy the data for a store that joins the cluster. The first pass copies each leaf from the member that `gained`
+    /// names. That member may lack a write that a quorum acknowledged. So if the store becomes a replica of every key, a second
+    /// pass reads the differing leaves from all members.
     pub(crate) fn of_new(gained: BTreeMap<NodeId, KeyspaceLeaves>, view: &ClusterView) -> Rebuild {
         let keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
         let all = gained.values().flat_map(BTreeMap::keys).map(|id| (*id, iter::once(0..LEAVES).collect()));
@@ -173,7 +177,7 @@ impl Rebuild {
         Rebuild { keyspaces, is_of_gained: false, rest, ..Rebuild::of_gained(gained) }
     }
 
-    /// Whether this copies only leaves that a store in use gains.
+    /// Returns whether this rebuild copies only newly gained leaves into a store that is already serving requests.
     pub(crate) fn is_of_gained(&self) -> bool {
         self.is_of_gained
     }
@@ -188,7 +192,7 @@ impl Rebuild {
         self.accepted = true;
     }
 
-    /// What the rebuild waits for that needs an operator.
+    /// Returns the condition that blocks the rebuild and needs an operator, if there is one.
     pub(crate) fn obstacle(&self, view: &ClusterView) -> Option<Obstacle> {
         let absent = |node: &&NodeId| !view.is_reachable(**node);
         let unread = || self.sources.iter().filter(|(_, source)| !source.done).map(|(node, _)| node);
@@ -208,8 +212,9 @@ impl Rebuild {
         self.records
     }
 
-    /// Requests the next page from every idle source. `served` is the number of reads and writes of single keys that this node
-    /// has done. If it grows, the node serves clients, and pauses as [`copy_pause`](crate::NodeConfig::copy_pause) says.
+    /// Requests the next page from every idle source. `served` is the number of single-key reads and writes that this node has
+    /// done. If that number grows, the node is serving clients, so the rebuild pauses between pages; see
+    /// [`copy_pause`](crate::NodeConfig::copy_pause).
     pub(crate) fn tick(&mut self, served: u64, copy_pause: u32, view: &ClusterView, out: &mut Outbox<'_>) {
         let now = out.now.monotonic;
         self.served = served;
@@ -223,7 +228,8 @@ impl Rebuild {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.reads_rest = true;
         }
-        // A copy hurries if it replaces lost data: that of a whole store, or of a member that is gone.
+        // A copy is urgent, and is throttled less, if it replaces lost data: the data of this whole store, or of a member that is
+        // gone.
         let has_lost_member = view.leaving.is_some_and(|node| !view.members.contains_key(&node));
         let unread = self.sources.values().filter(|source| !source.done).count();
         for (&node, source) in &mut self.sources {
@@ -250,7 +256,8 @@ impl Rebuild {
                 out.send(address, message);
                 source.next_try = now + ANSWER_TIMEOUT;
                 source.requested = (now, served);
-                // All other members copy from one that leaves.
+                // Scale the pause by the number of copies that run at the same time. If the source is leaving, all other members
+                // copy from it.
                 let is_leaver = self.is_of_gained && view.is_copied_from(node);
                 let copies = if is_leaver { view.members.len() - 1 } else { unread };
                 source.pause = copy_pause.saturating_mul(if is_urgent { 1 } else { copies as u32 });
@@ -258,7 +265,8 @@ impl Rebuild {
         }
     }
 
-    /// The rebuild of a whole store also reads members that joined after it began. They may be replicas of its keys by now.
+    /// Adds members that joined after the rebuild began as sources, because they may now be replicas of this store's keys.
+    /// Applies only to the rebuild of a whole store.
     fn add_new_members(&mut self, view: &ClusterView) {
         if self.sources.values().any(|source| source.gained.is_none()) {
             for node in view.members.keys().filter(|node| **node != view.me && view.joining != Some(**node)) {
@@ -271,7 +279,7 @@ impl Rebuild {
         if !self.rest.is_empty() && self.sources.values().all(|source| source.done) {
             return Some(Duration::ZERO);
         }
-        // Nothing is due for a source that cannot be reached. An event reports when it can be.
+        // Unreachable sources need no timer, because an event arrives when they become reachable.
         self.sources
             .iter()
             .filter(|(node, source)| !source.done && source.after_page.is_none() && view.is_reachable(**node))
@@ -290,7 +298,8 @@ impl Rebuild {
         let found = self.sources.iter_mut().find(|(_, source)| source.asked == Some(question));
         let Some((&node, source)) = found else { return };
         source.asked = None;
-        // Gained leaves are copied only from a source that has all its data. A rebuild also reads sources that lack some.
+        // Accept gained leaves only from a source that has all its data. A full rebuild also accepts pages from sources that lack
+        // data.
         let Some(page) = result.ok().filter(|_| ready || source.gained.is_none()) else {
             source.next_try = out.now.monotonic + RETRY_DELAY;
             return;
@@ -301,7 +310,7 @@ impl Rebuild {
         let Page { mut records, next, .. } = page;
         let Some(&keyspace) = self.keyspaces.get(source.keyspace) else { return };
         if self.is_of_gained {
-            // A record without values and tombstones has only a clock, which the other replicas have anyway.
+            // Skip records without siblings. They hold only a clock, which the other replicas have anyway.
             records.retain(|record| !record.set.siblings().is_empty());
         }
         source.after_page = Some(next.map_or(AfterPage::NextKeyspace, AfterPage::NextPage));
@@ -335,7 +344,7 @@ impl Rebuild {
         }
     }
 
-    /// Handles the durability of a record.
+    /// Handles the report that the record with `ticket` became durable, or failed to.
     pub(crate) fn on_durable(&mut self, ticket: Ticket, is_durable: bool, now: Duration) {
         if !is_durable {
             self.record_failed(ticket, now);
@@ -345,7 +354,7 @@ impl Rebuild {
         self.record_done(ticket, now);
     }
 
-    /// Whether this operation stores a record of a page that waits for further ones.
+    /// Returns whether `ticket` belongs to a record of a page that has other records still being stored.
     pub(crate) fn is_within_page(&self, ticket: Ticket) -> bool {
         let source = self.tickets.get(&ticket).and_then(|node| self.sources.get(node));
         source.is_some_and(|source| source.records_left > 1)
@@ -403,14 +412,14 @@ impl Rebuild {
     /// Whether enough replicas of one preference list were read.
     ///
     /// One of two conditions must hold:
-    /// - The complete replicas that were read have every write that a quorum acknowledged. This is checked for a quorum of all
-    ///   replicas, and for one of those in this node's data centre.
+    /// - The complete replicas that were read have every write that a quorum acknowledged. This must hold both for a quorum of
+    ///   all replicas and for a quorum of the replicas in this node's data centre.
     /// - All other replicas were read, and at least one node of the list did not start empty.
     fn is_list_done(&self, list: &[NodeId], view: &ClusterView) -> bool {
         let others: Vec<NodeId> = list.iter().copied().filter(|node| *node != view.me).collect();
         let source = |node: &NodeId| self.sources.get(node).filter(|source| source.done);
         let is_whole = |node: &NodeId| source(node).is_some_and(|source| !source.incomplete);
-        // A replica that was complete when it was read may have lost its data since.
+        // Count a replica that was complete when it was read, even if it has lost its data since.
         let has_past =
             |node: &NodeId| is_whole(node) || view.members.get(node).is_some_and(|entry| !entry.empty);
         if others.is_empty() {
@@ -423,14 +432,15 @@ impl Rebuild {
     }
 }
 
-/// Sources of these leaves.
+/// Creates the initial progress for each source in `gained`, which maps a member to the leaves to copy from it.
 fn sources_of(gained: BTreeMap<NodeId, KeyspaceLeaves>) -> BTreeMap<NodeId, SourceProgress> {
     let source = |gained| SourceProgress { gained: Some(gained), ..SourceProgress::default() };
     gained.into_iter().map(|(node, gained)| (node, source(gained))).collect()
 }
 
 impl SourceProgress {
-    /// The request for the next page. `None` until the store has read the digests for it.
+    /// Returns the request for the next page. When copying selected leaves, first asks the store for its digests of them, and
+    /// returns `None` until they have arrived.
     fn next_question(
         &mut self,
         keyspace: KeyspaceId,
@@ -452,7 +462,7 @@ impl SourceProgress {
         })
     }
 
-    /// Moves to the next storage key in gained leaves.
+    /// Advances `keyspace` and `from` to the next gained leaf, past the leaves that need not be copied.
     fn skip_others(&mut self, keyspaces: &[KeyspaceId]) {
         let Some(gained) = &self.gained else { return };
         while let Some(keyspace) = keyspaces.get(self.keyspace) {
@@ -468,8 +478,8 @@ impl SourceProgress {
     }
 }
 
-/// Continues with the next page once all records of the current one are stored. Between two pages, clients have the node to
-/// themselves for a while.
+/// Moves `source` to its next page once all records of the current page are stored. If the node is serving clients, delays the
+/// next request, so that the clients have the node to themselves for a while.
 fn advance(source: &mut SourceProgress, served: u64, now: Duration) {
     if source.records_left > 0 {
         return;
@@ -479,7 +489,7 @@ fn advance(source: &mut SourceProgress, served: u64, now: Duration) {
         let took = now.saturating_sub(requested_at);
         let fastest = source.fastest.map_or(took, |fastest| fastest.min(took));
         source.fastest = Some(fastest);
-        // Network delay does not count, because both nodes are idle meanwhile. It is estimated from the fastest page so far.
+        // Subtract the network delay, because both nodes are idle during it. Estimate the delay from the fastest page so far.
         let work = took - fastest.saturating_sub(PAGE_WORK);
         source.next_try = now + work.saturating_mul(source.pause).min(LONGEST_PAUSE);
     }

@@ -1,16 +1,17 @@
 //! [`Pace`]: estimates the time that a copy still needs, from its recent speed.
 //!
-//! Only the recent speed counts, because a node that continues after a restart skips what it has at once.
+//! Only the recent speed counts. After a restart, a node quickly skips the data that it already has, which would distort an
+//! overall average.
 
 use std::time::Duration;
 
-/// The speed is measured over one to two times this long.
+/// The speed is measured over the last one to two windows of this length.
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// A shorter measurement says too little.
+/// The shortest measurement from which an estimate is made. A shorter one is too imprecise.
 const SHORTEST: Duration = Duration::from_millis(500);
 
-/// The share of the work that was done at a time.
+/// A measurement: `share` is the fraction of the work that was done at the time `at`.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Duration,
@@ -20,13 +21,13 @@ struct Sample {
 /// The recent speed of a copy.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// The beginnings of the previous window and of the current one.
+    /// The samples at the start of the previous window and of the current window.
     windows: Option<(Sample, Sample)>,
 }
 
 impl Pace {
-    /// Records the share of the work that is done, from 0 to 1. Returns the seconds that the rest takes, unless the work has just
-    /// begun or stands still.
+    /// Records that the fraction `share` of the work, from 0 to 1, is done at `now`. Returns the estimated seconds until the work
+    /// is complete. Returns `None` if the work has just begun, makes no progress, or is complete.
     pub(crate) fn seconds_left(&mut self, share: f64, now: Duration) -> Option<u32> {
         let sample = Sample { at: now, share };
         let (previous, current) = self.windows.get_or_insert((sample, sample));

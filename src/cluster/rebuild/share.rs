@@ -1,12 +1,13 @@
 //! How much of a [`Rebuild`] is done.
 //!
-//! Keys are hashed, so the leaves of a keyspace are about equally large. The sizes of keyspaces are not known here: all count alike.
+//! Keys are hashed, so the leaves of a keyspace are about equally large. The sizes of the keyspaces are not known here, so all
+//! keyspaces have the same weight.
 
 use super::{Rebuild, SourceProgress};
 use crate::store::{KeyspaceId, LEAVES};
 
 impl Rebuild {
-    /// The share of the leaves that were read, from 0 to 1.
+    /// Returns the fraction of the leaves that were read, from 0 to 1.
     pub(crate) fn share_done(&self) -> f64 {
         if self.reads_rest {
             return 1.0;

@@ -14,12 +14,13 @@
 //!   row 40:  a e f         So the path is  a ──(row 40: a gives to b)──► b ──(row 17: b gives to d)──► d
 //! ```
 //!
-//! Initially the rows have as few moved replicas as possible. Some moves are unavoidable: one for each place that a
-//! member gains over the previous ring. The *price* of a path counts the other moves: it is the path's cost minus the
-//! places that members gain in this way. The algorithm takes the cheapest paths first, and the shortest among equals
-//! (successive shortest paths). Single trades suffice, because the valid rows are the bases of a matroid. The algorithm
-//! takes a path with a price above 0 only if a member would otherwise miss its share by more than the promised tolerance,
-//! or while it has taken few such paths.
+//! Initially the rows have as few moved replicas as possible. Some moves are unavoidable: one for each place that a member gains
+//! over the previous ring. The *price* of a path is its number of avoidable moves: the path's cost, minus the places that it
+//! makes members gain over the previous ring.
+//!
+//! The algorithm takes the cheapest paths first, and the shortest among equals (successive shortest paths). Single trades
+//! suffice, because the valid rows are the bases of a matroid. The algorithm takes a path with a price above 0 in only two cases:
+//! a member would otherwise miss its share by more than the promised tolerance, or few such paths were taken so far.
 //!
 //! Invariant: every row satisfies the [`Spread`] at all times.
 
@@ -30,13 +31,14 @@ use super::spread::Spread;
 /// The number of possible costs: -1, 0 and 1.
 const CLASSES: usize = 3;
 
-/// The parts of a path's length: a moved replica; an end that leaves a member further from its share; a step. Any
-/// possible number of one part stays below one unit of the previous part.
+/// The weights that make up a path's length. `MOVE` counts for each moved replica, `UNFAIR` for each end of the path that takes a
+/// member further from its share, and `STEP` for each trade. The weights are so far apart that no total of a smaller weight
+/// reaches the next larger one.
 const MOVE: i64 = 1 << 32;
 const UNFAIR: i64 = 1 << 16;
 const STEP: i64 = 1;
 
-/// Moves that only improve the balance are limited to 1/`SPENT_FOR_BALANCE` of the growth of the shares.
+/// Limits avoidable moves, which only improve the balance, to 1/`SPENT_FOR_BALANCE` of the places that members have gained.
 const SPENT_FOR_BALANCE: i64 = 50;
 
 pub(super) struct Balancer<'a> {
@@ -47,7 +49,7 @@ pub(super) struct Balancer<'a> {
     places: Vec<u32>,
     /// The number of places that each member had in the previous ring.
     before: Vec<u32>,
-    /// By giver, taker and cost: the number of rows that allow this trade.
+    /// The number of rows that allow each trade, indexed by giver, taker and cost.
     possible: Vec<u32>,
     /// The number of replicas moved so far.
     moved: i64,
@@ -55,14 +57,15 @@ pub(super) struct Balancer<'a> {
     row_seed: u64,
 }
 
-/// The members where paths may begin and end, each with a handicap that is added to the path's length.
+/// The members at which a path may begin (`give`) or end (`take`), by index. `Some` holds a penalty that is added to the path's
+/// length. `None` excludes the member.
 struct Ends {
     give: Vec<Option<i64>>,
     take: Vec<Option<i64>>,
 }
 
 impl<'a> Balancer<'a> {
-    /// `rows` must be full, satisfy the spread, and keep as many previous replicas as possible.
+    /// Creates a balancer. `rows` must be full, satisfy `spread`, and keep as many previous replicas as possible.
     pub(super) fn new(spread: &'a Spread, previous_rows: &'a PreviousRows, rows: Vec<u16>) -> Balancer<'a> {
         let n = spread.places as usize;
         let members = spread.members();
@@ -114,12 +117,13 @@ impl<'a> Balancer<'a> {
 
     /// Trades places only until every member is within the promised tolerance, and moves as little as possible.
     pub(super) fn balance_minimally(&mut self, shares: &[u32]) {
-        // Relative to these numbers no share grows, so only the number of moves decides between paths.
+        // Pretend that every member had the maximum number of places before. Then no trade counts as a gain, so only the number
+        // of moves decides between paths.
         self.before.fill(u32::MAX);
         self.trade_all(|balancer| Some((balancer.broken(shares), i64::MAX)));
     }
 
-    /// Whether over 4 % more replicas were moved than the shares have grown by.
+    /// Returns whether the moved replicas exceed the unavoidable moves (the places that members gained) by more than 4 %.
     pub(super) fn is_wasteful(&self) -> bool {
         self.previous_rows.is_some() && self.moved * 25 > self.grown() * 26
     }
@@ -129,14 +133,14 @@ impl<'a> Balancer<'a> {
         self.moved
     }
 
-    /// The total growth of the shares of members that gained.
+    /// Returns the total number of places that members have gained over the previous ring. Members that lost places count as 0.
     fn grown(&self) -> i64 {
         let grown = |(new, old): (&u32, &u32)| i64::from(new.saturating_sub(*old));
         self.places.iter().zip(&self.before).map(grown).sum()
     }
 
-    /// Trades along one path after another, as long as `ends` allows one. Each path corrects one place, so there are
-    /// fewer paths than places.
+    /// Trades along one path after another, until no path is left. Before each path, `ends` returns the allowed ends and the
+    /// highest allowed price, or `None` to stop. Each path corrects one place, so the number of places bounds the loop.
     fn trade_all(&mut self, ends: impl Fn(&Self) -> Option<(Ends, i64)>) {
         for _ in 0..self.rows.len() {
             match ends(self) {
@@ -152,17 +156,17 @@ impl<'a> Balancer<'a> {
         self.moved - grown + price <= grown / SPENT_FOR_BALANCE
     }
 
-    /// How much less the shares grow if this member gives a place.
+    /// Returns by how much `grown` decreases if `giver` gives up a place: 1 or 0.
     fn shrinks(&self, giver: usize) -> i64 {
         i64::from(self.places[giver] > self.before[giver])
     }
 
-    /// How much the shares grow if this member takes a place.
+    /// Returns by how much `grown` increases if `taker` takes a place: 1 or 0.
     fn grows(&self, taker: usize) -> i64 {
         i64::from(self.places[taker] >= self.before[taker])
     }
 
-    /// Paths from members with more than their share to members with less.
+    /// Returns the ends for paths that lead from members with more places than their share to members with fewer.
     fn unsettled(&self, shares: &[u32]) -> Ends {
         let members = || shares.iter().copied().enumerate();
         let gives = |(at, share)| (self.places[at] > share).then(|| self.shrinks(at) * MOVE);
@@ -170,8 +174,9 @@ impl<'a> Balancer<'a> {
         Ends { give: members().map(gives).collect(), take: members().map(takes).collect() }
     }
 
-    /// Paths that begin or end at a member outside the promised tolerance. The other end may move away from its own share
-    /// within the tolerance, but members that come closer to theirs are preferred.
+    /// Returns the ends for paths that begin or end at a member whose places miss its share by more than the promised tolerance.
+    /// The member at the other end may move away from its own share, within the tolerance. But members that move closer to their
+    /// share are preferred.
     fn broken(&self, shares: &[u32]) -> Ends {
         let mut ends = Ends { give: Vec::new(), take: Vec::new() };
         let missing = |(has, share): (&u32, &u32)| has + tolerance(*share) < *share;
@@ -190,8 +195,9 @@ impl<'a> Balancer<'a> {
         ends
     }
 
-    /// Trades along single edges of this cost, many at a time, as long as no replica is moved without need. Each giver
-    /// distributes its places over all takers in proportion, so that no member gets all its places from one other.
+    /// Makes direct trades (paths of one edge) that cost `cost`, many at a time, as long as they add no avoidable move. Each
+    /// giver distributes its surplus over all takers, in proportion to the places that they lack. So no member gets all its new
+    /// places from a single giver.
     fn trade_directly(&mut self, shares: &[u32], cost: i64) {
         let mut part = 4;
         while part > 0 {
@@ -225,8 +231,8 @@ impl<'a> Balancer<'a> {
         let Some(path) = self.shortest_path(ends, limit) else { return false };
         for (step, pair) in path.windows(2).enumerate() {
             let (giver, taker) = (usize::from(pair[0]), usize::from(pair[1]));
-            // An earlier step of this path may have used the row that this step needs. Then the path ends here, and
-            // another one will start from this member.
+            // An earlier trade on this path may have changed the row that this trade needs. In that case stop here. A later path
+            // will start from this giver.
             let Some(cost) = self.cheapest(giver, taker) else { return step > 0 };
             self.give(giver, taker, cost);
         }
@@ -284,7 +290,8 @@ impl<'a> Balancer<'a> {
         (-1..=1).find(|cost| self.possible[self.index(giver, taker, *cost)] > 0)
     }
 
-    /// Makes a trade that some row is known to allow. The row is chosen pseudo-randomly.
+    /// Moves one place from `giver` to `taker`, in a pseudo-randomly chosen row that allows this trade at `cost`. The caller has
+    /// checked that such a row exists.
     fn give(&mut self, giver: usize, taker: usize, cost: i64) {
         self.row_seed += 1;
         let count = self.count();
@@ -310,7 +317,7 @@ impl<'a> Balancer<'a> {
         self.moved += cost;
     }
 
-    /// The [`Position`] of a member. The row need not contain it.
+    /// Returns the [`Position`] of `member` relative to row `p`. The member need not be in the row.
     fn position_in(&self, p: u32, member: u16) -> Position {
         let (row, spread) = (self.row(p), self.spread);
         let (zone, dc) = (spread.zone(member), spread.dc(member));
@@ -328,7 +335,7 @@ impl<'a> Balancer<'a> {
         }
     }
 
-    /// Adds or removes the trades that row `p` allows.
+    /// Adds `sign` (1 or -1) to the count in `possible` of each trade that row `p` allows.
     fn count_row(&mut self, p: u32, sign: i32) {
         let givers: Vec<(u16, Position)> =
             self.row(p).iter().map(|at| (*at, self.position_in(p, *at))).collect();
@@ -347,7 +354,7 @@ impl<'a> Balancer<'a> {
     }
 }
 
-/// Whether a member can give up a place in a row, or take one.
+/// A member's situation in one row: whether its zone and its data centre can give up a place there, or take one more.
 struct Position {
     zone: u16,
     dc: u16,
@@ -360,7 +367,7 @@ struct Position {
 }
 
 impl Position {
-    /// Whether the row still satisfies the spread after the trade.
+    /// Returns whether the row still satisfies the spread if this member gives its place to `taker`.
     fn may_give_to(&self, taker: &Position) -> bool {
         let between_dcs = self.dc == taker.dc || (self.dc_spares && taker.dc_has_room);
         self.zone == taker.zone || (self.zone_spares && taker.zone_has_room && between_dcs)

@@ -11,7 +11,7 @@
 use super::placement::{GONE, PreviousRows};
 use super::{RingMember, scatter, shares};
 
-/// Orders the replicas of all rows. Each row has `n` of them.
+/// Orders the replicas within each row. `places` holds all rows, with `n` replicas each.
 pub(super) fn arrange(
     places: &mut [u16],
     n: usize,
@@ -40,7 +40,8 @@ pub(super) fn arrange(
     while firsts.settle_one(&shares, slack) {}
 }
 
-/// Puts members that were in this row before at their old positions, and the others at free ones, in their order.
+/// Reorders `row` so that members that were in the previous row `old` keep their positions. The other members fill the free
+/// positions in their current order.
 fn stay(row: &mut [u16], old: &[u16]) {
     let mut sorted = vec![GONE; row.len()];
     let mut others = Vec::new();
@@ -56,12 +57,12 @@ fn stay(row: &mut [u16], old: &[u16]) {
     }
 }
 
-/// How many rows each member is first in, and which members could replace it there.
+/// Counts the rows in which each member is the first replica, and tracks which members could take over those first places.
 struct Firsts<'a> {
     places: &'a mut [u16],
     n: usize,
     first: Vec<u32>,
-    /// By first replica and other replica: the number of rows with both.
+    /// For each pair of members, the number of rows in which one is first and the other is a later replica.
     beside: Vec<u32>,
     row_seed: u64,
 }
@@ -85,8 +86,8 @@ impl Firsts<'_> {
         }
     }
 
-    /// Gives one first place to, or takes one from, a member that misses its share by more than `slack`. Returns
-    /// whether that was possible.
+    /// Finds a member whose number of first places misses its share by more than `slack`, and corrects it by one. Returns whether
+    /// it made a correction.
     fn settle_one(&mut self, shares: &[u32], slack: impl Fn(u32) -> u32) -> bool {
         let of = |wrong: &dyn Fn(u32, u32) -> bool| -> Vec<bool> {
             self.first.iter().zip(shares).map(|(has, share)| wrong(*has, *share)).collect()
@@ -133,7 +134,7 @@ impl Firsts<'_> {
         None
     }
 
-    /// Exchanges the first replica with another one in a suitable row, which is chosen pseudo-randomly.
+    /// Swaps the members `first` and `other` in a pseudo-randomly chosen row that begins with `first` and contains `other`.
     fn step_back(&mut self, first: u16, other: u16) {
         self.row_seed += 1;
         let rows = self.places.len() / self.n;

@@ -6,8 +6,9 @@
 //! 3. [`Balancer`] trades places until all members have their shares, and moves as few replicas as possible.
 //! 4. [`order`] sorts the replicas within each row.
 //!
-//! The variation comes from a fixed hash of partition and id. It is necessary: if two nodes shared more rows than they
-//! must, later changes would have to move more replicas than the number of places that members gain.
+//! The variation is a jitter that comes from a fixed hash of the partition and the member's id. It keeps two nodes from sharing
+//! more rows than they must. If they did, later changes would have to move more replicas than the number of places that members
+//! gain.
 
 use super::balancer::Balancer;
 use super::spread::{Spread, Tally};
@@ -15,10 +16,10 @@ use super::{MAX_MEMBERS, MAX_NAME_LEN, MAX_PARTITIONS, MAX_REPLICAS, Partition};
 use super::{Ring, RingError, RingMember, order, scatter, shares};
 use std::cmp::Reverse;
 
-/// One place, as a fixed-point number.
+/// The number 1 in the fixed-point format that this file uses to count places.
 const ONE: u64 = 1 << 16;
 
-/// By how many places the variation can advance or delay a member.
+/// The largest pseudo-random offset that `fill` adds to the number of places that a member is owed: three places.
 const JITTER: u64 = 3 * ONE;
 
 pub(super) fn place(
@@ -144,8 +145,8 @@ impl PreviousRows {
         places
     }
 
-    /// Whether the previous rows can stay: they satisfy the spread and are close enough to the best shares. Splitting
-    /// partitions multiplies the shares exactly, while the best shares are rounded.
+    /// Returns whether the previous rows can stay unchanged: they satisfy `spread`, and each member's places are close enough to
+    /// its best share. The tolerance is wider after partitions were split, because a split multiplies the old rounding errors.
     fn holds(&self, spread: &Spread, shares: &[u32]) -> bool {
         let close = |(had, best): (u32, &u32)| had.abs_diff(*best) <= tolerance(*best).max(self.split - 1);
         self.places().into_iter().zip(shares).all(close)
@@ -153,7 +154,8 @@ impl PreviousRows {
     }
 }
 
-/// By how many places a member may miss its best share. It is a little less than the promised 5 %.
+/// Returns by how many places a member may miss its best share, `share`. This is a little less than the 5 % that `Ring::place`
+/// promises.
 pub(super) fn tolerance(share: u32) -> u32 {
     (share / 22).saturating_sub(1)
 }
@@ -164,8 +166,8 @@ struct Draft {
     rows: Vec<Vec<u16>>,
 }
 
-/// Keeps as many replicas of each previous row as possible. If some must go, members that have more than their share go
-/// first.
+/// Builds a draft that keeps as many replicas of each previous row as possible. If a row must drop replicas, it first drops
+/// members that have more than their share.
 fn keep(spread: &Spread, shares: &[u32], before: &[u32], previous_rows: &PreviousRows) -> Draft {
     let mut tally = Tally::new(spread, 1);
     let mut seen = vec![0u64; spread.members()];
@@ -193,8 +195,8 @@ fn keep(spread: &Spread, shares: &[u32], before: &[u32], previous_rows: &Previou
     Draft { n: spread.places as usize, rows }
 }
 
-/// Fills the rows. The member that is furthest behind its share of the places filled so far comes first, with a
-/// variation of [`JITTER`].
+/// Fills the free places of `draft`, and returns all rows in one vector. Each place goes to the member that is furthest behind
+/// its share of the places filled so far. A pseudo-random offset of up to [`JITTER`] varies the choice.
 fn fill(mut draft: Draft, spread: &Spread, shares: &[u32], members: &[RingMember]) -> Vec<u16> {
     let mut wanted: Vec<u64> = shares.iter().copied().map(u64::from).collect();
     for at in draft.rows.iter().flatten() {

@@ -16,7 +16,8 @@ use std::collections::BinaryHeap;
 /// A member that could take the next place.
 #[derive(PartialEq, Eq)]
 struct Candidate {
-    /// 2·places + 1.
+    /// 2·places + 1, where `places` is what the member has so far. Giving it one more place adds `rank / weight` to the sum to
+    /// minimise.
     rank: u64,
     weight: u64,
     /// The number of places in the previous ring. Among equals the member that had more comes first, so that fewer
@@ -49,8 +50,8 @@ fn candidates(weights: &[u32], before: &[u32]) -> BinaryHeap<Candidate> {
     weights.iter().zip(before).enumerate().map(candidate).collect()
 }
 
-/// The best shares of all places in `rows` rows. `before` has the numbers of places in the previous ring, which decide
-/// between equal candidates.
+/// Returns the best number of places for each member, in a ring with `rows` rows. `before` has each member's number of places in
+/// the previous ring, and breaks ties.
 pub(super) fn places(spread: &Spread, weights: &[u32], rows: u32, before: &[u32]) -> Vec<u32> {
     let mut tally = Tally::new(spread, rows);
     let mut candidates = candidates(weights, before);
@@ -63,7 +64,8 @@ pub(super) fn places(spread: &Spread, weights: &[u32], rows: u32, before: &[u32]
     (0..weights.len()).map(|member| tally.of_member(member as u16)).collect()
 }
 
-/// The best shares of the first places in `rows` rows, for members with these numbers of `places`.
+/// Returns for each member the number of rows, out of `rows`, in which it should be the first replica. No member gets more than
+/// its entry in `places`.
 pub(super) fn first_places(places: &[u32], weights: &[u32], rows: u32, before: &[u32]) -> Vec<u32> {
     let mut first = vec![0; weights.len()];
     let mut candidates = candidates(weights, before);

@@ -29,7 +29,7 @@ pub(super) struct Bounds {
     pub(super) most: u32,
 }
 
-/// How the places of one row are distributed; see the description above.
+/// The bounds on how many places of one row each data centre and each zone takes.
 #[derive(Debug)]
 pub(super) struct Spread {
     /// The number of places of a row.
@@ -41,7 +41,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// `places` must not exceed the number of members.
+    /// Computes the bounds for rows of `places` replicas. `places` must not exceed the number of members.
     pub(super) fn new(members: &[RingMember], places: usize) -> Spread {
         let places = places as u32;
         let mut sizes: BTreeMap<&str, BTreeMap<&str, u32>> = BTreeMap::new();
@@ -94,7 +94,8 @@ impl Spread {
     }
 }
 
-/// Distributes an amount over vessels of these sizes. The amount itself may vary by one.
+/// Distributes `amount` places as evenly as possible over groups with the capacities `sizes` (water-filling), and returns the
+/// bounds for each group. `amount.most` may exceed `amount.least` by one.
 fn pour(sizes: &[u32], amount: Bounds) -> Vec<Bounds> {
     let filled = |level: u32| sizes.iter().map(|size| (*size).min(level)).sum::<u32>();
     let highest = sizes.iter().copied().max().unwrap_or(0);
@@ -107,20 +108,20 @@ fn pour(sizes: &[u32], amount: Bounds) -> Vec<Bounds> {
     sizes.iter().map(bounds).collect()
 }
 
-/// The places given out so far, in one row or in several at once.
+/// Counts the places given to each member, zone and data centre, in one row or summed over several rows.
 pub(super) struct Tally<'a> {
     spread: &'a Spread,
     rows: u32,
     members: Vec<u32>,
     zones: Vec<u32>,
-    /// By data centre: the places that its zones have, or must still get.
+    /// For each data centre, the places that its zones have, plus those that they still need to reach their minimum.
     dcs: Vec<u32>,
-    /// The places that all data centres have, or must still get.
+    /// The places that all data centres have, plus those that they still need to reach their minimum.
     bound: u32,
 }
 
 impl<'a> Tally<'a> {
-    /// A tally for this number of rows.
+    /// Creates an empty tally for `rows` rows, with the bounds of `spread` multiplied by `rows`.
     pub(super) fn new(spread: &'a Spread, rows: u32) -> Tally<'a> {
         let members = vec![0; spread.members()];
         let zones = vec![0; spread.zones.len()];
@@ -129,7 +130,7 @@ impl<'a> Tally<'a> {
         tally
     }
 
-    /// Takes all places back.
+    /// Resets the tally, so that no member has a place.
     pub(super) fn clear(&mut self) {
         self.members.fill(0);
         self.zones.fill(0);
@@ -144,7 +145,8 @@ impl<'a> Tally<'a> {
         self.dcs[dc].max(self.spread.dcs[dc].least * self.rows)
     }
 
-    /// Gives a place to a member. Returns false if rows within the bounds would then be impossible.
+    /// Gives a place to `member`. Returns false and changes nothing if the rows could then no longer be completed within the
+    /// bounds.
     pub(super) fn add(&mut self, member: u16) -> bool {
         let zone = usize::from(self.spread.zone(member));
         let dc = usize::from(self.spread.dc(member));
@@ -153,7 +155,8 @@ impl<'a> Tally<'a> {
         {
             return false;
         }
-        // A zone below its least number must get this place in any case. Only further places are taken from others.
+        // Places up to a zone's minimum are already reserved in `dcs` and `bound`. Only places beyond the minimum need room
+        // there.
         if self.zones[zone] >= zone_bounds.least * self.rows {
             let before = self.taken(dc);
             if self.dcs[dc] == self.spread.dcs[dc].most * self.rows {

@@ -62,7 +62,7 @@ impl Ring {
         placement::place(partitions, replicas, members, previous)
     }
 
-    /// The ring with one more member, which becomes the last replica of every partition. All others keep their places. Call this
+    /// Returns a ring with `member` added as the last replica of every partition. All other replicas keep their places. Call this
     /// only while there are fewer members than requested replicas.
     ///
     /// # Errors
@@ -79,8 +79,8 @@ impl Ring {
         Ok(ring)
     }
 
-    /// The ring with one more member, which gets its share of the data. In a row it takes the place of at most one replica. All
-    /// other replicas keep their places.
+    /// Returns a ring with `member` added, in which the new member has its share of the data. In each row it replaces at most one
+    /// replica. All other replicas keep their places.
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
@@ -100,8 +100,9 @@ impl Ring {
         Ok(ring)
     }
 
-    /// The replica of a partition that gives its place to a new member. `balanced` may replace more than one. Replicas in the new
-    /// member's data centre and zone come first, so that the row stays spread over data centres and zones.
+    /// Returns the replica of partition `p` that the member `new` replaces. The candidates are the replicas that `balanced` drops
+    /// from the row, which may be several. Prefers a replica in the new member's data centre and zone, so that the row stays
+    /// spread over data centres and zones.
     fn leaving(&self, p: Partition, new: &RingMember, balanced: &Ring) -> Option<NodeId> {
         let leaving = self.preference_list(p).filter(|node| !balanced.is_replica(p, *node));
         leaving
@@ -110,8 +111,8 @@ impl Ring {
             .map(|member| member.id)
     }
 
-    /// The ring without a member. In each row that had it, one other member takes its place, if there are enough. All other
-    /// replicas keep their order.
+    /// Returns a ring without the member `id`. In each row that had this member, another member takes its place, if enough
+    /// members remain. All other replicas keep their order.
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
@@ -128,8 +129,8 @@ impl Ring {
         Ok(ring)
     }
 
-    /// The ring with another number of replicas. With fewer replicas, each row keeps its first ones. With more, the new ones come
-    /// last.
+    /// Returns a ring with `replicas` replicas of each partition. If the number shrinks, each row keeps its first replicas. If it
+    /// grows, the new replicas come last.
     ///
     /// # Errors
     /// Fails like [`place`](Ring::place).
@@ -210,7 +211,7 @@ impl Ring {
             .filter(|(at, _)| !row.contains(&(*at as u16)))
             .map(|(_, member)| (scatter(member.id.0, u64::from(p.0)), member))
             .collect();
-        // Each member has a pseudo-random number, divided by its weight.
+        // Sort the members by their pseudo-random number divided by their weight. Cross-multiplying avoids the division.
         others.sort_by(|(a, x), (b, y)| {
             let left = u128::from(*a) * u128::from(y.weight);
             let right = u128::from(*b) * u128::from(x.weight);
@@ -224,7 +225,8 @@ impl Ring {
         self.preference_list(p).any(|id| id == node)
     }
 
-    /// For each member, by id: its number of places, and of first places.
+    /// Returns for each member, sorted by id: its id, the number of partitions that it stores, and the number of partitions of
+    /// which it is the first replica.
     pub fn shares(&self) -> Vec<(NodeId, u32, u32)> {
         let mut shares: Vec<_> = self.members.iter().map(|member| (member.id, 0, 0)).collect();
         for row in self.places.chunks_exact(self.replicas()) {
@@ -236,8 +238,8 @@ impl Ring {
         shares
     }
 
-    /// The replicas that need data when this ring follows `previous`: every partition with every node that stores it
-    /// now and did not store all of it before.
+    /// Returns the replicas that need data when this ring replaces `previous`. Each pair has a partition, and a node that stores
+    /// the partition now but did not store all of it before.
     pub fn gained<'a>(&'a self, previous: &'a Ring) -> impl Iterator<Item = (Partition, NodeId)> + 'a {
         (0..self.partitions).map(Partition).flat_map(move |p| {
             let first = previous.partition_of(self.first_token(p));

@@ -35,7 +35,7 @@ impl Token {
         (self.0 >> (u64::BITS - SLOT_BITS)) as u16
     }
 
-    /// The first bytes of the storage key. They sort like tokens.
+    /// Returns the token in big-endian order, as the prefix of a storage key. The bytes sort in the same order as the tokens.
     pub fn to_be_bytes(self) -> [u8; 8] {
         self.0.to_be_bytes()
     }

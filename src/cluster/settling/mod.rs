@@ -1,4 +1,5 @@
-//! Settling: finds out up to which period all members have all writes. Tombstones from before that period can then be removed.
+//! Settling: finds the latest period such that all members have all earlier writes. Tombstones from before that period can then
+//! be removed.
 //!
 //! 1. Each member *prepares* the current period: it creates no more writes from before that period, and delivers all hints that
 //!    its store keeps.
@@ -38,7 +39,7 @@ pub(crate) struct Settling {
     stored: Settlement,
     storing: Option<Ticket>,
     /// The last period that this node has prepared: it promised to create no more writes from before the period, and its store
-    /// kept no hints. This is not stored.
+    /// had no hints left. This field is not persisted.
     prepared: Period,
     next_operation: Duration,
 }
@@ -56,8 +57,8 @@ impl Settling {
         (settled, self.periods.map_or(0, |periods| periods.watermark(settled)))
     }
 
-    /// Whether this store creates no more writes from before any period that another member knows to be settled. Other replicas
-    /// would drop such writes.
+    /// Returns whether this store has promised or settled every period that another member reports as settled. If not, the store
+    /// could create a write from before a settled period, and other replicas would drop that write.
     pub(crate) fn knows_settled(&self, view: &ClusterView) -> bool {
         let Settlement { promised, settled, .. } = self.stored;
         let mut others = view.members.values().filter_map(|member| member.periods);
@@ -74,8 +75,9 @@ impl Settling {
         is_behind.then_some(node)
     }
 
-    /// Makes the progress that is possible now. `reached_millis` is a time that the wall clocks of all members have reached: a
-    /// promise must not follow a clock that is ahead of the others.
+    /// Promises, verifies and settles periods as far as the members' reports allow. `reached_millis` is a time that the wall
+    /// clocks of all members have reached. The node promises periods by that time, because its own clock may be ahead of the
+    /// others.
     pub(crate) fn tick(
         &mut self,
         reached_millis: u64,
@@ -93,8 +95,8 @@ impl Settling {
         let reports = || others().filter_map(|member| member.periods);
         let mut next = self.stored;
         next.settled = reports().map(|other| other.settled).fold(next.settled, Period::max);
-        // Without a report from every member, nothing is promised or verified: a silent one may be of the first release, which
-        // does not know watermarks.
+        // Promise and verify only if every member has sent a report. A member without a report may run the first release, which
+        // does not support watermarks.
         if reports().count() == others().count() {
             let prepared = reports().map(|other| other.prepared).fold(self.prepared, Period::min);
             if !protected!(config, Verification) {
@@ -107,8 +109,8 @@ impl Settling {
             let verified = reports().map(|other| other.verified).fold(self.stored.verified, Period::min);
             next.settled = next.settled.max(verified);
         }
-        // A promised period is prepared once this node's store keeps no hints. Only the outcome of `StoreOperation::Settle` shows
-        // that, so the node repeats this operation until then.
+        // A promised period counts as prepared once this node's store has no hints left. The node learns that only from the
+        // outcome of `StoreOperation::Settle`, so it repeats the operation until the hints are gone.
         if next != self.stored || self.prepared < self.stored.promised {
             self.store(next, out);
         }

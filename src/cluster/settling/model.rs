@@ -18,13 +18,13 @@ struct Settling {
     replicas: usize,
     writes: usize,
     last_period: u32,
-    /// A replica that promised a period creates no more writes from before it.
+    /// Whether a replica that promised a period stops creating writes from before that period.
     keeps_promises: bool,
-    /// A replica verifies a period before it counts as settled.
+    /// Whether replicas must verify a period before it counts as settled.
     verifies: bool,
 }
 
-/// What a replica, or an old copy, has of the key.
+/// The sibling set of the key, on a replica or in an old copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Record(SiblingSet);
 
@@ -51,7 +51,7 @@ struct State {
     replicas: Vec<Replica>,
     /// An earlier copy of a replica's record.
     old: Option<Record>,
-    /// All writes so far. `true` for values.
+    /// All writes so far, each with `true` for a put or `false` for a delete.
     writes: Vec<(Dot, bool)>,
     /// The writes that a later one has replaced.
     replaced: Vec<Dot>,
@@ -96,7 +96,7 @@ impl Replica {
 }
 
 impl State {
-    /// Everything that is known of the key anywhere, except for the old copy.
+    /// Returns the join of the sibling sets of all replicas. Leaves out the old copy.
     fn everything(&self) -> SiblingSet {
         let mut all = SiblingSet::new();
         for replica in &self.replicas {
@@ -109,9 +109,9 @@ impl State {
         let replica = &mut self.replicas[at];
         let (mut set, actor) = (replica.read(), Actor(at as u64 + 1));
         let floor = if keeps_promises { replica.promised.max(replica.settled) } else { Period::default() };
-        // The clock of each replica is one period behind that of the one before.
+        // Simulate clock skew: the clock of replica `at` is `at` periods behind.
         let clock = u64::from(self.now.0.saturating_sub(at as u32)) << MILLIS_SHIFT;
-        // A counter follows the last one of the replica, and not what others wrote.
+        // The new counter is above this replica's own last counter. It ignores the counters of other replicas.
         let last = self.writes.iter().filter(|(dot, _)| dot.actor == actor).map(|(dot, _)| dot.counter).max();
         let counter = clock.max(PERIODS.watermark(floor)).max(last.unwrap_or(0)) + 1;
         let dot = Dot { actor, counter };

@@ -1,9 +1,9 @@
 //! Clearing a keyspace without a write for each key.
 //!
-//! A clear deletes all writes that a clock covers. The store saves only this clock, so the cost does not depend on the number of
-//! keys. It joins the clock into that of every key, even of a key without a record. So the covered writes count as replaced:
-//! readers do not see them. If an absent replica, a hint or a repair brings a covered write back, the store drops it. The records
-//! are removed later, in batches.
+//! A *clear* deletes all writes that a clock (a version vector) covers. The store saves only this clock, so the cost does not
+//! depend on the number of keys. When the store reads a key, it joins this clock into the key's clock, even if the key has no
+//! record. So the covered writes count as replaced, and readers do not see them. If an absent replica, a hint or a repair brings
+//! a covered write back, the store drops it. The store removes the cleared records later, in batches.
 
 use super::digests::DigestChange;
 use super::head_record::{self, HeadRecord, RecordError, ReplacedDot};
@@ -20,12 +20,13 @@ use esker::{Db, Durability, Error, Keyspace, Slice, WriteBatch};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-/// The key of the clock in `NAME.bodies`, the engine keyspace of the separate values. The keys of values are longer.
+/// The key under which the store saves the clock of the clears. It is in `NAME.bodies`, the engine keyspace of the separate
+/// values. It cannot collide with the key of a value, because those keys are longer.
 const CLEARED: &[u8] = b"cleared";
-/// A key that exists while records may contain cleared writes.
+/// A marker key in `NAME.bodies`. It exists while records may still contain cleared writes.
 const UNTIDY: &[u8] = b"untidy";
-/// A key that exists while the digests in tables may be wrong, because records were removed without a newer one in their place:
-/// by a clear, by healing, with a damaged table, or because their partition moves.
+/// A marker key in `NAME.bodies`. It exists while the digests stored in tables may be wrong. They become wrong when records are
+/// removed instead of overwritten: by a clear, by healing, with a damaged table, or because their partition moves.
 const DELETED: &[u8] = b"deleted";
 
 /// The keys in `NAME.bodies` that do not belong to a value.
@@ -33,7 +34,7 @@ pub(super) fn marks() -> [&'static [u8]; 3] {
     [CLEARED, UNTIDY, DELETED]
 }
 
-/// The clears of a keyspace: a sibling set with a clock and no siblings. Most keyspaces have none.
+/// What has been cleared in a keyspace, kept as a sibling set with a clock and no siblings. Most keyspaces were never cleared.
 #[derive(Debug, Default)]
 pub(super) struct Cleared {
     any: AtomicBool,
@@ -45,7 +46,7 @@ pub(super) struct Cleared {
 }
 
 impl Cleared {
-    /// Reads the clears that the store has.
+    /// Loads the clock of a keyspace's clears from its engine keyspace `bodies`.
     pub(super) fn load(db: &Db, bodies: &Keyspace) -> esker::Result<Arc<Cleared>> {
         let Some(bytes) = bodies.get(CLEARED)? else { return Ok(Arc::default()) };
         let untidy = bodies.get(UNTIDY)?.is_some();
@@ -77,8 +78,8 @@ impl Cleared {
 }
 
 impl ReplicatedKeyspace {
-    /// Adds to the set of one key what the store knows of all keys: the clears, and the watermark unless the key is in a gained
-    /// leaf.
+    /// Adds the clocks that apply to all keys to `set`, the sibling set of one key: the clock of the clears, and the watermark.
+    /// The watermark does not apply to keys in gained leaves; see `gained.rs`.
     pub(super) fn add_store_wide(&self, storage_key: &[u8], set: &mut SiblingSet) {
         if let Some(cleared) = self.cleared.get() {
             set.join(&cleared, self.definition.mode);
@@ -86,9 +87,9 @@ impl ReplicatedKeyspace {
         self.apply_watermark(storage_key, set);
     }
 
-    /// The part of a set that the record must store: the siblings that no clear covers, and the clock entries that neither a
-    /// clear nor the watermark covers. The watermark takes the place of the entries that it covers. `None` if there is neither a
-    /// clear nor a watermark: the record then stores the whole set.
+    /// Returns the part of `set` that the key's record must store. Omits the siblings and clock entries that a clear covers.
+    /// Replaces the clock entries that the watermark covers with the watermark itself. Returns `None` if there is neither a clear
+    /// nor a watermark: the record then stores the whole set.
     pub(super) fn without_store_wide(&self, storage_key: &[u8], set: &SiblingSet) -> Option<SiblingSet> {
         let watermark = self.watermark.counter_of(self.heads.name(), storage_key);
         let cleared = self.cleared.get();
@@ -98,13 +99,15 @@ impl ReplicatedKeyspace {
         let is_own = |dot: &Dot| cleared.as_ref().is_none_or(|cleared| !cleared.clock().covers(*dot));
         let mut clock: VectorClock = set.clock().entries().iter().copied().filter(is_own).collect();
         if clock.drop_up_to(watermark) {
-            // The store withdraws its watermark if it loses data. The record must then still know what it replaced.
+            // Store the watermark in the record. The store withdraws its own watermark if it loses data, and the record's clock
+            // must then still cover the writes that the record replaced.
             clock.raise_watermark(watermark);
         }
         let siblings: Vec<Sibling> =
             set.siblings().iter().filter(|sibling| is_own(&sibling.dot)).cloned().collect();
         if cleared.is_none() && clock.is_empty() && siblings.is_empty() {
-            // A record without a clock would be a delete of the engine, which the digests in tables do not include.
+            // Keep the clock non-empty. An empty set would be written as an engine delete, and the digests in tables do not
+            // account for engine deletes.
             clock.raise_watermark(watermark);
         }
         Some(SiblingSet::from_parts(clock, siblings))
@@ -137,9 +140,9 @@ impl ReplicatedKeyspace {
 }
 
 impl Store {
-    /// One step of collecting a clock that covers every write which this store has as a replica. Reads up to `records` records
-    /// from the storage key `from` on, which is empty in the first step. Returns the clock of this step, and where the next one
-    /// begins.
+    /// Runs one step of building a clock that covers every write that this store has as a replica. Reads up to `records` records,
+    /// starting at the storage key `from`, which is empty in the first step. Returns the clock of this step, and the storage key
+    /// at which the next step begins.
     pub(super) fn known_clock(
         &self,
         id: KeyspaceId,
@@ -166,7 +169,7 @@ impl Store {
         Ok(StoreOutcome::Known { clock, next })
     }
 
-    /// The clears of all keyspaces.
+    /// Returns the clock of the clears for each keyspace that has one.
     pub(super) fn all_cleared(&self) -> Vec<(KeyspaceId, VectorClock)> {
         let keyspaces = self.keyspaces.read().unwrap_or_else(PoisonError::into_inner);
         let cleared = |(id, replicated): (&KeyspaceId, &Arc<ReplicatedKeyspace>)| {
@@ -175,7 +178,7 @@ impl Store {
         keyspaces.iter().filter_map(cleared).collect()
     }
 
-    /// Clears all writes that a clock covers. Returns whether any of them was not cleared before.
+    /// Clears all writes that `clock` covers. The result says whether this covers any write that earlier clears did not.
     pub(super) fn clear(
         &self,
         id: KeyspaceId,
@@ -262,7 +265,8 @@ impl Store {
         Ok(StoreOutcome::Tidied { next })
     }
 
-    /// Marks the digests in the files of a keyspace as possibly wrong. The next opening recomputes them from the records.
+    /// Durably marks the digests in a keyspace's tables as possibly wrong. The store recomputes the digests from the records
+    /// after it is next opened.
     pub(super) fn distrust_files(&self, replicated: &ReplicatedKeyspace) -> Result<(), StoreFailure> {
         let _one = locked(&replicated.cleared.marking);
         replicated.bodies.put_with(DELETED, b"", no_stall(Durability::Synced)).map_err(failure::of_write)?;
@@ -270,7 +274,7 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the clear of a keyspace again, because a table that may contain it is damaged.
+    /// Rewrites the keys that record a keyspace's clears, because a table that may contain them is damaged.
     pub(super) fn keep_clear_again(&self, replicated: &ReplicatedKeyspace) -> Result<(), StoreFailure> {
         self.distrust_files(replicated)?;
         let _stripes: Vec<_> = self.stripes.iter().map(locked).collect();
@@ -286,7 +290,7 @@ impl Store {
                     replicated.bodies.delete_to(&mut batch, UNTIDY);
                 }
             }
-            // A store that opens reads these keys. The deletes hide the damage from it.
+            // Opening the store reads these keys. Write deletes for them, so that those reads do not reach the damaged table.
             None => {
                 replicated.bodies.delete_to(&mut batch, CLEARED);
                 replicated.bodies.delete_to(&mut batch, UNTIDY);
@@ -295,7 +299,7 @@ impl Store {
         self.db.submit(&batch, no_stall(Durability::Synced)).map_err(failure::of_write).map(drop)
     }
 
-    /// Deletes the key [`DELETED`] once all digests were recomputed and those in the files were right.
+    /// Deletes the key [`DELETED`] if recomputing all digests showed that the digests in the tables are correct.
     pub(super) fn trust_files(&self, replicated: &ReplicatedKeyspace) -> Result<(), StoreFailure> {
         let _one = locked(&replicated.cleared.marking);
         if !replicated.digests.take_agreement() {
@@ -311,7 +315,7 @@ impl Store {
         Ok(())
     }
 
-    /// Replaces a record with one without the cleared writes, or removes it if nothing else is in it.
+    /// Adds a write to `batch` that removes the cleared writes from one record. Deletes the record if nothing else is left in it.
     fn tidy_record(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -331,7 +335,7 @@ pub(super) fn distrusts_files(bodies: &Keyspace) -> esker::Result<bool> {
     Ok(bodies.get(DELETED)?.is_some())
 }
 
-/// Whether a key among the bodies belongs to the clears.
+/// Returns whether `key`, a key in `NAME.bodies`, records the state of the clears instead of holding a value.
 #[cfg(test)]
 pub(super) fn is_clear_entry(key: &[u8]) -> bool {
     marks().contains(&key)

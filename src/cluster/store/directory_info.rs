@@ -23,7 +23,7 @@ pub(super) struct DirectoryInfo {
     pub(super) born: u64,
     /// The last repair of the engine's store; see [`esker::RecoveryReport::repaired`].
     pub(super) repaired: u64,
-    /// See [`super::Identity::empty`].
+    /// Whether the node joined with an empty directory and is not rebuilt yet; see [`super::Identity::empty`].
     pub(super) empty: bool,
 }
 
@@ -44,7 +44,7 @@ impl DirectoryInfo {
         Some(DirectoryInfo { born, repaired, empty: reader.u8()? & EMPTY != 0 })
     }
 
-    /// Whether a directory with this creation time may be the one described here. An unknown time matches any other.
+    /// Returns whether this info may describe a directory with the creation time `born`. An unknown time (0) matches any time.
     pub(super) fn is_of(self, born: u64) -> bool {
         self.born == born || self.born == 0 || born == 0
     }

@@ -3,7 +3,7 @@
 use super::operation::StoreFailure;
 use esker::Error;
 
-/// The failure for an error of a write or a sync.
+/// Converts an engine error from a write or a sync into a `StoreFailure`.
 pub(super) fn of_write(error: Error) -> StoreFailure {
     match error {
         Error::ReadOnly { reason } => StoreFailure::ReadOnly(reason),
@@ -19,8 +19,8 @@ pub(super) fn of_write(error: Error) -> StoreFailure {
     }
 }
 
-/// The failure for an error of a read. Only proven damage counts as `Unreadable`, which is healed from other replicas.
-/// After any other error a later read may succeed.
+/// Converts an engine error from a read into a `StoreFailure`. Only proven damage becomes `Unreadable`, which makes the node heal
+/// the record from other replicas. After any other error a later read may succeed.
 pub(super) fn of_read(error: Error) -> StoreFailure {
     match error {
         Error::Corruption { .. } | Error::MissingFile { .. } => StoreFailure::Unreadable(error.to_string()),
@@ -28,7 +28,7 @@ pub(super) fn of_read(error: Error) -> StoreFailure {
     }
 }
 
-/// The failure for bytes that cannot be decoded.
+/// Returns the failure for stored bytes that cannot be decoded. `what` names the bytes in the message.
 pub(super) fn of_record(what: &str, error: &dyn std::error::Error) -> StoreFailure {
     StoreFailure::Unreadable(format!("{what}: {error}"))
 }

@@ -13,8 +13,9 @@ pub const PREV_FOLD_NAME: &str = "esker.prev/1";
 /// Gives the newer of two records the `prev` of the older one; see `RECORD.md`. The fold is associative, because it
 /// always keeps the oldest `prev`.
 ///
-/// Compaction drops a record if nothing older of its key remains, all its siblings ended before the watermark, and the watermark
-/// covers its clock. If the record has separate values, the store must delete them first.
+/// Compaction drops a record if three conditions hold. The key has no older entry. All siblings are tombstones or expired values
+/// from before the watermark. The watermark covers the record's clock. If the record has separate values, the store must delete
+/// them first.
 ///
 /// Records that cannot be decoded are left as they are. Reads report them.
 pub(super) struct PrevFold {
@@ -41,7 +42,7 @@ impl Fold for PrevFold {
         if !self.watermark.keeps_prev {
             return Folded::Newer;
         }
-        // If the older entry is a delete of the engine, the key had no record. So this counts as a first insert.
+        // If the older entry is an engine delete, the key had no record. So the newer record counts as a first insert.
         let Ok(older) = shadow.older.map_or(Ok(HeadRecord::default()), decode) else { return Folded::Newer };
         if newer.prev == older.prev {
             return Folded::Newer;

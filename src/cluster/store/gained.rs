@@ -1,13 +1,13 @@
 //! Leaves (ranges of keys) that this store gains because another member leaves the cluster, or because a keyspace gets more
 //! copies.
 //!
-//! The store lacks their earlier writes until it has copied them. So the [watermark](super::settlement) does not apply to these
-//! leaves: if the store lacks a write, that does not prove that the write was replaced. The cluster state decides which leaves
-//! these are, and the store keeps the list together with that state. When the store begins to gain leaves, it removes the records
-//! that it had in them before.
+//! The store lacks the earlier writes of these leaves until it has copied them. So the [watermark](super::settlement) does not
+//! apply to them: if the store lacks a write, that does not prove that the write was replaced. The cluster state determines the
+//! gained leaves, and the store saves their list together with that state. When the store begins to gain a leaf, it removes any
+//! old records that it still has in that leaf.
 //!
-//! If the change of the cluster is cancelled, other nodes may still ask for these leaves for a moment. So the watermark still
-//! does not apply to them, until the store is opened again or gains other leaves.
+//! If the cluster change is cancelled, other nodes may still read these leaves from this store for a moment. So the leaves stay
+//! exempt from the watermark until the store is reopened or gains other leaves.
 
 use super::digests::{DigestRange, FANOUT, LEAVES};
 use super::keyspace::KeyspaceId;
@@ -25,10 +25,11 @@ use std::sync::Arc;
 pub(super) const GAINED_KEY: &str = "gained";
 const VERSION: u8 = 1;
 
-/// Leaves of each keyspace, in ascending order.
+/// For each keyspace, a list of ranges of leaves in ascending order.
 pub type KeyspaceLeaves = BTreeMap<KeyspaceId, Vec<Range<u32>>>;
 
-/// Adds the leaves of a partition to those of earlier partitions. There are `partitions` in all.
+/// Appends the leaves of `partition` to `leaves`, which holds the leaves of lower partitions. `partitions` is the total number of
+/// partitions.
 pub fn add_leaves(leaves: &mut Vec<Range<u32>>, Partition(partition): Partition, partitions: u32) {
     let width = LEAVES / partitions;
     let start = partition * width;
@@ -38,12 +39,12 @@ pub fn add_leaves(leaves: &mut Vec<Range<u32>>, Partition(partition): Partition,
     }
 }
 
-/// The leaves for which the watermark does not hold.
+/// The gained leaves. The store may lack their earlier writes, so the watermark does not apply to them.
 #[derive(Debug, Default)]
 pub(super) struct Gained {
-    /// Whether the store still gains them. Otherwise the change was taken back.
+    /// Whether the store is still gaining these leaves. `false` if the cluster change was cancelled.
     is_current: bool,
-    /// By engine keyspace, in ascending order.
+    /// The ranges of leaves in ascending order, by the name of the engine keyspace.
     by_heads: BTreeMap<String, Vec<Range<u32>>>,
 }
 
@@ -52,7 +53,7 @@ impl Gained {
         self.by_heads.is_empty()
     }
 
-    /// Whether the next opening needs them.
+    /// Returns whether the leaves must be saved for the next opening of the store.
     pub(super) fn is_kept(&self) -> bool {
         self.is_current && !self.is_empty()
     }
@@ -63,7 +64,7 @@ impl Gained {
         leaves.get(next).is_some_and(|leaves| leaves.contains(&leaf))
     }
 
-    /// The ranges of `leaves` that the store does not gain now.
+    /// Returns the parts of `leaves` that the store is not currently gaining in the engine keyspace `heads`.
     pub(super) fn others(&self, heads: &str, leaves: &[Range<u32>]) -> Vec<Range<u32>> {
         let gained = self.by_heads.get(heads).filter(|_| self.is_current);
         without(leaves, gained.map_or(&[], Vec::as_slice))
@@ -106,8 +107,9 @@ impl Gained {
 }
 
 impl Store {
-    /// Returns the leaves that the store gains in a new cluster state, and empties those that it did not gain before. If `gained`
-    /// is `None`, returns the previous ones, as leaves that the store does not gain any more.
+    /// Prepares the store to gain the leaves in `gained`, which come from a new cluster state. Empties the leaves that the store
+    /// was not already gaining. Returns the new list of gained leaves. If `gained` is `None`, returns the previous list, marked
+    /// as no longer current.
     pub(super) fn gain(
         &self,
         keyspaces: &BTreeMap<KeyspaceId, Arc<ReplicatedKeyspace>>,
@@ -128,13 +130,13 @@ impl Store {
         Ok(now)
     }
 
-    /// Removes what the store has in these leaves.
+    /// Removes all records and separate values in `leaves`.
     fn empty(&self, replicated: &ReplicatedKeyspace, leaves: &[Range<u32>]) -> Result<(), StoreFailure> {
         let (mut from, options) = (Vec::new(), WriteOptions::new(Durability::Buffered));
         loop {
             match self.remove_records(replicated, leaves, &from, options) {
                 Ok(Some(next)) => from = next,
-                // What cannot be read stays. The comparisons with other replicas correct it.
+                // Unreadable records stay. Anti-entropy corrects them.
                 Ok(None) | Err(StoreFailure::Unreadable(_)) => break,
                 Err(failure) => return Err(failure),
             }

@@ -17,9 +17,9 @@ use std::ops::{Bound, Range};
 const RECORDS: usize = 250;
 
 impl Store {
-    /// Removes the next records of these leaves, from the storage key `from` on, and in the end their separate values. Call this
-    /// only when no other node needs them from this store. The outcome says where to continue. Leaves that the store
-    /// [gains](super::gained) now keep their records.
+    /// Runs one step of removing the records in `leaves`, starting at the storage key `from`. The last step removes their
+    /// separate values. The outcome says where to continue. Skips leaves that the store currently [gains](super::gained). Call
+    /// this only when no other node needs these records from this store.
     ///
     /// The digests of the leaves stay as they are. That does no harm: no other node compares these leaves, and the next opening
     /// recomputes the digests.
@@ -30,15 +30,15 @@ impl Store {
         from: &[u8],
     ) -> Result<StoreOutcome, StoreFailure> {
         let replicated = self.replicated(id)?;
-        // While this is locked, the store gains no leaves.
+        // Holding this lock prevents the store from gaining leaves during the removal.
         let _state = locked(&self.cluster_state);
         let leaves = self.watermark.gained().others(replicated.heads.name(), leaves);
         let next = self.remove_records(&replicated, &leaves, from, no_stall(Durability::Buffered))?;
         Ok(StoreOutcome::Tidied { next })
     }
 
-    /// Removes the next records, and in the end the separate values. Returns the storage key at which to continue; `None` at the
-    /// end.
+    /// Removes the next batch of records in `leaves`, starting at `from`. If no records are left, removes the separate values.
+    /// Returns the storage key at which to continue, or `None` at the end.
     pub(super) fn remove_records(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -86,7 +86,8 @@ impl Store {
             return Ok(());
         }
         let _stripes: Vec<_> = self.stripes.iter().map(locked).collect();
-        // The keys of `marks()` are among the bodies, but belong to no leaf. So they must survive the range deletes.
+        // The keys of `marks()` are in the same engine keyspace as the values, but belong to no leaf. A range delete may cover
+        // them, so write them again after it.
         for mark in marks() {
             if let Some(value) = bodies.get(mark).map_err(failure::of_read)? {
                 bodies.put_to(&mut batch, mark, value);
@@ -96,7 +97,7 @@ impl Store {
     }
 }
 
-/// Up to `most` keys of these leaves, from `from` on, without those of [`marks`].
+/// Returns up to `most` keys of `leaves`, starting at `from`. Skips the keys of [`marks`].
 fn first_keys(
     keyspace: &Keyspace,
     leaves: &Range<u32>,
@@ -109,7 +110,7 @@ fn first_keys(
     keys.filter(|key| !is_mark(key)).take(most).collect()
 }
 
-/// The storage keys of some leaves, from `from` on.
+/// Returns the range of storage keys that belong to `leaves` and are not below `from`.
 fn storage_keys(leaves: &Range<u32>, from: &[u8]) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
     let first = |leaf| first_key(leaf).to_vec();
     let end = if leaves.end < LEAVES { Bound::Excluded(first(leaves.end)) } else { Bound::Unbounded };

@@ -14,7 +14,7 @@ pub(super) const TOMBSTONE: u8 = 1;
 pub(super) const EXPIRES: u8 = 2;
 pub(super) const SEPARATE: u8 = 4;
 
-/// A sibling without its value: its dot, and what determines when it ends.
+/// A sibling without its value: its dot, whether it is a tombstone, and when it expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ReplacedDot {
     pub(super) dot: Dot,
@@ -36,7 +36,7 @@ impl From<&Sibling> for ReplacedDot {
     }
 }
 
-/// What is known of a key, and the siblings of the previous record in this store.
+/// The record of a key: its sibling set, and in `prev` the siblings of the record that it replaced in this store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct HeadRecord {
     pub(super) set: SiblingSet,
@@ -70,8 +70,8 @@ impl fmt::Display for RecordError {
 
 impl std::error::Error for RecordError {}
 
-/// Appends the encoding of a record. `separate` decides which of the loaded values are stored separately. Values that
-/// are not loaded always are.
+/// Appends the encoding of a record to `out`. Omits a value's bytes and marks the value as stored separately if `separate`
+/// returns true for it, or if its bytes are not loaded.
 pub(super) fn encode(
     out: &mut Vec<u8>,
     set: &SiblingSet,
@@ -79,8 +79,8 @@ pub(super) fn encode(
     separate: impl Fn(&Sibling) -> bool,
 ) {
     let clock = set.clock().entries();
-    // The clock has the actors of all siblings. Only `prev` may have further actors, whose entries were dropped from the
-    // clock.
+    // Build the table of actors. The clock has the actors of all siblings. `prev` may add actors whose entries were dropped from
+    // the clock.
     let mut actors: Cow<'_, [Dot]> = Cow::Borrowed(clock);
     for replaced in prev {
         if let Err(at) = actors.binary_search_by_key(&replaced.dot.actor, |dot| dot.actor) {

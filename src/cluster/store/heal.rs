@@ -1,4 +1,4 @@
-//! Healing: replaces records that cannot be read with what other replicas have.
+//! Healing: replaces unreadable records with the data of other replicas.
 
 use super::digests::leaf_of;
 use super::keyspace::KeyspaceId;
@@ -12,14 +12,15 @@ use crate::consensus::without_vote;
 use esker::Durability;
 
 impl Store {
-    /// Joins `other`, the joined answer of enough other replicas, into this store's record of a key. Each damaged value is
-    /// replaced by the intact copy in `other`, or by a later write. If the record itself is damaged, or `other` does not know one
-    /// of its damaged values, `other` replaces the whole record. Returns whether anything changed.
+    /// Heals this store's record of `key` by joining `other` into it. `other` is the merged answer of enough other replicas. Each
+    /// damaged value is replaced by its intact copy in `other`, or by a later write. If the record itself is damaged, or `other`
+    /// does not know one of its damaged values, `other` replaces the whole record. Returns whether anything changed.
     ///
     /// Fails with `Unreadable` if a newer version of Esker wrote the record.
     ///
-    /// A store that gives up a record has forgotten some of its own writes. If it kept its actor, the clock of its next write
-    /// would cover them, and other replicas would drop them as replaced. So it takes a new actor first.
+    /// When the store discards a whole record, it may forget some of its own writes. If it kept its actor, the clock of its next
+    /// write would cover the forgotten writes, and other replicas would drop them as replaced. So the store takes a new actor
+    /// first.
     pub(super) fn heal(
         &self,
         id: KeyspaceId,
@@ -44,11 +45,12 @@ impl Store {
             }
             None => {
                 self.change_actor()?;
-                // This waits for the disk, so it is done only if the store still trusts the digests in the files.
+                // `distrust_files` waits for the disk, so skip it if the digests in the tables are already marked as possibly
+                // wrong.
                 if !clear::distrusts_files(&replicated.bodies).unwrap_or(false) {
                     self.distrust_files(&replicated)?;
                 }
-                // Nobody knows which dots the unreadable record held, so the digest of its leaf may be wrong.
+                // The dots of the unreadable record are unknown, so the digest of its leaf may be wrong.
                 replicated.digests.count_again(leaf_of(&stripe.storage_key));
                 let lost = bodies_without(&replicated, &stripe.storage_key, other);
                 (PreviousRecord::without_record(lost), other.clone(), true)
@@ -97,8 +99,8 @@ struct Repair {
     rewrites_values: bool,
 }
 
-/// Prepares a readable record for a join with `other`, which then rewrites its damaged values. Returns `None` if
-/// `other` does not know one of these values.
+/// Prepares a readable record for a join with `other`, so that the join rewrites the record's damaged values. Returns `None` if
+/// `other` does not know one of the damaged values.
 fn prepare_repair(
     replicated: &ReplicatedKeyspace,
     storage_key: &[u8],
@@ -116,7 +118,7 @@ fn prepare_repair(
     Some(Repair { before, set, rewrites_values: !damaged.is_empty() })
 }
 
-/// The separate values of a key that are not in `set`.
+/// Returns the dots of the separate values that are stored for `storage_key` but are not siblings in `set`.
 fn bodies_without(replicated: &ReplicatedKeyspace, storage_key: &[u8], set: &SiblingSet) -> Vec<Dot> {
     let entries = replicated.bodies.prefix(storage_key).map_while(Result::ok);
     let dots = entries.filter_map(|(key, _)| layout::dot_of_body(&key, storage_key));

@@ -18,11 +18,11 @@ const MARKER: u8 = 1;
 const COPY: u8 = 2;
 const WRITER: u8 = 4;
 
-/// The actor under which a fallback creates versions in the copy that it keeps for an absent replica.
+/// The actor for the writes that a fallback (a node that stands in for an absent replica) creates in a hint's copy of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CopyWriter {
-    /// The store's own actor when the actor of the copy was created. If the store has a different one now, it may have
-    /// lost its last writes to the copy. Then the copy gets a new actor too.
+    /// The store's own actor at the time when `actor` was created. If the store's actor has changed since, the store may have
+    /// lost its last writes to the copy. The copy then needs a new actor too.
     pub(super) store: Actor,
     /// The actor for the copy.
     pub(super) actor: Actor,

@@ -3,11 +3,11 @@
 //! If a replica has a write that another replica missed, it stores only a *marker* with the key. It sends its current
 //! record when the other replica returns.
 //!
-//! A store that is not a replica of the key, a fallback, stores a *copy* of the sibling set for the absent replica. It deletes
-//! the copy once it is delivered. The store then no longer knows its own writes of the key. It must not write the key again
-//! under the same actor, because the clocks of its new versions would cover the forgotten ones. So each copy has its own actor,
-//! which is a hash of the first dot that the store assigned in that copy. If the store itself takes a new actor, the copy also
-//! gets a new one.
+//! A *fallback* is a store that accepts a write for an absent replica although it is not a replica of the key. It stores a *copy*
+//! of the sibling set, and deletes the copy after delivery. The fallback has then forgotten its own writes of the key. It must
+//! not write the key again under the same actor, because the clocks of the new versions would cover the forgotten writes. So each
+//! copy has its own actor: a hash of the first dot that the store assigned in that copy. If the store itself takes a new actor,
+//! the copy also gets a new one.
 //!
 //! The number of hints for each target is limited. For hints that do not fit, the store records only the part of the ring that
 //! they belong to. Such a part is a *dirty bucket*.
@@ -111,8 +111,8 @@ impl HintUsage {
         self.targets.get(&target).map_or(0, |waiting| waiting.hints)
     }
 
-    /// Counts a hint of size `new` in place of one of size `old`. `None` stands for no hint. Returns `false` if there
-    /// is no room.
+    /// Updates the usage of `target` when a hint of `new` bytes replaces a hint of `old` bytes. `None` stands for no hint.
+    /// Returns `false` and changes nothing if the new hint would exceed a limit.
     fn replace(&mut self, target: NodeId, old: Option<u64>, new: Option<u64>) -> bool {
         let waiting = self.targets.entry(target).or_default();
         let hints = waiting.hints.saturating_sub(u64::from(old.is_some())) + u64::from(new.is_some());
@@ -206,8 +206,9 @@ impl Store {
         Ok(Joined { changed: true, commit: commit.ok_or_else(|| no_room(id.target))? })
     }
 
-    /// Lists hints in the order of their keys. Hints that cannot be sent now are skipped and stay. If both lists of the outcome
-    /// are empty, no more hints can be sent now. A list that is shorter than `limit` need not be the last one.
+    /// Lists up to `limit` hints for `target` in key order, starting after `after`. Skips hints that cannot be sent now, and
+    /// keeps them. A list with fewer than `limit` hints need not be the last one. The listing is complete when both lists of the
+    /// outcome are empty.
     pub(super) fn list_hints(
         &self,
         target: NodeId,
@@ -250,7 +251,7 @@ impl Store {
         Ok(StoreOutcome::Hints { hints: listed, unreadable })
     }
 
-    /// What the target must receive: the copy, and this store's own record if the target missed a write in it.
+    /// Returns the sibling set to deliver for a hint: `copy`, joined with this store's own record of `key` if `marker` is set.
     fn set_to_send(
         &self,
         keyspace: KeyspaceId,
@@ -265,7 +266,7 @@ impl Store {
         Ok(copy)
     }
 
-    /// Deletes a hint, unless it has changed since it had this stamp.
+    /// Deletes `hint` if its stamp still equals `stamp`, which means that it has not changed since it was listed.
     pub(super) fn drop_hint(&self, hint: &HintKey, stamp: u64) -> Result<StoreOutcome, StoreFailure> {
         let stripe = self.lock_key(&hint.key);
         let stored = self.stored_hint(
@@ -329,7 +330,8 @@ impl Store {
         }
     }
 
-    /// Records the part of the ring in which the target missed a write.
+    /// Marks the bucket (the part of the ring) of the hint's key as dirty: the target missed a write there, and no hint records
+    /// it.
     fn mark_dirty(&self, id: HintId<'_>) -> Result<(), StoreFailure> {
         let bucket = (Token::of_key(id.key).0 >> (u64::BITS - BUCKET_BITS)) as u16;
         if locked(&self.hint_usage).dirty.contains(&(id.target, bucket)) {
@@ -363,7 +365,7 @@ fn dirty_key(target: NodeId, bucket: u16) -> Vec<u8> {
     [DIRTY_PREFIX, &target.0.to_be_bytes(), &bucket.to_be_bytes()].concat()
 }
 
-/// The actor for a copy. It is unique because the dot is.
+/// Derives the actor for a hint's copy from a dot of the store. The actor is unique because the dot is unique.
 fn copy_actor(actor: Actor, counter: u64) -> Actor {
     let mut dot = [0; 16];
     dot[..8].copy_from_slice(&actor.0.to_le_bytes());

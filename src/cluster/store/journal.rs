@@ -1,12 +1,13 @@
-//! The value of a journal: the changes of several keys that take effect together. See [`crate::consensus`].
+//! The encoding of a *journal*: a hidden key whose value lists changes to several keys that take effect together. See
+//! [`crate::consensus`].
 //!
 //! ```text
 //! ┌───────────┬──────────────┬─────┬────────┬────────────┬───────┐
 //! │ version 1 │ count varint │ key │ kind 1 │ expires at │ value │ ... count times
 //! └───────────┴──────────────┴─────┴────────┴────────────┴───────┘
 //! ```
-//! The kind is 0 for a delete, 1 for a value, and 2 for a value that expires. Only 2 has a time, a varint of milliseconds since
-//! 1970. Keys and values begin with their length, a varint.
+//! The kind is 0 for a delete, 1 for a value, and 2 for a value that expires. Only kind 2 has the field `expires at`, a varint of
+//! milliseconds since 1970. Keys and values begin with their length, a varint.
 
 use super::operation::Change;
 use super::reader::{Reader, put_varint};
@@ -37,7 +38,7 @@ pub(crate) fn encode(changes: &[(Slice, Change)]) -> Slice {
     Slice::from(out)
 }
 
-/// Returns `None` if the bytes are no journal.
+/// Decodes a journal. Returns `None` if the bytes are malformed.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(Slice, Change)>> {
     let slice = |reader: &mut Reader<'_>| {
         let len = reader.count(1)?;
@@ -59,8 +60,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(Slice, Change)>> {
     (reader.left() == 0).then_some(changes)
 }
 
-/// Whether the change in a journal replaces the sibling that its key holds. A single node and the other conflict modes write
-/// without reading journals. The journal must not replace such a write if that write is newer.
+/// Returns whether a change in the journal with the dot `journal` replaces `held`, the current sibling of the changed key.
+/// One-node clusters and the other conflict modes write keys without reading journals. The journal must not replace such a write
+/// if that write is newer.
 pub(crate) fn replaces(journal: Dot, held: Option<&Sibling>) -> bool {
     held.is_none_or(|held| is_of_ballot(held.dot) || held.dot.counter < journal.counter)
 }

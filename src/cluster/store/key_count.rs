@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 
-/// The largest number of different expiry times. If there are more, they are rounded down to multiples of 2
-/// milliseconds, then 4, and so on. Counts are wrong for at most that long.
+/// The largest number of distinct expiry times that the counter tracks. If there are more, it rounds them down to multiples of 2
+/// milliseconds, then 4, and so on. A key then leaves the count early by at most that interval.
 const MAX_EXPIRY_TIMES: usize = 65_536;
 
 /// When a key loses its last value: `u64::MAX` if a value does not expire, `None` if there is no value.
@@ -24,7 +24,7 @@ type Expiry = Option<u64>;
 #[derive(Debug, Default)]
 pub(super) struct KeyCounter {
     counts: Mutex<Option<KeyCounts>>,
-    /// Held while all records are read.
+    /// Held during the full scan that counts all records.
     counting: Mutex<()>,
     /// Whether no record has a tombstone or an expiring value, as far as the store knows. `false` until the first
     /// sweep.
@@ -35,14 +35,14 @@ pub(super) struct KeyCounter {
 struct KeyCounts {
     /// Keys with a value that does not expire.
     permanent: i64,
-    /// The other keys, by the interval in which their last value expires.
+    /// The number of keys that expire, by the time interval in which their last value expires.
     expiring: BTreeMap<u64, i64>,
     all_expiring: i64,
     /// The length of an interval is 2 to this power, in milliseconds.
     interval_bits: u32,
     /// Intervals before this one are over and no longer counted.
     first_interval: u64,
-    /// Whether all records were counted, and not only changes.
+    /// Whether the full scan has finished. Until then the counts are partial.
     complete: bool,
 }
 
@@ -80,7 +80,8 @@ impl KeyCounts {
         self.all_expiring += by;
     }
 
-    /// The number of keys at this time, and how many of them expire. `None` if an earlier query was for a later time.
+    /// Returns the number of keys at the time `wall_millis`, and how many of them have an expiry. Returns `None` if the clock
+    /// went back since an earlier query.
     fn count(&mut self, wall_millis: u64) -> Option<(u64, u64)> {
         // A value is gone in the millisecond in which it expires.
         let now = (wall_millis + 1) >> self.interval_bits;
@@ -97,7 +98,8 @@ impl KeyCounts {
 }
 
 impl KeyCounter {
-    /// Whether changes must be recorded. This does not become true while the caller holds a stripe.
+    /// Returns whether a count is kept, so that writes must report their changes. The result cannot turn from false to true while
+    /// the caller holds a stripe lock.
     pub(super) fn is_kept(&self) -> bool {
         locked(&self.counts).is_some()
     }
@@ -181,7 +183,7 @@ mod tests {
         counts.change(Some(100), 1);
         counts.change(None, 1);
         assert_eq!((counts.count(99), counts.count(100)), (Some((2, 1)), Some((1, 0))));
-        // The key expired and was subtracted already.
+        // Removing a key that has already expired must not subtract it a second time.
         counts.change(Some(100), -1);
         assert_eq!(counts.count(101), Some((1, 0)));
         assert_eq!(counts.count(50), None, "the clock went back: all are to be counted again");

@@ -8,7 +8,7 @@ use std::fmt;
 pub struct KeyspaceId(pub u32);
 
 impl KeyspaceId {
-    /// Identifies a user key of this keyspace in its contexts.
+    /// Returns the `ContextKey` that binds a causal context to `key` in this keyspace.
     pub fn context_key(self, key: &[u8]) -> ContextKey {
         ContextKey::new(self.0, key)
     }

@@ -1,4 +1,4 @@
-//! Engine options for keyspaces, by the names that users know.
+//! Applies engine options to keyspaces. Callers use the keyspace names that users see, not the names of the engine's keyspaces.
 
 use super::replicated::ReplicatedKeyspace;
 use super::store::{Store, locked};
@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
 impl Store {
-    /// Sets engine options for keyspaces with these names: for existing plain keyspaces, and for replicated ones,
-    /// including those that are created later. The engine stores the options. Keyspaces that are not in `options` are
-    /// not changed.
+    /// Sets engine options by keyspace name. The options apply to existing plain keyspaces, and to replicated keyspaces,
+    /// including those that are created later. The engine stores the options. Keyspaces that are not in `options` do not change.
     ///
     /// # Errors
     /// `Invalid` if an option is invalid, or does not suit replicated keyspaces, such as a time to live; errors of the
@@ -28,7 +27,7 @@ impl Store {
         keyspaces.values().try_for_each(|replicated| self.apply_keyspace_options(replicated))
     }
 
-    /// Sets the options for the name of a replicated keyspace, if there are any.
+    /// Applies the options that were set for this keyspace's name, if there are any, to its two engine keyspaces.
     pub(super) fn apply_keyspace_options(&self, replicated: &ReplicatedKeyspace) -> esker::Result<()> {
         let options = locked(&self.keyspace_options).get(&replicated.definition.name).cloned();
         let Some(options) = options else { return Ok(()) };

@@ -64,7 +64,7 @@ pub(super) fn options_with(name: &str, watermark: &Arc<Watermark>) -> Option<Key
     }
 }
 
-/// Replaces `out` with the storage key of a user key with this token.
+/// Overwrites `out` with the storage key of the user key `key`: `token`, followed by `key`.
 pub(super) fn storage_key(out: &mut Vec<u8>, token: Token, key: &[u8]) {
     out.clear();
     out.extend_from_slice(&token.to_be_bytes());

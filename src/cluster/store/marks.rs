@@ -28,8 +28,8 @@ const VERSION: u8 = 1;
 pub(super) struct KnownMarks {
     /// The marks that were stored last.
     stored: Vec<(NodeId, u64)>,
-    /// The engine's sequence number after the marks were stored. If it has not changed since, nothing else was written, and
-    /// the store's mark is still `own`.
+    /// The engine's sequence number right after the marks were stored. While the engine is still at this number, nothing else has
+    /// been written, so the store's mark is still `own`.
     seqno_after_storing: u64,
     /// The last mark of this store that [`Store::keep_marks`] returned.
     own: u64,
@@ -49,7 +49,8 @@ impl Store {
         locked(&self.marks).stored.clone()
     }
 
-    /// Stores these marks, and returns this store's own mark, which may be announced once the commit is durable.
+    /// Stores `marks`, the marks of the members. Returns this store's own mark and a commit. The node may announce the mark once
+    /// the commit is durable.
     pub(super) fn keep_marks(&self, marks: Vec<(NodeId, u64)>) -> Result<(u64, Commit), StoreFailure> {
         let base = locked(&self.identity_state).identity.base;
         let mut known = locked(&self.marks);
@@ -63,7 +64,7 @@ impl Store {
             self.node.put_with(MARKS_KEY, encode(&marks), options).map_err(failure::of_write)?;
             known.seqno_after_storing = self.db.snapshot().seqno();
             if known.seqno_after_storing != seqno + 1 {
-                // Other writes came between. They count for the next mark.
+                // Other writes happened at the same time. Reset the number, so that the next call raises the mark.
                 known.seqno_after_storing = 0;
             }
             known.stored = marks;

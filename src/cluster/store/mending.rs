@@ -1,18 +1,17 @@
 //! Mending: replaces damaged tables of the engine after the data that they lost came back from other replicas.
 //!
-//! A compaction that meets a damaged table skips that table. Reads of its damaged blocks fail. The store *gives a table up*,
-//! which lets the engine replace it, once the lost data is back:
+//! A compaction that meets a damaged table skips that table. Reads of its damaged blocks fail. Once the lost data is back, the
+//! store *gives up* the table, which allows the engine to replace it. The steps depend on the kind of table:
 //!
-//! - **Tables of records.** The store recomputes the digests of the table's range, without the damaged records. So the digests
-//!   differ from those of other replicas, and anti-entropy finds the keys and heals them. Then the store verifies a period that
-//!   begins after all writes in the table. Now the store has every write of the table that another replica has, and gives the
-//!   table up.
-//! - **Tables of separate values.** The store reads the values of all records in the table's range. If a value is damaged,
-//!   other replicas heal its record. Once all values can be read, the store gives the table up.
+//! - **Tables of records.** The store recomputes the digests of the table's key range, without the damaged records. The digests
+//!   then differ from those of other replicas, so anti-entropy finds the keys and heals them. Next, the store verifies a period
+//!   that begins after all writes in the table. That proves that the store has every write of the table that another replica has.
+//!   The store then gives up the table.
+//! - **Tables of separate values.** The store reads the values of all records in the table's key range. If a value is damaged,
+//!   its record is healed from other replicas. Once all values can be read, the store gives up the table.
 //!
-//! The engine replaces a table that was given up with a new one that has the intact entries. Then the store recomputes the
-//! digests of the range once more. Until that is done, a read that asks only this replica may return an older value of a lost
-//! key.
+//! The engine replaces the table with a new one that has only the intact entries. Then the store recomputes the digests of the
+//! range once more. Until that is done, a read that asks only this replica may return an older value of a lost key.
 
 use super::digests::leaf_of;
 use super::keyspace::KeyspaceId;
@@ -36,7 +35,8 @@ const READ_BYTES: usize = 4 << 20;
 const HEALED_KEYS: usize = 32;
 /// How far the clocks of other nodes may be ahead, in milliseconds.
 const LEAD_MILLIS: u64 = 60_000;
-/// The pause before all values are read again, if some were damaged. They are healed meanwhile.
+/// The pause between two passes over a table's values, if the first pass found damage. The damaged values are healed during the
+/// pause.
 const PAUSE_MILLIS: u64 = 30_000;
 
 /// The damaged tables of replicated keyspaces, by the name of the engine's keyspace and the number of the table.
@@ -60,7 +60,7 @@ struct DamagedHeads {
 struct DamagedBodies {
     /// The storage key of the next record to read.
     from: Vec<u8>,
-    /// Whether a damaged value was found since the first record was read.
+    /// Whether the current pass over the records has found a damaged value.
     found_damage: bool,
     /// When to continue.
     next_millis: u64,
@@ -71,12 +71,12 @@ struct DamagedBodies {
 pub(super) struct Mended {
     /// Keys with damaged values.
     pub(super) unreadable: Vec<(KeyspaceId, Slice)>,
-    /// Whether more can be done at once.
+    /// Whether more work is ready, so that the next step can follow immediately.
     pub(super) more: bool,
 }
 
 impl Store {
-    /// Does the next step for each damaged table.
+    /// Runs the next step of mending for each damaged table.
     pub(super) fn mend(&self, wall_millis: u64) -> Result<Mended, StoreFailure> {
         let keyspaces = self.keyspaces.read().unwrap_or_else(PoisonError::into_inner).clone();
         let mut mended = Mended::default();
@@ -84,7 +84,7 @@ impl Store {
             let wrong = self.watermark.table_digests.take_wrong(replicated.heads.name());
             wrong.into_iter().for_each(|leaf| replicated.digests.count_again(leaf));
         }
-        // If a keyspace has only one replica, nobody can fill the gaps.
+        // Skip keyspaces with one replica: no other node can supply the lost data.
         for replicated in keyspaces.values().filter(|replicated| replicated.definition.replicas > 1) {
             self.mend_heads(replicated, wall_millis)?;
             self.mend_bodies(replicated, wall_millis, &mut mended)?;
@@ -94,14 +94,16 @@ impl Store {
 
     fn mend_heads(&self, replicated: &ReplicatedKeyspace, wall_millis: u64) -> Result<(), StoreFailure> {
         let (name, damaged) = (replicated.heads.name(), replicated.heads.unreadable_tables());
-        // The clocks of other nodes may be ahead, and this one may have been set back.
+        // Find the latest period from which a table can have writes. Other nodes' clocks may be ahead, and this node's clock may
+        // have been set back.
         let latest = self.config.periods.at(wall_millis.saturating_add(LEAD_MILLIS));
         let latest = latest.max(self.settlement().promised);
         let mut mending = locked(&self.mending);
         mending.heads.retain(|(keyspace, number), table| {
             let stays = keyspace != name || damaged.iter().any(|damaged| damaged.number == *number);
             if !stays {
-                // Where its records were lost, older ones are visible again, and the digests must be recomputed.
+                // The engine has replaced the table. Older records are visible again where the table's records were lost, so
+                // recompute the digests.
                 replicated.digests.count_range_again(&table.leaves);
                 self.lost_since.fetch_max(latest.0, Ordering::AcqRel);
             }
@@ -123,7 +125,7 @@ impl Store {
                     mending.heads.insert(id, DamagedHeads { leaves, since, is_given_up: false });
                 }
                 Some(known) if !known.is_given_up && self.settlement().verified > known.since => {
-                    // More data may be lost when the engine replaces the table. Until then, no verification counts.
+                    // More data may be lost when the engine replaces the table. So ignore all verifications until it has done so.
                     self.lost_since.store(u32::MAX, Ordering::Release);
                     self.verify_again()?;
                     self.change_actor()?;
@@ -150,7 +152,7 @@ impl Store {
         for table in &damaged {
             let id = (name.to_owned(), table.number);
             if !mending.bodies.contains_key(&id) {
-                // The table may have held the clear of the keyspace.
+                // The damaged table may hold the keys that record the keyspace's clears, so write them again.
                 self.keep_clear_again(replicated)?;
             }
             let bodies = mending.bodies.entry(id).or_insert_with(|| DamagedBodies::new(table));
@@ -161,7 +163,8 @@ impl Store {
         Ok(())
     }
 
-    /// Reads the values of the next records in the range of a table.
+    /// Reads the separate values of the next records in the key range of `table`, and adds the keys with damaged values to
+    /// `mended`. Gives up the table after a full pass that finds no damage.
     fn read_bodies(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -216,7 +219,7 @@ fn lacks_values(
     bytes: &mut usize,
 ) -> bool {
     let Ok(mut record) = decode_head(head, storage_key) else { return false };
-    // Values that have ended or were cleared are not needed.
+    // Drop the values that were cleared or that expired before the watermark. Damage to them does not matter.
     replicated.add_store_wide(storage_key, &mut record.set);
     record.set.siblings().iter().any(|sibling| {
         if let Content::Value { len, .. } = &sibling.content {

@@ -17,13 +17,13 @@ use std::sync::MutexGuard;
 /// A value and when it expires, in milliseconds since 1970. `None` if no value is visible.
 pub type Value = Option<(Slice, Option<u64>)>;
 
-/// Identifies one state of a key. It changes with each write of the key, and sometimes without one. A conditional
-/// update then fails needlessly, but never wrongly succeeds.
+/// Identifies one state of a key, for conditional updates. The version changes with each write of the key, and sometimes without
+/// a write. So a conditional update may fail needlessly, but never succeeds wrongly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyVersion {
     clock: VectorClock,
-    /// For a key without siblings: `removals` of its stripe. Without this number, a record that was created and removed
-    /// would leave no trace.
+    /// If the key has no siblings, the `removals` counter of its stripe; otherwise 0. Without this counter, the version would be
+    /// unchanged after a record was created and removed again.
     removals: u64,
 }
 
@@ -80,17 +80,17 @@ impl Store {
     pub fn see(&self, keyspace: KeyspaceId, key: &[u8], wall_millis: u64) -> Result<Seen, StoreFailure> {
         let (replicated, mut storage_key) = (self.replicated(keyspace)?, Vec::new());
         layout::storage_key(&mut storage_key, Token::of_key(key), key);
-        // The number of removals is read first. So if the record is removed while the key is read, the returned state
-        // differs from the next one.
+        // Read the removal counter before the record. If the record is removed during this call, the returned version then
+        // differs from the key's next version.
         let removals = self.stripe(Token::of_key(key)).removals;
         let set = self.read_at(&replicated, &storage_key, Token::of_key(key), true)?;
         let value = value_of(&replicated, &storage_key, &set, wall_millis, None)?;
         Ok(Seen { value, version: KeyVersion::of(&set, removals) })
     }
 
-    /// Reads keys, calls `change` with their values, and writes the results. This is atomic: no other write of these
-    /// keys comes between, and all results become visible and durable together. If a key occurs more than once, the last
-    /// of its updates that changes something counts.
+    /// Reads `keys`, calls `change` with their values, and writes the updates that it returns. This is atomic: no other write of
+    /// these keys can interleave, and all updates become visible and durable together. If a key occurs more than once, the last
+    /// of its updates that changes something wins.
     ///
     /// `change` runs under locks. It must be quick and must not use the store. The [`Commit`] reports when the writes
     /// are durable; there is none if nothing was written.

@@ -41,7 +41,7 @@ impl Newest {
         Newest::among(record, wall_millis, |_| true)
     }
 
-    /// Like [`of`](Newest::of), but only for values whose dot satisfies `counts`.
+    /// Like [`of`](Newest::of), but ignores values for whose dot `counts` returns false.
     pub(super) fn among(
         record: &Slice,
         wall_millis: u64,
@@ -67,8 +67,8 @@ impl Newest {
     }
 }
 
-/// When the last value of the record expires, in milliseconds since 1970. Returns `u64::MAX` if a value does not expire,
-/// and `None` if there is no value. Expired values count, but only values whose dot satisfies `counts`.
+/// Returns when the last value of `record` expires, in milliseconds since 1970, even if that time has passed. Returns `u64::MAX`
+/// if a value does not expire, and `None` if there is no value. Ignores values for whose dot `counts` returns false.
 pub(super) fn end(record: &[u8], counts: impl Fn(Dot) -> bool) -> Result<Option<u64>, RecordError> {
     let mut end = None;
     each_value(record, |found| {
@@ -90,9 +90,9 @@ pub(super) fn has_any(record: &[u8], is_it: impl Fn(Dot) -> bool) -> Result<bool
 /// What keeps a record from being dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Remains {
-    /// Siblings that have not ended, or a clock that is still needed.
+    /// The record has a sibling or a clock entry that is still needed.
     Something,
-    /// Only values that are stored separately. They must be deleted first.
+    /// Nothing in the record is needed, but it refers to separate values. The store must delete those first.
     SeparateValues,
     Nothing,
 }
@@ -126,7 +126,8 @@ pub(super) fn remains(
 pub(super) fn covered_from(record: &[u8], periods: Periods) -> Result<Period, RecordError> {
     let mut from = Period::default();
     parse(record, |reader| {
-        // The watermark of the first period after a write covers it. `first_after_end` returns that period for a tombstone.
+        // A write is covered by the watermark of the first period that begins after it. To get that period, pass the write to
+        // `first_after_end` as if it were a tombstone.
         header(reader, |dot| from = from.max(periods.first_after_end(dot, true, None).unwrap_or(from)))
             .map(drop)
     })?;

@@ -1,5 +1,5 @@
-//! Access to the data directory of a stopped node. [`Offline`] reads its replicated keyspaces. [`DirectoryOptions`] are for
-//! compacting it.
+//! Access to the data directory of a stopped node. [`Offline`] reads its replicated keyspaces. [`DirectoryOptions`] provides the
+//! engine options for compacting it.
 
 use super::clear::Cleared;
 use super::directory_info::{CONDITION_KEY, DirectoryInfo};
@@ -17,8 +17,8 @@ use crate::ring::Token;
 use esker::{Db, Error, Keyspace, KeyspaceOptions, Range, Snapshot};
 use std::sync::Arc;
 
-/// The replicated keyspaces of a data directory. They can only be read: the cluster would not know of a record that no
-/// node wrote.
+/// Read-only access to the replicated keyspaces of a data directory. Writes are not offered, because the cluster would not know
+/// of a record that was written without a node.
 #[derive(Debug)]
 pub struct Offline {
     db: Db,
@@ -120,7 +120,8 @@ impl DirectoryOptions {
         layout::options_with(name, &self.0)
     }
 
-    /// Reads from the opened store which records no replica needs. Before this call, and after a repair, compaction removes none.
+    /// Loads the watermark from `db`, which tells compaction which records no replica needs. Before this call, and if the store
+    /// was just repaired, compaction removes no records.
     ///
     /// # Errors
     /// If the engine cannot be read, or an entry is damaged.

@@ -29,16 +29,16 @@ pub(super) const IDENTITY_KEY: &str = "identity";
 /// The settings of a store.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// The largest number of siblings of a key. A write that would exceed it is refused. Replicas may exceed it when
-    /// they join what they have. Default 32.
+    /// The largest number of siblings of a key. The store refuses a write that would exceed it. A key can still get more siblings
+    /// when replicas merge their versions. Default 32.
     pub max_siblings: usize,
     /// The largest number of entries in a record's version vector after a write. The watermark and the entries of siblings
     /// always stay. Default 32.
     pub max_clock_entries: usize,
     /// Values up to this size are stored in the record itself. Default 256 bytes.
     pub inline_bytes: usize,
-    /// How far counters from other nodes may be ahead of this store's wall clock, in milliseconds. Default 2,230 years: counters
-    /// from a wrong clock are accepted, and only those are refused that would leave no room for later ones.
+    /// How far counters from other nodes may be ahead of this store's wall clock, in milliseconds. The default is 2,230 years. So
+    /// the store accepts counters from a wrong clock, and refuses only counters so high that no room is left for later ones.
     pub max_clock_lead_millis: u64,
     /// The largest number of hints for each target. Default 1,000,000.
     pub hint_limit_entries: u64,
@@ -49,8 +49,8 @@ pub struct StoreConfig {
     /// The creation time of the data directory, from its file system, in any unit; 0 if unknown. It reveals a copy or a
     /// restored backup that has the inode of the original. Default 0.
     pub born: u64,
-    /// Whether the node is to join a cluster. If it has left one, the store then removes what it has of that cluster. Default
-    /// false.
+    /// Whether the node will join a cluster. If this is set and the node has left an earlier cluster, opening the store removes
+    /// the data of that cluster. Default false.
     pub joins: bool,
     /// The length of a period. A delete frees space only after the period in which it was written; see
     /// [`super::Settlement`]. All nodes of a cluster must use the same length. Default 4.4 minutes.
@@ -60,8 +60,9 @@ pub struct StoreConfig {
     /// A safety mechanism to switch off. Tests use it to show that the mechanism is needed.
     #[cfg(feature = "testing")]
     pub unprotected: Option<Protection>,
-    /// Calls a closure that waits for the engine's background work, for example in [`Store::update`] and [`Store::put_all`]. If
-    /// the thread has other tasks, the function can move them to another thread first. By default it only calls the closure.
+    /// A hook through which the store runs closures that block on the engine's background work, for example in [`Store::update`]
+    /// and [`Store::put_all`]. If the thread has other tasks, the hook can move them to another thread first. The default hook
+    /// just calls the closure.
     pub wait: fn(&mut dyn FnMut()),
 }
 
@@ -167,7 +168,8 @@ impl Store {
         let (mut identity_state, settlement) =
             begin_identity(&db, &node, continuity, directory_info, seqno, ids)?;
         identity_state.counter_floor = settlement.counter_floor(config.periods);
-        // The leaves come first: compaction may remove records as soon as there is a watermark.
+        // Set the gained leaves before the watermark, because they are exempt from it. Compaction may remove records as soon as
+        // there is a watermark.
         watermark.set_gained(Gained::load(&node)?);
         watermark.set(settlement);
         let mut keyspaces = BTreeMap::new();

@@ -16,13 +16,13 @@ use esker::{Durability, Slice};
 use std::fmt;
 use std::ops::Range;
 
-/// Leaves (ranges of keys) that a node copies from another one.
+/// A range of leaves (small ranges of keys) that a node asks to copy from another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopiedLeaves {
     /// The leaves.
     pub leaves: Range<u32>,
-    /// The digest of what the copying node already has of them; 0 for nothing. If the other node has the same digest, it does not
-    /// send them.
+    /// The digest of the data that the copying node already has in these leaves; 0 if it has none. If the source has the same
+    /// digest, it skips the leaves.
     pub digest: u64,
 }
 
@@ -80,7 +80,7 @@ pub enum StoreOperation {
         key: Slice,
         /// The effect of the write.
         change: Change,
-        /// What the writer has seen. `None` stands for everything in the copy.
+        /// The writer's causal context. `None` means that the write replaces all siblings in `copy`.
         seen: Option<Context>,
         /// The copy that is written.
         copy: Copy,
@@ -104,26 +104,27 @@ pub enum StoreOperation {
         /// The wall clock, in milliseconds since 1970.
         wall_millis: u64,
     },
-    /// Joins what enough other replicas have of a key, and replaces what this store cannot read. The write is synced.
-    /// The outcome is [`StoreOutcome::Joined`].
+    /// Heals a key: joins the merged record of enough other replicas into this store's record, and replaces any unreadable part.
+    /// The write is synced. The outcome is [`StoreOutcome::Joined`].
     Heal {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// The user key.
         key: Slice,
-        /// What the other replicas have, with the bytes of every value.
+        /// The merged sibling set of the other replicas, with the bytes of every value.
         set: SiblingSet,
         /// The wall clock, in milliseconds since 1970.
         wall_millis: u64,
     },
-    /// Takes part in consensus on keys of a linearizable keyspace. [`Vote`] names the outcomes.
+    /// Runs an acceptor step of Paxos for keys of a linearizable keyspace. Each variant of [`Vote`] documents its outcome.
     Vote {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// What the proposer asks for.
         vote: Vote,
     },
-    /// Promises at least this ballot for all keys, durably. The outcome is [`StoreOutcome::Promised`].
+    /// Promises for all keys to refuse ballots below the given one. The promise is durable. The outcome is
+    /// [`StoreOutcome::Promised`].
     PromiseAll(Ballot),
     /// Reads records in the order of their storage keys. The outcome is [`StoreOutcome::Page`].
     Page {
@@ -151,7 +152,7 @@ pub enum StoreOperation {
         /// The page ends once its keys and values reach this size, in bytes.
         bytes: usize,
     },
-    /// Collects a clock that covers the writes of a range of records. The outcome is [`StoreOutcome::Known`].
+    /// Returns a clock that covers all writes in a range of records. The outcome is [`StoreOutcome::Known`].
     Known {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -165,7 +166,7 @@ pub enum StoreOperation {
     Clear {
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// Covers the deleted writes.
+        /// The clock that covers the writes to delete.
         clock: VectorClock,
         /// The wall clock, in milliseconds since 1970.
         wall_millis: u64,
@@ -197,7 +198,7 @@ pub enum StoreOperation {
         keyspace: KeyspaceId,
         /// The leaves, in ascending order.
         leaves: Vec<u16>,
-        /// The first token.
+        /// The token at which the list begins.
         from: Token,
         /// The largest number of keys.
         limit: usize,
@@ -206,20 +207,20 @@ pub enum StoreOperation {
     Recount {
         /// The keyspace.
         keyspace: KeyspaceId,
-        /// `Some`: notes that the digest of this leaf may be wrong. `None`: reads the next records of the leaves that were noted,
-        /// and corrects their digests.
+        /// `Some` marks the digest of this leaf as possibly wrong. `None` runs one step of the recount: it reads the next records
+        /// of the marked leaves, and corrects their digests.
         leaf: Option<u16>,
     },
-    /// Stores the node's progress towards settled periods. The store keeps periods that are later than the given ones. The
-    /// outcome is [`StoreOutcome::Settled`]. The progress is durable then, and so are all writes from before it was stored.
+    /// Stores the node's progress towards settled periods. A stored period that is later than the given one stays unchanged. The
+    /// outcome is [`StoreOutcome::Settled`]. When the operation returns, the progress and all earlier writes are durable.
     Settle {
         /// The progress.
         settlement: Settlement,
         /// The wall clock, in milliseconds since 1970.
         wall_millis: u64,
     },
-    /// Removes some records whose values expired before the settled period and are stored separately. Then takes the next steps
-    /// to replace damaged tables. The outcome is [`StoreOutcome::Removed`].
+    /// Removes a batch of records whose separate values expired before the settled period. Then runs the next step of replacing
+    /// each damaged table. The outcome is [`StoreOutcome::Removed`].
     RemoveEnded {
         /// The wall clock, in milliseconds since 1970.
         wall_millis: u64,
@@ -233,8 +234,8 @@ pub enum StoreOperation {
         /// The first storage key; empty for the beginning.
         from: Vec<u8>,
     },
-    /// Deletes the notes about hints for this replica that did not fit. They are not needed once anti-entropy has found all
-    /// replicas equal. The outcome is [`StoreOutcome::Done`].
+    /// Deletes the dirty buckets of a replica: the notes that hints for it were dropped for lack of space. They are not needed
+    /// once anti-entropy has found all replicas equal. The outcome is [`StoreOutcome::Done`].
     ForgetOverflows(NodeId),
     /// Reads the clocks of all [`Clear`](StoreOperation::Clear)s. The outcome is [`StoreOutcome::Cleared`].
     Cleared,
@@ -253,7 +254,7 @@ pub enum StoreOperation {
     Hints {
         /// The replica.
         target: NodeId,
-        /// The hint after which the list begins; `None` for a list from the first one on.
+        /// The list begins after this hint. `None` begins at the first hint.
         after: Option<HintKey>,
         /// The largest number of hints.
         limit: usize,
@@ -262,7 +263,7 @@ pub enum StoreOperation {
     DropHint {
         /// The hint.
         hint: HintKey,
-        /// Its stamp from the list.
+        /// The stamp that the hint had when it was listed. The stamp changes whenever the hint does.
         stamp: u64,
     },
     /// Stores the cluster state. The outcome is [`StoreOutcome::Done`], once it is durable.
@@ -271,9 +272,9 @@ pub enum StoreOperation {
         bytes: Vec<u8>,
         /// The replicated keyspaces of the state. Missing ones are created.
         keyspaces: Vec<super::KeyspaceDefinition>,
-        /// The leaves that this store gains because a member leaves or a keyspace gets more copies. It lacks their earlier
-        /// writes. Empty if it lacks none. `None` if it gains none now, but may still lack writes of leaves that it gained
-        /// before.
+        /// The leaves that this store gains because a member leaves or a keyspace gets more copies. The store lacks the earlier
+        /// writes of these leaves. An empty map means that the store lacks no writes. `None` means that the store gains no leaves
+        /// now, but may still lack writes of the leaves that it was gaining before.
         gained: Option<super::KeyspaceLeaves>,
     },
     /// Records that the node has left its cluster, and that the other members have its data. The outcome is
@@ -325,7 +326,7 @@ pub struct Page {
     pub records: Vec<Record>,
     /// The user keys of records that could not be read.
     pub unreadable: Vec<Slice>,
-    /// Whether records are missing whose keys could not be read either.
+    /// Whether the page skips damaged records whose keys are unreadable too.
     pub gap: bool,
     /// The storage key at which the next page begins; `None` at the end.
     pub next: Option<Vec<u8>>,
@@ -353,23 +354,23 @@ pub enum StoreOutcome {
     },
     /// A new version was created.
     Minted {
-        /// What the store knows of the key now. The dot of the new version is the highest of its actor.
+        /// The key's sibling set after the write. The new version has the highest dot of its actor.
         set: SiblingSet,
-        /// What the writer has seen now.
+        /// The causal context to return to the writer.
         context: Context,
         /// The number of entries that were truncated from the version vector.
         truncated: usize,
     },
     /// A sibling set was joined.
     Joined {
-        /// Whether the stored set changed. If not, only earlier writes of the key may still have to become durable.
+        /// Whether the stored set changed. Even if it did not, earlier writes of the key may not be durable yet.
         changed: bool,
     },
     /// A page of records.
     Page(Page),
     /// The clock of a range of records.
     Known {
-        /// Covers their writes.
+        /// A clock that covers all writes in the records that were read.
         clock: VectorClock,
         /// The storage key at which the next range begins; `None` at the end.
         next: Option<Vec<u8>>,
@@ -388,7 +389,7 @@ pub enum StoreOutcome {
     Keys(KeyList),
     /// The store noted a wrong digest, or recomputed some digests.
     Recounted {
-        /// Whether all digests of the keyspace are right now.
+        /// Whether all digests of the keyspace are now correct.
         complete: bool,
     },
     /// A hint was stored or deleted.
@@ -408,24 +409,24 @@ pub enum StoreOutcome {
     },
     /// The store removed some expired records, and took the next steps to replace damaged tables.
     Removed {
-        /// The store keeps tombstones and expired values while a replica may lack them. This is when the oldest one was written
-        /// or expired, in milliseconds since 1970, rounded up. `None` if there is none.
+        /// When the oldest tombstone was written or the oldest expired value expired, in milliseconds since 1970, rounded up.
+        /// This counts only those that the store must keep because a replica may lack them. `None` if there are none.
         oldest: Option<u64>,
         /// Keys with damaged values, which other replicas must heal.
         unreadable: Vec<(KeyspaceId, Slice)>,
-        /// Whether more can be done at once.
+        /// Whether more work is ready, so that the operation can be repeated immediately.
         more: bool,
     },
     /// The progress towards settled periods.
     Settled {
-        /// What the store keeps now.
+        /// The progress that is now stored.
         settlement: Settlement,
         /// The length of the periods.
         periods: Periods,
-        /// The targets of hints that the store keeps.
+        /// The nodes for which the store still has hints.
         hinted: Vec<NodeId>,
     },
-    /// The mark of this store.
+    /// The mark of this store: a number that grows with each write.
     Mark(u64),
     /// A ballot that is at least as high as every promise of the store.
     Promised(Ballot),
@@ -446,13 +447,13 @@ pub enum StoreFailure {
     Unreadable(String),
     /// The store is read-only: the disk is full, a write or sync failed, or the store was closed.
     ReadOnly(String),
-    /// The key already has as many siblings as allowed. A write that has seen them would replace them.
+    /// The key already has as many siblings as allowed. To replace them, read the key and write with the returned context.
     TooManySiblings {
         /// The number of siblings.
         siblings: usize,
     },
-    /// The writer's context lists a write that the writer has not seen, and this store does not know that write either. The store
-    /// must learn of it first.
+    /// The writer's context has an exception (a write that the writer has not seen) that this store does not know either. The
+    /// store must fetch that write first.
     BehindContext {
         /// The unknown write.
         missing: Dot,

@@ -15,7 +15,7 @@ use std::slice;
 
 /// A page for another node ends once it reaches this size, in bytes. So it does not delay other messages for long.
 pub(crate) const PAGE_BYTES: usize = 256 << 10;
-/// The most records in a page that another node copies.
+/// The largest number of records in a page when one node copies data from another.
 pub(crate) const COPIED_RECORDS: u32 = 500;
 
 impl Store {
@@ -38,8 +38,8 @@ impl Store {
         self.page_of(keyspace, &[all], from, (records, bytes), bodies)
     }
 
-    /// Like [`page`](Self::page), with only the records of these leaves, which are in ascending order. Skips a range of leaves
-    /// if the digest given with it is not 0 and equals this store's digest.
+    /// Like [`page`](Self::page), but reads only the records in `leaves`, which must be in ascending order. Skips a range of
+    /// leaves if its `digest` is not 0 and equals this store's digest of the range.
     ///
     /// # Errors
     /// Those of [`page`](Self::page).
@@ -182,13 +182,13 @@ fn user_key_of(storage_key: &Slice) -> Option<Slice> {
     layout::user_key(storage_key).filter(|key| storage_key.starts_with(&Token::of_key(key).to_be_bytes()))
 }
 
-/// After a scan met damage, this many records are read by point lookups before the scan continues.
+/// The number of records that a scan reads by point lookups after it hits damage, before it resumes scanning.
 const LOOKED_UP: usize = 256;
 
 /// Calls `visit` with the storage key and the bytes of each record, from the storage key `from` on. If `visit` returns `false`,
 /// stops and returns the storage key of this record. Returns `None` at the end.
 ///
-/// Where records are damaged, `visit` gets the storage key without bytes, or nothing if the key cannot be read either.
+/// For a damaged record, `visit` gets the storage key and `None`. If the key is unreadable too, both arguments are `None`.
 pub(super) fn each_record(
     replicated: &ReplicatedKeyspace,
     snapshot: &Snapshot,
@@ -198,7 +198,7 @@ pub(super) fn each_record(
     each_record_noting(replicated, snapshot, from, |_| {}, visit)
 }
 
-/// Like [`each_record`], and tells `note` why a scan failed.
+/// Like [`each_record`], but also calls `note` with the failure whenever the scan fails.
 fn each_record_noting(
     replicated: &ReplicatedKeyspace,
     snapshot: &Snapshot,
@@ -252,8 +252,8 @@ fn move_behind(from: &mut Vec<u8>, key: &[u8]) {
     from.push(0);
 }
 
-/// Finds the next readable record after `at`, where reading failed. A damaged block does not reveal its end. So the
-/// search tries tokens at distances that double, and then bisects the last step. Returns `None` if nothing after `at`
+/// Returns the storage key of the next readable record after `at`, where reading failed. The end of a damaged block is unknown.
+/// So the search probes tokens at doubling distances, and then bisects the last interval. Returns `None` if nothing after `at`
 /// can be read.
 fn readable_after(replicated: &ReplicatedKeyspace, snapshot: &Snapshot, at: &[u8]) -> Option<Vec<u8>> {
     let first_from = |token: u64| snapshot.range_in(&replicated.heads, token.to_be_bytes().to_vec()..).next();

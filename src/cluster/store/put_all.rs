@@ -22,9 +22,9 @@ pub struct Pair {
 }
 
 impl Store {
-    /// Writes several pairs atomically. If a key occurs more than once, its last pair counts. Each write replaces all
-    /// siblings of its key. The [`Commit`] makes the writes durable once it is [begun](Commit::begin), and reports when
-    /// they are. There is none if `pairs` is empty.
+    /// Writes `pairs` atomically. If a key occurs more than once, its last pair wins. Each write replaces all siblings of its
+    /// key. Returns a [`Commit`], or `None` if `pairs` is empty. The caller must [begin](Commit::begin) the commit, which then
+    /// makes the writes durable and reports when they are.
     ///
     /// # Errors
     /// Those of [`update`](Store::update). Nothing was written then.

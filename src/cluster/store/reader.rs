@@ -1,6 +1,6 @@
 //! [`Reader`]: decodes numbers from the front of untrusted bytes.
 
-/// The remaining input. If it does not hold what a method decodes, the method returns `None`.
+/// A cursor over a byte slice. Each decoding method returns `None` if the remaining input is too short or malformed.
 pub(super) struct Reader<'a> {
     whole: usize,
     rest: &'a [u8],
@@ -64,8 +64,8 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// Decodes the number of items that take at least `each` bytes. Returns `None` if the remaining input cannot hold
-    /// them.
+    /// Decodes a varint that gives the number of items that follow. Each item takes at least `each` bytes. Returns `None` if the
+    /// remaining input is too short for that many items.
     pub(super) fn count(&mut self, each: usize) -> Option<usize> {
         let count = usize::try_from(self.varint()?).ok()?;
         (count <= self.left() / each).then_some(count)

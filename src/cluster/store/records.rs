@@ -23,13 +23,14 @@ pub(super) struct PreviousRecord {
     separate: Vec<Dot>,
 }
 
-/// Options for writes that must not wait for the engine's background work. If they would have to, the engine refuses
-/// them.
+/// Returns options for a write that must not wait for the engine's background work. The engine refuses such a write instead of
+/// stalling it.
 pub(super) fn no_stall(durability: Durability) -> WriteOptions {
     WriteOptions::new(durability).no_stall(true)
 }
 
-/// Like [`no_stall`], for writes whose commits go to the driver, which makes many writes durable together.
+/// Like [`no_stall`], but the engine defers making the write durable until its commit, or a later one, is begun. This lets the
+/// driver make many writes durable together.
 pub(super) fn deferred(durability: Durability) -> WriteOptions {
     no_stall(durability).deferred(true)
 }
@@ -44,7 +45,7 @@ pub(super) struct Joined {
 pub(super) struct CreatedVersion {
     /// The new sibling set, with the bytes of all values.
     pub(super) set: SiblingSet,
-    /// What its writer has seen now.
+    /// The causal context to return to the writer.
     pub(super) context: Context,
     /// The number of entries that were truncated from the version vector.
     pub(super) truncated: usize,
@@ -56,7 +57,7 @@ impl PreviousRecord {
         &self.prev
     }
 
-    /// For a record that cannot be read. `separate` are the separate values to delete.
+    /// Creates a stand-in for a previous record that is unreadable. `separate` lists the separate values to delete.
     pub(super) fn without_record(separate: Vec<Dot>) -> PreviousRecord {
         PreviousRecord { prev: Vec::new(), separate }
     }
@@ -66,7 +67,7 @@ impl PreviousRecord {
         self.separate.iter().copied()
     }
 
-    /// Marks separate values as missing. The new record then writes them again if it still refers to them.
+    /// Marks the separate values `dots` as missing, so that writing the new record stores them again if it still refers to them.
     pub(super) fn rewrite(&mut self, dots: &[Dot]) {
         self.separate.retain(|dot| !dots.contains(dot));
     }
@@ -84,8 +85,8 @@ impl Store {
         self.read_at(&replicated, &storage_key, token, bodies)
     }
 
-    /// Reads a record, and its separate values if `bodies` is set. Another thread may replace a value after the record was
-    /// read. Then both are read again under the lock of the key.
+    /// Reads a record, and its separate values if `bodies` is set. The first attempt takes no lock, so it fails if another thread
+    /// replaces a value after the record was read. The second attempt holds the key's lock.
     pub(super) fn read_at(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -135,7 +136,7 @@ impl Store {
         Ok((created, commit))
     }
 
-    /// Locks a key's stripe, and puts the storage key into its buffer.
+    /// Locks the stripe of `key`, and writes the key's storage key into the stripe's `storage_key` buffer.
     pub(super) fn lock_key(&self, key: &[u8]) -> std::sync::MutexGuard<'_, Stripe> {
         let token = Token::of_key(key);
         let mut stripe = self.stripe(token);
@@ -156,7 +157,7 @@ impl Store {
         let mode = replicated.definition.mode;
         let max_entries = self.config.max_clock_entries;
         match seen {
-            // The write replaces everything that is known.
+            // Without a context, the write replaces all siblings that this store has.
             None => {
                 let known = Context::from(set.clock().clone());
                 let dot = self.dot_after(&SiblingSet::new(), known.clock(), mode, wall_millis)?;
@@ -182,7 +183,7 @@ impl Store {
         }
     }
 
-    /// A new dot for a write whose writer has seen `seen`, on a key with this sibling set.
+    /// Assigns a dot to a new write. `set` is the key's sibling set, and `seen` is the clock of the writer's context.
     pub(super) fn dot_after(
         &self,
         set: &SiblingSet,
@@ -199,8 +200,8 @@ impl Store {
         self.next_dot(wall_millis, |actor| set.counter(actor).max(seen.counter(actor)).max(of_all))
     }
 
-    /// In causal mode, refuses a write that would leave too many siblings, or whose context has an exception (a write that the
-    /// client has not seen) that this store does not know.
+    /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many siblings. Also fails if
+    /// `seen` has an exception (a write that the client has not seen) that this store does not know.
     pub(super) fn check_siblings(
         &self,
         set: &SiblingSet,
@@ -256,7 +257,8 @@ impl Store {
         })
     }
 
-    /// Refuses a sibling set from another store if its counters are impossible or values are missing or wrong.
+    /// Validates a sibling set from another store. Fails if a counter is too far in the future, or if the bytes of a value are
+    /// missing or do not match their length and hash.
     pub(super) fn check_foreign(&self, set: &SiblingSet, wall_millis: u64) -> Result<(), StoreFailure> {
         self.check_clock_lead(set.clock(), wall_millis)?;
         for sibling in set.siblings() {
@@ -298,9 +300,11 @@ impl Store {
         commit
     }
 
-    /// Adds to a batch: the new record of a key, new values that are stored outside of it, and deletes of those that it no longer
-    /// refers to. If clears cover all of `set`, the record is deleted instead. `head` is a reusable buffer. The caller adds the
-    /// returned change to the digests once the batch is written.
+    /// Adds the writes to `batch` that replace the record `before` with `set`. These are the new record, its new separate values,
+    /// and deletes of the separate values that it no longer refers to. If clears cover all of `set`, deletes the record instead.
+    /// `head` is a scratch buffer.
+    ///
+    /// Returns the change of the digests. The caller must apply it once the batch is written.
     pub(super) fn head_to(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -341,7 +345,7 @@ impl Store {
     }
 }
 
-/// The sibling for a write.
+/// Creates the sibling that stores `change` under `dot`.
 pub(crate) fn sibling_of(change: Change, dot: Dot) -> Sibling {
     match change {
         Change::Put { value, expires_at } => Sibling::value(dot, value, expires_at),
@@ -403,7 +407,8 @@ fn is_elsewhere(sibling: &Sibling) -> bool {
     matches!(sibling.content, Content::Value { body: Body::Elsewhere, .. })
 }
 
-/// Reads the record of a key, or an empty one if there is none. Adds the clears and the watermark.
+/// Reads the record of a key, or returns an empty record if there is none. Applies the keyspace's clears and the watermark to the
+/// result.
 pub(super) fn read_head(
     replicated: &ReplicatedKeyspace,
     storage_key: &[u8],
@@ -429,7 +434,8 @@ pub(super) fn unreadable(storage_key: &[u8], error: &RecordError) -> StoreFailur
     failure::of_record(&format!("the record of `{}`", storage_key.escape_ascii()), error)
 }
 
-/// Reads a record, and what is needed to replace it.
+/// Reads a key's record before it is overwritten. Returns what `head_to` needs to know about the stored record, and the key's
+/// sibling set with the clears and the watermark applied.
 pub(super) fn read_previous(
     replicated: &ReplicatedKeyspace,
     storage_key: &[u8],

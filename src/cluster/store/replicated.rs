@@ -29,7 +29,7 @@ pub(super) struct ReplicatedKeyspace {
 }
 
 impl ReplicatedKeyspace {
-    /// Opens the engine's two keyspaces of a replicated one, and creates missing ones.
+    /// Opens the two engine keyspaces of a replicated keyspace, and creates them if they are missing.
     pub(super) fn open(
         db: &Db,
         definition: KeyspaceDefinition,
@@ -41,8 +41,8 @@ impl ReplicatedKeyspace {
         let cleared = Cleared::load(db, &bodies)?;
         let is_doubtful = clear::distrusts_files(&bodies)?;
         let digests = Arc::new(RangeDigests::of(&heads, is_doubtful, settlement, watermark.periods()));
-        // With one replica, the store removes records with deletes of the engine. Digests do not include these, so compactions
-        // are not checked against them.
+        // With one replica, the store removes records with engine deletes. The digests in tables do not account for those
+        // deletes, so they cannot be used to check compactions.
         watermark.table_digests.set(heads.name(), !is_doubtful && definition.replicas > 1);
         let (key_counter, watermark) = (Arc::default(), watermark.clone());
         Ok(ReplicatedKeyspace { definition, heads, bodies, cleared, key_counter, digests, watermark })
@@ -50,7 +50,7 @@ impl ReplicatedKeyspace {
 }
 
 impl ReplicatedKeyspace {
-    /// Records that the digests in the files may be wrong.
+    /// Notes in memory that the digests in this keyspace's tables may be wrong.
     pub(super) fn doubt_files(&self) {
         self.digests.doubt_files();
         self.watermark.table_digests.set(self.heads.name(), false);
@@ -125,7 +125,7 @@ impl Store {
         Ok(())
     }
 
-    /// Creates a replicated keyspace. Refuses a name under which an earlier keyspace left records.
+    /// Creates a replicated keyspace. Fails if the store still has records of an earlier keyspace with the same name.
     fn create_replicated(&self, definition: KeyspaceDefinition) -> Result<ReplicatedKeyspace, StoreFailure> {
         let name = definition.name.clone();
         if layout::is_internal(&name) {

@@ -1,11 +1,14 @@
 //! [`Settlement`]: up to which time the replicas have all writes, so that tombstones can be removed.
 //!
-//! Time is divided into periods of some minutes. A period is *settled* when every replica has verified that it has all writes
-//! from before the period, or later writes that replaced them. From then on, a replica lacks such a write only if a later one
-//! replaced it. So the store need not record for each key which writes were replaced. Instead it adds a *watermark* to the clock
-//! of each key. The watermark covers all writes from before the last settled period that this store has verified. An old hint, a
-//! restored backup or a replica that was absent may bring such a write back. The store drops it like any replaced value. So
-//! tombstones and expired values from before the watermark are not needed any more:
+//! Time is divided into periods of a few minutes. A period is *settled* when every replica has verified that it has all writes
+//! from before the period, or later writes that replaced them. From then on, a replica lacks such a write only if a later write
+//! replaced it.
+//!
+//! So the store need not record for each key which of those writes were replaced. Instead it adds a *watermark* to the clock of
+//! each key. The watermark covers all writes from before the last settled period that this store has verified. If an old hint, a
+//! restored backup or a returning replica brings back such a write, the store drops it like any replaced value.
+//!
+//! So tombstones and expired values from before the watermark are no longer needed:
 //!
 //! - Reads do not show them.
 //! - Compaction drops their records once nothing older of the key remains; see [`PrevFold`](super::fold::PrevFold).
@@ -38,8 +41,8 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 pub(super) const SETTLEMENT_KEY: &str = "settlement";
 const VERSION: u8 = 1;
 
-/// The approximate memory for the storage keys of records that wait to be removed, in bytes. If a key does not fit, a later
-/// compaction finds its record again.
+/// The approximate memory limit for the storage keys of records that wait to be removed, in bytes. A key that does not fit is
+/// skipped, and a later compaction finds its record again.
 const ENDED_BYTES: usize = 16 << 20;
 /// The number of records that are removed in one step.
 const REMOVED_RECORDS: usize = 256;
@@ -49,7 +52,7 @@ const REMOVED_RECORDS: usize = 256;
 pub struct Settlement {
     /// The store creates no more writes from before this period.
     pub promised: Period,
-    /// The store has every write from before this period that any replica had, or a later one that replaced it.
+    /// The store has every write from before this period that any replica had, or has a later write that replaced it.
     pub verified: Period,
     /// Every replica has verified this period.
     pub settled: Period,
@@ -76,7 +79,7 @@ impl Settlement {
         decode().ok_or_else(|| OpenError::Damaged { entry: format!("`{SETTLEMENT_KEY}`") })
     }
 
-    /// The later period for each field.
+    /// Merges two settlements by taking the later period for each field.
     fn join(self, other: Settlement) -> Settlement {
         Settlement {
             promised: self.promised.max(other.promised),
@@ -90,21 +93,21 @@ impl Settlement {
         self.verified.min(self.settled)
     }
 
-    /// New writes have higher counters than this.
+    /// Returns the lower bound for counters: every new write must have a higher counter.
     pub(super) fn counter_floor(self, periods: Periods) -> u64 {
         periods.watermark(self.promised.max(self.settled))
     }
 }
 
-/// The watermark of a store: the counter up to which all writes count as known, except in the `gained` leaves. Also holds what
-/// the store's hooks in the engine report.
+/// The watermark of a store: the counter up to which all writes count as known, except in the `gained` leaves. The store shares
+/// this struct with its fold and its collector, which also report their findings here.
 #[derive(Debug)]
 pub(crate) struct Watermark {
     /// Whether the watermark is added to clocks. Only tests switch that off.
     pub(super) is_enforced: bool,
     /// Whether folds keep the oldest `prev`. Only tests switch that off.
     pub(super) keeps_prev: bool,
-    /// Whether the watermark does not hold for gained leaves. Only tests switch that off.
+    /// Whether gained leaves are exempt from the watermark. Only tests switch that off.
     pub(super) excepts_gained: bool,
     periods: Periods,
     period: AtomicU32,
@@ -155,7 +158,8 @@ impl Watermark {
         self.periods.watermark(Period(self.period.load(Ordering::Acquire)))
     }
 
-    /// The highest counter that the watermark covers for this key; 0 if there is none.
+    /// Returns the highest counter that the watermark covers for `storage_key` in the engine keyspace `heads`. Returns 0 if there
+    /// is no watermark, or if the key is in a gained leaf.
     pub(super) fn counter_of(&self, heads: &str, storage_key: &[u8]) -> u64 {
         let is_gained =
             || self.has_gained.load(Ordering::Acquire) && self.gained().has(heads, leaf_of(storage_key));
@@ -166,7 +170,7 @@ impl Watermark {
         }
     }
 
-    /// The leaves for which the watermark does not hold.
+    /// Returns the gained leaves, which are exempt from the watermark.
     pub(super) fn gained(&self) -> Arc<Gained> {
         self.gained.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -182,7 +186,8 @@ impl Watermark {
         dot.counter <= self.counter()
     }
 
-    /// Whether a tombstone or an expiring value ended before the watermark.
+    /// Returns whether `sibling` is no longer needed: it is a tombstone that was written before the watermark, or a value that
+    /// expired before the watermark.
     pub(super) fn has_ended(&self, sibling: &ReplacedDot) -> bool {
         sibling.end(self.periods).is_some_and(|end| self.has_passed(end))
     }
@@ -192,12 +197,13 @@ impl Watermark {
         period.0 <= self.period.load(Ordering::Acquire)
     }
 
-    /// Whether the watermark has covered everything from before a period at any time since the store was opened.
+    /// Like `has_passed`, but uses the highest watermark since the store was opened, even if that watermark was withdrawn later.
     pub(super) fn had_passed(&self, period: Period) -> bool {
         period.0 <= self.highest.load(Ordering::Acquire)
     }
 
-    /// Notes a record whose values are stored separately and have all ended.
+    /// Queues a record for removal. All its siblings are obsolete, but compaction cannot drop it until the store has deleted its
+    /// separate values.
     pub(super) fn note_ended(&self, heads: &str, storage_key: &[u8]) {
         let mut ended = locked(&self.ended);
         if ended.len() < ENDED_BYTES / (size_of::<(String, Vec<u8>)>() + heads.len() + storage_key.len()) {
@@ -207,7 +213,8 @@ impl Watermark {
 }
 
 impl ReplicatedKeyspace {
-    /// Adds the watermark to the set of a key, and removes what ended before it.
+    /// Adds the watermark to `set`, the sibling set of one key. Removes the tombstones and expired values from before the
+    /// watermark.
     pub(super) fn apply_watermark(&self, storage_key: &[u8], set: &mut SiblingSet) {
         match self.watermark.counter_of(self.heads.name(), storage_key) {
             0 => {}
@@ -220,8 +227,8 @@ impl ReplicatedKeyspace {
 }
 
 impl Store {
-    /// Joins the progress of the node into the stored progress, and returns the result. Ignores `verified` if a damaged table was
-    /// found or replaced in that period or later. The result is durable then, and so are all writes from before it was stored.
+    /// Merges the node's `progress` into the stored progress, and returns the result. Ignores `progress.verified` if a damaged
+    /// table was found or replaced in that period or later. When this returns, the result and all earlier writes are durable.
     pub(super) fn settle(
         &self,
         progress: Settlement,
@@ -242,8 +249,8 @@ impl Store {
         }
         let counter_floor = settlement.counter_floor(periods);
         if counter_floor > stored.counter_floor(periods) {
-            // A write holds its stripe from the time it gets its counter until it is visible. So once all stripes were locked, no
-            // write with a lower counter can appear.
+            // A write holds its stripe lock from the time it gets its counter until it is visible. So if the floor is raised
+            // under all stripe locks, no write with a lower counter can appear afterwards.
             let _stripes: Vec<_> = self.stripes.iter().map(locked).collect();
             locked(&self.identity_state).counter_floor = counter_floor;
         }
@@ -274,7 +281,7 @@ impl Store {
         *locked(&self.settlement)
     }
 
-    /// Removes some of the records whose values have ended and are stored separately. Then [mends](Store::mend) damaged tables.
+    /// Removes a batch of records whose separate values expired before the watermark. Then [mends](Store::mend) damaged tables.
     pub(super) fn remove_ended(&self, wall_millis: u64) -> Result<StoreOutcome, StoreFailure> {
         for _ in 0..REMOVED_RECORDS {
             let Some((heads, storage_key)) = locked(&self.watermark.ended).pop_first() else { break };
@@ -300,14 +307,14 @@ impl Store {
             Err(StoreFailure::Unreadable(_)) => return Ok(()),
             read => read?,
         };
-        // The key may have been written since.
+        // Check again, because the key may have been written since it was queued for removal.
         if set.siblings().is_empty() && before.separate().next().is_some() {
             self.write_head(&replicated, &mut stripe, &set, &before, no_stall(Durability::Buffered))?;
         }
         Ok(())
     }
 
-    /// See [`StoreOutcome::Removed`].
+    /// Returns the value for the field `oldest` of [`StoreOutcome::Removed`].
     fn oldest_ended(&self, wall_millis: u64) -> Option<u64> {
         let keyspaces = self.keyspaces.read().unwrap_or_else(PoisonError::into_inner);
         let oldest = keyspaces.values().filter_map(|replicated| replicated.digests.oldest_end()).min()?;

@@ -56,11 +56,11 @@ impl Store {
         }
     }
 
-    /// Reads a key, calls `change` with its newest value, and writes the result. This is atomic: no other write of the
-    /// key comes between. The write replaces all siblings.
+    /// Reads `key`, calls `change` with its newest value, and writes the result. This is atomic: no other write of the key can
+    /// interleave. The write replaces all siblings.
     ///
-    /// `change` runs under a lock. It must be quick and must not use the store. Its second result is returned. The
-    /// [`Commit`] reports when the write is durable; there is none if nothing was written.
+    /// `change` runs under a lock. It must be quick and must not use the store. Returns the second value that `change` returned,
+    /// and a [`Commit`] that reports when the write is durable. There is no commit if nothing was written.
     ///
     /// # Errors
     /// Those of [`get`](Store::get); `TooLong`; `ReadOnly`; `Busy` if the engine is too far behind. Nothing was written then.

@@ -1,4 +1,4 @@
-//! Estimates how much data a keyspace has, from a part of its records.
+//! Estimates how much data a keyspace has, from a sample of its records.
 //!
 //! Tokens are spread evenly, so each partition has about as many records as any other.
 
@@ -52,7 +52,7 @@ struct Sample {
 }
 
 impl Sample {
-    /// Reads the records of some leaves, until there are enough. The last leaf is read to its end.
+    /// Adds the records in `leaves` to the sample. Once the sample has `ENOUGH` records, stops at the end of the current leaf.
     fn read(&mut self, replicated: &ReplicatedKeyspace, snapshot: &Snapshot, leaves: &Range<u32>) {
         let (mut leaf, mut end) = (leaves.start, leaves.end);
         let from = first_key(leaves.start).to_vec();
@@ -73,7 +73,7 @@ impl Sample {
     }
 }
 
-/// The size of the values that are stored apart from a record.
+/// Returns the total size of a record's separate values, in bytes.
 fn separate_bytes(head: &Slice, storage_key: &Slice) -> u64 {
     let len = |sibling: &Sibling| match sibling.content {
         Content::Value { len, body: Body::Elsewhere, .. } => u64::from(len),
@@ -83,8 +83,8 @@ fn separate_bytes(head: &Slice, storage_key: &Slice) -> u64 {
 }
 
 impl Store {
-    /// The average size of some partitions of a keyspace. The cluster has `all` partitions. Reads no long values, and only as
-    /// many records as an estimate needs.
+    /// Estimates the average size of the given `partitions` of `keyspace`. `all` is the total number of partitions in the
+    /// cluster. Reads only a sample of the records, and no separate values.
     ///
     /// # Errors
     /// `NoSuchKeyspace`.

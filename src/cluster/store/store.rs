@@ -39,17 +39,17 @@ pub struct Store {
     /// The encoded cluster state. Locked while the store replaces it and the keyspaces.
     pub(super) cluster_state: Mutex<Option<Vec<u8>>>,
     pub(super) marks: Mutex<KnownMarks>,
-    /// Locked before the stripes.
+    /// The stored progress towards settled periods. Lock this before the stripes.
     pub(super) settlement: Mutex<Settlement>,
     pub(super) watermark: Arc<Watermark>,
-    /// Locked before the stripes.
+    /// The Paxos promises of this store. Lock this before the stripes.
     pub(super) promises: Mutex<Promises>,
-    /// Locked before `settlement` and the stripes.
+    /// The progress of replacing damaged tables. Lock this before `settlement` and the stripes.
     pub(super) mending: Mutex<Mending>,
     /// The period in which a damaged table was last found or replaced. Verifications of this and earlier periods do not count.
     /// `u32::MAX` while the engine replaces a damaged table.
     pub(super) lost_since: AtomicU32,
-    /// Whether this opening removed what the store had of an earlier cluster.
+    /// Whether opening the store removed the data of a cluster that the node had left.
     pub(super) joins_again: bool,
     /// Engine options by keyspace name.
     pub(super) keyspace_options: Mutex<BTreeMap<String, KeyspaceOptions>>,
@@ -71,7 +71,7 @@ pub(super) struct IdentityState {
     /// The directory info as it is stored.
     pub(super) directory_info: DirectoryInfo,
     pub(super) clock: HybridClock,
-    /// The lease as it is stored.
+    /// The clock's lease as it is stored: the highest counter that the clock may issue.
     pub(super) lease: u64,
     pub(super) ids: IdGenerator,
     /// The clock's last counter when [`Store::change_actor`] took a new actor. While the clock has not moved, the store has
@@ -79,10 +79,11 @@ pub(super) struct IdentityState {
     pub(super) actor_since: Option<u64>,
     /// The actors that the store has given up since it was opened. They must not be used again.
     pub(super) retired_actors: BTreeSet<Actor>,
-    /// An extra actor and clock for writes that must be above a counter from a wrong clock. This keeps the store's own
-    /// clock near the time of day. The actor is never used after a restart, so its clock needs no lease.
+    /// A second actor and clock, for writes that must follow a counter far in the future (from a wrong clock). They keep the
+    /// store's main clock close to the wall clock. The actor is never used after a restart, so its clock needs no lease.
     pub(super) future_clock: Option<(Actor, HybridClock)>,
-    /// New writes have higher counters than this, because the store promised it; see [`Settlement::promised`].
+    /// The lower bound for counters: the store has promised that all new writes have higher counters; see
+    /// [`Settlement::promised`].
     pub(super) counter_floor: u64,
 }
 
@@ -95,7 +96,7 @@ impl IdentityState {
         (self.clock, self.lease, self.actor_since) = (HybridClock::resumed(0), 0, None);
     }
 
-    /// A dot above a counter that is far in the future.
+    /// Assigns a dot under the actor of `future_clock`, for a write whose `floor` is far in the future.
     fn future_dot(&mut self, wall_millis: u64, floor: impl Fn(Actor) -> u64) -> Option<Dot> {
         let (actor, clock) = self.future_clock.get_or_insert_with(|| {
             let mut clock = HybridClock::resumed(0);
@@ -118,8 +119,8 @@ pub(super) type Executed = Result<(StoreOutcome, Option<Commit>), StoreFailure>;
 impl Store {
     pub(super) const STRIPES: usize = 256;
 
-    /// Executes an operation. If this returns a [`Commit`], the driver must [begin](Commit::begin) it, or a later commit of
-    /// the same durability. Then the driver must wait for the returned commit, and report its result to the node. Without a
+    /// Executes `operation`. If the result has a [`Commit`], the driver must [begin](Commit::begin) that commit, or a later one
+    /// of the same durability. The driver must then wait for the returned commit, and report its result to the node. Without a
     /// commit there is nothing to wait for.
     ///
     /// Callbacks of commits may run during this call, while locks are held. They must not call the store.
@@ -271,10 +272,11 @@ impl Store {
         self.db.is_stalled()
     }
 
-    /// Waits as long as the engine would slow down a write of this size, a few milliseconds at most. Callers do this before
-    /// [`execute`](Store::execute), whose writes the engine never slows down. If the engine is too far behind, it refuses them.
+    /// Applies backpressure: sleeps as long as the engine would delay a write of `bytes` bytes, a few milliseconds at most. Call
+    /// this before [`execute`](Store::execute). The engine never delays the writes of `execute`; it refuses them if it is too far
+    /// behind.
     pub fn keep_step(&self, bytes: usize) {
-        // If the engine has failed, the write reports it.
+        // Ignore errors. If the engine has failed, the write that follows reports the failure.
         let _ = self.db.keep_step(bytes);
     }
 
@@ -283,8 +285,8 @@ impl Store {
         locked(&self.hint_usage).waiting()
     }
 
-    /// Parts of the ring in which targets missed writes whose hints did not fit: the target, and the top 12 bits of the
-    /// tokens.
+    /// Returns the parts of the ring in which other nodes missed writes whose hints did not fit. Each pair has the node, and the
+    /// top 12 bits of the affected tokens.
     pub fn dirty_buckets(&self) -> Vec<(NodeId, u16)> {
         locked(&self.hint_usage).dirty()
     }
@@ -393,9 +395,9 @@ impl Store {
         counter.map(|counter| Dot { actor, counter }).ok_or_else(spent)
     }
 
-    /// Refuses a clock with impossible counters. Accepts counters from a node whose wall clock was wrong. If they were refused,
-    /// the node's writes could be neither replaced nor copied after its clock is corrected. [`IdentityState::future_clock`]
-    /// keeps such counters out of the store's own clock.
+    /// Fails if `clock` has a counter more than `max_clock_lead_millis` ahead of the wall clock. The limit is generous, so that
+    /// the store accepts counters from a node whose wall clock was wrong. Otherwise that node's writes could be neither replaced
+    /// nor copied after its clock is corrected. [`IdentityState::future_clock`] keeps such counters out of the store's own clock.
     pub(super) fn check_clock_lead(&self, clock: &VectorClock, wall_millis: u64) -> Result<(), StoreFailure> {
         let lead_millis = millis_of(clock.max_counter()).saturating_sub(wall_millis);
         if lead_millis > self.config.max_clock_lead_millis {
@@ -405,7 +407,7 @@ impl Store {
     }
 
     pub(super) fn stripe_of(token: Token) -> usize {
-        // Lower bits, because the top bits are a slot, which all keys with the same hash tag share.
+        // Use lower bits of the token. The top bits are the Redis Cluster slot, which is the same for all keys with one hash tag.
         (token.0 >> 20) as usize % Store::STRIPES
     }
 

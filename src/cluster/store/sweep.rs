@@ -1,7 +1,7 @@
 //! Removes tombstones and expired values of keyspaces with one replica.
 //!
-//! Other replicas that missed a delete must learn of it. So tombstones and expired values normally stay until all replicas
-//! have them. If there is only one replica, they can be removed at once.
+//! Tombstones and expired values normally stay until all replicas have them, because a replica that missed a delete must learn of
+//! it. If there is only one replica, they can be removed at once.
 
 use super::failure;
 use super::keyspace::KeyspaceId;
@@ -72,7 +72,7 @@ impl Store {
         }
         let (mut removed, mut expired) = (0, 0);
         for key in gone {
-            // The key may have been written since.
+            // Read the record again under its lock, because the key may have been written since the scan.
             let mut stripe = self.lock_key(&key);
             let (before, set) = read_previous(replicated, &stripe.storage_key)?;
             if set.visible(wall_millis).next().is_none() {

@@ -1,6 +1,7 @@
 //! The acceptor of [`crate::consensus`]: promises ballots, and stores the writes of proposals.
 //!
-//! The entry `promises` of `esker.node` is the ceiling of the [`Promises`]: 8 bytes, little-endian.
+//! The entry `promises` of `esker.node` stores the *ceiling* of the [`Promises`]: a ballot that is at least as high as every
+//! promise. It has 8 bytes, little-endian.
 
 use super::keyspace::KeyspaceId;
 use super::open::OpenError;
@@ -18,22 +19,24 @@ use std::collections::BTreeSet;
 
 const PROMISES_KEY: &str = "promises";
 
-/// How far a new ceiling is above the promise that needs it: a second. Under load, the store syncs a ceiling that often.
+/// How far a new stored ceiling is above the ballot that is being promised: one second. So under load, the store syncs a new
+/// ceiling once a second.
 const CEILING_LEAD: u64 = 1000 << MILLIS_SHIFT;
 
-/// The most bytes that a request may read and write together if it changes keys through a journal.
+/// The limit for the bytes that a request reads plus the bytes that it writes, if it changes several keys atomically through a
+/// journal.
 pub(crate) const MAX_ATOMIC_BYTES: usize = 8 << 20;
 
-/// The most bytes of values in an answer, not counting the first value. A journal and the keys that it names fit beside the keys
-/// of a request.
+/// The limit for the total size of the values in an answer, not counting the first value. It leaves room for the keys of a
+/// request, a journal, and the keys that the journal lists.
 const MAX_ANSWER_BYTES: usize = 3 * MAX_ATOMIC_BYTES;
 
-/// What a proposer asks of a replica. The keys are distinct, and of one [`Group`].
+/// A proposer's request to a replica. The keys are distinct and belong to one [`Group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Vote {
     /// Reads keys. The outcome is a [`StoreOutcome::Page`] with a record for each key, in the same order.
     Prepare {
-        /// The ballot to promise first. A read has none.
+        /// The ballot that the replica must promise. `None` for a plain read.
         ballot: Option<Ballot>,
         /// The keys.
         keys: Vec<Slice>,
@@ -44,13 +47,13 @@ pub enum Vote {
         ballot: Ballot,
         /// The keys and their changes.
         writes: Vec<(Slice, Change)>,
-        /// Only for the proposer's own store: the write that each key must still hold.
+        /// For each key, the dot of the write that the key must still hold. Set only for the proposer's own store.
         expected: Option<Vec<Option<Dot>>>,
     },
 }
 
 impl Vote {
-    /// The group of the keys. `None` if they have none in common.
+    /// Returns the group of the vote's keys, or `None` if they are not all in one group.
     pub(crate) fn group(&self) -> Option<Group> {
         match self {
             Vote::Prepare { keys, .. } => Group::of_all(keys.iter().map(|key| &key[..])),
@@ -128,7 +131,7 @@ impl Store {
         Ok(page)
     }
 
-    /// Stores the writes of a ballot with their votes, in one batch.
+    /// Stores the writes of `ballot` in one batch. Each record also notes that this store voted for its write.
     fn accept(
         &self,
         replicated: &ReplicatedKeyspace,
@@ -139,7 +142,8 @@ impl Store {
         let stripes: BTreeSet<usize> =
             writes.iter().map(|(key, _)| Store::stripe_of(Token::of_key(key))).collect();
         let _held: Vec<_> = stripes.into_iter().map(|stripe| locked(&self.stripes[stripe])).collect();
-        // The proposer's store creates the writes, and has promised to create none in periods that are being settled.
+        // `expected` is set only on the proposer's own store. That store counts as the creator of the writes, so it must keep its
+        // promise to create no writes at or below `counter_floor`; see `settlement.rs`.
         let floor = expected.map_or(0, |_| locked(&self.identity_state).counter_floor);
         let (mut batch, mut storage_key, mut head) = (WriteBatch::new(), Vec::new(), Vec::new());
         let mut written = Vec::new();
@@ -166,7 +170,7 @@ impl Store {
         Ok(commit)
     }
 
-    /// Promises at least this ballot for all keys, and returns the highest promise.
+    /// Promises for all keys to refuse ballots below `ballot`. Returns the store's highest promise.
     pub(super) fn promise_all(&self, ballot: Ballot) -> Result<StoreOutcome, StoreFailure> {
         let mut promises = locked(&self.promises);
         self.raise_ceiling(&mut promises, ballot)?;
@@ -174,7 +178,8 @@ impl Store {
         Ok(StoreOutcome::Promised(promises.highest()))
     }
 
-    /// Makes sure that the durable ceiling is not below this ballot.
+    /// Raises the stored ceiling (the upper bound of all promises) if it is below `ballot`. The new ceiling is durable when this
+    /// returns.
     fn raise_ceiling(&self, promises: &mut Promises, ballot: Ballot) -> Result<(), StoreFailure> {
         if ballot <= promises.ceiling {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Clients that pass on the context of each put, compared with a model that keeps complete histories.
+//! Tests clients that pass the context returned by each put to their next put. Compares the results with a model that keeps
+//! complete histories.
 
 use super::super::*;
 use super::Dice;
@@ -26,7 +27,7 @@ struct World {
     written: BTreeMap<Dot, History>,
     /// Writes that were replaced: the writer of a later write had seen them.
     replaced: History,
-    /// How often a replica had to learn of other writes before it could take a new one.
+    /// How often a replica had to catch up with the other replicas before it could accept a put.
     behind: u64,
 }
 

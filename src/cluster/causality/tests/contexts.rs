@@ -44,7 +44,7 @@ fn a_truncated_context_never_covers_more() {
     }
 }
 
-/// A random context with this number of actors and exceptions.
+/// Returns a random context with `entries` actors and up to `beside` exceptions.
 fn some(dice: &mut Dice, entries: u64, beside: u64) -> Context {
     let high = |dice: &mut Dice| (1 << 31) + dice.below(1 << 31);
     let clock = (0..entries).map(|i| Dot { actor: Actor(977 + i * 977), counter: high(dice) }).collect();
@@ -53,7 +53,8 @@ fn some(dice: &mut Dice, entries: u64, beside: u64) -> Context {
     Context::new(clock, (0..beside).map(exception).collect())
 }
 
-/// All keys of a store share their counters. So the context of one key would cover unseen writes of another.
+/// All keys of a store share one counter. So if a context were accepted for another key, it would cover writes that the client
+/// has not seen.
 #[test]
 fn the_context_of_another_key_is_refused() {
     for entries in [0, 1, 3] {
@@ -124,7 +125,7 @@ fn written_out(entries: &[(u64, u64)], exceptions: &[(u8, u64)]) -> Vec<u8> {
     summed_up(&covered)
 }
 
-/// The bytes with the checksum for [`key`].
+/// Returns `covered`, prefixed with its checksum for [`key`].
 fn summed_up(covered: &[u8]) -> Vec<u8> {
     let hash = xxhash_rust::xxh3::xxh3_64_with_seed(b"key", 7) as u32;
     let crc = crc32c::crc32c(&[covered, &hash.to_le_bytes()].concat());

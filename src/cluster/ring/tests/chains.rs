@@ -22,7 +22,7 @@ fn check_shares(ring: &Ring, what: &str) {
     }
 }
 
-/// The number of moved replicas, and the growth of the shares of members that gained.
+/// Returns the number of moved replicas, and the total number of places that members gained.
 fn movement(previous: &Ring, ring: &Ring) -> (u32, u32) {
     let before: BTreeMap<_, u32> =
         previous.shares().into_iter().map(|(id, places, _)| (id, places)).collect();
@@ -41,18 +41,18 @@ fn reordered(previous: &Ring, ring: &Ring) -> usize {
     partitions.filter(changed).count()
 }
 
-/// The sums over a sequence of changes.
+/// Totals over a sequence of cluster changes.
 #[derive(Debug, Default)]
 struct Sum {
     steps: u32,
     moved: u32,
     grown: u32,
-    /// Steps that moved more than 1.05 times the growth of the shares.
+    /// The number of steps that moved more than 1.05 times as many replicas as members gained places.
     forced: u32,
 }
 
-/// Applies changes to a cluster and checks every ring. Calls `forced` for steps that moved more than 1.05 times the
-/// growth of the shares.
+/// Applies random changes to `cluster` and checks every ring. Calls `forced` for each step that moved more than 1.05 times as
+/// many replicas as members gained places.
 fn walk(
     sum: &mut Sum,
     mut cluster: Cluster,
@@ -82,7 +82,7 @@ fn walk(
     }
 }
 
-/// Up to twelve members, for which the forced minimum can be computed.
+/// Uses at most twelve members, so that the test can compute the smallest number of moves that the rules force.
 #[test]
 fn small_clusters_move_little_or_the_forced_minimum() {
     let mut sum = Sum::default();

@@ -60,8 +60,7 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster as operators build them: zones of equal size with at least three nodes, and weights that differ by at
-    /// most half.
+    /// Returns a realistic cluster: its zones have equal sizes and at least three nodes each, and every weight is 2 or 3.
     pub(super) fn even(draw: &mut Draw) -> Cluster {
         let (zones, dcs) = (draw.number(3, 4), draw.number(1, 2));
         let mut cluster = Cluster { replicas: 3, members: Vec::new(), heaviest: 1, zones, dcs };

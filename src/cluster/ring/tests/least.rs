@@ -1,5 +1,5 @@
-//! The smallest number of replicas that must move, computed in another way than the ring does it: as a minimum-cost
-//! flow through all rows.
+//! A reference for the smallest number of replicas that must move. It is independent of the ring's algorithm: it computes a
+//! minimum-cost flow through all rows.
 //!
 //! ```text
 //!   source ─► kind of row ─► its data centre ─► its zone ─► member ─► sink
@@ -89,8 +89,8 @@ impl Network {
     }
 }
 
-/// The smallest number of replicas that must move if a ring of these members follows `previous`, and every share must
-/// be within `slack` of the best one, or within one place.
+/// Returns the smallest number of replicas that must move when a ring of `members` replaces `previous`. Each member may miss its
+/// best share by the fraction `slack`, or by one place if that is more.
 pub(super) fn least_moved(previous: &Ring, members: &[RingMember], replicas: usize, slack: f64) -> i64 {
     let partitions = previous.partitions();
     let n = replicas.min(members.len());

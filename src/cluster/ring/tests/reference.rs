@@ -1,15 +1,15 @@
-//! The best shares, computed in another way than the ring does it: in real numbers, by Lagrange multipliers.
+//! A reference for the best shares. It is independent of the ring's algorithm: it uses real numbers and Lagrange multipliers.
 //!
-//! At the minimum of the sum of `places² / weight`, each member has a level, `places / weight`. The levels of two
-//! members differ only if a bound limits one of them, or its zone or data centre. So there is one level for the whole
-//! cluster, one for each data centre and one for each zone. Groups at a bound have a level of their own; all others
-//! have that of the group around them.
+//! At the minimum of the sum of `places² / weight`, each member has a *level*, `places / weight`. The levels of two members
+//! differ only if a bound limits one of the members, or its zone or data centre. So there is one level for the whole cluster, one
+//! for each data centre and one for each zone. A zone or data centre that is at a bound has its own level. Otherwise it has the
+//! level of the enclosing data centre or cluster.
 
 use crate::ring::RingMember;
 use std::collections::BTreeMap;
 
-/// The bounds of each vessel of these sizes if `amount` is distributed evenly. Units are given out one by one, each to
-/// a vessel with the fewest; ties may go either way.
+/// Distributes `amount` units evenly over groups with the capacities `sizes`. Each unit goes to a group that has the fewest. Ties
+/// may go either way, so this returns the smallest and the largest possible result for each group.
 pub(super) fn even(sizes: &[usize], amount: usize) -> Vec<(usize, usize)> {
     let pour = |favourite: usize, liked: bool| {
         let mut filled = vec![0; sizes.len()];
@@ -44,7 +44,7 @@ struct Dc {
     most: f64,
 }
 
-/// The level at which `places`, which grows with it, reaches `wanted`.
+/// Returns the level at which the increasing function `places` reaches `wanted`, found by bisection.
 fn level(wanted: f64, places: impl Fn(f64) -> f64) -> f64 {
     let (mut low, mut high) = (0.0, 1e9);
     for _ in 0..200 {

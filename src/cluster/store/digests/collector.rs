@@ -44,7 +44,7 @@ const VERSION: u8 = 3;
 /// Set if some entries are not included.
 const INCOMPLETE: u8 = 1;
 
-/// Makes the collectors for tables of records. Uses what they collected to check compactions.
+/// Creates the collectors for tables of records, and uses the collected digests to check compactions.
 pub(crate) struct TableDigests {
     /// The name of the engine keyspace.
     heads: String,
@@ -56,8 +56,9 @@ impl TableDigests {
         TableDigests { heads: heads.to_owned(), watermark }
     }
 
-    /// Returns the leaves whose sums differ between the tables that a compaction read and those that it wrote. Compaction may
-    /// drop what has ended, so differences there do not count. Returns `None` if a table lacks its sums.
+    /// Returns the leaves whose sums differ between the input tables (`read`) and the output tables (`written`) of a compaction.
+    /// Ignores tombstones and expired values from before the watermark, because compaction may drop them. Returns `None` if a
+    /// table lacks its sums.
     fn differing(&self, read: &[&[u8]], written: &[&[u8]]) -> Option<Vec<u16>> {
         let (mut lasting, mut ending) = (vec![0u64; LEAVES as usize], BTreeMap::new());
         let mut add = |properties: &[&[u8]], sign: fn(u64) -> u64| {
@@ -108,14 +109,15 @@ impl CollectorFactory for TableDigests {
         }))
     }
 
-    /// Tables of the first release have no sums. Sums in another version or for another period length cannot be used.
+    /// Returns whether a table's sums are missing or unusable. Tables of the first release have none. Sums in another format
+    /// version or for another period length are unusable.
     fn is_outdated(&self, collected: Option<&[u8]>) -> bool {
         collected.is_none_or(|property| header(property, self.watermark.periods()).is_none())
     }
 
-    /// A correct compaction does not change the sums. If they differ again when the compaction is repeated, the sums of an old
-    /// table were wrong. The store then recomputes the digests of the differing leaves, and anti-entropy brings back missing
-    /// records.
+    /// Checks that a compaction did not change the sums. A first mismatch is an error, so that the compaction is repeated. If the
+    /// sums differ again (`is_repeated`), the sums of an input table were wrong. The store then recomputes the digests of the
+    /// differing leaves, and anti-entropy brings back missing records.
     fn check(&self, read: &[&[u8]], written: &[&[u8]], is_repeated: bool) -> Result<(), String> {
         if !self.watermark.keeps_prev || !self.watermark.table_digests.trusts(&self.heads) {
             return Ok(());
@@ -132,17 +134,17 @@ impl CollectorFactory for TableDigests {
     }
 }
 
-/// What the store knows of the digests in tables, by engine keyspace.
+/// Tracks for each engine keyspace whether the digests in its tables can be trusted.
 #[derive(Debug, Default)]
 pub(in crate::store) struct DigestTrust {
-    /// The keyspaces whose tables have right digests.
+    /// The keyspaces whose tables have correct digests.
     trusted: Mutex<BTreeSet<String>>,
     /// Leaves for which a table had wrong digests.
     wrong: Mutex<BTreeMap<String, BTreeSet<u16>>>,
 }
 
 impl DigestTrust {
-    /// Notes whether the tables of a keyspace have right digests.
+    /// Records whether the tables of the engine keyspace `heads` have correct digests.
     pub(in crate::store) fn set(&self, heads: &str, are_right: bool) {
         let mut trusted = locked(&self.trusted);
         if are_right {
@@ -166,7 +168,7 @@ impl DigestTrust {
     }
 }
 
-/// The digests of the entries that were added to a table so far.
+/// The collector for one table. It holds the digests of the entries added so far.
 struct TableDigest {
     periods: Periods,
     items: Vec<u8>,
@@ -176,7 +178,7 @@ struct TableDigest {
     /// The current leaf, and its sums so far, by period. They are few, so a search of the vector is fast.
     leaf: u16,
     sums: Vec<(Option<Period>, u64)>,
-    /// The number of records that can be dropped from each period on.
+    /// For each period, the number of records that compaction can drop from that period on.
     ends: BTreeMap<Period, u64>,
 }
 
@@ -200,7 +202,7 @@ impl Collector for TableDigest {
             self.leaf = leaf;
         }
         let (sums, periods) = (&mut self.sums, self.periods);
-        // When the last sibling ends. `None` if a sibling does not end.
+        // The first period after all siblings were deleted or have expired. `None` if a value never expires.
         let mut last_end = Some(Period::default());
         let add = |dot| {
             let (end, share) = share_of(dot, periods);
@@ -236,7 +238,7 @@ impl Collector for TableDigest {
     }
 }
 
-/// A decoded property, except for its items.
+/// The decoded header of a table's digest property. `items` holds the rest, which is not decoded yet.
 struct Header<'a> {
     flags: u8,
     /// Periods, each with the number of records that can be dropped from then on.
@@ -351,7 +353,7 @@ mod tests {
         assert_eq!(watermark.table_digests.take_wrong("k.heads"), [].into());
         assert_eq!(factory.check(&[&new, &old], &[], true), Ok(()));
         assert_eq!(watermark.table_digests.take_wrong("k.heads"), [5].into());
-        // A tombstone may go once it has ended.
+        // A compaction may drop a tombstone only once the watermark has passed it.
         let tombstone = collected(&[(b"\x00\x05aa", head(vec![Sibling::tombstone(second)], &[first]))]);
         assert!(factory.check(&[&tombstone, &old], &[], false).is_err());
         let periods = Periods::default();

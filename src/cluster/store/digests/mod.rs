@@ -4,14 +4,14 @@
 //! that its records hold. Two leaves with equal digests hold the same writes. The digest of a larger range is the sum
 //! of its leaves. So the ranges are compared like the nodes of a Merkle tree, but only the leaves need storage.
 //!
-//! Each replica removes tombstones and expired values at its own time. So the digests stop counting them once the delete or the
-//! expiry lies before a settled period; see [`Settlement`](super::Settlement). Until then there are separate sums for each
-//! period.
+//! Replicas remove tombstones and expired values at different times, which must not make their digests differ. So the digests
+//! stop counting a delete or an expired value once it is older than a settled period; see [`Settlement`](super::Settlement). To
+//! make that possible, the store keeps separate sums for each period until the period is settled.
 //!
-//! A write adds the dots that its record holds, and subtracts those of the record that it replaces. Records name both (see
-//! `RECORD.md`), so each table carries the same sums for its own entries; see `collector`. All tables and memtables together give
-//! the digests of the store, whatever was compacted. A store adds up these sums when it opens. It reads the records of a table
-//! only if the table's sums are missing or may be wrong.
+//! A write adds the dots of its new record to the digest, and subtracts the dots of the record that it replaces. Each record
+//! lists both sets of dots (see `RECORD.md`), so each table can store these sums for its own entries; see `collector`. The sums
+//! of all tables and memtables add up to the store's digests, however the tables were compacted. The store adds them up when it
+//! opens. It reads a table's records only if the table's sums are missing or may be wrong.
 //!
 //! | file | holds |
 //! |---|---|
@@ -60,7 +60,7 @@ const CHUNK: usize = 256;
 /// A range of leaves: an inner node of the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DigestRange {
-    /// How often all leaves were divided to get this range: 0 for all leaves, [`LAST_DEPTH`] for the smallest range.
+    /// The depth of the range in the tree: 0 for the root, which has all leaves, and [`LAST_DEPTH`] for the smallest ranges.
     pub depth: u8,
     /// The position of the range among those of its depth.
     pub index: u16,
@@ -70,12 +70,12 @@ impl DigestRange {
     /// All leaves.
     pub const ALL: DigestRange = DigestRange { depth: 0, index: 0 };
 
-    /// One of the ranges into which this one is divided. The parts of a range of [`LAST_DEPTH`] are leaves.
+    /// Returns child number `at` of this range. The children of a range at [`LAST_DEPTH`] are single leaves.
     pub fn part(self, at: usize) -> DigestRange {
         DigestRange { depth: self.depth + 1, index: self.index << FANOUT_BITS | at as u16 }
     }
 
-    /// Whether the depth and the index are those of a range.
+    /// Returns whether `depth` and `index` are within the bounds of the tree.
     pub fn is_valid(self) -> bool {
         self.depth <= LAST_DEPTH && u32::from(self.index) < 1 << (u32::from(self.depth) * FANOUT_BITS)
     }
@@ -87,7 +87,7 @@ impl DigestRange {
     }
 }
 
-/// The digests of the parts of a range.
+/// The digests of the 16 equal parts of a range.
 pub type Parts = [u64; FANOUT];
 
 /// The leaf of a storage key.
@@ -98,7 +98,7 @@ pub(super) fn leaf_of(storage_key: &[u8]) -> u16 {
     }
 }
 
-/// The part of a digest that one dot contributes. It does not include the key, because a dot belongs to one key only.
+/// Returns the amount that `dot` adds to a digest. The hash does not include the key, because a dot belongs to only one key.
 fn hash_of(dot: Dot) -> u64 {
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&dot.actor.0.to_le_bytes());
@@ -106,8 +106,8 @@ fn hash_of(dot: Dot) -> u64 {
     xxh3_64(&bytes)
 }
 
-/// The sum to which a dot in a record belongs, and what it adds there. The sum is that of a period; `None` is for what does not
-/// end.
+/// Returns which sum `dot` belongs to, and the amount to add to that sum. The sum is identified by the first period after the
+/// sibling's delete or expiry, or by `None` for a value that never expires. The amount is negated for a replaced dot.
 fn share_of(dot: RecordDot, periods: Periods) -> (Option<Period>, u64) {
     let (replaced, is_held) = match dot {
         RecordDot::Held(held) => (held, true),
@@ -117,18 +117,18 @@ fn share_of(dot: RecordDot, periods: Periods) -> (Option<Period>, u64) {
     (replaced.end(periods), if is_held { hash } else { hash.wrapping_neg() })
 }
 
-/// A change of a record, as a change of the sums of its leaf.
+/// The amounts by which writing one record changes the digest sums of its leaf.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DigestChange {
     leaf: u16,
-    /// The change of the sum for values that do not end.
+    /// The change of the sum over values that never expire.
     lasting: u64,
-    /// The changes of the sums for what ends, by period.
+    /// The changes of the sums over tombstones and expiring values, by period.
     ending: Vec<(Period, u64)>,
 }
 
 impl DigestChange {
-    /// The change if a record with the dots `before` is replaced by one with the siblings of `after`.
+    /// Computes the change for replacing a record that has the dots `before` with a record that has the siblings of `after`.
     pub(super) fn new(
         storage_key: &[u8],
         before: &[ReplacedDot],
@@ -153,21 +153,21 @@ impl DigestChange {
 #[derive(Debug, Default)]
 pub(super) struct RangeDigests {
     sums: Sums,
-    /// Locked last, because a thread that holds a stripe may lock it.
+    /// The chunks of leaves whose digests must be recomputed. Lock this last, because a thread that holds a stripe may lock it.
     uncounted: Mutex<Uncounted>,
-    /// Locked before the stripes.
+    /// The recount in progress, if any. Lock this before the stripes.
     count: Mutex<Option<ChunkCount>>,
-    /// Whether the store recomputes all digests to check those in the files, and has found none wrong so far.
+    /// True while the store recomputes all digests to check the digests in the tables, and has found no mismatch so far.
     files_agree: AtomicBool,
 }
 
 impl RangeDigests {
-    /// Adds up the digests of the tables and of the entries that are in no table yet, without what ended before the last settled
-    /// period. If that fails, all digests must be recomputed from the records.
+    /// Builds the digests of `heads` by adding up the sums of its tables and of its unflushed entries. Leaves out tombstones and
+    /// expired values from before the last settled period. If some sums are missing, marks all digests to be recomputed from the
+    /// records. Tables of the first release have no sums, and neither do engine deletes.
     ///
-    /// Tables of the first release have no digests, and neither have deletes of the engine. `doubtful` says that records were
-    /// removed without a newer one in their place. Digests in tables may then be wrong: compaction may have merged a delete of
-    /// the engine into a newer record, while older records of the key remain.
+    /// `doubtful` also marks all digests. It means that records were removed instead of overwritten. The sums in tables may then
+    /// be wrong: compaction may have merged an engine delete into a newer record, while older records of the key remain.
     pub(super) fn of(
         heads: &Keyspace,
         doubtful: bool,
@@ -203,7 +203,7 @@ impl RangeDigests {
         complete
     }
 
-    /// Whether the digests are right.
+    /// Returns whether all digests are correct, that is, no recount is pending or running.
     pub(super) fn are_complete(&self) -> bool {
         let uncounted = locked(&self.uncounted);
         uncounted.chunks.is_empty() && !uncounted.counting
@@ -225,12 +225,13 @@ impl RangeDigests {
         locked(&self.uncounted).chunks.extend(0..=u8::MAX);
     }
 
-    /// Notes that the digests in the files may be wrong.
+    /// Notes that the digests in the tables may be wrong.
     pub(super) fn doubt_files(&self) {
         self.files_agree.store(false, Ordering::Relaxed);
     }
 
-    /// Whether the digests in the files were right. Called after all digests were recomputed. Returns `true` only once.
+    /// Returns whether the recount confirmed the digests in the tables, and resets the flag. Call this after all digests were
+    /// recomputed.
     pub(super) fn take_agreement(&self) -> bool {
         self.files_agree.swap(false, Ordering::Relaxed)
     }
@@ -240,7 +241,8 @@ impl RangeDigests {
         *locked(&self.count) = None;
     }
 
-    /// Removes from the digests what ended before the period `settled`. `present` is the current period.
+    /// Removes the tombstones and expired values from before the period `settled` from the digests. `present` is the current
+    /// period.
     pub(super) fn settle(&self, settled: Period, present: Period) {
         if !self.sums.settle(settled) {
             self.count_all_again();
@@ -248,12 +250,12 @@ impl RangeDigests {
         self.sums.merge_old(present);
     }
 
-    /// What ended before this period is not counted.
+    /// Returns the last settled period. The digests leave out tombstones and expired values from before it.
     pub(super) fn settled(&self) -> Period {
         self.sums.settled()
     }
 
-    /// The first period in which something ends that still counts.
+    /// Returns the earliest period for which the digests still count a tombstone or an expiring value.
     pub(super) fn oldest_end(&self) -> Option<Period> {
         self.sums.oldest_end()
     }
@@ -267,7 +269,7 @@ impl RangeDigests {
         }
     }
 
-    /// The digests of the parts of a range. Only leaves in `shared` count, which must be ascending.
+    /// Returns the digests of the 16 parts of `range`. Counts only the leaves in `shared`, which must be in ascending order.
     pub(super) fn parts(&self, range: DigestRange, shared: &[Range<u32>]) -> Parts {
         let leaves = range.leaves();
         let part_len = (leaves.end - leaves.start) / FANOUT as u32;

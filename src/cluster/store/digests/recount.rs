@@ -23,7 +23,7 @@ pub const LISTED_KEYS: usize = 8192;
 /// nothing else.
 const COUNTED_RECORDS: usize = 5_000;
 
-/// What a store has of a key, in a few bytes.
+/// A short summary of a store's record of one key, for comparing replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyDigest {
     /// The token of the key. Two keys can have the same token; they count as one here.
@@ -46,8 +46,8 @@ pub struct KeyList {
 }
 
 impl Store {
-    /// Lists the keys of leaves, from a token on. The list has at most `limit` entries, one for each token. Keys that cannot be
-    /// read are missing.
+    /// Lists the keys in `leaves`, starting at the token `from`. The list has at most `limit` entries, one for each token. It
+    /// omits unreadable keys.
     pub(crate) fn list_keys(
         &self,
         id: KeyspaceId,
@@ -97,8 +97,8 @@ impl Store {
         Ok(list)
     }
 
-    /// Notes that the digest of `leaf` may be wrong. If `leaf` is `None`, reads the next records of the leaves that were noted,
-    /// and recomputes their digests. Writes continue meanwhile.
+    /// If `leaf` is given, marks its digest as possibly wrong. Otherwise runs one step of the recount: reads the next records of
+    /// the marked leaves, and recomputes their digests. Writes continue during a recount.
     ///
     /// The digest leaves out records that cannot be read. So it differs from that of a replica which can read them, and the
     /// comparison finds the keys.
@@ -130,7 +130,8 @@ impl Store {
 }
 
 impl KeyDigest {
-    /// The digest of the dots in a record that satisfy `counts`. `None` if there are none, or if the record cannot be read.
+    /// Summarises the siblings in the record `head` for which `counts` returns true. Returns `None` if there are none, or if the
+    /// record is unreadable.
     fn of(token: Token, head: &[u8], counts: impl Fn(ReplacedDot) -> bool) -> Option<KeyDigest> {
         let mut key = KeyDigest { token, digest: 0, newest: 0, oldest: u64::MAX };
         let add = |dot| {
@@ -151,7 +152,8 @@ impl KeyDigest {
 #[derive(Debug, Default)]
 pub(super) struct Uncounted {
     pub(super) chunks: BTreeSet<u8>,
-    /// Whether the digests of a chunk are being recomputed. This chunk is in `chunks` only if that must be done once more.
+    /// Whether a chunk is being recomputed. That chunk was removed from `chunks`, and is added again only if it needs another
+    /// recount.
     pub(super) counting: bool,
 }
 

@@ -1,7 +1,7 @@
 //! [`Sums`]: for each leaf, one sum over the values that do not expire, and one sum for each period over the tombstones and
 //! expiring values that end in it.
 //!
-//! Here the period in which something ends is the first one that begins after its end; see
+//! In this file, a tombstone or an expiring value *ends in* the first period that begins after the delete or the expiry; see
 //! [`Periods::first_after_end`](crate::causality::Periods::first_after_end).
 
 use super::{CHUNK, LEAVES};
@@ -48,10 +48,10 @@ impl LeafSums {
     }
 }
 
-/// The sums of one chunk of leaves. `None` stands for the values that do not end.
+/// The sums of one chunk of leaves, by period. The key `None` has the sums over values that never expire.
 pub(super) type ChunkSums = BTreeMap<Option<Period>, [u64; CHUNK]>;
 
-/// See the head of this file.
+/// The digest sums of all leaves. `lasting` covers values that never expire, and `ending` covers tombstones and expiring values.
 #[derive(Debug, Default)]
 pub(super) struct Sums {
     lasting: LeafSums,
@@ -61,9 +61,9 @@ pub(super) struct Sums {
 /// The sums over tombstones and expiring values.
 #[derive(Debug)]
 struct Ending {
-    /// What ended before this period does not count.
+    /// The last settled period. Deletes and expiries from before it are no longer counted.
     settled: Period,
-    /// What ended before this period is in the sums of this period.
+    /// The sums of all earlier periods are merged into the sums of this period.
     merged: Period,
     /// The first period whose sums were merged, as a number; `u32::MAX` if there was none.
     oldest: AtomicU32,
@@ -78,7 +78,7 @@ impl Default for Ending {
 }
 
 impl Sums {
-    /// Adds to the sum of a leaf, for what ends in this period or for what does not end.
+    /// Adds `by` to one sum of `leaf`: the sum for the period `end`, or the sum over values that never expire if `end` is `None`.
     pub(super) fn add(&self, leaf: u16, end: Option<Period>, by: u64) {
         if by == 0 {
             return;
@@ -109,7 +109,7 @@ impl Sums {
         ending.by_period.values().for_each(|sums| sums.each(leaves.clone(), &mut visit));
     }
 
-    /// The sums of the chunk of leaves from `first` on.
+    /// Returns a copy of the sums of the chunk that begins at the leaf `first`.
     pub(super) fn chunk(&self, first: u16) -> ChunkSums {
         let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
         let of = |sums: &LeafSums| {
@@ -121,7 +121,8 @@ impl Sums {
         by_period.chain([(None, of(&self.lasting))]).collect()
     }
 
-    /// The period whose sums include what ends in this period. `None` if it does not count.
+    /// Returns the period under which the sums for `end` are kept: `end` itself, or the period into which it was merged. Returns
+    /// `None` if `end` is settled and no longer counted.
     pub(super) fn counted_in(&self, end: Period) -> Option<Period> {
         let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
         (end > ending.settled).then_some(end.max(ending.merged))
@@ -131,7 +132,7 @@ impl Sums {
         self.ending.read().unwrap_or_else(PoisonError::into_inner).settled
     }
 
-    /// The first period in which something ends that still counts.
+    /// Returns the earliest period for which the sums still count a tombstone or an expiring value.
     pub(super) fn oldest_end(&self) -> Option<Period> {
         let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
         let has_any = |sums: &LeafSums| {
@@ -144,8 +145,8 @@ impl Sums {
         Some(if is_merged { first.min(Period(ending.oldest.load(Ordering::Relaxed))) } else { first })
     }
 
-    /// Drops the sums of what ended before this period. Returns `false` if the sums are wrong now, because later periods were
-    /// merged with earlier ones.
+    /// Drops the sums of the periods up to `settled`. Returns `false` if this leaves the sums wrong. That happens if a merged sum
+    /// covers periods on both sides of `settled`, because it cannot be split.
     pub(super) fn settle(&self, settled: Period) -> bool {
         let mut ending = self.ending.write().unwrap_or_else(PoisonError::into_inner);
         if settled <= ending.settled {

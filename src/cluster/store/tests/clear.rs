@@ -82,7 +82,7 @@ fn concurrent_writes_stay_and_cleared_ones_do_not_return() {
     assert_eq!(tidied(&store), 3, "nothing is kept of a key of which nothing is to be said");
     assert!(join(&other, "k3", &read(&store, "k3")));
     assert!(values(&read(&other, "k3")).is_empty());
-    // A clear of the other replica, too, removes exactly the covered writes.
+    // A clear on the other replica also removes exactly the covered writes.
     let alone = create_version(&other, "alone", put("a"), None);
     assert!(clear(&other, &clock));
     assert_eq!((tidied(&other), other.count(CAUSAL, NOW).unwrap().0), (1, 1));
@@ -143,8 +143,8 @@ fn a_clear_removes_only_what_its_clock_covers() {
     assert_eq!(values(&read(&store, "k1")).is_empty(), covers);
 }
 
-/// The clock of the store has no entry for the replaced write. Only the watermark covers it. An absent replica may still hold
-/// this write.
+/// A clear must also delete a replaced write for which the store has no clock entry, because only the watermark covers it. An
+/// absent replica may still hold that write.
 #[test]
 fn a_clear_covers_writes_that_only_the_watermark_covers() {
     let (store, absent) = (open(&SimEnv::new(), 1), open(&SimEnv::new(), 2));

@@ -1,4 +1,4 @@
-//! Digests of ranges: they follow from the records alone, whatever was flushed, compacted or reopened.
+//! Tests that the digests depend only on the records, and not on flushes, compactions or restarts.
 
 use super::super::digests::Parts;
 use super::super::fold::PrevFold;
@@ -23,14 +23,14 @@ fn recount(store: &Store, leaf: Option<u16>) -> bool {
     }
 }
 
-/// The digests after all records were read.
+/// Recomputes all digests from the records, and returns them.
 pub(super) fn counted(store: &Store) -> Parts {
     (0..=u8::MAX).for_each(|part| assert!(!recount(store, Some(u16::from(part) << 8))));
     while !recount(store, None) {}
     digests(store).unwrap()
 }
 
-/// The list of the keys `k0` to `k49`, in several parts.
+/// Lists the digests of the keys `k0` to `k49`, seven at a time.
 fn keys(store: &Store) -> Vec<KeyDigest> {
     let leaf_of = |key| (Token::of_key(format!("k{key}").as_bytes()).0 >> 48) as u16;
     let mut leaves: Vec<u16> = (0..50).map(leaf_of).collect();

@@ -1,5 +1,5 @@
-//! Tests that flushes and compactions keep `prev`, the list of replaced siblings, correct. Add the siblings of all
-//! entries of a key, and subtract those in their `prev`: the result is always what the newest entry has.
+//! Tests that flushes and compactions keep `prev`, the list of replaced siblings, correct. The invariant: the siblings of all
+//! entries of a key, minus the siblings in their `prev`, equal the siblings of the newest entry.
 
 use super::super::head_record::HeadRecord;
 use super::*;

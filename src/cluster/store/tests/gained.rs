@@ -11,7 +11,7 @@ fn keep_state(store: &Store, gained: Option<KeyspaceLeaves>) {
     assert!(matches!(store.execute(operation).0, StoreOutcome::Done));
 }
 
-/// The leaf of a key, as the only one that a store gains.
+/// Returns a list of gained leaves that has only the leaf of `key`.
 fn leaves_of(key: &str) -> Option<KeyspaceLeaves> {
     let leaf = (Token::of_key(key.as_bytes()).0 >> 48) as u32;
     Some(KeyspaceLeaves::from([(CAUSAL, std::iter::once(leaf..leaf + 1).collect())]))
@@ -31,14 +31,14 @@ fn gained_leaves_are_empty_and_take_settled_writes() {
     );
     assert_eq!(read(&store, "other").siblings(), other.siblings());
     assert!(!join(&store, "unknown", &old) && join(&store, "k", &old));
-    // Further states while the store gains the same leaves change nothing, and neither does a restart.
+    // Storing another cluster state with the same gained leaves keeps their records. So does a restart.
     keep_state(&store, leaves_of("k"));
     settle(&store);
     drop(store);
     let store = open(&env, 2);
     assert_eq!(values(&read(&store, "k")), ["old"]);
     assert!(join(&store, "k", &create_version(&open(&SimEnv::new(), 3), "k", put("new"), None)));
-    // Once the store has all writes, the watermark holds.
+    // Once the store has all writes, the watermark applies to the leaf again.
     keep_state(&store, Some(KeyspaceLeaves::new()));
     assert_eq!(values(&read(&store, "k")), ["new", "old"]);
     assert!(read(&store, "k").clock().watermark() > 0);
@@ -51,8 +51,8 @@ fn a_store_claims_nothing_about_leaves_whose_move_was_taken_back() {
     settle_writes(&store);
     keep_state(&store, leaves_of("k"));
     keep_state(&store, None);
-    // A node that does not know yet that the move was taken back may still ask this store. The answer must not say that the
-    // write was replaced.
+    // A node that does not know yet that the move was cancelled may still read from this store. The answer must not claim that
+    // the write was replaced.
     assert!(read(&store, "k").is_empty());
     assert!(join(&store, "k", &old));
     // When the store gains the leaf again, it first removes what it has there.

@@ -1,4 +1,4 @@
-//! Healing replaces exactly what cannot be read, and only with what enough other replicas have.
+//! Tests that healing replaces only unreadable data, and takes the replacement from the other replicas.
 
 use super::*;
 use crate::causality::Dot;
@@ -91,8 +91,8 @@ fn a_damaged_value_that_no_other_replica_has_is_given_up() {
     assert_eq!(read(&store, "k"), theirs);
 }
 
-/// A write that this store took and sent just before healing may reach the others after they were read. The clock of
-/// the store's next write must not cover it.
+/// A write that this store accepted and sent just before healing may reach the other replicas after healing has read them. The
+/// clock of the store's next write must not cover that write.
 #[test]
 fn a_store_that_gave_up_a_record_takes_a_new_actor() {
     let (store, other) = (open(&SimEnv::new(), 1), open(&SimEnv::new(), 2));

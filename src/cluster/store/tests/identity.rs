@@ -173,7 +173,7 @@ fn a_clock_that_was_days_ahead_can_be_corrected() {
     }
 }
 
-/// Opens the store as a directory with this creation time.
+/// Opens the store as if its directory had the creation time `born`.
 fn open_born(env: &SimEnv, born: u64, entropy: u64) -> Store {
     let config = StoreConfig { env: Arc::new(env.clone()), born, ..StoreConfig::default() };
     Store::open("node", config, HERE, entropy, NOW).unwrap()
@@ -315,7 +315,7 @@ fn an_older_copy_claims_a_lower_mark_than_was_announced() {
     let mark = told(&store, &[]);
     let whole = open(&env.power_loss(CrashMode::LoseAll), 2);
     assert!(whole.identity().claim >= mark, "what was told is durable");
-    // Until other members have confirmed the claim of the copy, it stays the same, whatever is written.
+    // The copy's claim (its mark at opening) must not grow with writes and restarts until other members have verified it.
     let mut identity = open(&copy, 3).identity();
     for entropy in 4..20 {
         let store = open(&copy, entropy);
@@ -324,7 +324,7 @@ fn an_older_copy_claims_a_lower_mark_than_was_announced() {
         settle(&store);
     }
     assert!(identity.ready && identity.claim < mark, "{identity:?} {mark}");
-    // After the rebuild its marks continue above the remembered one.
+    // After the rebuild, the copy's marks continue above the mark that the other members remember.
     let store = open(&copy, 20);
     store.execute(StoreOperation::Adopt(Identity { claim: mark + 1_000, ..vouched(&store) }));
     assert!(told(&store, &[]) >= mark + 1_000);

@@ -1,4 +1,4 @@
-//! Engine options apply to both engine keyspaces of a replicated one, and persist.
+//! Tests that engine options apply to both engine keyspaces of a replicated keyspace, and survive a restart.
 
 use super::*;
 use esker::{ByLevel, KeyspaceOptions};

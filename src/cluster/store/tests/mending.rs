@@ -1,4 +1,4 @@
-//! Damaged tables are replaced once other replicas have filled the gaps.
+//! Tests that damaged tables are replaced once other replicas have supplied the lost data.
 
 use super::heal::heal;
 use super::settlement::settle_writes;
@@ -13,8 +13,8 @@ fn key(number: usize) -> String {
     format!("{{tag}} key number {number}")
 }
 
-/// Makes two replicas with the same keys, and damages a block in a table of the engine keyspace `damaged` of the first one.
-/// Returns both, and the keys that the first one cannot read.
+/// Creates two replicas with the same keys. In the first replica, damages one block of a table in the engine keyspace `damaged`.
+/// Returns both replicas, and the keys that the first one cannot read.
 fn replicas(value: &str, damaged: &str) -> (Store, Store, Vec<String>) {
     let (env, other) = (SimEnv::new(), open(&SimEnv::new(), 2));
     let store = open(&env, 1);

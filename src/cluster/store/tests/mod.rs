@@ -146,7 +146,7 @@ impl Dice {
     }
 }
 
-/// A context after a round trip through a client.
+/// Returns the context of `set` after encoding and decoding it, as if a client had passed it back.
 pub(super) fn context(set: &SiblingSet) -> Context {
     let key = ContextKey::new(0, b"key");
     let bytes = Context::from(set.clock().clone()).to_bytes(key);

@@ -93,7 +93,7 @@ fn damaged_and_random_bytes_never_panic() {
     assert!(HeadRecord::decode(&Slice::from(many)).is_err(), "a count that there is no room for");
 }
 
-/// Encodes a decoded record. Values that are stored separately stay so.
+/// Encodes a decoded record again. Values that were stored separately stay separate.
 fn bytes_of_read(record: &HeadRecord) -> Vec<u8> {
     let mut bytes = Vec::new();
     head_record::encode(&mut bytes, &record.set, &record.prev, |sibling| sibling.bytes().is_none());

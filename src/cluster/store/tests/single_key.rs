@@ -190,7 +190,7 @@ fn a_sweep_removes_expired_and_deleted_keys() {
         }
         (removed, pieces > 1)
     };
-    // The values that expire at NOW and 3, 6 and 9 milliseconds later, and the deleted key.
+    // The first sweep removes five keys: the deleted key, and those that expire 0, 3, 6 and 9 milliseconds after `NOW`.
     assert_eq!(sweep(NOW + 9), (5, true));
     assert_eq!(sweep(NOW + 9), (0, true), "others are still to expire");
     assert_eq!(sweep(NOW + 1000), (26, true));

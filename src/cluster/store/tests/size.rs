@@ -1,4 +1,4 @@
-//! The estimated size of a partition is near to the real one.
+//! Tests that the estimated size of a partition is close to its real size.
 
 use super::*;
 use crate::ring::Partition;
