@@ -1,10 +1,11 @@
 //! [`Arena`]: the memory of a memtable, with the nodes and blocks in it.
 //!
-//! The arena is one anonymous memory map. The operating system zeroes its pages at their first use. Memory of the
-//! global allocator may have to be zeroed at once, and an empty memtable would then take as much memory as a full
-//! one. Blocks and nodes are allocated from the front of their areas, and freed only with the whole arena. Nodes
-//! are addressed in units of four bytes, so that 32 bits reach 16 GiB. Blocks are numbered from one. Zero means
-//! "none".
+//! The arena is one anonymous memory map. The operating system zeroes each page on its first use. The global allocator
+//! might have to zero all memory up front, and an empty memtable would then take as much memory as a full one.
+//!
+//! A *node* holds one entry. A *block* is a part of the tree that indexes the nodes. Blocks and nodes are allocated from
+//! the front of their areas, and freed only with the whole arena. Nodes are addressed in units of four bytes, so that 32
+//! bits reach 16 GiB. Blocks are numbered from one. Zero means "none".
 //!
 //! ```text
 //!   map          ┌─ aligned to 128 ─────────┬──────────────┬───────────────────────────┐
@@ -19,14 +20,14 @@
 //!   a value length of 65,535 means that a u32 with the true length lies before the key
 //! ```
 //!
-//! This file holds `unsafe`. The argument:
-//! - *In bounds.* [`Arena::node`] creates a [`Node`] after it has checked that the whole node lies in the map.
-//!   Other nodes are read from words into which a node was stored: a node's link, a slot of a leaf, a block's
-//!   bounds. Words that hold blocks (the slots of inner blocks, the links of splits) are never read as nodes,
-//!   because a search knows its level. Nodes of two arenas are never mixed: an arena belongs to one memtable,
-//!   and only the memtable's modules see nodes. Blocks are checked at each access.
-//! - *Linked.* Only the links of nodes that were created with one are accessed. These are the range deletes and the node
-//!   on top of their stack, which only `range_deletes` handles. Debug builds check this.
+//! This file contains `unsafe` code. It is sound for these reasons:
+//! - *In bounds.* [`Arena::node`] creates a [`Node`] after it has checked that the whole node lies in the map. Every other
+//!   `Node` is loaded from a word in which a `Node` was stored earlier: a node's link, a leaf's slot, or a block's bounds.
+//!   Words that hold blocks (the slots of inner blocks, the links of splits) are never read as nodes, because a search
+//!   knows its level. Nodes of two arenas are never mixed: an arena belongs to one memtable, and only the memtable's
+//!   modules see nodes. Blocks are checked at each access.
+//! - *Linked.* Not every node has a link, and the code accesses a link only if the node was created with one. Only range deletes
+//!   and the sentinel on top of their stack have links, and only `range_deletes` handles these nodes. Debug builds check this.
 //! - *No races.* A thread writes a node's trailer, lengths, key and value before any other thread can reach the
 //!   node. A node becomes reachable through a word that is stored with release and loaded with acquire order.
 //!   After that the node's content is only read. Links, the words of blocks and the words of the filter are
@@ -54,9 +55,9 @@ pub(super) use native::Arena;
 
 /// The size of a unit in bytes.
 const UNIT: usize = 4;
-/// The units from a node's address to its key.
+/// The size of a node's header (trailer and lengths), in units.
 const HEADER_UNITS: usize = 3;
-/// This value length means that the true length is in a unit of its own.
+/// A marker in the header's value length field. It means that the real length is in an extra unit after the header.
 const LONG: u16 = u16::MAX;
 /// The bytes reserved for nodes that are not entries, such as the top of the stack of range deletes.
 #[cfg(not(loom))]
@@ -67,13 +68,13 @@ const RESERVED: usize = 64;
 pub(super) struct Node(NonZeroU32);
 
 impl Node {
-    /// The node in the low half of `word`, if there is one.
+    /// Decodes a node's address from the low 32 bits of `word`. Returns `None` if they are zero.
     #[inline]
     pub(super) fn from_word(word: u64) -> Option<Node> {
         NonZeroU32::new(word as u32).map(Node)
     }
 
-    /// The node as the low half of a word.
+    /// Encodes the node's address in the low 32 bits of a word.
     #[inline]
     pub(super) fn word(self) -> u64 {
         u64::from(self.0.get())
@@ -95,7 +96,7 @@ fn is_long(value_len: usize) -> bool {
     value_len >= usize::from(LONG)
 }
 
-/// Whether a node with this trailer has a link: a range delete, or the node on top of their stack.
+/// Whether a node with this trailer has a link. Only range deletes and the sentinel on top of their stack have one.
 #[cfg(not(loom))]
 fn is_linked(trailer: Trailer) -> bool {
     trailer == Trailer::FIRST || trailer.kind_number() == Kind::RangeDelete as u8
@@ -117,7 +118,7 @@ mod native {
 
     /// See the head of this file.
     pub(crate) struct Arena {
-        /// Owns the memory. Otherwise used only to free it.
+        /// Owns the memory. All accesses go through the pointers below, except when the memory is freed.
         #[cfg_attr(not(unix), expect(dead_code))]
         map: MmapMut,
         blocks: NonNull<Words>,
@@ -128,7 +129,7 @@ mod native {
         /// The first unit, and the number of units.
         units: NonNull<u32>,
         unit_limit: usize,
-        /// The number of nodes in the high half, and the first free unit in the low half.
+        /// The high 32 bits count the nodes. The low 32 bits are the index of the first free unit.
         used: Apart<AtomicU64>,
     }
 
@@ -166,9 +167,9 @@ mod native {
 
     #[cfg(unix)]
     impl Drop for Arena {
-        /// Releases the memory in pieces before it unmaps the arena. While the system unmaps memory and frees its pages,
-        /// no other thread can map or unmap anything, and writers map parts of the log all the time. If the pages were
-        /// still there, writers would wait until all of them are freed.
+        /// Releases the memory in pieces before it unmaps the arena. While the operating system unmaps memory and frees its
+        /// pages, no other thread can map or unmap anything. Writers map parts of the log all the time, so one large unmap
+        /// would block them until all pages are freed.
         fn drop(&mut self) {
             let all_but_the_last = self.map.len().saturating_sub(PIECE);
             for start in (0..all_but_the_last).step_by(PIECE) {
@@ -183,14 +184,14 @@ mod native {
         }
     }
 
-    // SAFETY: the arena owns its memory. The head of this file argues what threads may share.
+    // SAFETY: the arena owns its memory. The module documentation explains why threads may share it.
     unsafe impl Send for Arena {}
     // SAFETY: as above.
     unsafe impl Sync for Arena {}
 
     impl Arena {
-        /// An arena for `capacity` bytes of nodes (at most 16 GiB), `blocks` blocks and `filter_words` words of
-        /// the filter.
+        /// Creates an arena for `capacity` bytes of nodes (at most 16 GiB), `blocks` blocks and `filter_words` words of the
+        /// filter.
         pub(crate) fn new(capacity: usize, blocks: usize, filter_words: usize) -> Arena {
             let limits = Limits::new(capacity, blocks, filter_words);
             let Limits { units: unit_limit, blocks: block_limit, filter_words } = limits;
@@ -265,7 +266,7 @@ mod native {
             unsafe { self.filter.add(index).as_ref() }
         }
 
-        /// Allocates and fills a node. If it is `linked`, it has a link, which is empty.
+        /// Allocates and fills a node. If `linked` is set, the node gets a link, which is initially empty.
         ///
         /// # Panics
         /// If the key or the value is too long, or if there is no space. Callers first reserve `entry_bound` bytes.
@@ -275,8 +276,8 @@ mod native {
             let units = node_bytes(linked, key.len(), value.len()) / UNIT;
             assert!(units <= self.unit_limit);
             let start = self.used.0.fetch_add(1 << 32 | units as u64, Ordering::AcqRel) as u32 as usize;
-            // `used` keeps the added size after this panic. Only a GiB or more of refused nodes would overflow into the
-            // count of nodes.
+            // A panic here does not undo the addition to `used`. That addition could overflow into the node count only
+            // after a GiB or more of refused nodes.
             assert!(start + units <= self.unit_limit, "an insert without a reservation");
             let address = start + usize::from(linked);
             let short = if is_long(value.len()) { LONG } else { value.len() as u16 };
@@ -325,7 +326,7 @@ mod native {
             self.link(node).store(next.map_or(0, Node::to_link), Ordering::Release);
         }
 
-        /// Sets a link if it still has the expected value.
+        /// Sets the node's link to `next` if it still equals `expected`. Returns whether it did so.
         pub(crate) fn exchange_next(&self, node: Node, expected: Option<Node>, next: Node) -> bool {
             let expected = expected.map_or(0, Node::to_link);
             self.link(node)
@@ -348,7 +349,7 @@ mod native {
             {
                 use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
                 let header = self.header(node).cast::<i8>();
-                // SAFETY: a prefetch reads nothing, so the second line may lie outside of the map.
+                // SAFETY: a prefetch reads nothing, so the second cache line may lie outside of the map.
                 unsafe {
                     _mm_prefetch::<_MM_HINT_T0>(header);
                     _mm_prefetch::<_MM_HINT_T0>(header.wrapping_add(64));
@@ -358,7 +359,7 @@ mod native {
             let _ = node;
         }
 
-        /// The two lengths in the header: of the key, and of the value, which may be [`LONG`].
+        /// Returns the key length and the value length from the header. The value length may be the marker [`LONG`].
         #[inline]
         fn lengths(&self, node: Node) -> (usize, u16) {
             // SAFETY: the header does not change once other threads can reach the node.
@@ -395,7 +396,7 @@ mod native {
             self.bytes(node, UNIT + key_len, len as usize)
         }
 
-        /// `part` of this arena as a slice that keeps the arena alive.
+        /// Returns `part`, which must lie in this arena, as a slice that keeps the arena alive.
         #[inline]
         fn share(self: &Arc<Self>, part: &[u8]) -> Slice {
             if part.is_empty() {
@@ -419,8 +420,8 @@ mod native {
     }
 }
 
-/// The same arena for the model checker, which cannot follow raw memory. Links and the words of blocks are the
-/// checker's atomics. The rest of each node lies in a cell that reports a read without a preceding write.
+/// The same arena for the model checker, which cannot follow raw memory. Links and the words of blocks are the checker's
+/// atomics. The rest of each node is in a loom cell, which reports any read that is not ordered after the write.
 #[cfg(loom)]
 mod modelled {
     use super::*;
@@ -443,11 +444,11 @@ mod modelled {
         nodes: Vec<(AtomicU32, UnsafeCell<Body>)>,
         blocks: Vec<Words>,
         filter: AtomicU64,
-        /// The number of nodes in the high half, and the first free unit in the low half.
+        /// The high 32 bits count the nodes. The low 32 bits are the index of the first free unit.
         used: AtomicU64,
     }
 
-    // SAFETY: the head of this file argues what threads may share, and the checker tests it.
+    // SAFETY: the module documentation explains why threads may share the arena, and the model checker tests this.
     unsafe impl Send for Arena {}
     // SAFETY: as above.
     unsafe impl Sync for Arena {}

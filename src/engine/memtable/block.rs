@@ -11,9 +11,9 @@
 //! to the leaf by one change of the order word. So a thread that loads the order word has a sorted view of the leaf
 //! that never changes.
 //!
-//! All keys of a block begin with the same `skip` bytes, because its bounds do. A head holds the four bytes
-//! after them, big endian and padded with zeros. If `head(a) < head(b)` then `a < b`. Skipping the common bytes
-//! gives different heads even to keys that are close together.
+//! All keys of a block share a prefix of `skip` bytes, because the block's bounds share it. A key's *head* is the four
+//! bytes after that prefix, big endian and padded with zeros. If `head(a) < head(b)` then `a < b`. Skipping the common
+//! bytes gives different heads even to keys that are close together.
 
 use crate::sync::AtomicU64;
 use std::num::NonZeroU32;
@@ -40,13 +40,13 @@ impl Block {
         Block(NonZeroU32::MIN.saturating_add(index))
     }
 
-    /// The block in the low half of `word`, if there is one.
+    /// Decodes a block number from the low 32 bits of `word`. Returns `None` if they are zero.
     #[inline]
     pub(super) fn from_word(word: u64) -> Option<Block> {
         NonZeroU32::new(word as u32).map(Block)
     }
 
-    /// The block as the low half of a word.
+    /// Encodes the block number in the low 32 bits of a word.
     #[inline]
     pub(super) fn word(self) -> u64 {
         u64::from(self.0.get())
@@ -89,7 +89,7 @@ impl Words {
     }
 }
 
-/// A slot: a key's head, and the node or block that it refers to.
+/// Packs a slot from a key's `head` and from `place`, the node or block that the slot refers to.
 #[inline]
 pub(super) fn link(head: u32, place: u64) -> u64 {
     u64::from(head) << 32 | place
@@ -101,7 +101,7 @@ pub(super) fn link_head(link: u64) -> u32 {
     (link >> 32) as u32
 }
 
-/// The head of a key in a block that skips `skip` bytes.
+/// Returns the head of `key`: the four bytes after the first `skip` bytes, padded with zeros, as a big-endian number.
 #[inline]
 pub(super) fn head(key: &[u8], skip: usize) -> u32 {
     let rest = key.get(skip..).unwrap_or_default();
@@ -113,19 +113,19 @@ pub(super) fn head(key: &[u8], skip: usize) -> u32 {
     u32::from_be_bytes(bytes)
 }
 
-/// How many bytes a block with these bounds skips.
+/// Returns the length of the common prefix of a block's bounds, up to 255. Key heads in the block skip this many bytes.
 pub(super) fn common(lower: &[u8], upper: &[u8]) -> usize {
     lower.iter().zip(upper).take(usize::from(u8::MAX)).take_while(|(a, b)| a == b).count()
 }
 
-/// See the head of this file.
+/// A block's order word. It packs the number of slots, their order by key, and the length of the keys' common prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SlotOrder(pub(super) u64);
 
 impl SlotOrder {
     const RANKS: u64 = (1 << 56) - 1;
 
-    /// The order of slots that are already sorted.
+    /// Returns the order word for `count` slots that are already sorted, and whose keys share a prefix of `skip` bytes.
     pub(super) fn sorted(count: usize, skip: usize) -> SlotOrder {
         let ranks = (0..count).fold(0, |ranks, i| ranks | (i as u64) << (4 + 4 * i));
         SlotOrder((skip as u64) << 56 | ranks | count as u64)
@@ -149,7 +149,7 @@ impl SlotOrder {
         (self.0 >> (4 + 4 * rank)) as usize & 15
     }
 
-    /// The order with the next slot inserted at `rank`.
+    /// Returns a copy of the order word with the first unused slot inserted at `rank`.
     #[inline]
     pub(super) fn with(self, rank: usize) -> SlotOrder {
         let shift = 4 + 4 * rank;

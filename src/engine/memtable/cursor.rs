@@ -1,10 +1,11 @@
 //! [`MemtableCursor`]: ordered iteration over a memtable, in both directions.
 //!
-//! The cursor holds a reference to its memtable, and stands on an entry or nowhere. It keeps a view of the
-//! current leaf and searches the tree only to leave that leaf. A step into another leaf prefetches the entries
-//! that lie ahead. A seek does not, because often only one entry is read after it. The cursor may or may not
-//! show entries that are inserted while it moves. It shows every version of every key; the layers above decide
-//! which one a reader sees.
+//! The cursor holds a reference to its memtable. It is either positioned on an entry or invalid. It keeps a view of the
+//! current leaf, and searches the tree only when it leaves that leaf. A step into another leaf prefetches the entries
+//! ahead. A seek does not prefetch, because callers often read only one entry after a seek.
+//!
+//! The cursor may or may not show entries that are inserted while it moves. It shows every version of every key. Higher
+//! layers decide which version a reader sees.
 
 use super::Memtable;
 use super::arena::Node;
@@ -12,7 +13,7 @@ use super::tree::TreePosition;
 use esker_table::{Slice, Trailer};
 use std::sync::Arc;
 
-/// See the head of this file. The cursor leaves out range deletes; see [`Memtable::range_delete_indexes`].
+/// A bidirectional cursor over a memtable. It skips range deletes; for those, see [`Memtable::range_delete_indexes`].
 pub(crate) struct MemtableCursor {
     memtable: Arc<Memtable>,
     /// The current entry, and the position before it.
@@ -43,8 +44,7 @@ impl MemtableCursor {
         }
     }
 
-    /// Moves to the first entry at or after `(user_key, trailer)`. Like all moves, it returns whether there is
-    /// one.
+    /// Moves to the first entry at or after `(user_key, trailer)`. Like all moves, returns whether it found an entry.
     #[inline]
     pub(crate) fn seek(&mut self, user_key: &[u8], trailer: Trailer) -> bool {
         let position = self.memtable.tree.position(user_key, trailer);
@@ -69,8 +69,7 @@ impl MemtableCursor {
         self.stand_after(position)
     }
 
-    /// Moves to the next entry. A cursor without a position stays without one, here and in
-    /// [`prev`](Self::prev).
+    /// Moves to the next entry. An invalid cursor stays invalid, both here and in [`prev`](Self::prev).
     #[inline]
     pub(crate) fn next(&mut self) -> bool {
         let Some((node, position)) = self.at else { return false };
@@ -98,7 +97,7 @@ impl MemtableCursor {
         }
     }
 
-    /// Whether the cursor stands on an entry.
+    /// Whether the cursor is positioned on an entry.
     #[inline]
     pub(crate) fn valid(&self) -> bool {
         self.at.is_some()

@@ -1,13 +1,12 @@
-//! [`Filter`]: a Bloom filter of the memtable's keys, so that most lookups of other keys do not search the
-//! tree.
+//! [`Filter`]: a Bloom filter of the memtable's keys, so that most lookups of absent keys do not search the tree.
 //!
 //! All bits of a key lie in one word. To rule out a key, the filter reads one cache line for each of its parts in use. A
 //! search of the tree reads at least one on each level. Cache lines that another processor has changed are slow to read.
 //!
-//! The filter has *parts*, each eight times as large as the one before. A key goes to the first part that is
-//! not full, so a small memtable uses little memory. A part is full at sixteen bits a key. It then reports one
-//! in a hundred absent keys as present. The last part is never full. With entries of 150 bytes it reaches ten
-//! bits a key and reports one in thirty wrongly, and more with smaller entries.
+//! The filter has *parts*, each eight times as large as the one before. A key goes to the first part that is not full, so a
+//! small memtable uses little memory. A part is full when it is down to sixteen bits per key. Its false positive rate is
+//! then one in a hundred. The last part is never full. With entries of 150 bytes, it reaches ten bits per key and a false
+//! positive rate of one in thirty. Smaller entries raise the rate.
 //!
 //! ```text
 //!   words        ┌─ part 0 ─┬────── part 1 ──────┬─────── part 2 ─ ···
@@ -18,23 +17,23 @@
 //!   hash         word in the part u32 : unused u8 : bit 3 u6 : bit 2 u6 : bit 1 u6 : bit 0 u6      (from the high bits down)
 //! ```
 //!
-//! A writer sets the bits, and records that a part is in use, before its insert returns and thus before the
-//! entry is published. A reader that must see the entry starts after that. So relaxed accesses are enough.
+//! Relaxed accesses are enough. A writer sets the bits and marks the part as used before its insert returns, and thus
+//! before the entry is published. Any reader that must see the entry starts after that.
 
 use super::arena::Arena;
 use crate::sync::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::Arc;
 
-/// The filter has one word for this many bytes of the memtable's capacity. A memtable is usually sealed when half of its
-/// capacity is used. Its entries then have one word for half as many bytes.
+/// The filter has one word for this many bytes of the memtable's capacity. A memtable is usually sealed at half of its
+/// capacity. The filter then has one word for every `BYTES_PER_WORD / 2` bytes of entries.
 const BYTES_PER_WORD: usize = 2048;
 /// The number of words in the first part: a page of memory.
 const FIRST_WORDS: usize = 512;
 /// How much larger each part is than the one before.
 const GROWTH: usize = 8;
-/// More parts than the largest memtable has.
+/// An upper bound on the number of parts. Even the largest memtable has fewer.
 const PARTS: usize = 8;
-/// The bits for each key at which a part is full.
+/// A part is full when it is down to this many bits per key.
 const BITS_PER_KEY: u64 = 16;
 
 /// The number of words for a memtable of this capacity.
@@ -49,7 +48,7 @@ struct FilterPart {
     len: u32,
 }
 
-/// See the head of this file.
+/// A Bloom filter of a memtable's keys, which grows in parts. See the module documentation.
 pub(super) struct Filter {
     arena: Arc<Arena>,
     /// Unused parts have no words.
@@ -59,7 +58,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// An empty filter that uses all words that the arena has for it.
+    /// Creates an empty filter over all filter words of `arena`.
     pub(super) fn new(arena: Arc<Arena>) -> Filter {
         let mut parts = [FilterPart::default(); PARTS];
         let (mut start, mut len) = (0, FIRST_WORDS);
@@ -76,8 +75,8 @@ impl Filter {
         Filter { arena, parts, last: AtomicUsize::new(0) }
     }
 
-    /// Finds the word for a new key by its [`esker_table::key::filter_hash`]. `number` counts the keys,
-    /// including this one.
+    /// Finds the word for a new key by its [`esker_table::key::filter_hash`]. `number` is the number of keys so far,
+    /// including the new one.
     #[inline]
     pub(super) fn prepare(&self, hash: u64, number: u64) -> PreparedKey<'_> {
         let mut last = self.last.load(Ordering::Relaxed);
@@ -98,7 +97,7 @@ impl Filter {
         (0..parts).any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
     }
 
-    /// Whether this part and those before it are full with this many keys, and another part follows.
+    /// Whether new keys must go to the next part: `keys` keys fill `part` and all parts before it, and a next part exists.
     #[inline]
     fn is_full(&self, part: usize, keys: u64) -> bool {
         let FilterPart { start, len } = self.parts[part];
@@ -125,7 +124,7 @@ impl PreparedKey<'_> {
     /// Adds the key.
     #[inline]
     pub(super) fn add(self) {
-        // Changing a word takes its cache line from other processors. So do it only if a bit is missing.
+        // Write the word only if a bit is missing, because a write invalidates the cache line on other processors.
         if self.seen & self.bits != self.bits {
             self.word.fetch_or(self.bits, Ordering::Relaxed);
         }

@@ -10,11 +10,11 @@
 //!   gaps        [a ── e)@90 [e ── i)@97        a reader at 97 or later jumps from a to k, one at 93 from a to e
 //! ```
 //!
-//! A gap states a fact about one moment: at sequence number 90 there was no key from `a` up to `e`. For later
-//! readers this holds until somebody puts a key there. So each writer checks the gaps after its insert, before
-//! the entry becomes visible, and cuts the gap that holds its key. A writer could miss a gap that is being
-//! recorded at that moment. So a reader first publishes the gap unconfirmed, then checks the memtables for
-//! newer puts in it, and only then confirms it:
+//! A gap states a fact about one moment: at sequence number 90 there was no key from `a` up to `e`. For later readers this
+//! holds until somebody puts a key there. So each writer checks the gaps after its insert, before the entry becomes
+//! visible. If a gap contains the key, the writer *cuts* the gap: it splits the gap around the key. A writer could miss a
+//! gap that is being recorded at that moment. So a reader first publishes the gap unconfirmed, then checks the memtables
+//! for newer puts in it, and only then confirms it:
 //!
 //! ```text
 //!   writer                                   reader
@@ -27,9 +27,10 @@
 //! `max_seqno`. All four accesses are sequentially consistent, so either the writer sees the gap or the reader
 //! sees the put.
 //!
-//! Two neighbouring gaps are joined if the newer one hides at least as many entries. The joined gap has the newer
-//! sequence number, so readers that are a little behind lose only the smaller gap. A snapshot never changes, so it has
-//! gaps of its own that need no checks.
+//! Two neighbouring gaps are joined if the newer one hides at least as many entries. The joined gap has the newer sequence
+//! number, so readers at a slightly older sequence number cannot use it. They lose only the older gap, which is the smaller one.
+//!
+//! A snapshot has its own gaps. They need no checks, because a snapshot never changes.
 
 use super::Memtable;
 use crate::pin::Pinned;
@@ -37,21 +38,21 @@ use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock, try_lock};
 use esker_table::{Kind, SeqNo, Trailer};
 use std::sync::Arc;
 
-/// The largest number of gaps. It is enough for some dozens of queues in a keyspace.
+/// The maximum number of gaps. It is enough for a few dozen queues in a keyspace.
 const MOST: usize = 256;
 
-/// Gaps with longer bounds are not recorded.
+/// A gap is not recorded if its start key or end key is longer than this.
 const LONGEST_KEY: usize = 1024;
 
 /// A put into a gap splits it, which costs writers time. A gap that saves readers `n` steps is dropped after
 /// about `n / STEPS_PER_CUT` such puts.
 const STEPS_PER_CUT: u64 = 8;
 
-/// A put into a gap also copies the list of gaps. So with `n` gaps in the list, it counts as `n / GAPS_PER_CUT` more
-/// puts.
+/// A put into a gap also copies the list of gaps. To reflect that cost, such a put counts as `1 + n / GAPS_PER_CUT` puts if
+/// the list has `n` gaps.
 const GAPS_PER_CUT: usize = 64;
 
-/// See the head of this file.
+/// The key ranges of a keyspace that are known to hold only deleted entries. Scans skip them. See the module documentation.
 pub(crate) struct Gaps {
     /// The lowest bit says whether there is any gap. The other bits count the changes of `list`. Every put reads this.
     state: Apart<AtomicU64>,
@@ -62,18 +63,19 @@ pub(crate) struct Gaps {
 #[derive(Default)]
 struct GapsWriter {
     changes: u64,
-    /// The number of the active memtable.
+    /// Identifies the active memtable. `register_memtable` increments it.
     memtable: u64,
     /// The sequence number of the tables that were ingested last, or 0 if none were since the store was opened. Gaps are not
     /// accepted from readers that do not see these tables.
     floor: SeqNo,
-    /// The steps of the gaps that were refused since the last one was accepted.
+    /// The total `steps` of the gaps that were refused for lack of room since a gap was last accepted.
     refused: u64,
 }
 
 impl GapsWriter {
-    /// Whether the list has space for the gap. While it has none, each refused gap adds its steps to those of the next
-    /// one. So gaps that saved many steps long ago give way to gaps that are needed now.
+    /// Returns whether to accept `gap`. A full list accepts a gap only if it saves more steps than some gap in the list.
+    /// The steps of a refused gap are credited to the next candidate. So gaps that readers need now eventually replace gaps
+    /// that saved many steps long ago.
     fn has_room(&mut self, list: &GapList, gap: &mut Gap) -> bool {
         if list.gaps.len() < MOST {
             return true;
@@ -102,9 +104,10 @@ struct Gap {
     end: Arc<[u8]>,
     /// Readers at this sequence number or later find no key here.
     seqno: SeqNo,
-    /// About how many entries readers stepped over to find this gap and the gaps that were refused before it.
+    /// The approximate number of entries that readers stepped over to find this gap. Includes the steps credited from
+    /// refused gaps.
     steps: u64,
-    /// How many more puts may cut the gap.
+    /// How many more puts may split the gap before it is dropped.
     cuts: u64,
 }
 
@@ -114,7 +117,7 @@ pub(super) struct GapsLink {
     memtable: u64,
 }
 
-/// A range without keys that a reader found.
+/// A key range in which a reader found only deleted entries.
 pub(crate) struct FoundGap<'a> {
     /// Inclusive.
     pub(crate) start: &'a [u8],
@@ -127,13 +130,13 @@ pub(crate) struct FoundGap<'a> {
 }
 
 impl Gaps {
-    /// No gaps.
+    /// Creates an empty set of gaps.
     pub(crate) fn new() -> Gaps {
         let list = Pinned::new(Arc::default());
         Gaps { state: Apart(AtomicU64::new(0)), list, changing: Mutex::default() }
     }
 
-    /// The current gaps. Only a reader that has read its sequence number before this call may use them.
+    /// The current gaps. A reader must load its sequence number before this call, or it must not use the result.
     pub(crate) fn list(&self) -> Option<Arc<GapList>> {
         (self.state.0.load(Ordering::Acquire) & 1 != 0).then(|| self.list.load())
     }
@@ -196,9 +199,9 @@ impl Gaps {
         }
     }
 
-    /// Records a gap, unless another reader is recording one right now. `memtable` and `ingested` identify the
-    /// state that the reader used: its active memtable and its newest ingestion. `memtables` are all memtables
-    /// of this state, the active one first.
+    /// Records a gap, unless another reader is recording one right now. `memtable` and `ingested` identify the read state
+    /// that the reader used: the id of its active memtable, and the sequence number of its newest ingestion. `memtables`
+    /// are all memtables of this state, the active one first.
     fn learn<'m>(
         &self,
         found: &FoundGap<'_>,
@@ -208,8 +211,8 @@ impl Gaps {
         if !found.is_worth_noting() {
             return;
         }
-        // A reader that began during an ingestion may see the ingestion's sequence number, but not its tables. So the
-        // smaller number counts.
+        // A reader that began during an ingestion may see the ingestion's sequence number, but not its tables. So use the
+        // smaller of the two sequence numbers.
         let newest = ingested.min(found.seqno);
         let is_current = |changing: &GapsWriter| changing.memtable == memtable && changing.floor <= newest;
         let mut gap = found.gap();
@@ -261,7 +264,7 @@ impl Gap {
         &*self.start <= key && key < &*self.end
     }
 
-    /// Both gaps as one. A reader may use it if it may use both.
+    /// Merges two gaps. A reader may use the result only if it may use both gaps.
     fn joined(self, other: Gap) -> Gap {
         Gap {
             start: self.start.min(other.start),
@@ -272,8 +275,9 @@ impl Gap {
         }
     }
 
-    /// Whether to join these neighbours. Readers between their sequence numbers then lose the older gap. So unless the
-    /// numbers are equal, the older gap must not hide more entries than the newer one.
+    /// Whether to join two adjacent gaps. After a join, a reader whose sequence number lies between those of the gaps can
+    /// no longer use the older gap. So the gaps are joined only if their sequence numbers are equal, or if the newer one
+    /// hides at least as many entries.
     fn joins(&self, other: &Gap) -> bool {
         let (older, newer) = if self.seqno <= other.seqno { (self, other) } else { (other, self) };
         newer.steps >= older.steps || newer.seqno == older.seqno
@@ -290,7 +294,8 @@ impl GapList {
         self.unconfirmed.iter().chain(self.gaps.get(self.first_after(key))).any(|gap| gap.holds(key))
     }
 
-    /// The range without keys around `key` for a reader at `seqno`, as far as it is known.
+    /// Returns the largest range around `key` that is known to be empty for a reader at `seqno`. The range may span
+    /// adjacent gaps.
     pub(crate) fn around(&self, key: &[u8], seqno: SeqNo) -> Option<(&[u8], &[u8])> {
         let at = self.first_after(key);
         let gap = self.gaps.get(at).filter(|gap| gap.seqno <= seqno && gap.holds(key))?;
@@ -378,7 +383,7 @@ fn successor(key: &[u8]) -> Vec<u8> {
 }
 
 impl Memtable {
-    /// Makes this the active memtable of the keyspace that has these gaps. Called before anybody writes to it.
+    /// Registers this memtable with `gaps` as the keyspace's active memtable. Called before anybody writes to it.
     pub(crate) fn join(&self, gaps: &Arc<Gaps>) {
         // Only the memtable's creator calls this, once.
         let _ = self.gaps_link.set(gaps.register_memtable());
@@ -389,8 +394,8 @@ impl Memtable {
         self.gaps_link.get().map(|link| &link.gaps)
     }
 
-    /// Records a gap that a reader found while this was its active memtable. `memtables` are all memtables that
-    /// it read.
+    /// Records a gap that a reader found. `self` is the active memtable of the reader's read state, and `memtables` are all
+    /// memtables of that state.
     pub(crate) fn learn_gap<'m>(
         &self,
         found: &FoundGap<'_>,
@@ -413,7 +418,8 @@ impl Memtable {
     /// Whether the range holds a put that the reader did not see. Also returns `true` if the search takes much
     /// longer than the reader took to find the range.
     fn may_have_newer_put(self: &Arc<Self>, found: &FoundGap<'_>) -> bool {
-        // A writer that missed the gap has already updated `max_seqno`. So an old `max_seqno` means that no writer did.
+        // Any writer that missed the gap has already updated `max_seqno`. So if the reader saw everything up to
+        // `max_seqno`, no writer missed the gap.
         if self.written.0.max_seqno.load(Ordering::SeqCst) <= found.seqno {
             return false;
         }

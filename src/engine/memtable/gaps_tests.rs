@@ -68,7 +68,7 @@ fn the_least_are_forgotten_when_there_are_many() {
     assert_eq!(list.gaps.len(), MOST);
     assert!(list.gaps.is_sorted_by_key(|gap| gap.start.clone()));
     assert!(around(&gaps, "000", 10).is_some() && around(&gaps, "300", 10).is_none());
-    // A gap that is needed again and again gets space in the end.
+    // A gap that readers find repeatedly is eventually accepted.
     let tries = (1..).find(|_| {
         keep(&gaps, found("x", "y", 100, 10));
         around(&gaps, "x", 10).is_some()

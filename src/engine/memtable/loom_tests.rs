@@ -32,8 +32,8 @@ fn insert(memtable: &Memtable, key: &str, seqno: SeqNo) {
     memtable.insert(key.as_bytes(), Trailer::new(seqno, Kind::Put), &[seqno as u8]);
 }
 
-/// A memtable with these entries. The next insert then meets an empty, half full or full leaf, or a tree. A
-/// block has two slots here.
+/// Creates a memtable that holds `keys`. Under loom a block has only two slots, so a few keys suffice to produce an empty,
+/// half full or full leaf, or a tree of several levels.
 fn prepared(keys: &[&str]) -> Arc<Memtable> {
     let memtable = Arc::new(Memtable::new(0));
     for (key, seqno) in keys.iter().zip(1..) {
@@ -77,8 +77,8 @@ fn loom_no_insert_is_lost() {
     }
 }
 
-/// Runs a reader at the same time as a writer that adds `keys` one after the other. The reader gets the memtable
-/// and the sequence number up to which all entries were inserted.
+/// Runs a reader at the same time as a writer that adds `keys` one after the other. `read` receives the memtable and the
+/// sequence number up to which all entries were inserted.
 fn beside_a_writer(
     before: &'static [&'static str],
     keys: &'static [&'static str],
@@ -100,8 +100,8 @@ fn beside_a_writer(
     });
 }
 
-/// Inserts into an empty slot, into a full leaf that is the root, into a full leaf below an inner block, and
-/// several in a row.
+/// Pairs of existing keys and keys to insert. The cases are: an insert into a free slot, into a full leaf that is the root,
+/// and into a full leaf below an inner block; and several inserts in a row.
 const CASES: [(&[&str], &[&str]); 4] =
     [(&["h"], &["k"]), (&["h", "p"], &["k"]), (&["b", "h", "p", "t"], &["k"]), (&["h"], &["m", "k"])];
 
@@ -117,8 +117,8 @@ fn loom_readers_find_what_was_inserted() {
     }
 }
 
-/// The writer splits a leaf whose parent has a free slot, so the parent changes in two steps. A reader with the
-/// old order and the new slot would look for keys of the right half in the left one.
+/// The writer splits a leaf whose parent has a free slot, so the parent changes in two steps. A reader that combined the
+/// parent's old order word with its new slot would search the left half for keys of the right half.
 #[test]
 fn loom_readers_of_a_changed_parent_come_to_the_right_half() {
     beside_a_writer(&["a", "b", "c", "d", "e", "g"], &["f"], |memtable, snapshot| {
@@ -158,7 +158,7 @@ fn loom_readers_walk_backwards_too() {
     }
 }
 
-/// Each insert makes a run here, so that building, merging and searching runs happen together.
+/// Under loom, each range delete builds a new indexed run. So this test builds, merges and searches runs concurrently.
 #[test]
 fn loom_range_deletions_are_seen_once_inserted() {
     check(3, || {
@@ -229,8 +229,8 @@ fn loom_reservations_hold() {
     });
 }
 
-/// A reader records a gap around a key while a writer puts that key. A reader that sees the put by its sequence
-/// number must not skip it.
+/// A reader records a gap around a key while a writer puts that key. A reader whose sequence number includes the put must
+/// not skip the key.
 #[test]
 fn loom_a_gap_never_hides_a_put() {
     check(3, || {

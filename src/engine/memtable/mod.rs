@@ -13,9 +13,9 @@
 //!
 //! Any number of threads insert and read at the same time. Every lookup that begins after an insert has returned
 //! sees the entry. Lookups never wait, and a scan waits only to record a gap. A writer waits in three cases only:
-//! - Another thread splits a block of the tree. This takes less than a microsecond.
-//! - Another thread changes the gaps, and the writer's key lies in a gap.
-//! - An earlier writer indexes range deletes. Later writers publish their entries after that writer.
+//! - Another thread is splitting a block of the tree. This takes less than a microsecond.
+//! - Another thread is changing the gaps, and the writer's key lies in a gap.
+//! - An earlier writer is building an index of range deletes. Later writes cannot become visible until that writer finishes.
 //!
 //! A memtable has a fixed capacity and frees no memory before it is dropped. Writers reserve space before they write
 //! to the log. A memtable without space is *sealed*: a new one replaces it and takes the next writes.
@@ -51,7 +51,7 @@ use tree::EntryTree;
 /// besides the entries.
 const MAX_CAPACITY: usize = if usize::BITS > 32 { 15 << 30 } else { 512 << 20 };
 
-/// The memory to reserve for an entry: its own bytes and its share of the index.
+/// Returns the memory to reserve for an entry: its own bytes, plus an allowance for the index.
 pub(crate) fn entry_bound(key_len: usize, value_len: usize) -> usize {
     arena::node_bytes(true, key_len, value_len) + tree::ENTRY_SHARE
 }
@@ -67,7 +67,7 @@ pub(crate) struct Memtable {
     empty: (usize, u64),
     /// The bytes that the entries may use.
     capacity: usize,
-    /// Set when the memtable becomes the active one of a keyspace that has gaps.
+    /// Refers to the keyspace's gaps, if it records any. Set when the memtable becomes active.
     gaps_link: OnceLock<GapsLink>,
 }
 
@@ -81,8 +81,8 @@ struct WriteCounters {
 }
 
 impl Memtable {
-    /// An empty memtable. The [`entry_bound`]s of its entries may sum up to `capacity`. The operating system
-    /// provides memory as the memtable fills.
+    /// Creates an empty memtable. The sum of the [`entry_bound`]s of its entries may be at most `capacity`. The operating
+    /// system provides memory as the memtable fills.
     pub(crate) fn new(capacity: usize) -> Memtable {
         let capacity = capacity.min(MAX_CAPACITY);
         let arena = Arena::new(capacity, tree::blocks_for(capacity), filter::words_for(capacity));
@@ -112,8 +112,8 @@ impl Memtable {
     /// gives up, and then calls [`release`](Self::release) with the same number. Returns `false` if the
     /// memtable is full.
     pub(crate) fn try_reserve(&self, bound: usize) -> bool {
-        // Count the reservation before reading the used bytes. The entries of another writer then count as
-        // reserved or as used, and as both while that writer inserts them.
+        // Add the reservation before reading the used bytes. In this order, no entry of another writer is missed: it counts
+        // as reserved, as used, or briefly as both.
         let promised = self.written.0.promised.fetch_add(bound, Ordering::AcqRel).saturating_add(bound);
         if self.bytes_used().saturating_add(promised) <= self.capacity {
             return true;
@@ -142,7 +142,7 @@ impl Memtable {
         } else {
             self.tree.insert(user_key, trailer, value, &self.filter);
         }
-        // Sequentially consistent, for the order between writers and readers that record gaps; see `gaps`.
+        // `SeqCst` orders this update against readers that are recording a gap. See the `gaps` module.
         self.written.0.max_seqno.fetch_max(trailer.seqno(), Ordering::SeqCst);
         match trailer.kind() {
             Some(Kind::Delete) => {
@@ -170,14 +170,14 @@ impl Memtable {
         self.range_deletes.covering(user_key, snapshot)
     }
 
-    /// Estimates how many entries have keys from `from` to `to`, without range deletes. For large numbers the
-    /// result is right within a factor of about three.
+    /// Estimates how many entries have keys from `from` to `to`, not counting range deletes. Large estimates are accurate
+    /// to within a factor of about three.
     pub(crate) fn entries_between(&self, from: &[u8], to: &[u8]) -> u64 {
         let share = (self.tree.share_before(to) - self.tree.share_before(from)).max(0.0);
         (share * self.entries().saturating_sub(self.range_deletes.count()) as f64) as u64
     }
 
-    /// The range deletes that a reader at `snapshot` sees, for a scan.
+    /// Returns indexes of the range deletes that a scan at `snapshot` sees.
     pub(crate) fn range_delete_indexes(&self, snapshot: SeqNo) -> Vec<Arc<RangeDeleteIndex>> {
         self.range_deletes.indexes(snapshot)
     }
@@ -192,7 +192,7 @@ impl Memtable {
         self.range_deletes.ranges()
     }
 
-    /// A cursor over all entries except range deletes. It has no position yet.
+    /// Returns an unpositioned cursor over all entries except range deletes.
     pub(crate) fn cursor(self: &Arc<Self>) -> MemtableCursor {
         MemtableCursor::new(self.clone())
     }

@@ -1,9 +1,9 @@
-//! [`RangeDeleteIndex`]: an index of some range deletes of a memtable, which answers any reader fast.
+//! [`RangeDeleteIndex`]: an index over a group of a memtable's range deletes. It is fast for readers at any snapshot.
 //!
-//! The starts and ends of the ranges divide the key space into *intervals*. Above the intervals stands a complete
-//! binary tree, a segment tree. Each range stores its sequence number at the few nodes that together cover the range exactly,
-//! at most two on each level. The numbers that delete an interval are found on the way from the interval's leaf to
-//! the root.
+//! The starts and ends of the ranges divide the key space into *intervals*. The intervals are the leaves of a segment tree,
+//! which is a complete binary tree. Each range stores its sequence number at the few nodes that together cover the range
+//! exactly, at most two on each level. The path from an interval's leaf to the root holds the sequence numbers of all range
+//! deletes that cover the interval.
 //!
 //! ```text
 //!                     ┌───────────── 1 ─────────────┐
@@ -13,7 +13,7 @@
 //!         [a ─ c)[c ─ f)[f ─ h)[h ─ k)  [k ─ p) ...                    [c ── p)@3   at 9, 5 and 12
 //! ```
 //!
-//! So n ranges take O(n log n) memory however they overlap, while a list of numbers for each interval would take
+//! So n ranges take O(n log n) memory however they overlap, while a list of sequence numbers for each interval would take
 //! O(n²). Keys are not copied: a bound refers to a node of the arena.
 
 use super::arena::{Arena, Node};
@@ -22,16 +22,16 @@ use esker_table::key::head;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// See the head of this file.
+/// A segment tree that finds the range deletes covering a key. See the module documentation.
 pub(crate) struct RangeDeleteIndex {
     arena: Arc<Arena>,
     /// Ascending and without duplicates. Interval `i` lies between bounds `i` and `i + 1`.
     bounds: Vec<RangeBound>,
     /// The number of leaves, a power of two. No range covers the leaves after the last interval.
     leaves: usize,
-    /// Where the numbers of each node begin in `seqnos`. The last offset is the length of `seqnos`.
+    /// Where the sequence numbers of each tree node begin in `seqnos`. The last offset is the length of `seqnos`.
     offsets: Vec<u32>,
-    /// The numbers of each node, newest first.
+    /// The sequence numbers of each tree node, newest first.
     seqnos: Vec<SeqNo>,
     oldest: SeqNo,
     newest: SeqNo,
@@ -44,20 +44,20 @@ struct RangeBound {
     is_end: bool,
 }
 
-/// An interval of the key space, and what deletes its keys.
+/// An interval of the key space, and the newest range delete that covers it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Interval<'a> {
     /// Inclusive. `None` if the interval has no start.
     pub(crate) start: Option<&'a [u8]>,
     /// Exclusive. `None` if the interval has no end.
     pub(crate) end: Option<&'a [u8]>,
-    /// The newest sequence number that deletes the interval's keys for the reader.
+    /// The sequence number of the newest range delete that covers the interval and that the reader sees.
     pub(crate) seqno: Option<SeqNo>,
 }
 
 impl RangeDeleteIndex {
-    /// Indexes range deletes, given in any order. There must be fewer than 2^25, so that 32 bits can count
-    /// all stored numbers.
+    /// Indexes range deletes, given in any order. There must be fewer than 2^25, so that the offsets into `seqnos` fit in
+    /// 32 bits.
     pub(super) fn new(arena: &Arc<Arena>, nodes: impl Iterator<Item = Node>) -> RangeDeleteIndex {
         let seqno = |node: Node| arena.trailer(node).seqno();
         let mut ranges: Vec<Node> = nodes.filter(|&node| arena.key(node) < arena.value(node)).collect();
@@ -114,7 +114,7 @@ impl RangeDeleteIndex {
         size_of_val(&*self.bounds) + size_of_val(&*self.offsets) + size_of_val(&*self.seqnos)
     }
 
-    /// The newest sequence number at or below `snapshot` that deletes the key.
+    /// Returns the sequence number of the newest range delete that covers the key and is visible at `snapshot`.
     pub(super) fn covering(&self, user_key: &[u8], snapshot: SeqNo) -> Option<SeqNo> {
         self.newest_at(self.interval_of(user_key)?, snapshot)
     }
@@ -130,8 +130,9 @@ impl RangeDeleteIndex {
         }
     }
 
-    /// Returns how far the deleted range around `user_key` reaches: the start of the next interval that no range delete
-    /// with a sequence number from `seqno` to `snapshot` covers, or the last bound. `None` if `user_key` is before all bounds.
+    /// Returns the end of the deleted range around `user_key`. Only range deletes with sequence numbers from `seqno` to
+    /// `snapshot` count. The end is the start of the next interval that none of them covers, or else the last bound.
+    /// Returns `None` if `user_key` is before all bounds.
     pub(crate) fn reach_end(&self, user_key: &[u8], seqno: SeqNo, snapshot: SeqNo) -> Option<&[u8]> {
         let from = self.interval_of(user_key)?;
         let bare =
@@ -139,7 +140,7 @@ impl RangeDeleteIndex {
         Some(self.bound(bare.unwrap_or(self.leaves).min(self.bounds.len() - 1)))
     }
 
-    /// Like [`reach_end`](Self::reach_end), but backwards: the start of the last interval that is still deleted.
+    /// Like [`reach_end`](Self::reach_end), but searches backwards and returns the start of the deleted range.
     pub(crate) fn reach_start(&self, user_key: &[u8], seqno: SeqNo, snapshot: SeqNo) -> Option<&[u8]> {
         let from = self.interval_of(user_key)?;
         let bare =
@@ -162,7 +163,7 @@ impl RangeDeleteIndex {
         self.bounds_to(user_key).checked_sub(1)
     }
 
-    /// The newest number at or below `snapshot` that a node stores.
+    /// Returns the newest sequence number at or below `snapshot` that tree node `node` stores.
     fn newest_of(&self, node: usize, snapshot: SeqNo) -> Option<SeqNo> {
         let noted = &self.seqnos[self.offsets[node] as usize..self.offsets[node + 1] as usize];
         match noted.first() {
@@ -173,7 +174,7 @@ impl RangeDeleteIndex {
         }
     }
 
-    /// The newest number at or below `snapshot` that deletes an interval.
+    /// Returns the sequence number of the newest range delete that covers `interval` and is visible at `snapshot`.
     fn newest_at(&self, interval: usize, snapshot: SeqNo) -> Option<SeqNo> {
         if interval >= self.leaves {
             return None;
@@ -187,8 +188,8 @@ impl RangeDeleteIndex {
         newest
     }
 
-    /// The first leaf below `node`, at or after `from`, that nothing covers: `covers` is false for the leaf, for `node`, and
-    /// for every node between them. `of` is the range of leaves below `node`.
+    /// Returns the first uncovered leaf below `node`, at or after `from`. A leaf is uncovered if `covers` is false for
+    /// every node on the path from `node` to the leaf, including both ends. `of` is the range of leaves below `node`.
     fn first_bare(
         &self,
         node: usize,

@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Invariants:
-//! - The runs cover the stack from some tombstone down to its end, each tombstone exactly once. A reader loads
-//!   the runs first and the top of the stack after. So on its way down from the top it always meets the first
+//! - The runs cover the stack from some tombstone down to the bottom, and each of these tombstones is in exactly one run. A
+//!   reader loads the runs first, and then the top of the stack. So on its way down from the top it always meets the first
 //!   tombstone of the youngest run.
 //! - A run is merged with the one before it when both have similar sizes. This keeps the number of runs and the
 //!   work for each tombstone logarithmic. Runs longer than [`LONGEST`] are not merged, so that no writer is
@@ -27,19 +27,19 @@ use crate::sync::{AtomicUsize, Mutex, Ordering, try_lock};
 use esker_table::{Kind, SeqNo, Trailer};
 use std::sync::Arc;
 
-/// The number of loose tombstones that make a run.
+/// A writer builds a new run once this many tombstones are loose, that is, not in any run.
 #[cfg(not(loom))]
 const RUN: usize = 16;
 #[cfg(loom)]
 const RUN: usize = 1;
 
-/// Runs with more tombstones are not merged.
+/// A run with more tombstones than this is not merged again.
 const LONGEST: usize = 1 << 18;
 
-/// See the head of this file.
+/// The range deletes of a memtable: a linked stack, with indexes over all but the newest few. See the module documentation.
 pub(super) struct RangeDeletes {
     arena: Arc<Arena>,
-    /// A node that is not a tombstone. Its link refers to the youngest tombstone.
+    /// A sentinel node on top of the stack. Its link refers to the youngest tombstone.
     top: Node,
     runs: Pinned<Vec<IndexedRun>>,
     /// The number of tombstones, and how many of them are in runs. The difference is only a hint.
@@ -103,12 +103,12 @@ impl RangeDeletes {
         }
     }
 
-    /// The `count` tombstones from `youngest` downwards.
+    /// Iterates over up to `count` tombstones, from `youngest` towards the bottom of the stack.
     fn walk(&self, youngest: Option<Node>, count: usize) -> impl Iterator<Item = Node> + '_ {
         std::iter::successors(youngest, |&node| self.arena.next(node)).take(count)
     }
 
-    /// Builds runs of the loose tombstones, unless another writer does. Repeats for tombstones that other
+    /// Builds runs of the loose tombstones, unless another writer is already doing so. Repeats for tombstones that other
     /// writers have added meanwhile.
     #[cold]
     fn build(&self) {
@@ -146,13 +146,13 @@ impl RangeDeletes {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// The tombstones that are not in these runs.
+    /// Iterates over the tombstones that are not in `runs`.
     fn loose(&self, runs: &[IndexedRun]) -> impl Iterator<Item = Node> + '_ {
         let covered = runs.last().map(|run| run.youngest);
         self.walk(self.youngest(), usize::MAX).take_while(move |&node| Some(node) != covered)
     }
 
-    /// The newest sequence number at or below `snapshot` that deletes `user_key`.
+    /// Returns the sequence number of the newest tombstone that covers `user_key` and is visible at `snapshot`.
     #[inline]
     pub(super) fn covering(&self, user_key: &[u8], snapshot: SeqNo) -> Option<SeqNo> {
         if self.is_empty() {
@@ -182,8 +182,8 @@ impl RangeDeletes {
         newest
     }
 
-    /// Indexes of all tombstones that a reader at `snapshot` sees, for a scan. The few loose ones get an index
-    /// for this scan alone.
+    /// Returns indexes of all tombstones that a scan at `snapshot` sees. Builds a temporary index for the few tombstones
+    /// that are not in a run yet.
     pub(super) fn indexes(&self, snapshot: SeqNo) -> Vec<Arc<RangeDeleteIndex>> {
         let runs = self.runs.load();
         let mut loose =

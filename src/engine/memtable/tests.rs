@@ -27,8 +27,8 @@ impl Random {
         (self.next() >> 16) % n
     }
 
-    /// Keys that share prefixes of every length, are prefixes of each other, contain zeros and 0xff, or are
-    /// empty.
+    /// Returns a random key. The keys share prefixes of every length, and may be prefixes of each other, contain 0x00 and
+    /// 0xff, or be empty.
     fn key(&mut self) -> Vec<u8> {
         let len = self.below(12) as usize;
         (0..len).map(|_| [0, b'a', b'b', 0xff][self.below(4) as usize]).collect()
@@ -249,7 +249,8 @@ fn ranges(model: &[RangeTombstone]) -> impl Iterator<Item = (&[u8], &[u8], u64)>
     model.iter().map(|t| (&t.start[..], &t.end[..], t.seqno))
 }
 
-/// Compares the interval that a scan gets for a key with the range deletes that cover keys inside and around it.
+/// Checks the range delete indexes against `model`, for random keys. Also checks how far the deleted range around each key
+/// reaches.
 fn cuts_agree(memtable: &Memtable, model: &[RangeTombstone], random: &mut Random) {
     let snapshot = random.below(model.len() as u64 + 2);
     let cuts = memtable.range_delete_indexes(snapshot);
@@ -273,7 +274,7 @@ fn cuts_agree(memtable: &Memtable, model: &[RangeTombstone], random: &mut Random
             for n in 0..2100 {
                 let inside = within(&key_of(n), Some(start), Some(end));
                 assert!(!inside || reaches(n));
-                // The reach ends at the first key outside, if there is one.
+                // The range is maximal: the keys just outside it are not covered.
                 let first_outside = end == key_of(n) || key_of(n + 1) == start;
                 assert!(!first_outside || !reaches(n));
             }

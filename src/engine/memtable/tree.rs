@@ -1,7 +1,7 @@
 //! [`EntryTree`]: the ordered index of a memtable.
 //!
-//! It is a tree of blocks. The slots of a leaf refer to entries. The slots of an inner block refer to blocks of
-//! the level below, each with the head of that block's lower bound:
+//! It is a tree of blocks. The slots of a leaf refer to entries. The slots of an inner block refer to blocks of the level
+//! below, each with the *head* (four key bytes, see `block`) of that block's lower bound:
 //!
 //! ```text
 //!   level 1                 ┌ ─∞ │ f@3 │ m@7 ┐
@@ -10,31 +10,30 @@
 //!             bounds  ─∞ .. f@3       f@3 .. m@7           m@7 .. ∞
 //! ```
 //!
-//! Slots contain key heads (see `block`). So a search compares numbers that lie together, and rarely reads an
-//! entry other than the one it wants.
+//! Every slot contains a key head. So a search compares integers that are adjacent in memory, and rarely reads an entry
+//! other than the one it wants.
 //!
-//! Writers add entries to a leaf without a lock. A writer first claims the next free slot and then adds it to
-//! the order word. A writer that finds a slot claimed but not yet in the order word finishes that step for the
-//! other writer. A full leaf changes only once more, when it is *split*. Two new blocks receive its slots and the
-//! added one. Then the `split` word of the old block is set to the left new block. The right new block has the next
-//! number. Finally the parent is updated, which may split it too. One thread splits at a time, under a lock, and only
-//! this thread changes inner blocks.
+//! Writers add entries to a leaf without a lock. A writer first claims the next free slot. It then adds the slot to the
+//! leaf's *order word*, which lists the slots in key order. A writer that finds a slot claimed but not yet in the order
+//! word finishes that step for the other writer.
+//!
+//! A full leaf changes only once more, when it is *split*. Two new blocks receive its slots and the new entry. The right block's
+//! number is the left block's plus one. Then the `split` word of the old block is set to the left new block. Finally the parent
+//! is updated, which may split it too. One thread splits at a time, under a lock, and only this thread changes inner blocks.
 //!
 //! Invariants:
-//! - A block's bounds never change, and everything in it lies between them, including the lower bound. A bound
-//!   is an entry. It is stored in the block that it bounds from below, or in a block that came from a split of that
-//!   block.
-//! - From any block that once covered a key, split words lead to the block of the same level that covers it now. A
-//!   search that comes from a parent without the latest split just goes one step further.
-//! - A search looks for the position *before* which everything is less than the key. It enters the last block
-//!   whose lower bound is less. So the entry before the position is in the leaf or does not exist, and the
-//!   entry after it is in the leaf or is the leaf's upper bound. No search has to read a neighbour.
-//! - A parent gets both halves of a split block in two steps. First the right half gets a slot, which changes
-//!   the order word. Then the left half replaces the split block. A reader checks after loading a slot that
-//!   the order word is still the same. Otherwise it could enter the left half with an order that lacks the
-//!   right half. (A full parent is not changed at all: its own halves receive both.)
-//! - Readers take no lock, and load a block again at most as often as it has slots. Writers wait only for a
-//!   thread that splits.
+//! - A block's bounds never change. All its keys lie between them: the lower bound is inclusive, the upper bound exclusive. Each
+//!   bound is an entry. That entry is stored in the block whose lower bound it is, or in a block that was split from that block.
+//! - If a block once covered a key, its split words lead to the block on the same level that covers the key now. If a
+//!   parent does not show the latest split yet, a search just takes one extra step.
+//! - A search looks for the position between the entries that are less than the key and all other entries. It enters the
+//!   last block whose lower bound is less than the key. So the entry before the position is in the leaf or does not exist,
+//!   and the entry after it is in the leaf or is the leaf's upper bound. No search has to read a neighbour.
+//! - A parent gets both halves of a split block in two steps. First the right half gets a slot, which changes the order
+//!   word. Then the left half replaces the split block. A reader checks after loading a slot that the order word is still
+//!   the same. Otherwise the reader could enter the left half without knowing that the right half exists. (A full parent is
+//!   not changed. It is split too, and its halves receive the two new blocks.)
+//! - Readers take no lock. They retry a block at most once for each of its slots. Writers wait only for a thread that splits.
 
 use super::arena::{Arena, Node};
 use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, common, head, link, link_head};
@@ -45,19 +44,18 @@ use esker_table::key::{compare, filter_hash};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The half of a slot that refers to a node or block.
+/// A mask for the low 32 bits of a slot, which refer to a node or block.
 const REFERENCE: u64 = u32::MAX as u64;
 
-/// More levels than any arena has space for.
+/// An upper bound on the height of the tree. No arena has space for this many levels.
 const LEVELS: usize = 16;
 
 /// The number of blocks that a memtable of `bytes` bytes may need.
 ///
-/// A split makes two blocks, and sometimes one for a new root. Between two splits in the same position a leaf
-/// gains at least half of its slots. So all levels together have at most 0.34 blocks for each entry. Blocks
-/// count as used bytes, including split ones. The worst case is a tree of full leaves, built from the smallest
-/// entries in ascending order, followed by one batch that adds an entry to each leaf. That makes one block for
-/// each 107 bytes.
+/// A split makes two blocks, and sometimes one for a new root. At least half of a leaf's slots are filled between one split and
+/// the next split at the same position. So all levels together have at most 0.34 blocks for each entry. All blocks count towards
+/// the memtable's used bytes, even those that were split. The worst case is a tree of full leaves, built from the smallest
+/// entries in ascending order, followed by one batch that adds an entry to each leaf. That makes one block for each 107 bytes.
 pub(super) fn blocks_for(bytes: usize) -> usize {
     bytes / 80 + 64
 }
@@ -65,10 +63,10 @@ pub(super) fn blocks_for(bytes: usize) -> usize {
 /// The bytes of blocks to reserve for an entry.
 pub(super) const ENTRY_SHARE: usize = 48;
 
-/// See the head of this file.
+/// A concurrent B-tree that orders the entries of a memtable. See the module documentation.
 pub(super) struct EntryTree {
     arena: Arc<Arena>,
-    /// The level of the root in the high half, and the root in the low half.
+    /// The high 32 bits are the level of the root. The low 32 bits are the root's block number.
     root: AtomicU64,
     /// The last leaf, or a leaf that was the last one before it was split.
     last_leaf: AtomicU64,
@@ -77,8 +75,8 @@ pub(super) struct EntryTree {
     splitting: Mutex<()>,
 }
 
-/// A position between entries: a leaf, its order word when it was loaded, and the number of its entries before
-/// the position.
+/// A position between two entries. `order` is the leaf's order word at the time of the search. `rank` is the number of
+/// entries in the leaf before the position.
 #[derive(Clone, Copy)]
 pub(super) struct TreePosition {
     leaf: Block,
@@ -112,7 +110,8 @@ impl EntryTree {
         compare(self.arena.key(node), self.arena.trailer(node), target.key, target.trailer).is_lt()
     }
 
-    /// Whether what the slot refers to sorts before the target, which has the same head.
+    /// Breaks a tie between equal key heads by comparing the full keys. Returns whether the slot's entry or block sorts
+    /// before `target`.
     fn tied_is_less(&self, slot: u64, level: usize, target: SearchKey<'_>) -> bool {
         let node = if level == 0 { Node::from_word(slot) } else { self.lower_bound(slot) };
         // A block without a lower bound comes before everything.
@@ -149,7 +148,7 @@ impl EntryTree {
         less
     }
 
-    /// The half of a split block that covers the target. `None` if the block is not split.
+    /// If the block was split, returns whichever of the two new blocks covers `target`. Otherwise returns `None`.
     #[inline]
     fn half(&self, words: &Words, split: u64, target: SearchKey<'_>) -> Option<Block> {
         let left = Block::from_word(split)?;
@@ -168,8 +167,8 @@ impl EntryTree {
         (words.order.load(Ordering::Relaxed) == order.0).then_some(slot)
     }
 
-    /// Goes down to the leaf for the target. Calls `above` for each inner block with its level and the rank of
-    /// the slot taken.
+    /// Descends to the leaf that covers `target`. For each inner block on the way, calls `above` with the level, the block
+    /// and the rank of the chosen slot.
     #[inline(always)]
     fn descend(&self, target: SearchKey<'_>, mut above: impl FnMut(usize, Block, usize)) -> TreePosition {
         let root = self.root.load(Ordering::Acquire);
@@ -187,7 +186,8 @@ impl EntryTree {
             if level == 0 {
                 return TreePosition { leaf: block, order, rank };
             }
-            // Take the last slot that is less. There is one: the first slot holds the block's own lower bound.
+            // Take the last slot that is less than the target. Such a slot always exists, because the first slot holds the
+            // block's own lower bound.
             let rank = rank.saturating_sub(1);
             if let Some(below) = self.below(words, order, rank) {
                 above(level, block, rank);
@@ -203,8 +203,7 @@ impl EntryTree {
         self.descend(SearchKey { key, trailer }, |_, _, _| {})
     }
 
-    /// Estimates which share of the entries lies before the key, from zero to one. It assumes that all blocks
-    /// are equally full.
+    /// Estimates the fraction of the entries that sort before `key`, from zero to one. Assumes that all blocks are equally full.
     pub(super) fn share_before(&self, key: &[u8]) -> f64 {
         let mut path = [(0, 1); LEVELS];
         let position = self.descend(SearchKey { key, trailer: Trailer(u64::MAX) }, |level, block, rank| {
@@ -220,7 +219,7 @@ impl EntryTree {
     /// The position right after an entry.
     #[inline]
     pub(super) fn position_after(&self, node: Node) -> TreePosition {
-        // The next smaller trailer makes the next greater internal key. No entry has trailer zero.
+        // Trailers sort in descending order, so subtracting one gives the next greater internal key. No entry has trailer zero.
         let trailer = Trailer(self.arena.trailer(node).0.saturating_sub(1));
         self.position(self.arena.key(node), trailer)
     }
@@ -285,14 +284,14 @@ impl EntryTree {
         }
     }
 
-    /// The position one entry further, if that entry is in the same leaf.
+    /// Returns the position after the next entry, or `None` if that entry is not in the same leaf.
     #[inline]
     pub(super) fn further(&self, position: TreePosition) -> Option<TreePosition> {
         (position.rank < position.order.count())
             .then_some(TreePosition { rank: position.rank + 1, ..position })
     }
 
-    /// The position one entry back, if that entry is in the same leaf.
+    /// Returns the position before the previous entry, or `None` if that entry is not in the same leaf.
     #[inline]
     pub(super) fn back(&self, position: TreePosition) -> Option<TreePosition> {
         Some(TreePosition { rank: position.rank.checked_sub(1)?, ..position })
@@ -320,9 +319,9 @@ impl EntryTree {
     #[inline]
     pub(super) fn insert(&self, key: &[u8], trailer: Trailer, value: &[u8], filter: &Filter) {
         let node = self.arena.node(false, key, trailer, value);
-        // Load the filter's word before the search, so that it arrives meanwhile. Change it just before the slots,
-        // because each atomic change waits for all earlier writes. The filter must have the key before the insert
-        // returns.
+        // Load the filter word before the search, so that it reaches the CPU cache during the search. Update the word just
+        // before the leaf's slots, because each atomic update waits for all earlier writes. The key must be in the filter
+        // before the insert returns.
         let prepared = filter.prepare(filter_hash(key), self.arena.nodes());
         let target = SearchKey { key, trailer };
         let mut position = self.insert_position(target);
@@ -338,7 +337,8 @@ impl EntryTree {
         self.position_at_end(target).unwrap_or_else(|| self.descend(target, |_, _, _| {}))
     }
 
-    /// The position after everything, if the target belongs there. Ascending keys always do.
+    /// Returns the position after the last entry if `target` belongs there. This is the fast path for keys inserted in
+    /// ascending order.
     #[inline]
     fn position_at_end(&self, target: SearchKey<'_>) -> Option<TreePosition> {
         let leaf = Block::from_word(self.last_leaf.load(Ordering::Acquire))?;
@@ -386,13 +386,14 @@ impl EntryTree {
         }
     }
 
-    /// Adds the first slot outside of `order` to it. `target` is the slot's key, which belongs at `rank` if
-    /// that is known. If the change fails, another thread has made it.
+    /// Adds the next slot, which a writer has just claimed, to the order word. `target` is that slot's key, and `rank` is
+    /// its rank if known. If the compare-and-swap fails, another thread has already made the same change.
     #[inline]
     fn put_in_order(&self, words: &Words, order: SlotOrder, rank: Option<usize>, target: SearchKey<'_>) {
         let rank = rank.unwrap_or_else(|| self.rank(words, order, 0, target));
         let with = order.with(rank);
-        // Only this change can follow `order`, so the block's order now includes `with`.
+        // `with` is the only possible successor of `order`. So the slot is in the order word afterwards, even if this
+        // exchange fails.
         let _ = words.order.compare_exchange(order.0, with.0, Ordering::AcqRel, Ordering::Acquire);
     }
 
@@ -444,8 +445,8 @@ impl EntryTree {
         Block::at(first as u32)
     }
 
-    /// Splits a full block: distributes its slots, and `added` at `rank`, over two new blocks, and stores the
-    /// link to them. `replaced` replaces the slot before `added`. Returns the left block.
+    /// Splits a full block and returns the left new block. Inserts `added` at `rank`, distributes the slots over two new blocks,
+    /// and points the old block's `split` word to them. If `replaced` is given, it replaces the block in the slot before `added`.
     fn split(&self, block: Block, level: usize, rank: usize, added: u64, replaced: Option<Block>) -> Block {
         let words = self.arena.block(block);
         let order = SlotOrder(words.order.load(Ordering::Acquire));
@@ -463,8 +464,8 @@ impl EntryTree {
         }
         let bounds = words.bounds.load(Ordering::Relaxed);
         let (lower, upper) = (Node::from_word(bounds), Node::from_word(bounds >> 32));
-        // Ascending keys go to the right end, so the left half can be full; they never come back to it. For
-        // descending keys it is the other way round.
+        // Ascending keys always go to the right end and never return to the left half, so leave the left half full. For
+        // descending keys, leave the right half full.
         let cut = match (lower, upper) {
             (_, None) if rank == FANOUT => FANOUT,
             (None, _) if rank == 0 => 1,
@@ -482,8 +483,8 @@ impl EntryTree {
         left
     }
 
-    /// Fills a block that no other thread can reach yet. `slots` are in order, with heads for a block that
-    /// skips `skip` bytes.
+    /// Fills a block that no other thread can reach yet. `slots` must be sorted. Their key heads were computed after
+    /// skipping a common prefix of `skip` bytes.
     fn fill(
         &self,
         block: Block,
@@ -498,7 +499,7 @@ impl EntryTree {
             _ => 0,
         };
         for (i, &slot) in slots.iter().enumerate() {
-            // Narrower bounds can have more bytes in common, but rarely do.
+            // Recompute the head if the new, narrower bounds have a longer common prefix. This is rare.
             let slot =
                 if skips == skip { slot } else { link(self.slot_head(slot, level, skips), slot & REFERENCE) };
             words.slot(i).store(slot, Ordering::Relaxed);
@@ -508,7 +509,7 @@ impl EntryTree {
         words.bounds.store(upper << 32 | lower, Ordering::Relaxed);
     }
 
-    /// The head for a slot's key.
+    /// Computes the head of a slot's key, after skipping `skip` bytes.
     fn slot_head(&self, slot: u64, level: usize, skip: usize) -> u32 {
         let node = if level == 0 { Node::from_word(slot) } else { self.lower_bound(slot) };
         node.map_or(0, |node| head(self.arena.key(node), skip))

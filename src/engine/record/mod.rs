@@ -2,12 +2,11 @@
 //!
 //! `FORMAT.md` in this directory is the specification. The format rests on two ideas:
 //!
-//! - A record's checksum covers the number of its log and its own offset. So bytes that were copied, moved or
-//!   left over from another log never pass for a record.
-//! - A record states up to which offset its log was known to be synced when the record was written. After a
-//!   power loss, unsynced sectors survive in any combination, so a bad record before good ones can be
-//!   harmless. It is then a torn tail. But if a good record proves that the bad one was synced, this is
-//!   corruption.
+//! - A record's checksum covers the number of its log and its own offset. So bytes that were copied, moved or left over
+//!   from another log are never mistaken for a record.
+//! - A record states up to which offset its log was known to be synced when the record was written. After a power loss,
+//!   unsynced sectors survive in any combination, so a bad record followed by good ones may be just a torn tail. But if a
+//!   good record proves that the bad one was synced, the damage is corruption.
 
 mod reader;
 mod salvage;
@@ -29,25 +28,25 @@ pub(crate) const HEADER_LEN: usize = 64;
 pub(crate) const MAX_RECORD_HEADER_LEN: usize = 8 + 5 + 5;
 const MIN_RECORD_HEADER_LEN: usize = 8 + 1 + 1;
 
-/// The largest payload. Writers refuse longer ones before they get here.
+/// The maximum length of a payload. The write path rejects longer payloads before they reach this module.
 pub(crate) const MAX_PAYLOAD_LEN: usize = 1 << 31;
 
 /// The first bytes of every log.
 pub(crate) const MAGIC: [u8; 8] = *b"ESKERLOG";
 
-/// The version of the format that is written, and the newest that is read.
+/// The format version that Esker writes. Esker reads this version and older ones.
 pub(crate) const VERSION: u32 = 1;
 
 /// A read-only-compatible feature of MANIFESTs: keyspaces have recorded options. An Esker version that does not know
 /// this feature may read the store but not write to it, because it would drop the options.
 pub(crate) const RECORDED_OPTIONS: u32 = 1;
 
-/// A read-only-compatible feature of the write-ahead log: the store keeps changes for a subscription. An Esker version that
-/// does not know this feature may read the store but not write to it, because it would remove the segments with them.
+/// A read-only-compatible feature of the write-ahead log: the store keeps changes for a subscription. An Esker version that does
+/// not know this feature may read the store but not write to it, because it would remove the segments that hold those changes.
 const KEPT_CHANGES: u32 = 2;
 
-/// An incompatible feature of the write-ahead log: the store may hold operands or entries with an expiry. An Esker version that
-/// does not know them would take their records for damage, and its repair would drop them.
+/// An incompatible feature of the write-ahead log: the store may hold merge operands or entries with an expiry. An Esker
+/// version that does not know them would mistake their records for damage, and its repair would drop them.
 const OPERANDS_OR_EXPIRIES: u32 = 2;
 
 /// The features of a segment of the write-ahead log. A *marked* segment has [`OPERANDS_OR_EXPIRIES`].
@@ -104,19 +103,19 @@ pub(crate) struct LogHeader {
     pub(crate) kind: LogKind,
     /// The number in the file's name.
     pub(crate) number: u64,
-    /// The log before this one. 0 if there is none.
+    /// The number of the previous log. 0 if there is none.
     pub(crate) previous: u64,
     /// Where the records of the previous log end. 0 if that was unknown when this log was created.
     pub(crate) previous_end: u64,
 }
 
-/// The tag by which the reader finds records among damaged bytes. It differs between logs and, unlike the
-/// number itself, is not mostly zeros.
+/// Returns the tag that every record of log `number` carries. The reader searches for this tag to find records among
+/// damaged bytes. The tag differs between logs and, unlike the log number, is not mostly zeros.
 fn tag(number: u64) -> u32 {
     crc32c(&number.to_le_bytes())
 }
 
-/// The checksum of a record's position. The checksum of the record continues it.
+/// Returns the checksum of a record's position: its log number and offset. This is the seed for the record's checksum.
 fn position_crc(number: u64, offset: u64) -> u32 {
     let mut position = [0; 16];
     position[..8].copy_from_slice(&number.to_le_bytes());

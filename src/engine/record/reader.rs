@@ -1,4 +1,4 @@
-//! [`LogReader`]: reads a log from front to back and decides how it ends.
+//! [`LogReader`]: reads a log from front to back and decides whether it ends cleanly, with a torn tail or with corruption.
 //!
 //! It keeps one window of the file in memory. It loads a record that is larger than the window only after it has
 //! verified the checksum piece by piece. So a damaged length costs time but no memory.
@@ -16,8 +16,8 @@ use std::sync::Arc;
 /// How much of the file is read at a time.
 const WINDOW: usize = 1 << 20;
 
-/// A search for records among damaged bytes stops after it has checksummed this many times the searched bytes.
-/// Ordinary data needs far less. The limit keeps crafted bytes from costing more.
+/// Limits the search for records among damaged bytes. A search through `n` bytes gives up after it has checksummed about
+/// `SEARCH_FACTOR * n` bytes. Ordinary data needs far less. The limit bounds the cost of crafted input.
 const SEARCH_FACTOR: u64 = 16;
 
 /// What the caller knows about a log before reading it.
@@ -27,8 +27,8 @@ pub(crate) struct Expect {
     /// The number in the file's name.
     pub(crate) number: u64,
     pub(crate) recovery: Recovery,
-    /// The log was synced up to here. Damage or an end before this offset is corruption. `u64::MAX` for a log
-    /// that was synced as a whole, wherever it ends.
+    /// The offset up to which the log is known to be synced. It is corruption if the log is damaged or ends before this
+    /// offset. `u64::MAX` means that the whole log was synced, but its length is unknown.
     pub(crate) synced: u64,
 }
 
@@ -40,13 +40,14 @@ pub(crate) struct Record {
     /// The offset after its last byte.
     pub(crate) end: u64,
     pub(crate) payload: Slice,
-    /// The log was synced up to here when the record was written. In a link, where the previous log ends.
+    /// The offset up to which the log was synced when the record was written. In a link record, this field instead holds
+    /// the offset at which the previous log ends.
     pub(crate) synced: u64,
 }
 
 impl Record {
-    /// The link in this record, if it is one. A link is the first record of its log, and its `synced` is larger than
-    /// its own offset. No other record can state that.
+    /// Decodes the record as a link, or returns `None` if it is not one. A link is the first record of its log, and its
+    /// `synced` is larger than its own offset. No other record can have such a value.
     pub(crate) fn link(&self) -> Option<Link> {
         let is_link = self.offset == HEADER_LEN as u64 && self.synced > self.offset;
         is_link.then(|| {
@@ -56,7 +57,7 @@ impl Record {
         })
     }
 
-    /// Whether the record has data. Links do not, and neither do records that only state `synced`.
+    /// Whether the record carries data. Links do not. Neither do empty records, which only state how far the log was synced.
     pub(crate) fn is_commit(&self) -> bool {
         !self.payload.is_empty() && self.link().is_none()
     }
@@ -75,16 +76,16 @@ pub(crate) struct Link {
 /// How a log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogEnd {
-    /// With its last record, followed by nothing or by zeros.
+    /// The last record is followed by the end of the file, or only by zeros.
     Clean,
-    /// With bytes that are not a record and that nothing proves synced. A power loss can leave such bytes of writes
-    /// that were not synced.
+    /// The log ends with bytes that are not a valid record, and nothing proves that they were synced. A power loss during
+    /// unsynced writes can leave such bytes.
     Torn {
-        /// The offset of these bytes. 0 if not even the header was durable.
+        /// The offset at which the torn tail begins. 0 if not even the header was durable.
         offset: u64,
-        /// Their number, up to the end of the file.
+        /// The length of the torn tail, up to the end of the file.
         bytes: u64,
-        /// The intact records among them. They cannot be used because something before them is lost.
+        /// The number of intact records in the torn tail. They cannot be used, because earlier data is lost.
         records: u64,
     },
 }
@@ -105,8 +106,8 @@ impl LogReader {
     /// Reads and checks the header.
     ///
     /// # Errors
-    /// `Corruption` if the header belongs to another log, or if it is damaged and was durable or the recovery mode
-    /// tolerates no damage. `Unsupported` if it is from a newer version. `Io`.
+    /// `Corruption` if the header belongs to another log. Also if the header is damaged, and either it was durable or the
+    /// recovery mode tolerates no damage. `Unsupported` if the log is from a newer version. `Io`.
     pub(crate) fn open(source: Arc<dyn ByteSource>, path: &Path, expect: Expect) -> Result<LogReader> {
         let mut reader = LogReader::open_lenient(source, path, expect)?;
         if reader.header.is_none() {
@@ -116,7 +117,8 @@ impl LogReader {
         Ok(reader)
     }
 
-    /// Continues at `offset`, where a record begins or the records end. Does not read the header.
+    /// Creates a reader that starts at `offset`, which must be where a record begins or where the records end. Does not
+    /// read the header.
     ///
     /// # Errors
     /// `Corruption` if the file ends before `offset`.
@@ -286,7 +288,8 @@ impl LogReader {
         Ok(Some(Record { offset, end, payload, synced }))
     }
 
-    /// Decides what the bytes from `self.at` on are. They do not begin with a record.
+    /// Classifies the rest of the file as a clean end, a torn tail or corruption. Called when there is no valid record at
+    /// `self.at`.
     fn judge(&mut self, what: &str) -> Result<LogEnd> {
         let (offset, len) = (self.at, self.file.len());
         if self.only_zeros(offset)? && (offset > 0 || self.expect.synced == 0) {
@@ -325,7 +328,7 @@ impl LogReader {
         Ok(LogEnd::Torn { offset, bytes: len - offset, records })
     }
 
-    /// Fails if the records end, without any damage, before an offset up to which the log was synced.
+    /// Fails if the records end cleanly but too early: before the offset up to which the log is known to be synced.
     fn check_complete(&self) -> Result<()> {
         if self.expect.synced != u64::MAX && self.at < self.expect.synced {
             return Err(self.corruption(
@@ -371,7 +374,7 @@ impl LogReader {
         Ok(true)
     }
 
-    /// At most [`WINDOW`] bytes, from the window. Moves the window if necessary.
+    /// Returns `len` bytes at `offset` from the window, and moves the window if necessary. `len` must be at most [`WINDOW`].
     fn bytes(&mut self, offset: u64, len: usize) -> Result<Slice> {
         self.file.bytes(offset, len).map_err(|e| Error::io(&self.path, "read", e))
     }
@@ -391,7 +394,7 @@ impl std::fmt::Debug for LogReader {
     }
 }
 
-/// The kind and number in an intact header.
+/// Returns the kind and number of a log from its header, or `None` if `bytes` does not begin with an intact header.
 pub(crate) fn peek_header(bytes: &[u8]) -> Option<(LogKind, u64)> {
     let bytes: &[u8; HEADER_LEN] = bytes.first_chunk()?;
     let field = |i: usize| u32::from_le_bytes([bytes[i], bytes[i + 1], bytes[i + 2], bytes[i + 3]]);
@@ -442,7 +445,7 @@ impl ReadWindow {
         if !inside {
             let take = (self.len() - offset).min(WINDOW as u64) as usize;
             self.bytes = match self.source.read(offset, take.max(len)) {
-                // The zeros after the records of an active log may have been cut since the file was opened.
+                // The zeros after the records of an active log may have been truncated since the file was opened.
                 Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof && take > len => {
                     self.source.read(offset, len)?
                 }

@@ -1,8 +1,8 @@
 //! [`Salvage`]: reads all intact records of a damaged log, whatever lies between them.
 //!
-//! For tools, checkpoints and repair. Recovery only searches for proofs with it: that a damaged part was synced, or that the
-//! MANIFEST has lost an edit. Recovery never keeps records after damage, because a log with a hole is not a prefix of what
-//! was written.
+//! Tools, checkpoints and repair use this reader. Recovery uses it only to look for proof that a damaged part was synced,
+//! or that the MANIFEST has lost an edit. Recovery never keeps records after damage, because a log with a hole is not a
+//! prefix of what was written.
 
 use super::{Expect, HEADER_LEN, LogKind, LogReader, Record};
 use crate::{Recovery, Result};
@@ -29,7 +29,7 @@ pub(crate) struct Salvage {
 }
 
 impl Salvage {
-    /// Opens the file named as log `number`. Continues if the header is damaged.
+    /// Opens `source` as log `number`, the number in the file's name. A damaged header is not an error.
     ///
     /// # Errors
     /// `Corruption` if the header is intact and belongs to another log. `Unsupported` if it is from a newer
@@ -75,7 +75,7 @@ impl Salvage {
         Ok(found)
     }
 
-    /// Whether the search was stopped, so that some intact records may be missing.
+    /// Whether the search for records used up its checksum budget. If so, it may have missed intact records.
     pub(crate) fn gave_up(&self) -> bool {
         self.budget == 0
     }
@@ -90,7 +90,7 @@ impl Salvage {
         self.reader.header().is_some()
     }
 
-    /// The log before this one, if the header is readable and names one.
+    /// Returns the number of the previous log, if the header is readable and names one.
     pub(crate) fn previous(&self) -> Option<u64> {
         self.reader.header().map(|header| header.previous).filter(|&number| number != 0)
     }

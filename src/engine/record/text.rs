@@ -1,4 +1,5 @@
-//! Checked text: small files of lines with a version and a checksum, which are replaced as a whole. `FORMAT.md` has the layout.
+//! Checked text: a format for small, line-based files with a version and a checksum. Such a file is always replaced as a
+//! whole. `FORMAT.md` has the layout.
 
 use crate::fs::Env;
 use crate::{Error, Result};
@@ -6,22 +7,23 @@ use esker_table::codec::checksum::crc32c;
 use std::io;
 use std::path::Path;
 
-/// A longer file is not read, because Esker has not written it.
+/// At most this many bytes of a file are read. Esker never writes a longer file.
 const MAX_LEN: u64 = 256 << 20;
 
-/// A kind of checked text.
+/// Describes one kind of checked text file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TextFormat {
     /// The first word of the file.
     pub(crate) name: &'static str,
-    /// The version that is written, and the newest that is read.
+    /// The format version that Esker writes. Esker reads this version and older ones.
     pub(crate) version: u32,
     /// What a user can do if the file is damaged.
     pub(crate) advice: &'static str,
 }
 
 impl TextFormat {
-    /// The bytes of a file with these lines. No line may contain a line feed.
+    /// Returns the content of a file that holds `lines`, with the version line and the checksum added. No line may contain
+    /// a line feed.
     pub(crate) fn encode(&self, lines: impl IntoIterator<Item = String>) -> String {
         let mut text = format!("{} {}\n", self.name, self.version);
         text.extend(lines.into_iter().map(|line| line + "\n"));
@@ -52,8 +54,8 @@ impl TextFormat {
         env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
     }
 
-    /// Passes the first word and the rest of each line to `each`, which returns `None` if it does not understand them.
-    /// Returns whether the file exists.
+    /// Reads the file at `path`, and calls `each` with the first word and the rest of every line. `each` returns `None` to
+    /// reject a line as invalid. Returns whether the file exists.
     ///
     /// # Errors
     /// `Corruption`, `Unsupported`, `Io`.
@@ -99,7 +101,7 @@ impl TextFormat {
     }
 }
 
-/// The text before the last line, if that line has its checksum.
+/// Verifies the checksum in the last line, and returns the text before that line. Returns `None` if the check fails.
 fn checked(bytes: &[u8]) -> Option<&str> {
     let (text, last) = bytes.split_at_checked(bytes.len().checked_sub("crc 01234567\n".len())?)?;
     (last == format!("crc {:08x}\n", crc32c(text)).as_bytes()).then(|| std::str::from_utf8(text).ok())?

@@ -46,7 +46,7 @@ pub(crate) fn append_record(
     out.extend_from_slice(&[0; 4]);
     out.extend_from_slice(&super::tag(number).to_le_bytes());
     varint::put(out, len as u64);
-    // Stating less than what is synced is always correct.
+    // Clamping is safe, because a record may always claim less than was really synced.
     varint::put(out, synced.min(u64::from(u32::MAX)));
     for part in payload_parts {
         out.extend_from_slice(part);

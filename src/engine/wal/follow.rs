@@ -1,8 +1,8 @@
-//! [`Follower`]: reads the commits of the log in order, while the log grows and its old segments are set aside.
+//! [`Follower`]: reads the commits of the log in order, while the log grows and its old segments are moved to another directory.
 //!
-//! The caller says up to which place the log is written. Nothing before that place changes any more, so all damage is
-//! corruption. A segment may move from the store's directory to [`KEPT_LOG`], but never back. So a reader that looks in the
-//! directory first, and then in [`KEPT_LOG`], cannot miss it.
+//! The caller passes the position up to which the log is written. Nothing before that position changes any more, so all
+//! damage is corruption. A segment may move from the store's directory to [`KEPT_LOG`], but never back. So a reader that
+//! looks in the directory first, and then in [`KEPT_LOG`], cannot miss it.
 
 use super::replay::Front;
 use crate::fs::Env;
@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A place in the log: the number of a segment, and an offset in it.
+/// A position in the log: the number of a segment, and an offset in it.
 pub(crate) type Place = (u64, u64);
 
 /// Reads the commits of the log in order.
@@ -22,18 +22,20 @@ pub(crate) type Place = (u64, u64);
 pub(crate) struct Follower {
     env: Arc<dyn Env>,
     dir: PathBuf,
-    /// The place of the next record.
+    /// The position of the next record.
     place: Place,
-    /// Reads the segment from `place` on. With it is the next segment, if the reader goes to the end of this one.
+    /// The open reader, positioned at `place`. The second element is the number of the next segment. It is `None` if the
+    /// reader stops at the caller's `end` instead of at the end of its segment.
     open: Option<(LogReader, Option<u64>)>,
-    /// The record at `place`, if it was put back. `open` is then behind it.
+    /// The record at `place`, if the caller has put it back. The reader in `open` is then already past this record.
     returned: Option<Record>,
-    /// Later segments that a listing has shown, descending. With them, a long log is not listed again for each segment.
+    /// The numbers of later segments from the last directory listing, in descending order. This cache avoids one listing
+    /// for each segment of a long log.
     later: Vec<u64>,
 }
 
 impl Follower {
-    /// A reader at the start of `segment` of the store in `dir`.
+    /// Creates a reader at the start of `segment` of the store in `dir`.
     pub(crate) fn new(env: Arc<dyn Env>, dir: &Path, segment: u64) -> Follower {
         let place = (segment, HEADER_LEN as u64);
         Follower { env, dir: dir.to_owned(), place, open: None, returned: None, later: Vec::new() }
@@ -44,7 +46,8 @@ impl Follower {
         self.place.0
     }
 
-    /// The next commit before `end`. A record must end at `end`. After an error, the next call tries the same record again.
+    /// Returns the next commit before `end`, which must be the end of a record. After an error, the next call tries the
+    /// same record again.
     ///
     /// # Errors
     /// `Corruption`, `MissingFile`, `Unsupported`, `Io`.
@@ -68,24 +71,24 @@ impl Follower {
                     }
                 }
                 (None, Some(following)) => self.place = (following, HEADER_LEN as u64),
-                // The reader was opened for an earlier end.
+                // The reader stopped at the `end` of an earlier call. The next iteration reopens it with the current `end`.
                 (None, None) => {}
             }
         }
         Ok(None)
     }
 
-    /// Goes back to a record that [`next`](Follower::next) has just returned.
+    /// Puts back the record that [`next`](Follower::next) has just returned, so that the next call returns it again.
     pub(crate) fn put_back(&mut self, record: &Record) {
         (self.place.1, self.returned) = (record.offset, Some(record.clone()));
     }
 
-    /// Continues at this offset of the segment, where a record begins or will begin.
+    /// Moves to `offset` in the current segment. A record must begin there, now or once it is written.
     pub(crate) fn skip_to(&mut self, offset: u64) {
         (self.place.1, self.open, self.returned) = (offset, None, None);
     }
 
-    /// The numbers of all segments from this reader's on, ascending.
+    /// Returns the numbers of the current segment and all later ones, in ascending order.
     ///
     /// # Errors
     /// `Io`.
@@ -101,12 +104,12 @@ impl Follower {
         Ok(numbers)
     }
 
-    /// The segment after this reader's, which is before that of `end`.
+    /// Returns the number of the segment after the current one. `end` must be in a later segment than the current one.
     fn following(&mut self, end: Place) -> Result<u64> {
         let number = self.segment();
         self.later.pop_if(|later| *later == number);
         if self.later.is_empty() {
-            // A segment after `end` may still be in the making.
+            // Ignore segments after `end`, because their creation may not be finished.
             let is_ahead = |other: &u64| number < *other && *other <= end.0;
             self.later = self.segments()?.into_iter().rev().filter(is_ahead).collect();
         }
@@ -130,8 +133,9 @@ impl Follower {
         Ok((LogReader::resume(source, &path, expect(number, len.unwrap_or(u64::MAX)), offset)?, following))
     }
 
-    /// Where this reader's segment ends, according to the next one. `None` if that one never got a record. Recovery has then
-    /// cut the file at its end.
+    /// Returns the offset at which the current segment ends, according to the next segment, `following`. Returns `None` if
+    /// `following` never received a record. In that case, recovery has truncated the current segment's file after its last
+    /// record.
     fn end_before(&self, following: u64, end: Place) -> Result<Option<u64>> {
         let (source, path) = self.open_file(following)?;
         let mut reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64))?;
@@ -149,7 +153,7 @@ impl Follower {
         Ok(reader.next()?.and_then(|record| record.link()).map(|link| link.end))
     }
 
-    /// Opens a segment, wherever it is.
+    /// Opens segment `number`, from either the store's directory or `KEPT_LOG`.
     ///
     /// # Errors
     /// `MissingFile`, `Io`.

@@ -6,13 +6,15 @@
 //!   ├─ synced ─┤             ├┤                       ├┤
 //! ```
 //!
-//! A segment is a log as in [`crate::record`], with one record for each commit. Its header names the segment
-//! before it. Its first record, a link, states where that segment ends and how far the log was synced,
-//! because a segment may be closed without a sync. The first segment after an opening has no link: all segments
-//! before it are synced, and its header states where the last of them ends. A sync covers all segments that are
-//! needed, oldest first. So a proof that one offset was synced holds for everything before it. Such proofs
-//! distinguish a lost, shortened or damaged segment from a torn tail. The write path defines the payload of the
-//! records.
+//! A segment uses the format of [`crate::record`], with one record for each commit. The write path defines the payload of
+//! the records.
+//!
+//! A segment's header names the previous segment. Because a segment may be closed without a sync, the next one begins with
+//! a *link* record. The link states where the previous segment ends and how far the log was synced. The first segment after
+//! the store is opened has no link: all earlier segments are synced, and its header states where the last of them ends.
+//!
+//! A sync covers all segments that recovery needs, oldest first. So a proof that one offset was synced holds for everything
+//! before it. Such proofs distinguish a lost, truncated or damaged segment from a torn tail.
 
 mod follow;
 mod replay;

@@ -16,15 +16,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The bytes of a segment after its last usable record: what a crash left of unsynced writes.
+/// The bytes of a segment after its last usable record. They are the remains of unsynced writes after a crash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TornTail {
     pub(crate) path: PathBuf,
-    /// The first byte. The file must be cut here before the log continues.
+    /// The offset of the first lost byte. The file must be truncated here before the log continues.
     pub(crate) offset: u64,
     /// The number of bytes that are lost.
     pub(crate) bytes: u64,
-    /// The intact records among them. They are lost because something before them is lost.
+    /// The number of intact records in the torn tail. They are dropped, because earlier data is lost.
     pub(crate) records: u64,
 }
 
@@ -35,13 +35,13 @@ pub(crate) struct Known {
     pub(crate) oldest: u64,
     /// The newest segment that was created completely: its header is durable.
     pub(crate) newest: u64,
-    /// A segment and its length after a clean close. Everything up to there is durable, and records after it do
-    /// not count.
+    /// The last segment's number and length, as recorded at a clean close. The log is durable up to there. Later records in
+    /// that segment are ignored.
     pub(crate) end: Option<(u64, u64)>,
 }
 
 impl Known {
-    /// Without a MANIFEST nothing is known.
+    /// No facts at all, for replaying a log without a MANIFEST.
     pub(crate) const NOTHING: Known = Known { oldest: u64::MAX, newest: 0, end: None };
 }
 
@@ -54,14 +54,14 @@ pub(crate) struct Replay {
     pub(crate) segments: usize,
     /// The number of commits passed to the caller.
     pub(crate) records: u64,
-    /// The bytes of their payloads.
+    /// The total payload size of those commits, in bytes.
     pub(crate) bytes: u64,
     /// The last usable segment, and the end of its records. The next segment continues from there. Everything
     /// up to this end is durable after [`settle`].
     pub(crate) last: Option<(u64, u64)>,
-    /// Segments that nothing proves durable up to the end of their records.
+    /// Segments whose records may not all be durable, because the log has no proof that they were synced.
     pub(crate) unsettled: Vec<Unsettled>,
-    /// Segments after a torn one. Nothing in them counts.
+    /// The segments after a torn segment. All their records are discarded.
     pub(crate) dropped: Vec<Dropped>,
     /// Segments whose creation was interrupted. They never held a record, and [`settle`] removes them.
     pub(crate) unborn: Vec<u64>,
@@ -73,21 +73,21 @@ pub(crate) struct Replay {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Unsettled {
     pub(crate) number: u64,
-    /// It is durable up to here.
+    /// The offset up to which the segment is known to be durable.
     pub(crate) synced: u64,
     /// The end of its records.
     pub(crate) end: u64,
 }
 
-/// A segment whose records do not count.
+/// A segment whose records are discarded, because an earlier segment is torn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Dropped {
     pub(crate) number: u64,
-    /// The previous segment, and the end of its records that count.
+    /// The number of the previous segment, and the offset after the last record that is kept in it.
     pub(crate) previous: (u64, u64),
 }
 
-/// How much is copied at a time.
+/// How many bytes are copied at a time when a segment is rewritten.
 const COPY_AT_ONCE: u64 = 1 << 20;
 
 /// What is known about a segment before its records are read.
@@ -111,7 +111,7 @@ impl ChainSegment {
         ChainSegment { number, path: FileName::Wal(number).path(dir), synced, is_whole, end }
     }
 
-    /// Notes that the next segment states this end.
+    /// Records that this segment ends at offset `end`, according to the next segment.
     fn ends_at(&mut self, end: u64) {
         self.end = Some(end.max(self.end.unwrap_or(0)));
     }
@@ -124,7 +124,7 @@ impl ChainSegment {
         }
     }
 
-    /// Damage before this offset is corruption, not a torn tail.
+    /// Returns the offset up to which the segment must be intact. Damage before that offset is corruption, not a torn tail.
     fn must_reach(&self) -> u64 {
         if self.is_whole { self.end.unwrap_or(u64::MAX) } else { self.synced }
     }
@@ -180,7 +180,7 @@ fn read_segment(
             synced = synced.max(record.synced);
         }
         if !is_link && record.synced > HEADER_LEN as u64 {
-            // All earlier segments had been synced by then.
+            // This record was written after a sync of its segment, so all earlier segments are synced too.
             report.unsettled.clear();
         }
         let is_seal = !is_link && record.payload.is_empty() && record.synced >= record.offset;
@@ -201,8 +201,8 @@ fn read_segment(
     };
     match seal {
         _ if segment.is_settled() => {}
-        // A closing record proves that everything before it was synced. Its own sync may have failed, so that
-        // it exists only in the page cache. So the log ends where the closing record begins.
+        // A closing record proves that everything before it was synced. But the closing record itself may exist only in the
+        // page cache, if its own sync failed. So end the log where the closing record begins.
         Some(seal) if torn.is_none() && segment.end.is_none() => end = seal,
         _ => report.unsettled.push(Unsettled { number: segment.number, synced: synced.min(end), end }),
     }
@@ -210,11 +210,11 @@ fn read_segment(
     Ok(torn.map(|(offset, bytes, records)| TornTail { path: segment.path.clone(), offset, bytes, records }))
 }
 
-/// Notes in `report` that the first segment of `chain` is torn and that the others do not count.
+/// Records in `report` that the first segment of `chain` is torn, and that all later segments are discarded.
 ///
 /// # Errors
-/// `Corruption` if one of the others proves that the first was synced beyond its tear, if the search for such a proof
-/// takes too long, or if `mode` allows no torn tail. `Io`.
+/// `Corruption` if a later segment proves that the torn part was synced, if the search for such a proof takes too long, or
+/// if `mode` allows no torn tail. `Io`.
 fn drop_behind(
     env: &dyn Env,
     chain: &[ChainSegment],
@@ -267,15 +267,15 @@ fn drop_behind(
     Ok(())
 }
 
-/// Cuts the torn tail, removes segments that never held a record, and makes all replayed records durable. This
-/// must happen before another segment takes a record, because a record that is written there after a sync proves
-/// that all earlier segments were synced.
+/// Truncates the torn tail, removes segments that never held a record, and makes all replayed records durable. This must
+/// finish before a new segment receives records. Otherwise a record written there after a sync would falsely prove that all
+/// earlier segments were synced.
 ///
-/// After a process was killed, its records may exist only in the page cache. After a failed sync, the page cache may
-/// hold data that no further sync writes. So segments that nothing proves durable are written again.
+/// After a process was killed, its records may exist only in the page cache. After a failed sync, the page cache may hold
+/// data that no further sync writes. So this function rewrites all records that are not proven to be durable.
 ///
-/// Segments after a torn one are emptied, oldest first. After a crash in between, the last emptied segment ends before
-/// the offset that the next link states. The next replay then treats it as torn.
+/// Segments after a torn one are emptied, oldest first. If a crash interrupts this, the last emptied segment is shorter
+/// than the next segment's link says. The next replay then treats the emptied segment as torn.
 ///
 /// # Errors
 /// `Io`.
@@ -317,7 +317,7 @@ fn rewrite(env: &dyn Env, dir: &Path, number: u64, end: u64) -> Result<()> {
     })
 }
 
-/// Replaces a segment by what `fill` appends, durably and atomically.
+/// Replaces segment `number` with a new file, durably and atomically. `fill` writes the content of the new file.
 fn replace(
     env: &dyn Env,
     dir: &Path,
@@ -407,7 +407,7 @@ fn lost(dir: &Path, number: u64, follower: u64, report: &Replay) -> Error {
 fn first_link(reader: &mut LogReader) -> Result<Option<record::Link>> {
     match reader.next() {
         Ok(record) => Ok(record.and_then(|record| record.link())),
-        // This damage is reported when the segment is read, unless the log ends in an earlier one.
+        // Ignore the damage here. The replay reports it when it reads this segment, unless the log ends in an earlier segment.
         Err(error) if error.is_corruption() => Ok(None),
         Err(error) => Err(error),
     }
@@ -415,7 +415,7 @@ fn first_link(reader: &mut LogReader) -> Result<Option<record::Link>> {
 
 fn open(env: &dyn Env, segment: &ChainSegment, recovery: Recovery) -> Result<LogReader> {
     let source = open_file(env, &segment.path)?;
-    // Read nothing after the known end. If the segment is still in use, those bytes may be cut at any time.
+    // Read nothing after the known end. If the segment is still in use, those bytes may be truncated at any time.
     let source = match segment.end {
         Some(end) if end < source.len() => Arc::new(Front { source, len: end }),
         _ => source,

@@ -1,4 +1,4 @@
-//! [`Segment`]: the file that takes new records.
+//! [`Segment`]: the log file to which new records are appended.
 
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
@@ -10,16 +10,16 @@ use esker_table::footer::Features;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The file has zeros after its records. When fewer than [`LITTLE_ROOM`] bytes of them are left, they are extended to this
-/// many. A sync of a record written over zeros need not make a new length or block address durable, which saves one of two
-/// writes to the device. Segments that are never synced while they are written get only the zeros that a memory map needs.
+/// How many bytes of zeros to preallocate after the records. The zeros are topped up when fewer than [`LITTLE_ROOM`] bytes
+/// remain. A record that overwrites zeros changes neither the file's length nor its block addresses, so its sync needs one write
+/// to the device instead of two. A segment that is never synced while it is written gets only the zeros that a memory map needs.
 const ROOM: u64 = 256 << 10;
 const LITTLE_ROOM: u64 = 32 << 10;
-/// Writing the zeros costs little as long as a sync mostly waits for the device. Before a sync of more bytes than this,
-/// no zeros are written.
+/// No zeros are preallocated before a sync of more than this many bytes. Writing the zeros is cheap only while a sync
+/// spends most of its time waiting for the device.
 const SHORT_SYNC: u64 = 64 << 10;
 
-/// A segment of the log that is being written. The caller makes one append at a time. A sync may run during an append.
+/// A segment of the log that is being written. The caller must not append concurrently. A sync may run during an append.
 #[derive(Debug)]
 pub(crate) struct Segment {
     number: u64,
@@ -29,10 +29,10 @@ pub(crate) struct Segment {
     len: AtomicU64,
     /// How many bytes are known to be on the device.
     synced: AtomicU64,
-    /// The end of the zeros written ahead. `u64::MAX` if no more are to be written. Only a thread that may
-    /// append changes this.
+    /// The offset at which the preallocated zeros end, or `u64::MAX` if preallocation has stopped. Only the thread that has
+    /// the right to append changes this.
     room_end: AtomicU64,
-    /// Whether records may be written through a memory map. The file then writes zeros ahead by itself.
+    /// Whether records may be written through a memory map. A mapped file preallocates zeros by itself.
     is_mapped: bool,
     /// Held during a sync. True after a sync has failed.
     sync_failed: Mutex<bool>,
@@ -59,10 +59,9 @@ impl Segment {
         Segment::create_with(env, dir, number, (previous, previous_end), io, Features::default())
     }
 
-    /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its
-    /// name durable. `previous_end` is where the previous segment ends, or 0 if that is unknown. If it is
-    /// given, everything up to there, including all earlier segments, must be durable. With [`TableIo::Mmap`],
-    /// records may be written through a memory map.
+    /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its name durable.
+    /// `previous_end` is where the previous segment ends, or 0 if that is unknown. If it is not 0, everything up to there,
+    /// including all earlier segments, must be durable. With [`TableIo::Mmap`], records may be written through a memory map.
     ///
     /// # Errors
     /// `Io`.
@@ -131,13 +130,13 @@ impl Segment {
         self.file.appends_again()
     }
 
-    /// Writes zeros ahead if there are few and the next sync is short. Nobody may append during the call.
+    /// Preallocates more zeros if few remain and the next sync covers few bytes. Nobody may append during the call.
     pub(crate) fn make_room(&self) {
         let (len, room_end) = (self.len(), self.room_end.load(Ordering::Relaxed));
         if room_end < len + LITTLE_ROOM && len - self.synced() <= SHORT_SYNC {
             let made = self.file.reserve(room_end.max(len), len + ROOM);
-            // If the disk has no space for more zeros, the log continues without any, and frees those that it had. If
-            // even that fails, they stay until the segment ends.
+            // If the disk has no space for more zeros, stop preallocating and truncate the existing zeros. If the
+            // truncation fails too, the zeros stay until the segment is closed.
             let room_end = made.map_or(u64::MAX, |()| len + ROOM);
             if room_end == u64::MAX {
                 drop(self.file.take_back(len));
@@ -146,7 +145,7 @@ impl Segment {
         }
     }
 
-    /// Writes zeros ahead in any case, to check whether the disk has space. Nobody may append during the call.
+    /// Preallocates zeros unconditionally, to check whether the disk has space. Nobody may append during the call.
     ///
     /// # Errors
     /// `Io` if there is no space. The zeros that were written are then cut off again.
@@ -163,8 +162,8 @@ impl Segment {
     /// Makes everything appended before this call durable.
     ///
     /// # Errors
-    /// `Io`. The data may be lost, and a later successful sync would not prove otherwise. So all further syncs
-    /// fail. Because of this, a sync waits for the one before it.
+    /// `Io`. The data may be lost, and a later successful sync would not prove otherwise. So all further syncs fail. To
+    /// guarantee this, each sync waits for the previous one to finish.
     pub(crate) fn sync(&self) -> Result<()> {
         let mut failed = lock(&self.sync_failed);
         if *failed {
@@ -179,7 +178,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Cuts the zeros after the records and writes no more of them. Nobody may append during the call.
+    /// Truncates the zeros after the records, and stops preallocating. Nobody may append during the call.
     ///
     /// # Errors
     /// `Io`.

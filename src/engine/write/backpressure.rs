@@ -16,7 +16,7 @@
 //! ```
 //!
 //! One merge takes a long time and removes many runs from L0, so the number of runs varies widely. The delay therefore
-//! follows the average or the current number of runs, whichever is lower.
+//! depends on the lower of two values: the current number of runs, and its moving average.
 //!
 //! A slowed write waits for [`MAX_DELAY`] at most. A stopped write continues as soon as background work has brought all
 //! resources below their hard limits, and fails if background work fails. Writers wait on a condition variable that
@@ -41,17 +41,18 @@ use std::time::Duration;
 /// The longest delay of one write.
 const MAX_DELAY: Duration = Duration::from_millis(10);
 
-/// Shorter delays are added up until their sum is this long, because the overhead of a very short wait exceeds the delay.
+/// The shortest wait. Shorter delays accumulate until they reach this length, because a very short wait costs more than the
+/// delay itself.
 const MIN_WAIT: Duration = Duration::from_micros(500);
 
-/// The longest delay per byte of writers that are not stopped. They still write one megabyte a second.
+/// The longest delay per byte for a slowed writer. At this delay, a writer still writes one megabyte per second.
 const MAX_NANOS_PER_BYTE: u64 = 1000;
 
 /// The assumed speed of flushes until it is measured, in bytes a second.
 const ASSUMED_RATE: u64 = 64 << 20;
 
-/// If the store has at most this many keyspaces, a batch waits for the backlog of any of them, even of one that it does not
-/// name. Checking them all is faster than finding the keyspaces that the batch names.
+/// In a store with at most this many keyspaces, a batch waits for the backlog of every keyspace, even those it does not
+/// write to. Checking all keyspaces is faster than finding out which ones the batch uses.
 const FEW_KEYSPACES: usize = 16;
 
 /// Does a piece of background work and returns whether there was any. Writers call it if there are no background threads.
@@ -67,7 +68,7 @@ pub(crate) struct Backpressure {
     active_bytes: AtomicUsize,
     /// Bytes in sealed memtables that are not flushed yet.
     sealed_bytes: AtomicUsize,
-    /// The sum of the delays that were too short for a wait of their own, in nanoseconds.
+    /// The accumulated delay, in nanoseconds, from writes whose delays were too short to wait for.
     owed: AtomicU64,
     pub(crate) progress: Progress,
     pub(crate) counters: StallCounters,
@@ -136,8 +137,8 @@ impl Backpressure {
         }
     }
 
-    /// Waits for as long as the backlog requires. The caller passes `keyspace` if it knows that all operations are in that
-    /// keyspace.
+    /// Delays or blocks a write, depending on how far flushes and compactions are behind. The caller passes `keyspace` if
+    /// it knows that all operations are in that keyspace.
     ///
     /// # Errors
     /// `Busy` if writers are stopped and `no_stall` is set. The error of the background work that the write waits for, if
@@ -161,7 +162,8 @@ impl Backpressure {
         }
     }
 
-    /// Waits as long as a write of this many bytes would be slowed. Returns at once if writers are stopped.
+    /// If writers are slowed, waits for the delay that a write of `bytes` bytes would get. Returns at once if writers are
+    /// stopped.
     pub(crate) fn wait_if_slowed(&self, bytes: usize, step: Step<'_>) -> Result<()> {
         match self.pace(None) {
             Pace::Slow { nanos_per_byte, why } => self.delay(nanos_per_byte, bytes, why, step),
@@ -174,7 +176,7 @@ impl Backpressure {
         !matches!(self.pace(None), Pace::Free)
     }
 
-    /// Of the keyspaces that the write names, the one with the most urgent pace. `None` stands for all keyspaces.
+    /// Returns the keyspace in `ops` that slows writers most. `None` means that the caller must check all keyspaces.
     fn busiest(&self, ops: &Ops<'_>) -> Option<Arc<KeyspaceState>> {
         let keyspaces = self.keyspaces.read();
         if let Ops::Single(op) = ops {
@@ -231,7 +233,7 @@ impl Backpressure {
         Ok(())
     }
 
-    /// Adds a delay to `owed`. Returns how long to wait now, if the sum is worth a wait.
+    /// Adds `delay` to the accumulated delay. Returns the time to wait now, or `None` if the total is still below `MIN_WAIT`.
     fn owe(&self, delay: Duration) -> Option<Duration> {
         let delay = delay.min(MAX_DELAY).as_nanos() as u64;
         let owed = self.owed.fetch_add(delay, Ordering::Relaxed) + delay;
@@ -270,7 +272,7 @@ impl Backpressure {
         Ok(())
     }
 
-    /// Fails if no compaction can relieve the keyspace, because its tables are damaged.
+    /// Fails if the keyspace is at a hard limit, and damaged tables block the compactions that would reduce its backlog.
     fn check_readable(&self, keyspace: Option<&KeyspaceState>) -> Result<()> {
         let check = |keyspace: &KeyspaceState| {
             let backlog = &keyspace.backlog;
@@ -324,9 +326,10 @@ pub(crate) struct Backlog {
     l0_average: AtomicU64,
     /// The bytes that compactions must still rewrite; see [`picker::debt`].
     debt: AtomicU64,
-    /// Bytes of memtables that flushes write per second. 0 before the first flush.
+    /// The speed of flushes, in memtable bytes per second. 0 before the first flush.
     flush_rate: AtomicU64,
-    /// Bytes that merges remove from L0 per second, converted to bytes of memtables. 0 before the first such merge.
+    /// How fast merges move data out of L0, in memtable bytes per second (table bytes times `Measured::expansion`). 0
+    /// before the first such merge.
     merge_rate: AtomicU64,
     measured: Mutex<Measured>,
 }
@@ -336,9 +339,9 @@ pub(crate) struct Backlog {
 struct Measured {
     flushes: Ratio,
     merges: Ratio,
-    /// Bytes of memtables for each byte of tables.
+    /// The size of flushed memtables divided by the size of the resulting tables.
     expansion: Ratio,
-    /// Seconds spent in merges, also in those within L0, since a merge last moved something from L0 to a lower level.
+    /// Seconds spent in merges since the last merge that moved data out of L0. Includes merges within L0.
     merging: f64,
 }
 
@@ -354,7 +357,7 @@ impl Ratio {
         (self.one, self.other) = (self.one * 0.75 + one, self.other * 0.75 + other);
     }
 
-    /// 0 if nothing was added.
+    /// Returns the ratio, or 0 if nothing was added.
     fn get(&self) -> f64 {
         self.one / self.other.max(1e-6)
     }
@@ -375,7 +378,7 @@ impl Backlog {
         backlog
     }
 
-    /// Takes over the limits of another strategy.
+    /// Switches to the limits of `strategy`.
     pub(crate) fn change_strategy(&self, strategy: &CompactionStrategy) {
         self.limits.set(Limits::of(strategy));
     }
@@ -400,7 +403,7 @@ impl Backlog {
         }
     }
 
-    /// Records a merge that moved `from_l0` bytes from L0 to a lower level. 0 for a merge within L0 or below it.
+    /// Records a merge that moved `from_l0` bytes from L0 to a lower level. `from_l0` is 0 for a merge within L0 or below L0.
     pub(crate) fn note_merge(&self, from_l0: u64, took: Duration) {
         let mut measured = std_lock(&self.measured);
         measured.merging += took.as_secs_f64();
@@ -431,12 +434,14 @@ impl Limits {
                 // not slow writers, so large ratios raise the limits.
                 let base = base.max(base.saturating_mul(ratio) / 16);
                 Limits {
-                    // Far above the trigger, because a merge of many runs rewrites the next level only once.
+                    // The limits are far above the compaction trigger, because one merge can take many runs and still
+                    // rewrites the next level only once.
                     l0_runs: (trigger.saturating_mul(6), trigger.saturating_mul(12)),
                     debt: (base.saturating_mul(32).max(2 << 30), base.saturating_mul(256).max(16 << 30)),
                 }
             }
-            // Only the runs in L0 slow or stop writers, and not the debt. The picker itself limits the number of all runs.
+            // Only the number of L0 runs slows or stops writers. Compaction debt does not. The picker limits the total
+            // number of runs.
             CompactionStrategy::Tiered { runs, .. } => {
                 let runs = runs.max(2) as u64;
                 Limits { l0_runs: (runs.saturating_mul(5), runs.saturating_mul(12)), debt: never }
@@ -446,7 +451,7 @@ impl Limits {
     }
 }
 
-/// What a writer must do. [`Event::Stalled`] reports the reason.
+/// Whether a writer may proceed, is slowed or is stopped. `why` is the reason that [`Event::Stalled`] reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
     /// Write at once.
@@ -458,7 +463,7 @@ enum Pace {
 }
 
 impl Pace {
-    /// The order of paces. If a write names several keyspaces, the most urgent pace applies.
+    /// Returns a rank for comparing paces: higher means a longer wait. A write to several keyspaces gets the highest-ranked pace.
     fn urgency(self) -> u64 {
         match self {
             Pace::Free => 0,
@@ -489,7 +494,7 @@ fn beside_limits(active_limit: u64) -> (u64, u64) {
     (active_limit / 2, active_limit)
 }
 
-/// What writers must do under this pressure.
+/// Decides whether writers proceed, slow down or stop, by comparing `pressure` with the limits.
 fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
     let &Pressure { l0_runs, l0_average, debt, sealed_bytes, sealed_limit, active_limit, .. } = pressure;
     // Active memtables count only while sealed memtables wait to be flushed, because both use memory then.
@@ -501,7 +506,8 @@ fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
     ];
     let flushes = [
         (sealed_bytes, (sealed_limit / 2, sealed_limit), f64::MAX, "memtables wait to be flushed"),
-        // This never stops writers, because a full memtable is sealed and then counts in `sealed_bytes`.
+        // Active memtables never stop writers (hence the cap of 0.99). A full memtable is sealed and then counts in
+        // `sealed_bytes`.
         (beside, beside_limits(active_limit), 0.99, "a memtable fills up before another is flushed"),
     ];
     // Most writes return here.

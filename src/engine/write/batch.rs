@@ -13,7 +13,8 @@
 //!   └─────────┴─────────────────┴────────────────┴─────┴──────────────────┴───────┘   the value of a range delete is its end
 //! ```
 //!
-//! The kinds are those of [`Kind`]: put, delete, range delete, merge, and put with expiry. The n-th op, counted from 0, has the sequence number `first seqno + n`.
+//! `kind` is a [`Kind`]: put, delete, range delete, merge, or put with expiry. The n-th op, counted from 0, has the
+//! sequence number `first seqno + n`.
 
 use crate::error::{Error, Result};
 use crate::expiry::TIME_LEN;
@@ -26,10 +27,11 @@ use esker_table::{Kind, SeqNo};
 /// The id of the default keyspace, which every store has.
 pub(crate) const DEFAULT_KEYSPACE: KeyspaceId = 0;
 
-/// The most bytes before the first op of a payload. A sequence number has 56 bits, which take 8 bytes as a varint.
+/// The maximum length of a payload's header, which precedes the first op. A sequence number has 56 bits, which take 8 bytes
+/// as a varint.
 const MAX_PAYLOAD_HEADER_LEN: usize = 8 + 5;
 
-/// The most bytes before the key of an op: the kind, the keyspace and the key length.
+/// The maximum length of the fields before an op's key: the kind, the keyspace and the key length.
 const MAX_OP_HEADER_LEN: usize = 1 + 5 + 3;
 
 /// Puts and deletes that are written atomically, in the order in which they were added.
@@ -47,7 +49,7 @@ const MAX_OP_HEADER_LEN: usize = 1 + 5 + 3;
 pub struct WriteBatch {
     ops: Vec<u8>,
     count: u32,
-    /// The store whose keyspaces the batch names. `None` if it names none: all operations then go to the default keyspace.
+    /// The id of the store that the batch's keyspaces belong to. `None` if all operations use the implicit default keyspace.
     store: Option<u64>,
     /// The error of the first operation that was refused.
     refused: Option<Error>,
@@ -115,7 +117,7 @@ impl WriteBatch {
         self.refused = None;
     }
 
-    /// Adds an operation on a keyspace of this store.
+    /// Adds an operation. `store` is the id of the store that the operation's keyspace belongs to.
     pub(crate) fn add_in(&mut self, store: u64, op: Op<'_>) -> &mut WriteBatch {
         if *self.store.get_or_insert(store) != store {
             self.refused.get_or_insert(Error::invalid("batch", "it names keyspaces of two different stores"));
@@ -123,18 +125,18 @@ impl WriteBatch {
         self.add(op)
     }
 
-    /// Makes the write of the batch fail with this error, unless it already fails with another.
+    /// Marks the batch as invalid, so that writing it fails with `error`. An earlier error takes precedence.
     pub(crate) fn refuse(&mut self, error: Error) -> &mut WriteBatch {
         self.refused.get_or_insert(error);
         self
     }
 
-    /// The end of the operations so far.
+    /// Returns the position after the last operation.
     pub(crate) fn end(&self) -> BatchPosition {
         BatchPosition { count: self.count, offset: self.ops.len() }
     }
 
-    /// Removes the operations from `end` on. Also returns and forgets the error of an operation that was refused.
+    /// Removes the operations from `end` on. If an operation was refused, clears that error and returns it.
     pub(crate) fn truncate(&mut self, end: BatchPosition) -> Option<Error> {
         self.ops.truncate(end.offset);
         self.count = end.count;
@@ -186,7 +188,7 @@ impl WriteBatch {
 /// A position between two operations of a batch. The default is the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BatchPosition {
-    /// The number of operations before it.
+    /// The number of operations before this position.
     pub(crate) count: u32,
     offset: usize,
 }
@@ -285,7 +287,7 @@ impl<'a> Op<'a> {
     }
 }
 
-/// Buffers for the parts of an encoded operation that are neither key nor value.
+/// Buffers for the header fields of an encoded operation: one for the fields before the key, and one for the value's length.
 #[derive(Debug, Default)]
 pub(crate) struct OpHeaders {
     key: ShortBuffer<MAX_OP_HEADER_LEN>,

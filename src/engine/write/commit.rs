@@ -19,9 +19,9 @@ const RETRY_EVERY: Duration = Duration::from_millis(500);
 type Callback = Box<dyn FnOnce(Result<()>) + Send>;
 
 /// A submitted write. Readers see it already. [`wait`](Commit::wait), [`poll`](Commit::poll) and
-/// [`on_done`](Commit::on_done) tell when it is as durable as requested, or that it failed. If the handle is dropped,
-/// the write still becomes durable, unless it was [`deferred`](crate::WriteOptions::deferred) and nobody asks for it. Async code
-/// can [await](crate::CommitFuture) the handle.
+/// [`on_done`](Commit::on_done) tell when it is as durable as requested, or that it failed. If the handle is dropped, the
+/// write still becomes durable. The exception is a [`deferred`](crate::WriteOptions::deferred) write, which is only sure to
+/// become durable on request. Async code can [await](crate::CommitFuture) the handle.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -50,7 +50,8 @@ struct Awaited {
 }
 
 impl Commit {
-    /// The handle of a visible write. Begins to make the write durable unless it is deferred. `None` stands for an empty batch.
+    /// Creates the handle of a visible write, and starts to make the write durable unless it is deferred. `committed` is
+    /// `None` for an empty batch.
     pub(crate) fn submitted(
         committer: &Arc<Committer>,
         committed: Option<Committed>,
@@ -72,7 +73,7 @@ impl Commit {
         commit
     }
 
-    /// A handle for everything written so far. Requests this durability for all of it.
+    /// Requests `durability` for all writes so far, and returns a handle that reports when they have reached it.
     pub(crate) fn barrier(committer: &Arc<Committer>, durability: Durability) -> Commit {
         // Read the sequence number first. The log up to `lsn` then contains all writes up to that number.
         let seqno = committer.visible();
@@ -88,8 +89,8 @@ impl Commit {
         self.seqno
     }
 
-    /// Starts to make everything up to this write as durable as the write asked for, without waiting. This is only needed
-    /// if the write was [`deferred`](crate::WriteOptions::deferred).
+    /// Starts to give this write, and all earlier ones, the durability that this write requested. Does not wait. This is
+    /// only needed if the write was [`deferred`](crate::WriteOptions::deferred).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -156,7 +157,7 @@ impl fmt::Debug for Commit {
     }
 }
 
-/// How far the log must be written and synced for submitted writes, and the callbacks of these writes.
+/// The pending requests of submitted writes: how far the log must be written and synced, and which callbacks to run then.
 #[derive(Default)]
 pub(crate) struct SyncRequests {
     state: Mutex<Requested>,
@@ -185,8 +186,8 @@ impl SyncRequests {
         state.callbacks.extract_if(.., |(awaited, _)| done(*awaited)).map(|(_, callback)| callback).collect()
     }
 
-    /// Wakes the sync thread. That thread checks the store's health under the lock before it waits. So this takes the lock
-    /// too: otherwise a wake-up between the check and the wait would be lost.
+    /// Wakes the sync thread. Takes the lock first, because the sync thread checks the store's health under that lock
+    /// before it waits. Without the lock, a wake-up between the check and the wait would be lost.
     pub(crate) fn wake(&self) {
         drop(lock(&self.state));
         self.changed.notify_all();
@@ -220,7 +221,8 @@ impl Committer {
         reached.load(Ordering::Acquire) >= awaited.lsn
     }
 
-    /// Requests a durability for everything up to `lsn` from the sync thread, or from the next background step.
+    /// Asks the sync thread to write or sync the log up to `lsn`. In a store without threads, the next background step does
+    /// the work.
     fn request(&self, Awaited { lsn, durability }: Awaited) {
         let mut state = lock(&self.requests.state);
         let wanted = match durability {
@@ -234,7 +236,7 @@ impl Committer {
         }
     }
 
-    /// A request that is not fulfilled yet.
+    /// Returns a pending request, if there is one. A sync request comes before a write request.
     fn unfinished(&self, state: &Requested) -> Option<Awaited> {
         let synced = Awaited { lsn: state.synced, durability: Durability::Synced };
         let written = Awaited { lsn: state.written, durability: Durability::Buffered };
@@ -295,8 +297,8 @@ impl Committer {
                 Some(wanted) => drop(self.bring_to(wanted)),
                 None => self.notify_done(),
             }
-            // Any failure makes the store read-only, whichever thread met it. Nothing remains to be done then, unless the
-            // disk was only full.
+            // A failure on any thread makes the store read-only. The sync thread then reports the failure to the callbacks
+            // and exits. If the disk was merely full, it keeps trying to resume instead.
             if self.store.health.check_writable().is_err() {
                 self.notify_done();
                 while self.store.health.is_out_of_space() {
@@ -312,8 +314,8 @@ impl Committer {
         }
     }
 
-    /// Runs the callbacks of writes that are as durable as requested. If the store accepts no writes, runs all others too,
-    /// with the error. The caller must hold no lock.
+    /// Runs the callbacks of writes that are as durable as requested. If the store no longer accepts writes, also runs all
+    /// remaining callbacks, with the error. The caller must hold no lock.
     pub(crate) fn notify_done(&self) {
         let failed = self.store.health.check_writable().err();
         for callback in self.requests.take(|awaited| self.has_reached(awaited)) {

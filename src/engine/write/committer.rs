@@ -6,7 +6,7 @@
 //! 3. *Insert* into the memtables, in parallel with other writers and without a lock.
 //! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a batch, or a
 //!    write without the writes before it.
-//! 5. *Persist* as far as the write asked for: see [`super::log`].
+//! 5. *Persist* the record with the durability that the write requested: see [`super::log`].
 //!
 //! Memtables are also replaced under the commit lock ([`super::seal`]). So all entries up to the last assigned sequence
 //! number go to the old memtable, and all later entries go to the new one.
@@ -43,14 +43,13 @@ pub(crate) struct WriteLimits {
     pub(crate) batch_bytes: usize,
     /// A log segment is closed before a record would make it longer than this.
     pub(crate) segment_bytes: u64,
-    /// A memtable is sealed when it keeps more than this many bytes of the log from being removed.
+    /// A memtable is sealed when its unflushed entries keep more than this many bytes of the log on disk.
     pub(crate) log_bytes: u64,
 }
 
 impl WriteLimits {
-    /// The capacity of a new memtable that must have space for `room` bytes. The operating system provides memory only
-    /// as the memtable fills. So the capacity is generous, and a memtable is usually sealed before its capacity is used
-    /// up.
+    /// Returns the capacity for a new memtable that needs at least `room` bytes. The capacity is generous, because the operating
+    /// system provides memory only as the memtable fills. A memtable is usually sealed before it reaches its capacity.
     pub(crate) fn memtable_capacity(&self, room: usize) -> usize {
         (self.memtable_bytes * 2).max(room + room / 4) + (1 << 20)
     }
@@ -69,9 +68,9 @@ pub(crate) struct Committer {
     pub(crate) publish: PublishQueue,
     pub(crate) log: Log,
     pub(crate) requests: SyncRequests,
-    /// The locks of transactions.
+    /// The key locks that transactions take.
     pub(crate) locks: KeyLocks,
-    /// The locks that make atomic changes of a single key take turns, if one of the changes keeps conflicting.
+    /// Key locks for atomic updates of a single key. If such an update keeps conflicting, the updates of that key queue here.
     pub(crate) turns: KeyLocks,
 }
 
@@ -82,7 +81,7 @@ pub(super) struct CommitState {
     pub(super) active: BTreeMap<KeyspaceId, ActiveMemtable>,
     pub(super) active_bytes: usize,
     pub(super) recent: Option<Box<RecentWrites>>,
-    /// Writers wait while this is not zero.
+    /// The number of live `Pause` guards. Writers wait until it is zero.
     pauses: u32,
 }
 
@@ -106,7 +105,7 @@ pub(crate) enum Until {
 /// A write that is visible.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committed {
-    /// The end of its record in the log. 0 if it has no record.
+    /// The log position after the write's record, or 0 if the write is not logged.
     pub(crate) lsn: Lsn,
     pub(crate) last_seqno: SeqNo,
 }
@@ -120,7 +119,7 @@ struct Appended {
 }
 
 impl Committer {
-    /// A write path whose first new sequence number follows `last_seqno`.
+    /// Creates the write path. The first write gets the sequence number `last_seqno + 1`.
     pub(crate) fn new(
         store: Arc<StoreContext>,
         keyspaces: Arc<Keyspaces>,
@@ -153,8 +152,9 @@ impl Committer {
         }
     }
 
-    /// Writes all operations or none. The caller passes `keyspace` if it knows that all operations are in that keyspace.
-    /// If there are `reads`, writes only if they are unchanged. `step` does background work if there are no background threads.
+    /// Writes all operations or none. The caller passes `keyspace` if it knows that all operations are in that keyspace. A
+    /// transaction passes its `reads`, and the write fails if any of that data has changed. `step` does background work if
+    /// there are no background threads.
     pub(crate) fn write(
         &self,
         keyspace: Option<&KeyspaceState>,
@@ -263,16 +263,16 @@ impl Committer {
         self.publish.visible()
     }
 
-    /// Waits until everything up to `seqno` is visible. This number must be assigned already.
+    /// Waits until all writes up to `seqno` are visible. `seqno` must already be assigned.
     pub(crate) fn wait_visible(&self, seqno: SeqNo) {
-        // Writers never block between their ticket and their insert, so this usually takes no longer than an insert.
-        // Only an ingest keeps its ticket longer, until the MANIFEST names its tables.
+        // A writer never blocks between taking its ticket and inserting its entries, so this wait usually lasts no longer
+        // than one insert. Only an ingest holds its ticket longer, until the MANIFEST lists its tables.
         while self.publish.visible() < seqno {
             yield_now();
         }
     }
 
-    /// Registers a keyspace for writing, with the memtable that its readers see.
+    /// Registers a keyspace for writing. Writes go to the memtable that the keyspace's readers already see.
     pub(crate) fn add_keyspace(&self, keyspace: Arc<KeyspaceState>, first_segment: Option<u64>) {
         let mem = keyspace.memtable();
         let bytes = mem.bytes_used();
@@ -311,7 +311,7 @@ impl Committer {
         let mut state = lock(&self.state);
         let seqno = state.next_seqno;
         state.next_seqno += 1;
-        // The keys of the tables are not listed, so transactions must look for them in the tables.
+        // The list of recent writes would lack the ingested keys. Drop the list, so that conflict checks search the tables.
         state.recent = None;
         (seqno, self.publish.ticket(seqno))
     }
@@ -334,8 +334,8 @@ impl Drop for Pause<'_> {
 /// entry. After a recovery, memtables are counted with their real memory use instead.
 const ENTRY_BYTES: usize = 48;
 
-/// The estimated memory that a range delete takes beyond that of other entries: its average share of the memtable's
-/// index of range deletes.
+/// The estimated extra memory of a range delete, compared with other entries. This is the average size per range delete of
+/// the memtable's range delete index.
 const RANGE_DELETE_BYTES: usize = 128;
 
 /// If a range delete covers more entries of the active memtable than this, the memtable is sealed first.
@@ -387,16 +387,17 @@ impl Reserved {
 
 /// Why no memory could be reserved for a write.
 enum NotReady {
-    /// This keyspace's memtable must be sealed first: it has too little space left for this many bytes, or a range delete
-    /// covers much of it.
+    /// The keyspace's memtable must be sealed first: either the write does not fit, or a range delete covers much of the
+    /// memtable. The second field is the number of bytes that the write needs.
     Full(KeyspaceId, usize),
-    /// The log must be [marked](LogBuffer::mark) first.
+    /// The write has a merge operand or an expiry, so the log must first switch to a [marked](LogBuffer::mark) segment.
     Unmarked,
     Refused(Error),
 }
 
 impl ActiveMemtable {
-    /// Counts a write before it is inserted. `segment` is the log segment of its record, if it is logged.
+    /// Adds a write of `bytes` to the memtable's size, before the insert. `segment` is the log segment that holds the
+    /// write's record, or `None` if the write is not logged.
     fn count(&mut self, bytes: usize, segment: Option<u64>) {
         if let Some(segment) = segment {
             self.first_segment.get_or_insert(segment);
@@ -455,8 +456,9 @@ impl CommitState {
             shares[..full].iter().for_each(|share| share.mem.release(share.bound));
             return Err(NotReady::Full(shares[full].keyspace, shares[full].bound));
         }
-        // The write cannot fail any more, so it is counted. If a batch names a logged keyspace, the whole batch is
-        // logged, so that it stays atomic after a crash. The memtables of unlogged keyspaces then need the log too.
+        // The write can no longer fail, so add it to the memtable sizes. If any keyspace of a batch is logged, the whole
+        // batch is logged, which keeps it atomic after a crash. The memtables of its unlogged keyspaces then depend on the
+        // log segment too.
         for share in &shares {
             if let Some(active) = self.active.get_mut(&share.keyspace) {
                 active.count(share.bytes, logged.then_some(segment));
@@ -476,9 +478,10 @@ impl CommitState {
     /// Refuses a range delete if the keyspace has a fold. If the range delete covers much of the active memtable, that
     /// memtable must be sealed first.
     ///
-    /// A scan jumps over the entries that a range delete in a newer memtable covers. If the range delete is in the same
-    /// memtable as the entries, the scan steps over them one by one once the memtable has newer entries. Each range
-    /// delete is checked separately, because the number of entries that several cover together is not known.
+    /// Sealing keeps scans fast. A scan can skip the covered entries if the range delete is in a newer memtable. If both
+    /// are in the same memtable, and that memtable has received later writes, the scan steps over the entries one by one.
+    ///
+    /// Each range delete is checked separately, because it is not known how many entries several ranges cover together.
     fn check_range_delete(&self, op: &Op<'_>) -> Result<(), NotReady> {
         let Some(active) = self.active.get(&op.keyspace) else { return Ok(()) };
         if active.keyspace.options.fold.is_some() {

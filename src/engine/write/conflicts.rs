@@ -1,8 +1,8 @@
 //! [`ReadSet`]: what a transaction has read, and the check that no other write has changed it.
 //!
-//! A transaction commits only if its reads are unchanged up to the last assigned sequence number. The check and the append happen
-//! under one hold of the commit lock. So the whole transaction takes effect at that point, and transactions are serializable in
-//! the order of their sequence numbers. Plain writes count like those of transactions.
+//! A transaction commits only if its reads are unchanged up to the last assigned sequence number. The commit lock is held from
+//! the end of the check through the append to the log. So the whole transaction takes effect at that point, and transactions are
+//! serializable in the order of their sequence numbers. Writes outside of transactions cause conflicts too.
 //!
 //! | writes since the reads | how they are checked |
 //! |---|---|
@@ -12,8 +12,8 @@
 //!
 //! A value that expires before the commit counts as changed, because later transactions no longer see it.
 //!
-//! Many writes may arrive during each search of the memtables and tables. After [`FREE_ROUNDS`] such searches, the next one holds
-//! the commit lock. So every check ends.
+//! Many new writes may arrive during a search of the memtables and tables, and they may require another search. After
+//! [`FREE_ROUNDS`] searches without the commit lock, the next search holds the lock. This guarantees that the check terminates.
 
 use super::batch::Op;
 use super::committer::{CommitState, Committer};
@@ -31,8 +31,8 @@ use std::sync::Arc;
 
 const FREE_ROUNDS: u32 = 3;
 
-/// The most pairs of a write and a read range that are compared under the commit lock. If there are more, the ranges are sorted
-/// first, without the lock.
+/// Limits the work under the commit lock. If the number of writes times the number of unsorted read ranges exceeds this,
+/// the check first releases the lock and sorts the ranges.
 const MOST_COMPARISONS: u64 = 1 << 12;
 
 /// The keys and ranges that a transaction has read. The transaction must hold a snapshot at or below `since`.
@@ -41,9 +41,9 @@ pub(crate) struct ReadSet {
     /// Everything that was read is known to be unchanged up to this sequence number.
     pub(crate) since: SeqNo,
     keyspaces: Vec<KeyspaceReads>,
-    /// How often the current check has searched the memtables and tables.
+    /// How many times the current check has searched the memtables and tables.
     rounds: u32,
-    /// The first time at which a value that was read expires, and the conflict to report from then on.
+    /// The earliest expiry time among the values read, and the conflict to report once that time has come.
     first_expiry: Option<(u64, Error)>,
 }
 
@@ -52,11 +52,12 @@ struct KeyspaceReads {
     keyspace: Arc<KeyspaceState>,
     keys: BTreeSet<Box<[u8]>>,
     ranges: Vec<ReadRange>,
-    /// The same keys as `ranges` has, in ascending ranges that do not overlap. Empty until they are needed.
+    /// A copy of `ranges`, sorted and merged so that no two overlap. Empty until a check needs them.
     sorted: Vec<Bounds>,
 }
 
-/// A range of keys. Unlike [`Bounds`], it can end at any key without a copy of that key.
+/// A range of keys. Unlike [`Bounds`], each end can be inclusive or exclusive, so a key can serve as a bound without being
+/// copied.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadRange {
     pub(crate) lower: Bound<Slice>,
@@ -169,7 +170,7 @@ impl ReadSet {
         }
     }
 
-    /// Checks for changes that no write makes: a value has expired, or a keyspace was dropped.
+    /// Checks for the changes that happen without a write: a value that was read has expired, or a keyspace was dropped.
     ///
     /// # Errors
     /// `Conflict`, `NoSuchKeyspace`.
@@ -183,7 +184,8 @@ impl ReadSet {
         }
     }
 
-    /// Adds a range, or replaces the one that an earlier call with the same `index` has added.
+    /// Records a range that was read. If `index` is `None`, adds the range and stores its position in `index`. Otherwise
+    /// replaces the range at that position.
     pub(crate) fn set_range(
         &mut self,
         keyspace: &Arc<KeyspaceState>,
@@ -201,7 +203,7 @@ impl ReadSet {
         }
     }
 
-    /// Checks the reads against the recent writes. `None` if the list lacks some of them.
+    /// Checks the reads against the recent writes. Returns `None` if `recent` does not reach back to `since`.
     fn check_recent(&self, recent: &mut RecentWrites) -> Option<Result<()>> {
         let mut ops = recent.since(self.since)?;
         Some(ops.try_for_each(
@@ -218,8 +220,8 @@ impl Committer {
     /// exist when this returns. Writers must not be paused.
     ///
     /// # Errors
-    /// `Conflict`, once the conflicting write is visible: a new transaction then reads it. `Busy` if `no_stall` is set and
-    /// writers were paused meanwhile. Errors of reading tables.
+    /// `Conflict`. It is returned only after the conflicting write is visible, so that a retry reads that write. `Busy` if
+    /// `no_stall` is set and writers were paused meanwhile. Errors of reading tables.
     #[cold]
     pub(super) fn check_reads<'a>(
         &'a self,
@@ -260,7 +262,8 @@ impl Committer {
         Ok(state)
     }
 
-    /// Checks that the reads are unchanged up to `seqno`, which is visible, and lets them count as read at that number.
+    /// Checks that the reads are unchanged up to `seqno`, and from then on treats them as made at `seqno`. `seqno` must be
+    /// visible.
     ///
     /// # Errors
     /// Those of [`check_reads`](Committer::check_reads).

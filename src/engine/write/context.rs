@@ -8,7 +8,7 @@ use crate::metrics::Metrics;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A store's files, its versions, and where its parts report events and metrics.
+/// The state that all parts of a store share: its directory, versions, metrics, event listeners and health.
 pub(crate) struct StoreContext {
     pub(crate) env: Arc<dyn Env>,
     pub(crate) dir: PathBuf,

@@ -14,27 +14,28 @@ use std::sync::{Arc, Mutex};
 pub(crate) struct Droppable {
     /// Entries that are hidden by newer entries of the same table. A snapshot needed them when the table was written.
     shadowed: u64,
-    /// Counts the *ended* entries, which the keyspace's [fold](crate::Fold) drops where nothing older exists. See
+    /// A function that counts the table's *ended* entries. These are entries that the keyspace's [fold](crate::Fold) would
+    /// drop in a merge at the bottom of the tree, where no older entries exist. See
     /// [`CollectorFactory::droppable`](crate::CollectorFactory).
     ended: Option<EntryCount>,
-    /// How many ended entries the merge that wrote the table has kept.
+    /// The number of ended entries that survived the merge that wrote this table.
     kept: u64,
 }
 
 impl Droppable {
-    /// For a table of a keyspace without a fold.
+    /// Creates the counts for a table in a keyspace without a fold.
     pub(crate) fn shadowed(shadowed: u64) -> Droppable {
         Droppable { shadowed, ..Droppable::default() }
     }
 
-    /// For a table of a keyspace with a fold, which decides about every entry.
+    /// Creates the counts for a table in a keyspace with a fold. There, the fold alone decides which entries are dropped.
     pub(crate) fn ended(ended: Option<EntryCount>) -> Droppable {
         Droppable { ended, ..Droppable::default() }
     }
 
-    /// For a table that was written by a merge whose purpose was to drop entries. The entries that this merge kept do
-    /// not count any more, because another merge would keep them too. `at_bottom` says whether the merge could drop
-    /// ended entries.
+    /// Adjusts the counts for the output of a merge that ran in order to drop entries. The surviving entries no longer
+    /// count as droppable, because another merge would keep them too. `at_bottom` says whether the merge was allowed to
+    /// drop ended entries.
     pub(crate) fn after_merge(self, at_bottom: bool) -> Droppable {
         let kept = if at_bottom { self.all_ended() } else { 0 };
         Droppable { shadowed: 0, kept, ..self }
@@ -57,8 +58,8 @@ impl DroppableEntries {
         std_lock(&self.by_table).get(&table.number).map_or(0, |droppable| droppable.shadowed)
     }
 
-    /// How many entries of a table the keyspace's fold would now drop at the bottom, without those that the last merge
-    /// kept. 0 if it is not known.
+    /// Returns how many entries of `table` the keyspace's fold would drop now in a merge at the bottom of the tree, or 0 if
+    /// unknown. Does not count the entries that the last merge kept.
     pub(crate) fn ended(&self, table: &FileMeta) -> u64 {
         let by_table = std_lock(&self.by_table);
         by_table

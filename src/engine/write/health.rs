@@ -3,7 +3,8 @@
 //! - The log or the MANIFEST could not be written or synced: the store is read-only until it is opened again. Even if a
 //!   later write or sync succeeds, the data of the failed one may be lost.
 //! - The log or the MANIFEST did not fit on the disk: the store is read-only until there is space, and then
-//!   [resumes](Committer::resume). The unwritten data is still in memory, and no write that needs it was acknowledged.
+//!   [resumes](Committer::resume). The unwritten data is still in memory, and no write that depends on that data was
+//!   acknowledged.
 //! - A table did not fit on the disk: the store stays writable, and flushes and compactions pause. See [`TableSpace`].
 //! - Background work failed for another reason, for example because of a damaged table: the store is read-only until it is
 //!   opened again.
@@ -21,7 +22,8 @@ const READ_ONLY: u8 = 1;
 const CLOSED: u8 = 2;
 const OUT_OF_SPACE: u8 = 3;
 
-/// Writable, read-only for a reason, or closed. A read-only store becomes writable again only if a full disk was the reason.
+/// The state of a store: writable, read-only (with the reason), or closed. A read-only store becomes writable again only if
+/// a full disk was the reason.
 #[derive(Debug)]
 pub(crate) struct Health {
     state: AtomicU8,
@@ -74,8 +76,8 @@ impl Health {
         let was_writable = change(WRITABLE);
         if was_writable || change(OUT_OF_SPACE) {
             *reason = match error {
-                // Do not promise a recovery. Another process has written to the store, or files were removed, so acknowledged
-                // writes may be lost.
+                // Do not suggest that reopening recovers the data. Another process has written to the store, or files were
+                // removed, so acknowledged writes may be lost.
                 Error::Locked { .. } | Error::MissingFile { .. } => error.to_string(),
                 _ => format!("{error}; open the store again to recover what is on the disk"),
             };
@@ -103,7 +105,7 @@ impl Health {
         matches!(self.state.load(Ordering::Acquire), READ_ONLY | CLOSED)
     }
 
-    /// If a full disk alone has made the store read-only, makes it writable again. Returns whether it did so.
+    /// Makes the store writable again if a full disk was the only reason for it to be read-only. Returns whether it did so.
     pub(super) fn recover(&self) -> bool {
         self.state.compare_exchange(OUT_OF_SPACE, WRITABLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
@@ -120,16 +122,16 @@ impl Health {
     }
 }
 
-/// How long flushes and compactions pause after they filled the disk, depending on whether the free space is known. Each
-/// attempt fills the disk again for a moment, which affects all programs that write to it.
+/// How long flushes and compactions pause after they have filled the disk. Each retry fills the disk again for a moment,
+/// which affects all programs that write to it. `PAUSE_IF_UNKNOWN` applies if the environment cannot report the free space.
 const PAUSE: Duration = Duration::from_secs(15);
 const PAUSE_IF_UNKNOWN: Duration = Duration::from_secs(5);
 
 /// The pause ends early if the free space has grown by more than this many bytes.
 const WORTH_A_TRY: u64 = 1 << 20;
 
-/// Whether tables fit on the disk. While they do not, flushes and compactions pause, but the store stays writable: the log may
-/// still have space for deletes, which later free space.
+/// Tracks whether new tables fit on the disk. While they do not fit, flushes and compactions pause, but the store stays
+/// writable: the log may still have space for deletes, which later free space.
 #[derive(Debug, Default)]
 pub(crate) struct TableSpace {
     is_short: AtomicBool,
@@ -146,7 +148,8 @@ struct Failure {
 }
 
 impl TableSpace {
-    /// Records that a table did not fit. `now` is the environment's time. Returns whether the table before this one did fit.
+    /// Records that a table did not fit. `now` is the environment's time. Returns `true` if this is the first such failure
+    /// since a table last fit.
     fn run_short(&self, error: &Error, now: Duration, free: Option<u64>) -> bool {
         let paused_until = now + if free.is_some() { PAUSE } else { PAUSE_IF_UNKNOWN };
         let before = std_lock(&self.failure).replace(Failure { error: error.clone(), free, paused_until });
@@ -181,7 +184,7 @@ impl TableSpace {
         self.is_short() && std_lock(&self.failure).as_ref().is_some_and(|failure| now < failure.paused_until)
     }
 
-    /// Called by a writer before it waits for flushes or compactions.
+    /// Fails if the last table did not fit on the disk. A writer calls this before it waits for flushes or compactions.
     ///
     /// # Errors
     /// The error of the last table that did not fit.
@@ -216,20 +219,19 @@ impl Committer {
     pub(super) fn is_want_of_space(&self, error: &Error) -> bool {
         let versions = &self.store.versions;
         match error {
-            // `ReadOnly` is also returned after another thread's edit did not fit. The MANIFEST knows whether that was
-            // the reason.
+            // The error is also `ReadOnly` if another thread's MANIFEST edit did not fit on the disk. The version set knows
+            // whether that was the cause.
             Error::ReadOnly { .. } => versions.is_out_of_space(),
             _ => error.is_out_of_space() && (versions.is_out_of_space() || !versions.has_failed()),
         }
     }
 
-    /// Handles the failure of a flush, a compaction or other background work. If only a table did not fit on the disk,
-    /// the store stays writable: the incomplete table has been removed, and the work is repeated later.
+    /// Handles the failure of a flush, a compaction or other background work. If the failure is just that a table did not
+    /// fit on the disk, the store stays writable: the incomplete table has been removed, and the work is repeated later.
     pub(crate) fn background_failed(&self, error: &Error) {
         let StoreContext { env, dir, versions, events, health, .. } = &*self.store;
         match error {
-            // These are no new failures: the work was stopped, or the reason was reported when the store became
-            // read-only.
+            // These are not new failures: the work was stopped, or the reason was reported when the store became read-only.
             Error::Closed | Error::Busy { .. } | Error::ReadOnly { .. } => {}
             _ if error.is_out_of_space() && health.check_writable().is_err() => {}
             _ if error.is_out_of_space() && versions.is_out_of_space() => self.run_out_of_space(error),

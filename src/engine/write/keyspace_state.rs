@@ -31,11 +31,11 @@ pub(crate) struct Sealed {
     pub(crate) lsn: Lsn,
     /// The first log segment with a record of this memtable. `None` if there is no such record.
     pub(crate) first_segment: Option<u64>,
-    /// Its estimated memory, as it was counted while the memtable was active.
+    /// The memtable's estimated memory use, as counted while it was active.
     pub(crate) bytes: usize,
 }
 
-/// The parts of the read state. See [`KeyspaceState`].
+/// The memtables, the version and the other inputs from which the read state is built. See [`KeyspaceState`].
 struct Layers {
     mem: Arc<Memtable>,
     /// Oldest first.
@@ -80,7 +80,7 @@ pub(crate) struct KeyspaceState {
     activity: Activity,
 }
 
-/// When the keyspace was written to. Times are the environment's, in milliseconds plus one, so that 0 means never.
+/// Tracks when the keyspace was last written. Each time is the environment's clock in milliseconds, plus one. 0 means never.
 #[derive(Debug, Default)]
 struct Activity {
     /// When a memtable was last sealed because it was full.
@@ -91,7 +91,7 @@ struct Activity {
     written_at: AtomicU64,
 }
 
-/// The keyspace counts as being filled for this long after a memtable was full.
+/// `is_filling` returns `true` for this long after a memtable has filled up.
 const FILLING: Duration = Duration::from_secs(3);
 
 impl KeyspaceState {
@@ -104,8 +104,8 @@ impl KeyspaceState {
         version: Arc<Version>,
         ages: Ages,
     ) -> KeyspaceState {
-        // The loom tests of the store run without gaps, which would multiply the number of executions. Gaps have model tests of
-        // their own.
+        // The loom tests of the store disable gaps, because gaps would multiply the number of interleavings. Gaps have
+        // model tests of their own.
         let gaps = (options.fold.is_none() && cfg!(not(loom))).then(|| Arc::new(Gaps::new()));
         gaps.iter().for_each(|gaps| mem.join(gaps));
         let operator = options.merge_operator.clone();
@@ -222,7 +222,7 @@ impl KeyspaceState {
         self.dropped.load(Ordering::Acquire)
     }
 
-    /// Replaces the active memtable, which becomes `sealed`, by `fresh`.
+    /// Makes `fresh` the active memtable. Queues the previous one, `sealed`, for a flush.
     pub(crate) fn seal(&self, sealed: Sealed, fresh: Arc<Memtable>) {
         self.gaps.iter().for_each(|gaps| fresh.join(gaps));
         let mut layers = lock(&self.layers);
@@ -232,7 +232,8 @@ impl KeyspaceState {
         self.read.store(Arc::new(self.read.load().with_memtables(layers.mem.clone(), sealed)));
     }
 
-    /// Shows readers a version with ingested tables. Must be called before their sequence number becomes visible.
+    /// Publishes a version with ingested tables to readers. Must be called before `seqno`, the tables' sequence number,
+    /// becomes visible.
     pub(crate) fn install_ingested(&self, version: Arc<Version>, seqno: SeqNo) {
         self.gaps.iter().for_each(|gaps| gaps.forget(seqno));
         lock(&self.layers).ingested = seqno;
@@ -248,12 +249,13 @@ impl KeyspaceState {
         !lock(&self.layers).sealed.is_empty()
     }
 
-    /// The oldest log segment that a sealed memtable needs. The `skip` oldest memtables do not count.
+    /// The oldest log segment that a sealed memtable needs. Ignores the `skip` oldest sealed memtables.
     pub(crate) fn oldest_sealed_segment(&self, skip: usize) -> Option<u64> {
         lock(&self.layers).sealed.iter().skip(skip).filter_map(|s| s.first_segment).min()
     }
 
-    /// Shows readers a version that contains the `flushed` oldest sealed memtables as tables.
+    /// Publishes `version` to readers. Also drops the `flushed` oldest sealed memtables, whose entries are now in the
+    /// version's tables.
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
         let mut layers = lock(&self.layers);
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
@@ -263,7 +265,7 @@ impl KeyspaceState {
         self.show(&layers);
     }
 
-    /// Publishes the read state of these layers.
+    /// Builds a read state from `layers` and publishes it to readers.
     fn show(&self, layers: &Layers) {
         let sealed = layers.sealed.iter().rev().map(|s| s.mem.clone()).collect();
         let state = ReadState::new(layers.mem.clone(), sealed, layers.version.clone(), &self.cache);

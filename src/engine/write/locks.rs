@@ -1,8 +1,8 @@
 //! [`KeyLocks`]: exclusive locks on keys, for transactions that would rather wait than be run again.
 //!
-//! A lock passes to its waiters in the order of their arrival. Each owner waits for at most one lock, and each lock has one holder.
-//! So the waits form chains: an owner waits for a holder, which may wait for another holder. A deadlock is a cycle in such a chain.
-//! The owner that would close the cycle gets an error instead of waiting.
+//! Waiters get a lock in the order of their arrival. Each owner (a transaction) waits for at most one lock, and each lock
+//! has one holder. So the waits form chains: an owner waits for a holder, which may wait for another holder. A deadlock is
+//! a cycle in such a chain. The owner that would close the cycle gets an error instead of waiting.
 
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
@@ -25,16 +25,16 @@ pub(crate) struct KeyLocks {
 
 #[derive(Default)]
 struct LockTable {
-    /// The holder of each locked key, and then its waiters.
+    /// A queue of owner ids for each locked key: first the holder, then the waiters.
     queues: HashMap<LockedKey, VecDeque<u64>>,
     waiting_for: HashMap<u64, LockedKey>,
     last_owner: u64,
 }
 
-/// The locks that one transaction holds. They must be given to [`KeyLocks::release`].
+/// The locks that one transaction holds. The caller must release them with [`KeyLocks::release`].
 #[derive(Debug, Default)]
 pub(crate) struct LockOwner {
-    /// 0 before the first lock.
+    /// The owner's id, or 0 until the owner first tries to take a lock.
     id: u64,
     held: Vec<LockedKey>,
 }
@@ -127,7 +127,8 @@ mod loom_tests {
     use super::*;
     use loom::sync::atomic::AtomicUsize;
 
-    /// Each thread locks its keys in order. At most one of them meets a deadlock, and no key has two holders.
+    /// Runs one thread for each list in `orders`, which locks those keys in that order. Checks that at most one thread gets
+    /// a deadlock error, and that no key has two holders.
     fn check(orders: &'static [&'static [u8]]) {
         let mut model = loom::model::Builder::new();
         model.preemption_bound = Some(3);

@@ -3,18 +3,19 @@
 //! A record takes three steps. Each step has a lock of its own, so a slow step does not block a faster one:
 //!
 //! 1. *Append*, under the commit lock: the record is encoded into a buffer in memory ([`LogBuffer`]).
-//! 2. *Write*, under the writer's lock ([`LogWriter`]): a thread that needs its record in the operating system writes the
-//!    whole buffer with one call, including the records of other threads. Threads that waited for the lock find their
-//!    records written.
+//! 2. *Write*, under the writer's lock ([`LogWriter`]): a thread that needs its record handed to the operating system
+//!    writes the whole buffer with one call, including the records of other threads. Threads that were waiting for the lock
+//!    then find that their records are already written.
 //! 3. *Sync*, one thread at a time ([`SyncTurn`]): a thread that needs its record on the device syncs everything written
 //!    so far. Threads that arrive during a sync form the next group. So the speed of the device determines the size of
 //!    the groups.
 //!
-//! A position in the log ([`Lsn`]) counts the bytes of records over all segments, and only grows. For the change from one
-//! segment to the next see [`super::segments`].
+//! A position in the log ([`Lsn`]) counts the bytes of records over all segments, and only grows. For segment rotation, see
+//! [`super::segments`].
 //!
-//! Locks are taken in this order: the sync turn, the writer's lock, the lock of the prepared next segment, the commit lock.
-//! The MANIFEST's lock may be taken under the second and the third, but never under the commit lock.
+//! Locks are taken in this order: the sync lock (`SyncTurn`), the writer's lock, the lock on the prepared next segment, the
+//! commit lock. A thread may take the MANIFEST's lock while it holds the writer's lock or the next segment's lock, but
+//! never while it holds the commit lock.
 
 use super::batch::{OpHeaders, Ops, PayloadHeader};
 use super::committer::Committer;
@@ -31,7 +32,7 @@ use std::sync::atomic::AtomicBool;
 /// A position in the log: the number of bytes appended before it since the store was opened, over all segments.
 pub(crate) type Lsn = u64;
 
-/// The initial capacity of a buffer, in bytes. Enough for the records of some small puts.
+/// The initial capacity of a buffer, in bytes. It holds the records of a few small puts.
 const FIRST_BUFFER: usize = 4 << 10;
 
 /// A buffer with a larger capacity than this, in bytes, is freed after use.
@@ -55,13 +56,14 @@ pub(crate) struct Log {
     /// Closed segments whose files still have preallocated zeros after their records. No other lock is taken under this one.
     pub(super) untrimmed: std::sync::Mutex<Vec<Arc<Segment>>>,
     pub(super) io: TableIo,
-    /// Whether the store keeps changes for a subscription. New segments then say so, and flushes sync the log.
+    /// Whether the store keeps changes for a subscription. If so, new segments have a flag for this in their header, and
+    /// flushes sync the log.
     pub(crate) keeps_changes: AtomicBool,
 }
 
 impl Log {
-    /// A log that continues in `segment`, which is new and empty. Without one, the log is read-only. `closed` has the
-    /// older segments on disk and their lengths.
+    /// Creates a log that appends to `segment`, which must be new and empty. If `segment` is `None`, the log is read-only.
+    /// `closed` maps the numbers of the older segments on disk to their lengths.
     pub(crate) fn new(segment: Option<Segment>, closed: BTreeMap<u64, u64>, io: TableIo) -> Log {
         let writer = |segment| LogWriter {
             segment: Arc::new(segment),
@@ -84,7 +86,8 @@ impl Log {
         }
     }
 
-    /// The number of the segment whose file is being written, and the end of the written part.
+    /// Returns the number of the segment that is being written, and how many of its bytes are written. `None` if the log is
+    /// read-only.
     pub(crate) fn written_end(&self) -> Option<(u64, u64)> {
         let writer = lock(self.writer.as_ref()?);
         Some((writer.segment.number(), writer.segment.len()))
@@ -105,18 +108,20 @@ pub(super) struct LogBuffer {
     pub(crate) offset: u64,
     /// The offset after the segment's link. The link is the first record, and describes the end of the previous segment.
     begin: u64,
-    /// A segment and an offset up to which the log is synced, including all older segments that recovery needs. This
-    /// segment may be older than the one that records are appended to.
+    /// How far the log is synced, as a segment number and an offset. All older segments that recovery needs are synced too.
+    /// The segment may be older than `segment`.
     pub(crate) synced: (u64, u64),
     /// Records of this segment that no thread has taken for writing yet.
     records: Vec<u8>,
     /// The end of the log.
     pub(crate) appended: Lsn,
-    /// Segments that were closed before all of their records were written, each with these records.
+    /// The unwritten records of closed segments, each with its segment number.
     closed: VecDeque<(u64, Vec<u8>)>,
-    /// The number of the next segment, if it is prepared or being prepared. No other segment may follow the current one.
+    /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that segment may follow
+    /// the current one.
     pub(super) next: Option<u64>,
-    /// Whether this segment and all later ones are [marked](record::segment_features).
+    /// Whether this segment and all later ones are [marked](record::segment_features), so that they may hold merge operands
+    /// and entries with an expiry.
     pub(super) is_marked: bool,
 }
 
@@ -140,7 +145,8 @@ impl LogBuffer {
         self.records.len() + self.closed.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
     }
 
-    /// Whether the segment has records, and a record with this payload would make it longer than `segment_bytes`.
+    /// Whether a record with `payload_len` bytes of payload would make the segment longer than `segment_bytes`. A segment
+    /// without records is never full.
     pub(crate) fn is_full(&self, payload_len: usize, segment_bytes: u64) -> bool {
         let end = self.offset + (MAX_RECORD_HEADER_LEN + payload_len) as u64;
         self.holds_records() && end > segment_bytes
@@ -151,14 +157,14 @@ impl LogBuffer {
         self.offset >= segment_bytes / 4 * 3
     }
 
-    /// Whether the segment has records besides its link. A segment without such records is never closed for being full,
-    /// because the next one would have no more space.
+    /// Whether the segment has records besides its link. A segment without such records never counts as full, because a new
+    /// segment would have no more room.
     pub(super) fn holds_records(&self) -> bool {
         self.offset > self.begin
     }
 
-    /// Closes the segment and begins the next one. If no segment is prepared, `number` returns the number of the new
-    /// one. The new segment begins with the link, which describes the end of the closed one.
+    /// Closes the segment and begins the next one. Calls `number` for a new segment number, unless the next segment is
+    /// already prepared. The new segment begins with the link, which describes the end of the closed one.
     pub(crate) fn rotate(&mut self, number: impl FnOnce() -> u64) {
         let link = Link { end: self.offset, synced: self.synced };
         debug_assert!(link.end <= u64::from(u32::MAX), "a segment is longer than its link can say");
@@ -171,15 +177,15 @@ impl LogBuffer {
         self.offset = self.begin;
     }
 
-    /// Continues in a [marked](record::segment_features) segment. Nobody needs to wait for the mark, because the header of a
-    /// segment is durable before its first record is written.
+    /// Switches to a [marked](record::segment_features) segment, which may hold merge operands and entries with an expiry.
+    /// The caller need not wait until the mark is durable: a segment's header is synced before its first record is written.
     #[cold]
     pub(super) fn mark(&mut self, number: impl Fn() -> u64) {
-        // A link cannot describe a segment without records.
+        // The next segment's link can only describe a segment that has a record, so append an empty one.
         if self.offset == HEADER_LEN as u64 {
             self.append_payload(&[]);
         }
-        // A prepared segment may lack the mark, but no other one may follow the current one.
+        // An already prepared segment may lack the mark, but it must come next. Rotate through it first.
         if self.next.is_some() {
             self.rotate(&number);
         }
@@ -226,11 +232,11 @@ struct SyncTurn {
     ended: Condvar,
 }
 
-/// The right to sync, until it is dropped.
+/// A guard that gives its holder the exclusive right to sync the log.
 struct Turn<'a>(&'a SyncTurn);
 
 impl SyncTurn {
-    /// Waits for the turn. Returns `None` if `is_done` becomes true first.
+    /// Waits until no other thread is syncing, and returns the guard. Returns `None` if `is_done` becomes true first.
     fn take(&self, is_done: impl Fn() -> bool) -> Option<Turn<'_>> {
         let mut taken = lock(&self.taken);
         loop {
@@ -268,7 +274,8 @@ pub(super) struct LogWriter {
 }
 
 impl LogWriter {
-    /// Queues the records of closed segments, and those of segment `number`, which are in `spare`.
+    /// Adds records to `unwritten`: first the records in `closed`, then those in `spare`, which belong to segment `number`.
+    /// `end` is the log position after them.
     #[cold]
     fn keep(&mut self, closed: VecDeque<(u64, Vec<u8>)>, number: u64, end: Lsn) {
         self.unwritten.extend(closed);
@@ -302,8 +309,9 @@ impl Committer {
         self.write_buffer(&mut writer, true).map(|_| ())
     }
 
-    /// Writes the log's buffer to the operating system. Does nothing if another thread is writing, or if a segment was
-    /// closed, because its successor may have to be created. Returns whether everything up to `lsn` is written.
+    /// Writes the log's buffer to the operating system. Does nothing if another thread is writing. Also does nothing if the
+    /// buffer spans a segment switch, because the write might have to create a file. Returns whether everything up to `lsn`
+    /// is written.
     pub(super) fn try_write_to_os(&self, lsn: Lsn) -> Result<bool> {
         let is_written = || self.log.written.load(Ordering::Acquire) >= lsn;
         let Some(writer) = self.log.writer.as_ref().filter(|_| !is_written()) else { return Ok(true) };
@@ -312,7 +320,7 @@ impl Committer {
         Ok(is_written() || self.write_buffer(&mut writer, false)?)
     }
 
-    /// Writes the log's buffer to the operating system if it has become large. For writes that nobody waits for.
+    /// Writes the log's buffer to the operating system if it has become large. Called after writes that no thread waits for.
     pub(crate) fn write_large_buffer(&self, lsn: Lsn) -> Result<()> {
         let unwritten = lock(&self.state).log.unwritten();
         if unwritten > KEEP_BUFFER / 4 { self.try_write_to_os(lsn).map(|_| ()) } else { Ok(()) }
@@ -356,8 +364,8 @@ impl Committer {
         self.store.metrics.write.wal_writes.add(1);
     }
 
-    /// Makes the store read-only after a failed write to the log. If only the disk was full and the segment can be
-    /// appended to again, the store can resume. The unwritten records are kept for that, and none of them was
+    /// Makes the store read-only after a failed write to the log. The store can resume later if the cause was a full disk
+    /// and the segment allows another append. The writer keeps the unwritten records for that case. None of them was
     /// acknowledged as written.
     #[cold]
     fn fail_to_write(&self, writer: &LogWriter, error: &Error) {
@@ -376,7 +384,8 @@ impl Committer {
             return Ok(());
         }
         let result = self.sync_group(lsn);
-        // A callback may drop the last handle of the store. That closes the store, which takes all locks.
+        // A callback may drop the last handle of the store. That closes the store and takes all locks, so run the callbacks
+        // only after the sync has released its locks.
         self.notify_done();
         result
     }
@@ -401,8 +410,8 @@ impl Committer {
         self.store.health.check_writable()?;
         let appended = lock(&self.state).log.appended;
         self.write_to_os(appended)?;
-        // Everything written so far is in the closed segments or in the current one. `written` is read under the
-        // writer's lock, so that it matches the segment.
+        // Everything written so far is in the closed segments or in the current one. Read `written` under the writer's
+        // lock, so that it is consistent with the segment's length.
         let (closed, segment, target, offset) = {
             let mut writer = lock(writer);
             writer.unsynced.retain(|segment| segment.synced() < segment.len());
@@ -418,14 +427,14 @@ impl Committer {
         let proof = {
             let buffer = &mut lock(&self.state).log;
             buffer.synced = (segment.number(), offset);
-            // Closed segments count as synced only once a later record says so. The record appended here says so
-            // without waiting for the next commit.
+            // Recovery treats closed segments as synced only if a later record proves it. Append an empty record as that
+            // proof now, instead of waiting for the next commit.
             let is_due = !closed.is_empty() && buffer.segment == segment.number();
             is_due.then(|| buffer.append_payload(&[]))
         };
         self.log.synced.store(target, Ordering::Release);
         if let Some(end) = proof {
-            // A failure to write this record is reported by the next write. The requested sync has succeeded.
+            // The requested sync has succeeded, so ignore an error here. The next write reports it.
             let _ = self.write_to_os(end);
         }
         Ok(())
@@ -438,7 +447,7 @@ impl Committer {
         writer.unsynced.iter().chain([&writer.segment]).try_for_each(|segment| segment.sync())
     }
 
-    /// The end of the log: its position, its segment and the offset in it.
+    /// Returns the end of the log, as a log position, a segment number and an offset in that segment.
     pub(crate) fn log_end(&self) -> (Lsn, u64, u64) {
         let state = lock(&self.state);
         (state.log.appended, state.log.segment, state.log.offset)

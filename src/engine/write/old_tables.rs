@@ -12,12 +12,12 @@ use std::time::Duration;
 pub(crate) struct OldTables {
     /// The numbers of the old tables that were not checked yet.
     unchecked: Mutex<BTreeSet<u64>>,
-    /// No old table is rewritten before this time of the environment.
+    /// Rewriting of old tables is paused until this time on the environment's clock.
     resume_at: Mutex<Duration>,
 }
 
 impl OldTables {
-    /// `version` is the one with which the store was opened.
+    /// Treats every table in `version` as old and unchecked. `version` is the version at the time the store was opened.
     pub(crate) fn new(version: &Version) -> OldTables {
         let numbers = version.tables().map(|table| table.number);
         OldTables { unchecked: Mutex::new(numbers.collect()), resume_at: Mutex::default() }

@@ -1,4 +1,4 @@
-//! [`PublishQueue`]: makes writes visible in their order, although they are inserted in parallel.
+//! [`PublishQueue`]: makes writes visible in sequence number order, although they are inserted in parallel.
 
 use crate::sync::{AtomicU64, Condvar, Mutex, MutexGuard, Ordering, lock, wait};
 use esker_table::SeqNo;
@@ -11,7 +11,7 @@ const RING: usize = 64;
 #[cfg(loom)]
 const RING: usize = 2;
 
-/// How often a writer checks whether its write is visible before it sleeps.
+/// How many times a writer polls for its write to become visible before it goes to sleep.
 #[cfg(not(loom))]
 const SPINS: usize = 64;
 #[cfg(loom)]
@@ -47,24 +47,24 @@ pub(crate) struct Ticket {
 /// insert.
 pub(crate) struct PublishQueue {
     visible: AtomicU64,
-    /// The turn of the next ticket. Written under the commit lock only.
+    /// The `turn` of the next ticket. Turns number the tickets consecutively from 0. Written under the commit lock only.
     next: AtomicU64,
     state: Mutex<PublishState>,
     published: Condvar,
 }
 
 struct PublishState {
-    /// The oldest unpublished turn.
+    /// The number (`turn`) of the oldest unpublished ticket.
     turn: u64,
-    /// The last sequence number of each turn that is inserted and not published, at index `turn % RING`. 0 if there
-    /// is none.
+    /// A ring of the tickets whose writes are inserted but not yet published. Slot `turn % RING` holds the ticket's last
+    /// sequence number. An empty slot holds 0.
     inserted: [SeqNo; RING],
-    /// The number of sleeping threads: writers, and readers of changes.
+    /// The number of sleeping threads: writers and change feed readers.
     waiting: usize,
 }
 
 impl PublishQueue {
-    /// A queue in which everything up to `visible` is already published.
+    /// Creates a queue in which everything up to `visible` is already published.
     pub(crate) fn new(visible: SeqNo) -> PublishQueue {
         PublishQueue {
             visible: AtomicU64::new(visible),
@@ -80,8 +80,8 @@ impl PublishQueue {
         self.visible.load(Ordering::Acquire)
     }
 
-    /// The ticket of a write whose last sequence number is `last_seqno`. Must be called under the commit lock, right
-    /// after the sequence numbers were assigned, so that `last_seqno` grows from ticket to ticket.
+    /// Issues the ticket for a write whose last sequence number is `last_seqno`. Must be called under the commit lock,
+    /// right after the sequence numbers were assigned, so that `last_seqno` grows from ticket to ticket.
     pub(crate) fn ticket(&self, last_seqno: SeqNo) -> Ticket {
         let turn = self.next.load(Ordering::Relaxed);
         self.next.store(turn + 1, Ordering::Relaxed);
@@ -114,8 +114,8 @@ impl PublishQueue {
         }
     }
 
-    /// Sleeps until `seqno` is visible, the deadline passes, or `has_ended` returns true. Whoever makes `has_ended` true must
-    /// call [`wake`](PublishQueue::wake) afterwards.
+    /// Sleeps until `seqno` is visible, the deadline passes, or `has_ended` returns true. A thread that makes `has_ended`
+    /// true must call [`wake`](PublishQueue::wake) afterwards.
     pub(crate) fn wait_for(&self, seqno: SeqNo, deadline: Option<Instant>, has_ended: impl Fn() -> bool) {
         let mut state = lock(&self.state);
         state.waiting += 1;
@@ -131,14 +131,14 @@ impl PublishQueue {
         state.waiting -= 1;
     }
 
-    /// Makes the threads in [`wait_for`](PublishQueue::wait_for) check their conditions. They check under the lock, so this
-    /// takes it too. Otherwise a wake-up between a check and the sleep would be lost.
+    /// Wakes the threads in [`wait_for`](PublishQueue::wait_for), so that they check their conditions again. Takes the lock
+    /// first, because they check under that lock. Without it, a wake-up between a check and the sleep would be lost.
     pub(crate) fn wake(&self) {
         drop(lock(&self.state));
         self.published.notify_all();
     }
 
-    /// Records the insert and waits until an earlier writer publishes it.
+    /// Handles a write that finished before an earlier one. Records the insert, and waits until an earlier writer publishes it.
     #[cold]
     fn publish_later(&self, mut state: MutexGuard<'_, PublishState>, ticket: Ticket) {
         state.waiting += 1;
@@ -258,7 +258,7 @@ mod loom_tests {
             Arc::new(Shared { queue: PublishQueue::new(0), commit: Mutex::new(0), inserted })
         }
 
-        /// A complete write.
+        /// Runs one write: takes a ticket, inserts and publishes.
         fn write(&self) {
             let (ticket, seqno) = {
                 let mut next = lock(&self.commit);

@@ -8,7 +8,8 @@ use crate::manifest::KeyspaceId;
 use esker_table::{Kind, SeqNo};
 use std::ops::Range;
 
-/// A half is full when it has this many operations, or this many bytes of keys. Small in tests, so that they overflow it.
+/// Each half of the list is full at `HALF_OPS` operations or `HALF_BYTES` bytes of keys. Tests use a small limit, so that
+/// the list overflows.
 const HALF_OPS: usize = if cfg!(test) { 2 } else { 4096 };
 const HALF_BYTES: usize = 256 << 10;
 
@@ -19,7 +20,7 @@ pub(super) struct RecentWrites {
     newer: Half,
     /// The list has every operation after this sequence number.
     after: SeqNo,
-    /// How many halves were filled since a transaction last asked.
+    /// How many halves have filled up since a transaction last read the list.
     unused_halves: u32,
 }
 
@@ -29,7 +30,7 @@ struct Half {
     bytes: Vec<u8>,
 }
 
-/// An operation without its value. The ranges are in the bytes of its half.
+/// An operation without its value. `key` and `end` are offsets into `Half::bytes`.
 #[derive(Debug)]
 struct RecentOp {
     kind: Kind,
@@ -61,12 +62,12 @@ impl Half {
 }
 
 impl RecentWrites {
-    /// An empty list. The next operation has the sequence number `last + 1`.
+    /// Creates an empty list. The next operation has the sequence number `last + 1`.
     pub(super) fn new(last: SeqNo) -> RecentWrites {
         RecentWrites { older: Half::default(), newer: Half::default(), after: last, unused_halves: 0 }
     }
 
-    /// Adds the next operations. Returns whether the list is still of use.
+    /// Adds the next operations. Returns `false` if no transaction has read the list for so long that the caller should drop it.
     pub(super) fn add(&mut self, ops: &Ops<'_>) -> bool {
         for op in ops.iter() {
             if self.newer.ops.len() >= HALF_OPS || self.newer.bytes.len() >= HALF_BYTES {
@@ -84,7 +85,8 @@ impl RecentWrites {
         true
     }
 
-    /// All operations after `since`. Only range deletes have their values. `None` if the list does not reach back that far.
+    /// All operations after `since`. Values are empty, except that a range delete has its end key. `None` if the list does
+    /// not reach back that far.
     pub(super) fn since(&mut self, since: SeqNo) -> Option<impl Iterator<Item = Op<'_>>> {
         self.unused_halves = 0;
         let first = usize::try_from(since.checked_sub(self.after)?).ok()?;

@@ -12,7 +12,8 @@ use crate::sync::{lock, std_lock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A segment shorter than this is not closed early, because removing it would not be worth a new segment.
+/// A log segment with fewer bytes than this is not closed early. Removing it would free too little space to justify a new
+/// segment.
 const WORTH_REMOVING: u64 = 1 << 20;
 
 impl Committer {
@@ -50,7 +51,7 @@ impl Committer {
         }
     }
 
-    /// Seals every memtable that keeps too much log from being removed. This concerns keyspaces that are seldom written.
+    /// Seals every memtable whose unflushed entries keep too much of the log on disk. This happens in keyspaces with few writes.
     pub(crate) fn seal_idle(&self) {
         let mut kept = 0;
         let is_allowed = |&(_, len): &(&u64, &u64)| {
@@ -71,8 +72,8 @@ impl Committer {
         }
     }
 
-    /// The oldest log segment that a memtable needs. `flushed` says for each keyspace how many of its sealed memtables are
-    /// already written to tables, counted from the oldest. These do not count.
+    /// Returns the oldest log segment that any memtable needs. Ignores the sealed memtables that are already written to
+    /// tables: `flushed` gives their number for each keyspace, counted from the oldest.
     pub(crate) fn oldest_needed_segment(&self, flushed: &BTreeMap<KeyspaceId, usize>) -> u64 {
         let state = lock(&self.state);
         let unflushed = state.active.values().flat_map(|active| {
@@ -98,7 +99,7 @@ impl Committer {
         let is_idle = |state: &CommitState| {
             state.log.offset > least && state.active.values().all(|active| active.first_segment.is_none())
         };
-        // Usually the segment is not idle. This check then avoids taking the writer's lock.
+        // Usually the segment is not idle, so check once without taking the log writer's lock.
         let seems_idle = is_idle(&lock(&self.state));
         if seems_idle { self.rotate_if(is_idle) } else { Ok(()) }
     }

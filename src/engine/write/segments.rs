@@ -1,9 +1,9 @@
-//! How the log changes from one segment to the next, and how it is closed.
+//! Log rotation: switching from one segment to the next, and closing the log.
 //!
 //! A segment may be closed before it is synced. The first record of the next segment, the link, says where the closed one
-//! ends and how far the log was synced. A sync covers first the closed segments that recovery may need, beginning with the
-//! oldest, and then the current one. If nobody asks for a sync, much of the log may never reach the device: segments are
-//! often removed before the operating system writes them back.
+//! ends and how far the log was synced. A sync first covers the closed segments that recovery may need, oldest first, and
+//! then the current segment. If nobody asks for a sync, much of the log may never reach the device: segments are often
+//! removed before the operating system writes them back.
 //!
 //! Writers should not wait for a new file. So background work [prepares](Committer::rotate_early) the next segment when
 //! the current one is nearly full, and switches to it. If a writer fills the segment before that, it closes the segment
@@ -20,8 +20,8 @@ use crate::sync::{Ordering, lock, std_lock};
 use crate::wal::Segment;
 use std::sync::Arc;
 
-/// At most this many closed segments wait for background work to cut their preallocated zeros. If there are more, a
-/// writer cuts the zeros of the oldest segment.
+/// The maximum number of closed segments that wait for background work to truncate their preallocated zeros. Beyond this
+/// number, a writer truncates the oldest segment itself.
 const MAX_UNTRIMMED: usize = 64;
 
 impl Committer {
@@ -39,7 +39,7 @@ impl Committer {
         Ok(())
     }
 
-    /// Makes segment `number` the current file, if it is not yet.
+    /// Switches the writer to the file of segment `number`, unless it is already writing to that file.
     fn enter_segment(&self, writer: &mut LogWriter, number: u64) -> Result<()> {
         let before = writer.segment.number();
         if before == number {
@@ -74,19 +74,21 @@ impl Committer {
     /// Creates the file of segment `number`, which follows `previous`.
     fn create_segment(&self, number: u64, previous: u64) -> Result<Segment> {
         let StoreContext { env, dir, versions, .. } = &*self.store;
-        // After a failed edit, the MANIFEST may or may not name this segment. Its file must not be overwritten then.
+        // After a failed edit, the MANIFEST may or may not name this segment. The segment's file must not be overwritten in
+        // that case, so fail here.
         versions.check()?;
         let keeps_changes = self.log.keeps_changes.load(Ordering::SeqCst);
         let features = segment_features(keeps_changes, lock(&self.state).log.is_marked);
         Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features)
     }
 
-    /// Notes that the store was opened with a [marked](segment_features) segment, so that all later ones are marked too.
+    /// Records that the store was opened with a [marked](segment_features) segment. All later segments are then marked too.
     pub(crate) fn keep_mark(&self) {
         lock(&self.state).log.is_marked = true;
     }
 
-    /// Names a segment in the MANIFEST. This must be done before a record is written to the segment.
+    /// Records segment `number` in the MANIFEST as the newest segment. This must happen before any record is written to the
+    /// segment.
     fn record_segment(&self, number: u64) -> Result<()> {
         let edit = VersionEdit { newest_wal: Some(number), ..VersionEdit::default() };
         self.store.versions.log_and_apply(edit, |_| ())
@@ -108,10 +110,10 @@ impl Committer {
         self.write_buffer(&mut writer, true).map(|_| ())
     }
 
-    /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and continues in a segment that says so.
+    /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and switches to a new segment that has this flag in its header.
     pub(crate) fn begin_to_keep_changes(&self) -> Result<()> {
         self.log.keeps_changes.store(true, Ordering::SeqCst);
-        // A link cannot describe a segment without records.
+        // The next segment's link can only describe a segment that has a record, so append an empty one.
         let end = lock(&self.state).log.append_payload(&[]);
         self.sync_under_locks(end)?;
         // A prepared segment may have been created before the flag was set.
@@ -123,18 +125,18 @@ impl Committer {
     ///
     /// # Errors
     /// `Io` if the log or the MANIFEST could not be written. The store is then read-only. `ReadOnly` or `Closed` if the
-    /// store accepted no writes before.
+    /// store was already read-only or closed.
     pub(crate) fn rotate_early(&self) -> Result<()> {
         let Some(writer) = &self.log.writer else { return Ok(()) };
         let (current, next) = {
-            // Segments change under the writer's lock. So if the newest segment is the writer's, its file exists and can
-            // get a successor.
+            // The writer switches files only under its lock. If the writer is on the newest segment, that segment's file
+            // exists, and it is safe to create the next one.
             let writer = lock(writer);
             let mut state = lock(&self.state);
             let buffer = &mut state.log;
             let is_due = buffer.holds_records() && buffer.is_nearly_full(self.limits.segment_bytes);
             if !is_due || writer.segment.number() != buffer.segment {
-                // This is set under the commit lock, because a segment becomes nearly full under that lock.
+                // Update the flag under the commit lock, because writers fill the segment under that lock.
                 self.log.wants_rotation.store(is_due, Ordering::Relaxed);
                 return Ok(());
             }
@@ -171,7 +173,7 @@ impl Committer {
         Ok(true)
     }
 
-    /// If a full disk alone has made the store read-only, and there is space now, makes the store writable again.
+    /// Makes the store writable again if a full disk was the only reason for it to be read-only, and there is space now.
     /// Background work tries this from time to time.
     ///
     /// # Errors
@@ -189,7 +191,7 @@ impl Committer {
             }
             let resumed = versions
                 .resume()
-                // Ensures that there is space for more than the next record.
+                // Resume only if the disk has space for more than just the next record.
                 .and_then(|()| writer.segment.try_room())
                 .and_then(|()| self.write_segments(writer));
             if let Err(error) = resumed {
@@ -203,8 +205,8 @@ impl Committer {
             if let Err(error) = versions.check()
                 && versions.is_out_of_space()
             {
-                // In the meantime, an edit of another thread did not fit on the disk. That thread could not report it, because
-                // the store was read-only already.
+                // Meanwhile, another thread's MANIFEST edit did not fit on the disk. That thread could not report it,
+                // because the store was read-only already.
                 self.run_out_of_space(&error);
                 return Err(error);
             }
@@ -215,22 +217,23 @@ impl Committer {
         health.check_writable()
     }
 
-    /// Cuts the preallocated zeros from closed segments. They are not part of the log, because the next segment says
-    /// where each one ends. Only background work and a close call this, because a file system may wait for the device
-    /// before it shortens a file.
+    /// Truncates the preallocated zeros of closed segments. The zeros are not part of the log, because the next segment
+    /// records where each segment ends. This runs only in background work and when the store closes, because truncating a
+    /// file may wait for the device.
     pub(crate) fn trim_closed_segments(&self) {
         let untrimmed = std::mem::take(&mut *std_lock(&self.log.untrimmed));
         untrimmed.iter().for_each(|segment| self.trim(segment));
     }
 
-    /// Cuts the preallocated zeros from a closed segment. If this fails, the zeros stay and do no harm.
+    /// Truncates the preallocated zeros of a closed segment. If this fails, the zeros stay and do no harm.
     fn trim(&self, segment: &Segment) {
         if let Err(error) = segment.end_here() {
             self.store.events.emit(&Event::BackgroundError { what: error.to_string() });
         }
     }
 
-    /// Forgets the segments before `oldest`, which no longer need a sync. Returns those whose files still exist.
+    /// Forgets the segments before `oldest`, which no longer need a sync. Returns the numbers of the forgotten segments,
+    /// whose files are still on disk.
     pub(crate) fn forget_segments_before(&self, oldest: u64) -> Vec<u64> {
         if let Some(writer) = &self.log.writer {
             let is_old = |segment: &mut Arc<Segment>| segment.number() < oldest;
@@ -250,9 +253,9 @@ impl Committer {
         std_lock(&self.log.closed).values().sum::<u64>() + last
     }
 
-    /// Writes and syncs the whole log and appends a record that states this. After a clean close, damage before that
-    /// record cannot be mistaken for a torn tail. If a segment is prepared, the record goes there, because the MANIFEST
-    /// already names that segment. Returns the record's segment and the offset after the record.
+    /// Writes and syncs the whole log, then appends a closing record, which states that everything before it is synced. After a
+    /// clean close, damage before that record cannot be mistaken for a torn tail. If a segment is prepared, the record goes
+    /// there, because the MANIFEST already names that segment. Returns the record's segment and the offset after the record.
     pub(crate) fn close_log(&self) -> Result<(u64, u64)> {
         self.rotate_if(|state| state.log.next.is_some())?;
         let (appended, ..) = self.log_end();

@@ -7,8 +7,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The damaged tables that compactions have met since the store was opened, by number. They are not merged. Their intact
-/// entries can be read.
+/// The damaged tables that compactions have found since the store was opened, by table number. Compactions skip these
+/// tables. Their intact entries remain readable.
 #[derive(Debug, Default)]
 pub(crate) struct UnreadableTables {
     by_number: Mutex<BTreeMap<u64, Unreadable>>,
@@ -19,18 +19,20 @@ pub(crate) struct UnreadableTables {
 #[derive(Clone, Debug)]
 struct Unreadable {
     error: Error,
-    /// Whether the table is to be replaced by one with its intact entries.
+    /// Whether the application has given up the damaged entries. Background work then replaces the table with a copy of its
+    /// intact entries.
     is_given_up: bool,
     /// How many attempts to read its intact entries have failed.
     attempts: u32,
-    /// The time of the environment before which there is no further attempt.
+    /// The earliest time of the next attempt, on the environment's clock.
     resume_at: Duration,
 }
 
-/// After this many failed attempts to read a table that the program gave up, the table is removed with all its entries.
+/// The maximum number of attempts to copy the intact entries of a damaged table. If all fail, the table is removed with all
+/// its entries.
 const MOST_ATTEMPTS: u32 = 5;
 
-/// The pause between two attempts. The reason of a failure may be temporary, such as too many open files.
+/// The pause between two attempts. The cause of a failure may be temporary, such as too many open files.
 const PAUSE: Duration = Duration::from_secs(30);
 
 impl UnreadableTables {
@@ -60,21 +62,21 @@ impl UnreadableTables {
         std_lock(&self.by_number).iter().map(|(number, table)| (*number, table.error.clone())).collect()
     }
 
-    /// Marks a table to be replaced.
+    /// Gives up a table's damaged entries, so that background work replaces the table.
     pub(crate) fn give_up(&self, number: u64) {
         if let Some(table) = std_lock(&self.by_number).get_mut(&number) {
             table.is_given_up = true;
         }
     }
 
-    /// A table that is to be replaced now.
+    /// Returns the number of a table that was given up and is due for replacement at `now`.
     pub(crate) fn given_up(&self, now: Duration) -> Option<u64> {
         let tables = std_lock(&self.by_number);
         let is_due = |table: &Unreadable| table.is_given_up && now >= table.resume_at;
         tables.iter().find(|(_, table)| is_due(table)).map(|(number, _)| *number)
     }
 
-    /// Records a failed attempt to read a table that the program gave up. Returns whether to try again.
+    /// Records a failed attempt to copy the intact entries of a table. Returns whether to try again.
     pub(crate) fn may_try_again(&self, number: u64, now: Duration) -> bool {
         std_lock(&self.by_number).get_mut(&number).is_some_and(|table| {
             table.attempts += 1;
@@ -83,13 +85,14 @@ impl UnreadableTables {
         })
     }
 
-    /// Records whether damaged tables block the compactions that the keyspace needs. Returns `true` if they do so from now on.
+    /// Records whether damaged tables block the compactions that the keyspace needs. Returns `true` if the keyspace has
+    /// just become blocked.
     pub(crate) fn note_blocked(&self, is_blocked: bool) -> bool {
         let was_blocked = self.is_blocked.swap(is_blocked, Ordering::Relaxed);
         is_blocked && !was_blocked
     }
 
-    /// Called by a writer before it waits for a compaction.
+    /// Fails if damaged tables block compaction. A writer calls this before it waits for a compaction.
     ///
     /// # Errors
     /// The damage that blocks compaction.

@@ -24,7 +24,7 @@ impl Duty {
     }
 }
 
-/// See the head of this file.
+/// Assigns duties to the background threads of a store, and wakes or stops the threads.
 #[derive(Debug)]
 pub(crate) struct Workers {
     /// One duty for each thread. Empty if the store is read-only or has no threads ([`Background::Stepped`]).
@@ -35,7 +35,7 @@ pub(crate) struct Workers {
     changed: Condvar,
 }
 
-/// Announcements of work that no thread has taken yet.
+/// The wake-up flags that no thread has consumed yet.
 #[derive(Debug, Default)]
 struct Work {
     flush: bool,
@@ -44,7 +44,7 @@ struct Work {
 }
 
 impl Work {
-    /// Clears the announcements for threads of this duty. Returns whether there were any.
+    /// Clears the wake-up flags that apply to `duty`. Returns whether any was set.
     fn take(&mut self, duty: Duty) -> bool {
         let pending = (self.flush && duty.flushes()) || (self.compaction && duty.compacts());
         self.flush &= !duty.flushes();
@@ -54,7 +54,8 @@ impl Work {
 }
 
 impl Workers {
-    /// `threads` background threads, if the environment supports threads. With several threads, the first one only flushes.
+    /// Assigns duties to `threads` background threads, or to none if the environment has no threads. With several threads,
+    /// the first one only flushes.
     pub(crate) fn new(background: Background, threads: usize) -> Workers {
         let stepped = background == Background::Stepped;
         let duties = match threads {
@@ -65,7 +66,7 @@ impl Workers {
         Workers { duties, stepped, work: Mutex::default(), changed: Condvar::new() }
     }
 
-    /// Whether a thread does only flushes.
+    /// Whether one thread is dedicated to flushes.
     pub(crate) fn flushes_are_apart(&self) -> bool {
         self.duties.first() == Some(&Duty::Flush)
     }
@@ -123,7 +124,7 @@ mod tests {
         assert!(!took(Duty::All));
         workers.wake_for(Duty::Compaction);
         assert!(!took(Duty::Flush) && took(Duty::All) && !took(Duty::Compaction));
-        // A thread does not wait if something was announced before.
+        // A thread does not wait if a wake-up is already pending.
         workers.wake_for(Duty::Flush);
         assert_eq!(workers.wait_for_work(Duty::Flush, Duration::MAX), Some(true));
         assert_eq!(workers.wait_for_work(Duty::Flush, Duration::ZERO), Some(false));

@@ -184,7 +184,7 @@ fn unsettled(report: &Replay) -> Vec<(u64, u64)> {
     report.unsettled.iter().map(|segment| (segment.number, segment.end)).collect()
 }
 
-/// Three segments. The first was synced up to "b" when the second began, and the others were never synced.
+/// Writes three segments. The first was synced up to "b" when the second began, and the others were never synced.
 fn left_unsynced(log: &Log) -> [Segment; 3] {
     let first = log.write(1, 0, &["a", "b"], true);
     let synced = first.len();
@@ -214,7 +214,7 @@ fn segments_that_were_left_unsynced_are_replayed_and_settled() {
     assert_eq!(unsettled(&report), [(3, segments[2].len())]);
 }
 
-/// What a power loss may leave of a segment whose bytes from `from` on were not synced.
+/// Returns the contents that a segment may have after a power loss, if its bytes from offset `from` on were not synced.
 fn losses(bytes: &[u8], from: usize) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     for at in from..bytes.len() {
@@ -432,7 +432,8 @@ fn every_flipped_byte_is_found() {
             match log.replay(Recovery::TolerateTornTail) {
                 Err(error) => assert!(error.is_corruption(), "{error}"),
                 Ok((seen, report)) => {
-                    // The damage is only in the last record, which nothing proves synced and which has no data.
+                    // The replay may succeed only if the damage is in the last record. That record has no data, and nothing
+                    // proves that it was synced.
                     assert!(number == 2 && !report.torn.is_empty(), "byte {at} of segment {number}");
                     assert!(seen.iter().map(|(_, p)| p).eq(&want));
                 }

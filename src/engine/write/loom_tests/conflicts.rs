@@ -1,4 +1,4 @@
-//! Transactions that commit at the same time, beside plain writes.
+//! Model checker tests of transactions that commit concurrently with each other and with plain writes.
 
 use super::check;
 use super::store::{Setup, Store};
@@ -11,7 +11,7 @@ use crate::write::committer::Until;
 use crate::write::conflicts::ReadSet;
 use esker_table::{Kind, LookupKey, ReadOptions};
 
-/// Writes one key if another is absent, in one transaction. Counts successes and conflicts.
+/// Writes `key` in a transaction if the key `absent` does not exist. Counts successful commits in `store.outcome`.
 fn write_if_absent(store: &Store, absent: &[u8], key: &[u8]) {
     let is_absent = |seqno| {
         let found = store.keyspace.read_state().get(&LookupKey::new(absent, seqno), &ReadOptions::default());

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use store::{Ground, Setup, Store};
 
-/// Runs each part of the work in its own thread (the last part in the main thread), in every order with at most
-/// `preemptions` preemptions. Then runs `after`.
+/// Runs each function in `work` on its own thread (the last one on the main thread), and then runs `after`. Repeats this
+/// for every interleaving with at most `preemptions` preemptions.
 fn check<const N: usize>(preemptions: usize, setup: Setup, work: [fn(&Store); N], after: fn(&Store)) {
     let ground = Ground::new();
     let executions = Arc::new(AtomicUsize::new(0));
@@ -49,7 +49,7 @@ fn synced(store: &Store) {
     store.write(Synced);
 }
 
-/// Every write was acknowledged and is in the log, and no write or sync was unnecessary.
+/// Checks that every write was acknowledged and is in the log, and that no write or sync was unnecessary.
 fn all_went_well(store: &Store) {
     let (acknowledged, refused) = *std_lock(&store.outcome);
     let (writes, syncs, idle) = store.log.calls();
@@ -67,7 +67,7 @@ fn loom_buffered_writes_are_written_once_acknowledged() {
 fn loom_synced_writes_are_synced_once_acknowledged() {
     check(3, Setup::default(), [synced, synced], all_went_well);
     check(2, Setup::default(), [synced, buffered], all_went_well);
-    // In some orders, this record is written during a sync that does not cover it.
+    // In some interleavings, this record is written during a sync that does not cover it.
     let written_first: fn(&Store) = |store| {
         let committed = store.commit(Synced).unwrap();
         store.committer.write_to_os(committed.lsn).unwrap();
@@ -77,7 +77,7 @@ fn loom_synced_writes_are_synced_once_acknowledged() {
     check(3, Setup::default(), [synced, written_first], |store| assert_eq!(store.log.records(), 2));
 }
 
-/// Here a segment takes only one record, so a sync covers all segments closed before.
+/// Each segment holds only one record here, so a sync must also cover all segments that were closed before it.
 #[test]
 fn loom_a_sync_is_of_all_segments_that_were_left() {
     let setup = Setup { segment_bytes: 1, ..Setup::default() };
@@ -90,8 +90,8 @@ fn loom_a_sync_is_of_all_segments_that_were_left() {
     check(1, setup, [buffered, synced, buffered], after);
 }
 
-/// With two records in each segment, the log continues in the next segment during a sync of the last one. Records in
-/// the new segment must not claim that a part of the new segment is synced.
+/// Each segment holds two records, so the log can switch to a new segment while the previous one is being synced. Records
+/// in the new segment must not claim that a part of the new segment is synced.
 #[test]
 fn loom_records_claim_nothing_of_another_segment() {
     let setup = Setup { segment_bytes: 150, ..Setup::default() };
@@ -172,7 +172,7 @@ fn loom_a_segment_that_was_left_and_could_not_be_synced_ends_writing() {
     check(3, setup, [synced, buffered], |store| assert!(store.log.failed()));
 }
 
-/// In at least one order of steps, a single sync makes the writes of all three waiting writers durable.
+/// In at least one interleaving, a single sync makes the writes of all three waiting writers durable.
 #[test]
 fn loom_syncs_are_shared() {
     static LARGEST: AtomicUsize = AtomicUsize::new(0);
@@ -200,7 +200,7 @@ const SUBMIT_TWO: fn(&Store) = |store| {
     store.committer.requests.stop();
 };
 
-/// Like [`SUBMIT_TWO`], but does not stop the sync thread if a failure will end it.
+/// Like [`SUBMIT_TWO`], but does not stop the sync thread after a failure. The thread must then exit by itself.
 const SUBMIT_TWO_AND_LEAVE: fn(&Store) = |store| {
     store.submit();
     store.submit();
@@ -284,7 +284,7 @@ fn loom_nobody_writes_after_the_end() {
     );
 }
 
-/// The sequence numbers in the keyspace's memtables, and the highest in its tables.
+/// Returns all sequence numbers in the keyspace's memtables, and the highest sequence number in its tables.
 fn contents(state: &crate::read::ReadState) -> (Vec<u64>, u64) {
     let mut seqnos = Vec::new();
     for memtable in state.memtables() {

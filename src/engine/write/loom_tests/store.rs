@@ -31,7 +31,7 @@ use std::time::Duration;
 /// The parameters of a test.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setup {
-    /// The length up to which a log segment takes records. It takes at least one.
+    /// The size limit of a log segment. A segment always accepts at least one record.
     pub(super) segment_bytes: u64,
     /// The number of the log write that fails, counted from one. 0 for none.
     pub(super) failing_write: u64,
@@ -73,12 +73,12 @@ impl Ground {
     }
 }
 
-/// See the head of this file.
+/// A commit pipeline with one keyspace. It writes to a simulated log that checks every append and sync.
 pub(super) struct Store {
     pub(super) committer: Arc<Committer>,
     pub(super) keyspace: Arc<KeyspaceState>,
     pub(super) log: Arc<Log>,
-    /// The callbacks that were called, and whether each reported success.
+    /// One element for each callback that has run: `true` if it reported success.
     pub(super) called: Arc<(Mutex<Vec<bool>>, Condvar)>,
     /// The numbers of acknowledged and refused writes.
     pub(super) outcome: std::sync::Mutex<(usize, usize)>,
@@ -139,7 +139,7 @@ impl Store {
         self.put(durability, Until::Visible)
     }
 
-    /// Writes one key, which depends only on the durability. So two writers may write the same key.
+    /// Writes one key. The key depends only on `durability`, so two writers may write the same key.
     fn put(&self, durability: Durability, until: Until) -> Result<Committed> {
         let key = if durability == Durability::Synced { b"s" } else { b"b" };
         let ops = Ops::Single(Op { kind: Kind::Put, keyspace: DEFAULT_KEYSPACE, key, value: b"" });
@@ -150,7 +150,7 @@ impl Store {
         Ok(committed)
     }
 
-    /// A complete put. An acknowledged write must be in the log with the requested durability.
+    /// Runs a put and waits for it. Checks that an acknowledged write is in the log with the requested durability.
     pub(super) fn write(&self, durability: Durability) {
         match self.put(durability, Until::Durable) {
             Ok(committed) => {
@@ -165,7 +165,7 @@ impl Store {
         }
     }
 
-    /// A put that reports its durability by a callback.
+    /// Submits a synced put, with a callback that records the result in `called`.
     pub(super) fn submit(&self) {
         let Ok(committed) = self.commit(Durability::Synced) else {
             return self.called.note(false);
@@ -223,7 +223,7 @@ impl Store {
 impl Drop for Store {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            // The checker has ended, and dropping its atomics would call it.
+            // Leak the store. The model checker has stopped, and dropping its atomics would call into it.
             std::mem::forget((self.committer.clone(), self.keyspace.clone()));
         }
     }
@@ -240,11 +240,11 @@ impl Note for (Mutex<Vec<bool>>, Condvar) {
     }
 }
 
-/// The log segments as the device has them.
+/// A simulated device that tracks how far each log segment is written and synced.
 #[derive(Debug)]
 pub(super) struct Log {
     setup: Setup,
-    /// Changed in each step, so that the checker tries all orders of steps.
+    /// Each append, sync and check increments this atomic, so that the model checker tries all interleavings of the operations.
     step: AtomicU64,
     files: std::sync::Mutex<Files>,
 }
@@ -428,7 +428,7 @@ impl Log {
     }
 }
 
-/// The environment that gives the pipeline its segments.
+/// An environment whose log segments are stored in the simulated `Log`.
 #[derive(Debug)]
 struct Device {
     sim: SimEnv,
