@@ -10,7 +10,7 @@ use super::head_record::{self, HeadRecord, RecordError, ReplacedDot};
 use super::keyspace::KeyspaceId;
 use super::newest::{self, Newest, know_clock};
 use super::operation::{StoreFailure, StoreOutcome};
-use super::pages::each_record;
+use super::pages::{each_record, uncached};
 use super::records::{Joined, deferred, no_stall, read_previous, unreadable};
 use super::replicated::ReplicatedKeyspace;
 use super::store::{Store, locked};
@@ -158,7 +158,7 @@ impl Store {
                 clock.insert(Dot { actor, counter });
             }
         }
-        for (seen, entry) in replicated.heads.range(from.to_vec()..).enumerate() {
+        for (seen, entry) in replicated.heads.range_with(from.to_vec().., &uncached()).enumerate() {
             let (storage_key, head) = entry.map_err(failure::of_read)?;
             if seen == records {
                 next = Some(storage_key.to_vec());

@@ -6,7 +6,7 @@ use super::digests::LEAVES;
 use super::failure;
 use super::keyspace::KeyspaceId;
 use super::operation::{StoreFailure, StoreOutcome};
-use super::pages::first_key;
+use super::pages::{first_key, uncached};
 use super::records::no_stall;
 use super::replicated::ReplicatedKeyspace;
 use super::store::{Store, locked};
@@ -104,7 +104,7 @@ fn first_keys(
     from: &[u8],
     most: usize,
 ) -> Result<Vec<Slice>, StoreFailure> {
-    let pairs = keyspace.range(storage_keys(leaves, from));
+    let pairs = keyspace.range_with(storage_keys(leaves, from), &uncached());
     let keys = pairs.map(|pair| pair.map(|(key, _)| key).map_err(failure::of_read));
     let is_mark = |key: &Result<Slice, _>| key.as_ref().is_ok_and(|key| marks().contains(&&key[..]));
     keys.filter(|key| !is_mark(key)).take(most).collect()

@@ -6,6 +6,7 @@
 use super::head_record::ReplacedDot;
 use super::keyspace::KeyspaceId;
 use super::operation::StoreFailure;
+use super::pages::uncached;
 use super::store::{Store, locked};
 use super::{failure, records};
 use crate::causality::SiblingSet;
@@ -149,15 +150,16 @@ impl Store {
             self.db.snapshot()
         };
         let mut in_snapshot = KeyCounts { complete: true, ..KeyCounts::default() };
-        let counted = snapshot.range_in(&replicated.heads, ..).try_for_each(|entry| {
-            let (storage_key, head) = entry.map_err(failure::of_read)?;
-            let end = replicated.end(&head).map_err(|error| records::unreadable(&storage_key, &error))?;
-            in_snapshot.change(end, 1);
-            if let Some(counts) = &mut *locked(&key_counter.counts) {
-                counts.change(end, 1);
-            }
-            Ok(())
-        });
+        let counted =
+            replicated.heads.range_with(.., &uncached().snapshot(&snapshot)).try_for_each(|entry| {
+                let (storage_key, head) = entry.map_err(failure::of_read)?;
+                let end = replicated.end(&head).map_err(|error| records::unreadable(&storage_key, &error))?;
+                in_snapshot.change(end, 1);
+                if let Some(counts) = &mut *locked(&key_counter.counts) {
+                    counts.change(end, 1);
+                }
+                Ok(())
+            });
         let mut counts = locked(&key_counter.counts);
         if counted.is_err() {
             *counts = None;

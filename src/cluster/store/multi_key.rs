@@ -10,7 +10,7 @@ use super::store::{Store, Stripe, locked};
 use super::{Update, failure};
 use crate::causality::{Context, SiblingSet, VectorClock};
 use crate::ring::Token;
-use esker::{Commit, Durability, Slice, Snapshot, WriteBatch};
+use esker::{Commit, Durability, ReadOptions, Slice, WriteBatch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
 
@@ -55,10 +55,10 @@ impl Store {
         wall_millis: u64,
     ) -> Result<Vec<Value>, StoreFailure> {
         let replicated = self.replicated(keyspace)?;
-        let (snapshot, mut storage_key) = (self.db.snapshot(), Vec::new());
+        let (options, mut storage_key) = (ReadOptions::new().snapshot(&self.db.snapshot()), Vec::new());
         keys.map(|key| {
             layout::storage_key(&mut storage_key, Token::of_key(key), key);
-            let head = snapshot.get_in(&replicated.heads, &storage_key).map_err(failure::of_read)?;
+            let head = replicated.heads.get_with(&storage_key, &options).map_err(failure::of_read)?;
             let Some(head) = head else { return Ok(None) };
             match replicated.newest(&head, wall_millis).map_err(|error| unreadable(&storage_key, &error))? {
                 Newest::None => Ok(None),
@@ -66,7 +66,7 @@ impl Store {
                 Newest::Separate => {
                     let mut set = decode_head(&head, &storage_key)?.set;
                     replicated.add_store_wide(&storage_key, &mut set);
-                    value_of(&replicated, &storage_key, &set, wall_millis, Some(&snapshot))
+                    value_of(&replicated, &storage_key, &set, wall_millis, &options)
                 }
             }
         })
@@ -84,7 +84,7 @@ impl Store {
         // differs from the key's next version.
         let removals = self.stripe(Token::of_key(key)).removals;
         let set = self.read_at(&replicated, &storage_key, Token::of_key(key), true)?;
-        let value = value_of(&replicated, &storage_key, &set, wall_millis, None)?;
+        let value = value_of(&replicated, &storage_key, &set, wall_millis, &ReadOptions::new())?;
         Ok(Seen { value, version: KeyVersion::of(&set, removals) })
     }
 
@@ -115,7 +115,7 @@ impl Store {
         for key in keys {
             layout::storage_key(&mut storage_key, Token::of_key(key), key);
             let (replaced, set) = read_previous(&replicated, &storage_key)?;
-            let value = value_of(&replicated, &storage_key, &set, wall_millis, None)?;
+            let value = value_of(&replicated, &storage_key, &set, wall_millis, &ReadOptions::new())?;
             let removals =
                 held.get(&Store::stripe_of(Token::of_key(key))).map_or(0, |stripe| stripe.removals);
             seen.push(Seen { value, version: KeyVersion::of(&set, removals) });
@@ -161,12 +161,12 @@ fn value_of(
     storage_key: &[u8],
     set: &SiblingSet,
     wall_millis: u64,
-    at: Option<&Snapshot>,
+    options: &ReadOptions,
 ) -> Result<Value, StoreFailure> {
     let newest = set.visible(wall_millis).max_by_key(|sibling| sibling.dot.age());
     let Some(newest) = newest else { return Ok(None) };
     let mut one = SiblingSet::from_parts(Default::default(), vec![newest.clone()]);
-    fill_bodies(replicated, storage_key, &mut one, at)?;
+    fill_bodies(replicated, storage_key, &mut one, options)?;
     let bytes = one.siblings().first().and_then(|sibling| sibling.bytes().cloned());
     Ok(bytes.map(|bytes| (bytes, newest.expires_at)))
 }

@@ -14,7 +14,7 @@ use super::settlement::{Settlement, Watermark};
 use super::{failure, layout, registry};
 use crate::causality::{Periods, SiblingSet};
 use crate::ring::Token;
-use esker::{Db, Error, Keyspace, KeyspaceOptions, Range, Snapshot};
+use esker::{Db, Error, Keyspace, KeyspaceOptions, Range, ReadOptions, Snapshot};
 use std::sync::Arc;
 
 /// Read-only access to the replicated keyspaces of a data directory. Writes are not offered, because the cluster would not know
@@ -91,7 +91,7 @@ impl Offline {
         let mut storage_key = Vec::new();
         layout::storage_key(&mut storage_key, Token::of_key(key), key);
         let mut set = read_head(keyspace, &storage_key)?.set;
-        fill_bodies(keyspace, &storage_key, &mut set, None)?;
+        fill_bodies(keyspace, &storage_key, &mut set, &ReadOptions::new())?;
         Ok(set)
     }
 

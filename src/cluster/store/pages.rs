@@ -9,7 +9,7 @@ use super::store::Store;
 use super::{failure, layout};
 use crate::causality::Sibling;
 use crate::ring::Token;
-use esker::{Slice, Snapshot};
+use esker::{ReadOptions, Slice, Snapshot};
 use std::cell::Cell;
 use std::slice;
 
@@ -139,7 +139,7 @@ impl Store {
     ) -> Result<Keys, StoreFailure> {
         let replicated = self.replicated(keyspace)?;
         let mut keys = Vec::new();
-        for (seen, entry) in replicated.heads.range(from.to_vec()..).enumerate() {
+        for (seen, entry) in replicated.heads.range_with(from.to_vec().., &uncached()).enumerate() {
             let (storage_key, head) = entry.map_err(failure::of_read)?;
             if keys.len() >= limit || seen >= records {
                 return Ok(Keys { keys, next: Some(storage_key.to_vec()) });
@@ -153,7 +153,12 @@ impl Store {
     }
 }
 
-/// The lowest storage key of a leaf.
+/// Returns the options for reads that pass over many records once. Such reads leave the block cache to the keys that clients use.
+pub(super) fn uncached() -> ReadOptions {
+    ReadOptions::new().fill_cache(false)
+}
+
+/// Returns the lowest storage key of a leaf.
 pub(crate) fn first_key(leaf: u32) -> [u8; 2] {
     (leaf as u16).to_be_bytes()
 }
@@ -169,7 +174,7 @@ pub(super) fn record_of(
     let mut set = decode_head(head, storage_key)?.set;
     replicated.add_store_wide(storage_key, &mut set);
     if bodies {
-        fill_bodies(replicated, storage_key, &mut set, Some(snapshot))?;
+        fill_bodies(replicated, storage_key, &mut set, &uncached().snapshot(snapshot))?;
     }
     Ok(Record { key: user_key_of(storage_key).ok_or_else(|| invalid_storage_key(storage_key))?, set })
 }
@@ -208,7 +213,7 @@ fn each_record_noting(
 ) -> Option<Vec<u8>> {
     loop {
         let mut failed = false;
-        for entry in snapshot.range_in(&replicated.heads, from.clone()..) {
+        for entry in replicated.heads.range_with(from.clone().., &uncached().snapshot(snapshot)) {
             let Ok((storage_key, head)) = entry.map_err(failure::of_read).inspect_err(&note) else {
                 failed = true;
                 break;

@@ -10,7 +10,7 @@ use super::{failure, layout};
 use crate::causality::{Body, ConflictMode, Content, Context, Dot, Sibling, SiblingSet, VectorClock};
 use crate::consensus::without_vote;
 use crate::ring::Token;
-use esker::{Commit, Durability, Slice, Snapshot, WriteBatch, WriteOptions};
+use esker::{Commit, Durability, ReadOptions, Slice, WriteBatch, WriteOptions};
 use std::sync::atomic::Ordering;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -95,24 +95,13 @@ impl Store {
         bodies: bool,
     ) -> Result<SiblingSet, StoreFailure> {
         let mut set = read_head(replicated, storage_key)?.set;
-        if !bodies || self.load_bodies(replicated, storage_key, &mut set, None).is_ok() {
+        if !bodies || fill_bodies(replicated, storage_key, &mut set, &ReadOptions::new()).is_ok() {
             return Ok(set);
         }
         let _stripe = self.stripe(token);
         let mut set = read_head(replicated, storage_key)?.set;
-        self.load_bodies(replicated, storage_key, &mut set, None)?;
+        fill_bodies(replicated, storage_key, &mut set, &ReadOptions::new())?;
         Ok(set)
-    }
-
-    /// Loads the values that are stored separately.
-    pub(super) fn load_bodies(
-        &self,
-        replicated: &ReplicatedKeyspace,
-        storage_key: &[u8],
-        set: &mut SiblingSet,
-        at: Option<&Snapshot>,
-    ) -> Result<(), StoreFailure> {
-        fill_bodies(replicated, storage_key, set, at)
     }
 
     /// Creates a new version of a key.
@@ -173,7 +162,7 @@ impl Store {
                     set.clock().clone(),
                     set.siblings().iter().filter(stays).cloned().collect(),
                 );
-                self.load_bodies(replicated, &stripe.storage_key, &mut rest, None)?;
+                fill_bodies(replicated, &stripe.storage_key, &mut rest, &ReadOptions::new())?;
                 let dot = self.dot_after(&rest, seen.clock(), mode, wall_millis)?;
                 rest.put(seen, sibling_of(change, dot), mode);
                 let context = Context::after_write(dot, &rest);
@@ -358,12 +347,13 @@ pub(super) fn fill_bodies(
     replicated: &ReplicatedKeyspace,
     storage_key: &[u8],
     set: &mut SiblingSet,
-    at: Option<&Snapshot>,
+    options: &ReadOptions,
 ) -> Result<(), StoreFailure> {
     if !set.siblings().iter().any(is_elsewhere) {
         return Ok(());
     }
-    set.siblings_mut().try_for_each(|(dot, content)| fill_body(replicated, storage_key, dot, content, at))
+    set.siblings_mut()
+        .try_for_each(|(dot, content)| fill_body(replicated, storage_key, dot, content, options))
 }
 
 /// Loads one value if it is stored separately.
@@ -372,15 +362,11 @@ pub(super) fn fill_body(
     storage_key: &[u8],
     dot: Dot,
     content: &mut Content,
-    at: Option<&Snapshot>,
+    options: &ReadOptions,
 ) -> Result<(), StoreFailure> {
     let Content::Value { hash, len, body: body @ Body::Elsewhere } = content else { return Ok(()) };
     let key = layout::body_key(storage_key, dot);
-    let found = match at {
-        Some(snapshot) => snapshot.get_in(&replicated.bodies, &key),
-        None => replicated.bodies.get(&key),
-    };
-    let Some(bytes) = found.map_err(failure::of_read)? else {
+    let Some(bytes) = replicated.bodies.get_with(&key, options).map_err(failure::of_read)? else {
         let what = format!("the record knows the value {dot:?}, but its bytes are not there");
         return Err(StoreFailure::Unreadable(what));
     };
@@ -400,7 +386,9 @@ pub(super) fn is_damaged(
     dot: Dot,
 ) -> bool {
     let content = set.siblings().iter().find(|sibling| sibling.dot == dot).map(|s| s.content.clone());
-    content.is_some_and(|mut content| fill_body(replicated, storage_key, dot, &mut content, None).is_err())
+    content.is_some_and(|mut content| {
+        fill_body(replicated, storage_key, dot, &mut content, &ReadOptions::new()).is_err()
+    })
 }
 
 fn is_elsewhere(sibling: &Sibling) -> bool {

@@ -4,13 +4,13 @@ use super::digests::DigestChange;
 use super::keyspace::KeyspaceId;
 use super::newest::Newest;
 use super::operation::{Change, StoreFailure};
-use super::records::{PreviousRecord, no_stall, read_previous, sibling_of, unreadable};
+use super::records::{PreviousRecord, fill_bodies, no_stall, read_previous, sibling_of, unreadable};
 use super::replicated::ReplicatedKeyspace;
 use super::store::{Store, Stripe};
 use super::{failure, layout};
 use crate::causality::{Context, Sibling, SiblingSet};
 use crate::ring::Token;
-use esker::{Commit, Durability, Error, Slice, WriteBatch, WriteOptions};
+use esker::{Commit, Durability, Error, ReadOptions, Slice, WriteBatch, WriteOptions};
 
 /// What an update does with a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,7 +150,7 @@ impl Store {
             return Ok(change(Some(bytes), sibling.expires_at));
         }
         let mut one = SiblingSet::from_parts(Default::default(), vec![sibling.clone()]);
-        self.load_bodies(replicated, storage_key, &mut one, None)?;
+        fill_bodies(replicated, storage_key, &mut one, &ReadOptions::new())?;
         let loaded = one.siblings().first().and_then(|sibling| sibling.bytes().cloned());
         Ok(change(loaded.as_deref(), sibling.expires_at))
     }

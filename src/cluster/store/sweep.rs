@@ -6,6 +6,7 @@
 use super::failure;
 use super::keyspace::KeyspaceId;
 use super::operation::StoreFailure;
+use super::pages::uncached;
 use super::records::read_previous;
 use super::replicated::ReplicatedKeyspace;
 use super::store::Store;
@@ -56,7 +57,7 @@ impl Store {
     ) -> Result<Swept, StoreFailure> {
         let nothing_expires = &replicated.key_counter.nothing_expires;
         let (mut gone, mut next) = (Vec::new(), None);
-        for (seen, entry) in replicated.heads.range(from.to_vec()..).enumerate() {
+        for (seen, entry) in replicated.heads.range_with(from.to_vec().., &uncached()).enumerate() {
             let (storage_key, head) = entry.map_err(failure::of_read)?;
             if seen == records {
                 next = Some(storage_key.to_vec());

@@ -84,3 +84,18 @@ fn a_node_that_copies_leaves_gets_only_those_that_it_lacks() {
     assert_eq!(copied([sum, 0], 7), second);
     assert_eq!(copied([sum + 1, 0], 100).len(), copied([0, 0], 100).len());
 }
+
+#[test]
+fn pages_leave_the_block_cache_to_clients() {
+    let store = open(&SimEnv::new(), 1);
+    for i in 0..200 {
+        create_version(&store, &format!("key {i}"), put(&"compressible ".repeat(50)), None);
+    }
+    store.db().flush().unwrap();
+    let cached = || store.db().stats().cache_bytes;
+    let before = cached();
+    assert_eq!(store.page(CAUSAL, &[], 1000, usize::MAX, true).unwrap().records.len(), 200);
+    assert_eq!(cached(), before);
+    assert!(store.get(CAUSAL, b"key 7", NOW).unwrap().is_some());
+    assert!(cached() > before);
+}

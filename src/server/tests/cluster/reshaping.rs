@@ -240,6 +240,12 @@ fn print(phases: &[Phase], seen: &Seen) {
             seen.p99(number).as_secs_f64() * 1e3,
         );
     }
+    // Every second phase is a change, between two quiet phases.
+    for change in (1..phases.len()).step_by(2) {
+        let ratio = |quiet: usize| seen.p99(change).as_secs_f64() / seen.p99(quiet).as_secs_f64();
+        let (name, before, after) = (phases[change].name, ratio(change - 1), ratio(change + 1));
+        println!("  {name:20} p99 {before:.2} x the quiet phase before, {after:.2} x the one after");
+    }
 }
 
 /// Checks that nearly all writes succeeded, and that every read was right.
