@@ -27,6 +27,7 @@ mod transaction;
 mod unreadable;
 mod verify;
 mod view;
+mod writes;
 
 pub use backup::{BackupCheck, BackupReport, Backups, Generation};
 pub use builder::{Builder, MIN_MEMORY_BUDGET};
