@@ -69,8 +69,7 @@ impl Store {
         })
     }
 
-    /// Takes a new actor, unless the store has created no version under the current one. The change is durable when
-    /// this returns.
+    /// Takes a new actor if the store has created a version under its current actor. The change is durable when this returns.
     pub(super) fn change_actor(&self) -> Result<(), StoreFailure> {
         let mut identity_state = locked(&self.identity_state);
         let last = identity_state.clock.last();

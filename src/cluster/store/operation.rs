@@ -452,8 +452,8 @@ pub enum StoreFailure {
         /// The number of siblings.
         siblings: usize,
     },
-    /// The writer's context has an exception (a write that the writer has not seen) that this store does not know either. The
-    /// store must fetch that write first.
+    /// The writer's context lists a write as unseen (an *exception*), and this store does not know that write. The store must
+    /// fetch the write first.
     BehindContext {
         /// The unknown write.
         missing: Dot,

@@ -256,7 +256,7 @@ impl<'a> Collapse<'a> {
         self
     }
 
-    /// What happened to the entries so far.
+    /// Returns how many entries were read so far, and how many were dropped for each reason.
     pub(crate) fn fate(&self) -> Fate {
         self.fate
     }

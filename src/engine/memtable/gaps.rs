@@ -104,8 +104,8 @@ struct Gap {
     end: Arc<[u8]>,
     /// Readers at this sequence number or later find no key here.
     seqno: SeqNo,
-    /// The approximate number of entries that readers stepped over to find this gap. Includes the steps credited from
-    /// refused gaps.
+    /// The approximate number of entries that readers stepped over to find this gap. If the list of gaps was full, this also
+    /// includes the steps of earlier gaps that did not fit; see `has_room`.
     steps: u64,
     /// How many more puts may split the gap before it is dropped.
     cuts: u64,

@@ -623,8 +623,8 @@ impl VisibleCursor {
         Ok(if now < millis { EntryStatus::Unresolved } else { EntryStatus::Deleted })
     }
 
-    /// Going forwards, moves the current entry's source to the first version of its key at or after `to`. If there is
-    /// none, moves it past the key.
+    /// In a forward scan, skips the versions of the current key that are newer than `to`. Only the source of the current entry
+    /// moves. If that source has no older version, it moves past the key.
     fn skip_versions(&mut self, to: Trailer) -> Result<()> {
         put(&mut self.scratch, self.merge.key());
         self.merge.skip_to(&self.scratch, to).map_err(|e| self.fail(e))

@@ -244,7 +244,7 @@ impl TableRuns {
         Ok(())
     }
 
-    /// The entries before those of the previous call.
+    /// Moves backwards: fills `run` with up to `want` entries that sort just before the entries that were read last.
     pub(crate) fn prev(&mut self, run: &mut Run, want: usize) -> Result<()> {
         self.inner.prev(run, want).map_err(|e| self.table.fail(e))?;
         self.adjust(run);

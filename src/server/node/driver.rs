@@ -285,7 +285,8 @@ impl Driver {
         announced.map_or(Duration::ZERO, |at| LEAVE_DELAY.saturating_sub(at.elapsed()))
     }
 
-    /// Whether the driver can end. A stopping node first answers its clients, and the nodes that have forwarded writes to it.
+    /// Whether the driver can end. A stopping node first answers all pending requests, including writes that other nodes
+    /// forwarded.
     fn is_finished(&self) -> bool {
         let is_done =
             || self.pending_requests.is_empty() && self.node.is_idle() && self.leave_delay_left().is_zero();
