@@ -237,7 +237,7 @@ impl TableRuns {
         Ok(())
     }
 
-    /// The entries after those of the previous call.
+    /// Moves forwards: fills `run` with up to `want` entries that sort just after the entries that were read last.
     pub(crate) fn next(&mut self, run: &mut Run, want: usize) -> Result<()> {
         self.inner.next(run, want).map_err(|e| self.table.fail(e))?;
         self.adjust(run);
