@@ -12,7 +12,7 @@ use super::{failure, records};
 use crate::causality::SiblingSet;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU64;
 
 /// The largest number of distinct expiry times that the counter tracks. If there are more, it rounds them down to multiples of 2
 /// milliseconds, then 4, and so on. A key then leaves the count early by at most that interval.
@@ -27,9 +27,9 @@ pub(super) struct KeyCounter {
     counts: Mutex<Option<KeyCounts>>,
     /// Held during the full scan that counts all records.
     counting: Mutex<()>,
-    /// Whether no record has a tombstone or an expiring value, as far as the store knows. `false` until the first
-    /// sweep.
-    pub(super) nothing_expires: AtomicBool,
+    /// When the next sweep is due, in milliseconds since 1970: the earliest expiry that the store knows. 0 before the first sweep,
+    /// and after a delete.
+    pub(super) sweep_at: AtomicU64,
 }
 
 #[derive(Debug, Default)]

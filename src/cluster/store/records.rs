@@ -303,8 +303,9 @@ impl Store {
         set: &SiblingSet,
         before: &PreviousRecord,
     ) -> DigestChange {
-        if set.siblings().iter().any(|sibling| sibling.is_tombstone() || sibling.expires_at.is_some()) {
-            replicated.key_counter.nothing_expires.store(false, Ordering::Relaxed);
+        let end = |sibling: &Sibling| if sibling.is_tombstone() { Some(0) } else { sibling.expires_at };
+        if let Some(end) = set.siblings().iter().filter_map(end).min() {
+            replicated.key_counter.sweep_at.fetch_min(end, Ordering::Relaxed);
         }
         let without_store_wide = replicated.without_store_wide(storage_key, set);
         let set = without_store_wide.as_ref().unwrap_or(set);
@@ -387,7 +388,7 @@ pub(super) fn is_damaged(
 ) -> bool {
     let content = set.siblings().iter().find(|sibling| sibling.dot == dot).map(|s| s.content.clone());
     content.is_some_and(|mut content| {
-        fill_body(replicated, storage_key, dot, &mut content, &ReadOptions::new()).is_err()
+        fill_body(replicated, storage_key, dot, &mut content, &super::pages::uncached()).is_err()
     })
 }
 

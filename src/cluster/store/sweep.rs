@@ -9,7 +9,7 @@ use super::operation::StoreFailure;
 use super::pages::uncached;
 use super::records::read_previous;
 use super::replicated::ReplicatedKeyspace;
-use super::store::Store;
+use super::store::{Store, locked};
 use esker::Durability;
 use std::sync::atomic::Ordering;
 
@@ -26,8 +26,7 @@ pub struct Swept {
 
 impl Store {
     /// Reads up to `records` records from the storage key `from` on, and removes those without a visible value. For keyspaces
-    /// with one replica. If `from` is empty, and no record has a tombstone or an expiring value as far as the store knows, this
-    /// returns at once.
+    /// with one replica. If `from` is empty, and no key has expired or was deleted since the last sweep, this returns at once.
     ///
     /// # Errors
     /// `NoSuchKeyspace`; `Unreadable` if a record is damaged; `ReadOnly`; `Engine` for other errors of the engine.
@@ -39,13 +38,18 @@ impl Store {
         wall_millis: u64,
     ) -> Result<Swept, StoreFailure> {
         let replicated = self.replicated(keyspace)?;
-        let nothing_expires = &replicated.key_counter.nothing_expires;
-        if from.is_empty() && nothing_expires.swap(true, Ordering::Relaxed) {
-            return Ok(Swept::default());
+        let sweep_at = &replicated.key_counter.sweep_at;
+        if from.is_empty() {
+            if wall_millis < sweep_at.load(Ordering::Relaxed) {
+                return Ok(Swept::default());
+            }
+            // Writers note an expiry while their stripe is locked. So this sweep sees each write, or the write notes it again.
+            let _stripes: Vec<_> = self.stripes.iter().map(locked).collect();
+            sweep_at.store(u64::MAX, Ordering::Relaxed);
         }
         // After a failure, the next sweep must look at all records again.
         self.sweep_records(&replicated, from, records, wall_millis)
-            .inspect_err(|_| nothing_expires.store(false, Ordering::Relaxed))
+            .inspect_err(|_| sweep_at.store(0, Ordering::Relaxed))
     }
 
     fn sweep_records(
@@ -55,7 +59,7 @@ impl Store {
         records: usize,
         wall_millis: u64,
     ) -> Result<Swept, StoreFailure> {
-        let nothing_expires = &replicated.key_counter.nothing_expires;
+        let sweep_at = &replicated.key_counter.sweep_at;
         let (mut gone, mut next) = (Vec::new(), None);
         for (seen, entry) in replicated.heads.range_with(from.to_vec().., &uncached()).enumerate() {
             let (storage_key, head) = entry.map_err(failure::of_read)?;
@@ -64,8 +68,7 @@ impl Store {
                 break;
             }
             match replicated.end(&head) {
-                Ok(Some(u64::MAX)) => {}
-                Ok(Some(end)) if end > wall_millis => nothing_expires.store(false, Ordering::Relaxed),
+                Ok(Some(end)) if end > wall_millis => _ = sweep_at.fetch_min(end, Ordering::Relaxed),
                 Ok(_) => gone.extend(super::layout::user_key(&storage_key)),
                 // Reads report damaged records.
                 Err(_) => {}

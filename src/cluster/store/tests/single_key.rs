@@ -192,8 +192,9 @@ fn a_sweep_removes_expired_and_deleted_keys() {
     };
     // The first sweep removes five keys: the deleted key, and those that expire 0, 3, 6 and 9 milliseconds after `NOW`.
     assert_eq!(sweep(NOW + 9), (5, true));
-    assert_eq!(sweep(NOW + 9), (0, true), "others are still to expire");
-    assert_eq!(sweep(NOW + 1000), (26, true));
+    assert_eq!(sweep(NOW + 11), (0, false), "no sweep is due before the next expiry");
+    assert_eq!(sweep(NOW + 12), (1, true));
+    assert_eq!(sweep(NOW + 1000), (25, true));
     assert_eq!(sweep(NOW + 1000), (0, false), "nothing is left that could expire");
     assert_eq!(store.count(CAUSAL, NOW + 1000).unwrap().0, 59);
     for name in ["causal.heads", "causal.bodies"] {

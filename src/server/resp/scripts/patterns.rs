@@ -24,6 +24,9 @@ pub(super) fn functions(lua: &Lua, running: &Rc<Running>) -> mlua::Result<Table>
         let (text, pattern, from, plain) = args;
         let (text, pattern) = (&*text.as_bytes(), &*pattern.as_bytes());
         let from = position(from, text.len());
+        if text.len() + pattern.len() > CHECK_AFTER {
+            of_run.check()?;
+        }
         if plain.unwrap_or(false) || !pattern.iter().any(|byte| SPECIALS.contains(byte)) {
             let found = memmem::find(&text[from..], pattern).map(|at| from + at);
             return Ok(found.map_or_else(nothing, |at| range(at, at + pattern.len())));
@@ -94,7 +97,7 @@ fn expand(
             (byte, _) => text.push(*byte),
         }
         // Lua's memory limit does not count `text`.
-        if *byte == b'%' {
+        if *byte == b'%' || text.len().is_multiple_of(CHECK_AFTER) {
             running.check_text(text.len())?;
         }
     }
