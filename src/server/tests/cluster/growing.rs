@@ -111,7 +111,11 @@ fn five_nodes_shrink_to_three_while_the_cluster_is_written_to() {
         }
         let (planned, before) = (planned(&leaver), written);
         while_writing(&cluster.nodes[1], &mut written, || {
-            let drained = drain(&leaver);
+            // The fifth node is asked itself. Another member is asked to drain the first node, by its id.
+            let drained = match number {
+                0 => esker_cluster(cluster.nodes[0].settings.addresses.http, &["drain", &own_id(&leaver)]),
+                _ => drain(&leaver),
+            };
             assert!(drained.status.success(), "{drained:?}");
         });
         assert!(planned as usize >= before / 2, "{planned} of {before}");
@@ -165,7 +169,7 @@ fn copied_from(node: &Process, leaver: &str) -> u64 {
 }
 
 /// Returns each member's share of the ring in thousandths, and whether the ring is stable (no change is in progress).
-fn members(node: &Process) -> (Vec<u64>, bool) {
+pub(super) fn members(node: &Process) -> (Vec<u64>, bool) {
     let status: serde_json::Value = serde_json::from_str(&http(node, "/status").1).unwrap_or_default();
     let members = status.pointer("/node/members").and_then(|members| members.as_array().cloned());
     let shares = members.iter().flatten().filter_map(|member| member["share_per_mille"].as_u64()).collect();

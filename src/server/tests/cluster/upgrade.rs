@@ -1,6 +1,9 @@
 //! A cluster of the first release is upgraded node by node. `tests/upgrade/run` builds the old binary and runs this test.
+//!
+//! Afterwards the cluster must change like a new one: it elects another leader, gains a node and drains its founder.
 
-use super::cluster::{Cluster, http, info};
+use super::cluster::{Cluster, esker_cluster, http, info};
+use super::growing::{drain, joins, members, own_id, wait_until_grown};
 use super::process::{Addresses, Process, Settings};
 use super::repair::{own_keys, repair};
 
@@ -51,8 +54,65 @@ fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
         let said = repair(node);
         assert!(said.starts_with("all replicas are equal: "), "{said}");
     }
-    let all = written;
+    let (all, founder) = (written, own_id(&cluster.nodes[0]));
+    assert_eq!(leader(&cluster.nodes[2]).as_ref(), Some(&founder));
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     assert_eq!(own_keys(&cluster.nodes[2], all), all - 3, "three keys were deleted");
+
+    define_keyspace_without_founder(&mut cluster, &founder);
+    let new = replace_founder_by_new_node(&mut cluster);
+    cluster.nodes[0].until("read the new keyspace", |node| in_new_keyspace(node, "GET a", "b"));
+    cluster.nodes.iter_mut().for_each(Process::kill);
+    assert_eq!(own_keys(&new, all), all - 3, "the new node has every key that was not deleted");
+}
+
+/// Returns the id of the leader, according to `node`.
+fn leader(node: &Process) -> Option<String> {
+    let status: serde_json::Value = serde_json::from_str(&http(node, "/status").1).ok()?;
+    status.pointer("/node/leader")?.as_str().map(str::to_owned)
+}
+
+/// Returns whether `node` answers `line` with `expected` in database 1.
+fn in_new_keyspace(node: &Process, line: &str, expected: &str) -> bool {
+    let mut connection = node.connect().unwrap();
+    let mut answers =
+        |line: &str, expected: &str| connection.say(line).is_ok_and(|said| said.text() == expected);
+    answers("SELECT 1", "OK") && answers(line, expected)
+}
+
+/// Restarts node 1 with a new keyspace while the founder is down, and then restarts the founder. Only node 2 runs at the start.
+/// In the first release, only the founder could define a keyspace.
+fn define_keyspace_without_founder(cluster: &mut Cluster, founder: &str) {
+    cluster.nodes[2].until("miss two", |node| info(node, "cluster_nodes_down").as_deref() == Some("2"));
+    cluster.nodes[1].settings.flags.push("--databases=default,more".to_owned());
+    cluster.restart(1);
+    cluster.nodes[1].until("write to the new keyspace", |node| in_new_keyspace(node, "SET a b", "OK"));
+    let successor = leader(&cluster.nodes[1]).unwrap();
+    assert_ne!(successor, founder);
+
+    cluster.restart(0);
+    cluster.nodes[0].until("follow the new leader", |node| leader(node).is_some_and(|id| id != founder));
+    cluster.nodes[0].until("know the new keyspace", |node| {
+        esker_cluster(node.settings.addresses.http, &["keyspace", "more"]).status.success()
+    });
+}
+
+/// Adds a fourth node, and then drains the founder. Returns the new node. Nodes 1 and 2 remain in `cluster`.
+fn replace_founder_by_new_node(cluster: &mut Cluster) -> Process {
+    let wait_until_stable = |cluster: &mut Cluster| {
+        let count = cluster.nodes.len();
+        wait_until_grown(cluster, count);
+        for node in &mut cluster.nodes {
+            node.until("see the change end", |node| members(node).1);
+        }
+    };
+    let new = Process::start(joins(cluster, "new"));
+    cluster.nodes.push(new);
+    wait_until_stable(cluster);
+    let founder = cluster.nodes.remove(0);
+    let drained = drain(&founder);
+    assert!(drained.status.success(), "{drained:?}");
+    wait_until_stable(cluster);
+    cluster.nodes.pop().unwrap()
 }
