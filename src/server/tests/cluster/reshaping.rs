@@ -18,6 +18,10 @@ use std::time::{Duration, Instant};
 /// The limit on the data moved, as a multiple of the necessary minimum.
 const MOST_MOVED: f64 = 1.05;
 
+/// The least data that the nodes must report as copied, as a multiple of the necessary minimum. It is below 1, because the test
+/// cannot count what a node sends just before it is killed.
+const LEAST_COPIED: f64 = 0.75;
+
 /// The number of times that the test kills a node.
 const KILLS: usize = 3;
 
@@ -29,7 +33,7 @@ const BATCH: usize = 100;
 struct Sent {
     /// The bytes of keys and values that moved.
     copied: u64,
-    /// The keys that anti-entropy exchanged.
+    /// The keys that anti-entropy sent. The keys that it fetched are part of `copied`.
     exchanged: u64,
 }
 
@@ -50,6 +54,11 @@ impl Sent {
     fn and(self, other: Sent) -> Sent {
         Sent { copied: self.copied + other.copied, exchanged: self.exchanged + other.exchanged }
     }
+}
+
+/// Returns the size of a key and its value.
+fn pair_bytes() -> f64 {
+    (key(0).len() + VALUE) as f64
 }
 
 fn status(node: &Process) -> Value {
@@ -117,7 +126,7 @@ impl Life {
         let lasted = began.elapsed();
         let gained = |(id, has): (String, f64)| (has - had.get(&id).unwrap_or(&0.0)).max(0.0);
         let gained: f64 = copies(&self.cluster.nodes[0]).into_iter().map(gained).sum();
-        let least = gained * (self.keys * (VALUE + key(0).len())) as f64;
+        let least = gained * self.keys as f64 * pair_bytes();
         let now = self.sent();
         let sent = Sent { copied: now.copied - sent.copied, exchanged: now.exchanged - sent.exchanged };
         self.phases.push(Phase { name, lasted, least, sent });
@@ -264,6 +273,23 @@ fn judge(seen: &Seen, clients: usize) {
     assert!(!is_full() || bad * 10_000 <= good + bad, "{:?}", seen.failed);
 }
 
+/// Checks that the nodes moved about as much data as the changes needed.
+fn judge_moved(phases: &[Phase]) {
+    let sent = phases.iter().fold(Sent::default(), |sum, phase| sum.and(phase.sent));
+    let least = phases.iter().map(|phase| phase.least).sum::<f64>();
+    let (copied, exchanged) = (sent.copied as f64, sent.exchanged as f64 * pair_bytes());
+    println!(
+        "  {:.3} x the least data moved, {:.3} x with anti-entropy",
+        copied / least,
+        (copied + exchanged) / least
+    );
+    assert!(copied > LEAST_COPIED * least, "only {copied} bytes were counted instead of {least}");
+    // Anti-entropy also sends client writes that are on their way, or that a killed node missed. The short run has so few keys
+    // that these writes alone can exceed the limit.
+    let moved = if is_full() { copied + exchanged } else { copied };
+    assert!(moved <= MOST_MOVED * least, "{moved} bytes moved instead of {least}");
+}
+
 #[test]
 fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
     let (keys, clients) = if is_full() { (200_000, 8) } else { (2000, 4) };
@@ -290,8 +316,5 @@ fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
     check(&cluster.nodes[0], &seen);
     cluster.nodes[1].kill();
     check(&cluster.nodes[2], &seen);
-    let moved = phases.iter().map(|phase| phase.sent.copied as f64).sum::<f64>();
-    let least = phases.iter().map(|phase| phase.least).sum::<f64>();
-    println!("  {:.3} x the least data moved", moved / least);
-    assert!(moved <= MOST_MOVED * least, "{moved} bytes moved instead of {least}");
+    judge_moved(&phases);
 }
