@@ -1,4 +1,7 @@
 //! A cluster in two data centres, whose connection is cut. Each data centre has all keys, and continues at `LOCAL_QUORUM`.
+//!
+//! Afterwards hints and anti-entropy both deliver the missed writes. No option turns hints off, so this test cannot tell the two
+//! apart. `repair.rs` tests anti-entropy without hints.
 
 use super::cluster::{Cluster, http, info};
 use super::connection::Answer;
@@ -12,13 +15,18 @@ use std::time::{Duration, Instant};
 /// The size of a value.
 const VALUE: usize = 1000;
 
+/// Returns the key of the write with this `number` through `node` in `phase`.
+fn key(phase: &str, node: &Process, number: usize) -> String {
+    format!("{phase}-{}-{number}", node.settings.addresses.resp)
+}
+
 /// Writes new keys through each of these nodes while `work` runs. No write may fail. Returns the latencies by node.
 fn write_meanwhile(nodes: &[&Process], phase: &str, work: impl FnOnce()) -> Vec<Vec<Duration>> {
     let is_over = AtomicBool::new(false);
     let write = |node: &Process| {
         let (mut connection, mut took, value) = (node.connect().unwrap(), Vec::new(), "v".repeat(VALUE));
         while !is_over.load(Ordering::Relaxed) {
-            let line = format!("SET {phase}-{}-{} {value}", node.settings.addresses.resp, took.len());
+            let line = format!("SET {} {value}", key(phase, node, took.len()));
             let began = Instant::now();
             assert_eq!(
                 connection.say(&line).unwrap().text(),
@@ -61,24 +69,38 @@ fn writes_to_each(node: &Process) -> bool {
     !matches!(node.say("EK.SET first value LEVEL EACH_QUORUM").unwrap(), Answer::Error(_))
 }
 
+/// Checks that `reader` finds the values of the `writes` that `writer` took while the connection was cut.
+fn check_missed(reader: &Process, writer: &Process, writes: usize) {
+    let (mut connection, value) = (reader.connect().unwrap(), "v".repeat(VALUE));
+    for name in (0..writes).map(|number| key("cut", writer, number)) {
+        assert_eq!(connection.say(&format!("GET {name}")).unwrap().text(), value, "{name}");
+    }
+}
+
+/// Starts two data centres of `local` nodes each. Each node is in its own zone, and stores every key.
+fn start(network: &Network, local: usize) -> Cluster {
+    Cluster::start_at(2 * local, |scratch, number| Settings {
+        data: scratch.join(format!("node{number}")),
+        addresses: Addresses::at(network.ip(number)),
+        join: Vec::new(),
+        flags: vec![
+            format!("--dc=dc{}", number / local),
+            format!("--zone=zone{number}"),
+            format!("--replicas={}", 2 * local),
+            "--level=LOCAL_QUORUM".to_owned(),
+        ],
+        namespace: Some(network.space(number)),
+        binary: None,
+    })
+}
+
 #[test]
 fn each_data_centre_continues_while_their_connection_is_cut() {
     let (local, seconds) = if is_full() { (3, 60) } else { (2, 3) };
     let Some(network) = Network::make(2 * local) else {
         return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
-    let mut cluster = Cluster::start_at(2 * local, |scratch, number| Settings {
-        data: scratch.join(format!("node{number}")),
-        addresses: Addresses::at(network.ip(number)),
-        join: Vec::new(),
-        flags: vec![
-            format!("--dc=dc{}", number / local),
-            format!("--replicas={}", 2 * local),
-            "--level=LOCAL_QUORUM".to_owned(),
-        ],
-        namespace: Some(network.space(number)),
-        binary: None,
-    });
+    let mut cluster = start(&network, local);
     assert_eq!(cluster.nodes[0].say("SET first value").unwrap().text(), "OK");
     let writers = [&cluster.nodes[0], &cluster.nodes[local]];
     let quiet = write_meanwhile(&writers, "quiet", || thread::sleep(Duration::from_secs(seconds)));
@@ -100,7 +122,11 @@ fn each_data_centre_continues_while_their_connection_is_cut() {
     }
     let (moved, least) = (sent(&cluster) - before, (missed * VALUE * local) as u64);
     cluster.nodes[0].until("write at EACH_QUORUM", writes_to_each);
-    println!("  p99 of writes: {:?}, and {:?} while the connection was cut", p99(&quiet), p99(&cut));
+    check_missed(&cluster.nodes[local], &cluster.nodes[0], cut[0].len());
+    check_missed(&cluster.nodes[0], &cluster.nodes[local], cut[1].len());
+    let (usual, during) = (p99(&quiet), p99(&cut));
+    let ratio = during.as_secs_f64() / usual.as_secs_f64();
+    println!("  p99 of writes: {usual:?}, and {during:?} while the connection was cut: {ratio:.2} x");
     println!("  {missed} writes were missed, {least} bytes; afterwards the nodes sent {moved}");
     assert!(moved <= 2 * least, "{moved} bytes were sent for {least}");
 }
