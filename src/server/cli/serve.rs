@@ -1,12 +1,16 @@
 //! `esker serve`: runs the server.
 
 use super::failure::{Failure, Outcome, RunResult};
-use super::output::print_line;
+use super::output::{print_line, say};
 use crate::config::{Config, OPTIONS, Sources};
 use crate::runtime::{self, ServeError};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, error::Error};
 use esker_cluster::store::OpenError;
 use std::path::PathBuf;
+
+/// The warning about `--password`. It is not among the warnings in `/status`, because reading those needs no password.
+const VISIBLE_PASSWORD: &str = "other users of this machine can see --password in the process list; set `password` in the file \
+                                of --config, or set ESKER_PASSWORD";
 
 /// The flags of `serve`: `--config`, and one flag for each entry of `OPTIONS`.
 #[derive(Debug)]
@@ -98,6 +102,9 @@ impl Serve {
             flags: self.options.clone(),
         };
         let config = sources.load().map_err(|e| Failure::new(e.to_string()))?;
+        if self.options.iter().any(|(name, value)| name == "password" && !value.is_empty()) {
+            say(format_args!("esker: warning: {VISIBLE_PASSWORD}"));
+        }
         let announce = |lines: &[String]| {
             // The server runs even if nobody reads its output.
             lines.iter().for_each(|line| drop(print_line(line)));

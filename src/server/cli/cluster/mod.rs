@@ -21,6 +21,7 @@ use crate::tls::TrustedAuthority;
 use base64::Engine as _;
 use clap::{Args, Subcommand, ValueHint};
 use serde_json::Value;
+use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -51,7 +52,7 @@ enum Command {
 
 impl Cluster {
     pub(crate) fn run(&self) -> RunResult {
-        match &self.command {
+        warn_about_user_flag(match &self.command {
             Command::Status(c) => c.run(),
             Command::Adopt(c) => c.run(),
             Command::Join(c) => c.run(),
@@ -65,8 +66,29 @@ impl Cluster {
             Command::Checkpoint(c) => c.run(),
             Command::Backup(c) => c.run(),
             Command::Restore(c) => c.run(),
-        }
+        })
     }
+}
+
+/// The warning about `--user`.
+const VISIBLE_PASSWORD: &str =
+    "other users of this machine can see the password of --user in the process list; set ESKER_USER instead";
+
+/// Warns if the arguments of this process include `--user`. A failure stays one line, so the warning becomes part of it.
+fn warn_about_user_flag<T>(result: Result<T, Failure>) -> Result<T, Failure> {
+    if !has_user_flag(std::env::args_os()) {
+        return result;
+    }
+    if let Err(Failure::Said(why)) = &result {
+        return Err(Failure::new(format!("{why} (warning: {VISIBLE_PASSWORD})")));
+    }
+    say(format_args!("esker: warning: {VISIBLE_PASSWORD}"));
+    result
+}
+
+fn has_user_flag(arguments: impl Iterator<Item = OsString>) -> bool {
+    let mut flags = arguments.take_while(|argument| argument != "--");
+    flags.any(|flag| flag == "--user" || flag.as_encoded_bytes().starts_with(b"--user="))
 }
 
 /// Asks the node at `at` to write a checkpoint called `name`, and returns the node's reply. `name` must be safe in a URL without
@@ -78,7 +100,8 @@ pub(super) fn ask_for_checkpoint(
     name: &str,
 ) -> Result<String, Failure> {
     let node = remote::Remote::new(&At { at, ca }, &User { user }, None)?;
-    let message = node.bytes("POST", &format!("/checkpoint?name={name}"), &[])?;
+    let reply = node.bytes("POST", &format!("/checkpoint?name={name}"), &[]);
+    let message = warn_about_user_flag(reply.map_err(Failure::from))?;
     Ok(String::from_utf8_lossy(&message).trim().to_owned())
 }
 
@@ -253,7 +276,14 @@ fn scheme_and_address(at: &str) -> (Option<Scheme>, &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Scheme, name_and_password, scheme_and_address};
+    use super::{OsString, Scheme, has_user_flag, name_and_password, scheme_and_address};
+
+    #[test]
+    fn the_user_flag_is_found_in_both_forms() {
+        let has = |line: &str| has_user_flag(line.split(' ').map(OsString::from));
+        assert!(has("esker cluster drain --user ada:x") && has("esker cluster drain --user=ada:x"));
+        assert!(!has("esker cluster drain") && !has("esker cluster adopt -- --user"));
+    }
 
     #[test]
     fn the_password_of_the_server_is_the_last_choice() {

@@ -33,6 +33,40 @@ fn a_password_is_required() {
 }
 
 #[test]
+fn the_log_has_no_password() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("esker.toml");
+    let user = |password: &str| format!("[[users]]\nname = 'ada'\npassword = '{password}'\n");
+    std::fs::write(&file, user("hunter2-old")).unwrap();
+    let flags = ["--config", file.to_str().unwrap(), "--password", "hunter2-flag", "--log", "trace"];
+    let server = Server::start(&dir, &flags);
+    let mut client = server.client();
+    client.play(
+        "
+        AUTH hunter2-wrong => -WRONGPASS...
+        AUTH ada hunter2-wrong => -WRONGPASS...
+        AUTH hunter2-old ada => -WRONGPASS...
+        HELLO 2 AUTH ada hunter2-wrong => -WRONGPASS...
+        AUTH hunter2-flag => +OK
+        AUTH ada hunter2-old => +OK
+        ",
+    );
+    std::fs::write(&file, user("hunter2-new")).unwrap();
+    let end = Instant::now() + Duration::from_secs(30);
+    while server.client().say("AUTH ada hunter2-new") != "+OK" {
+        assert!(Instant::now() < end, "the new password does not work");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    let (_, log) = server.stop();
+    assert!(log.contains("the users in the configuration have changed"), "{log}");
+    assert!(
+        log.contains("can see --password in the process list") && log.contains("ESKER_PASSWORD"),
+        "{log}"
+    );
+    assert!(!log.contains("hunter2"), "{log}");
+}
+
+#[test]
 fn without_a_password_auth_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &[]);
