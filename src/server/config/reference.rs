@@ -24,6 +24,9 @@ const USERS: &str = "\n\
     `HELLO 3 AUTH name password`. If there are users and no option `password`, only they can log in.\n\n\
     If you change `users` or `password` in the file, the server applies it within seconds, also to clients that are connected. A\n\
     file without any password is applied only by a restart.\n\n\
+    A user with `keyspaces` or `read-only = true` is restricted, and can log in only over RESP. gRPC refuses every call of\n\
+    such a user with `PERMISSION_DENIED`, even a read of a listed keyspace. A call without a valid name and password in the\n\
+    header `authorization: Basic …` gets `UNAUTHENTICATED`.\n\n\
     | key | takes | what it is for |\n\
     |---|---|---|\n\
     | `name` | name | The user's name. Required. |\n\
