@@ -79,6 +79,27 @@ fn receive_early(bench: &mut Bench, key: &Slice, quoted: QuestionId) {
     bench.coordinator.early_promises().receive(OTHER, promise, bench.now);
 }
 
+/// A vote request without a ballot only reads. A real prepare has a ballot, which the replica must promise.
+#[test]
+fn a_read_takes_one_round_trip_when_nobody_writes() {
+    for proposer in [ME, OTHER] {
+        let (mut bench, key) = with_key_of(proposer);
+        let dot = Ballot::at(5).dot(Group::of(&key).hash(), 0, &key);
+        let held = vote_for(sibling_of(Change::Put { value: "v".into(), expires_at: None }, dot));
+        let asking = bench.request(Level::Quorum, Operation::Get { key: key.clone(), context: None });
+        let (here, others) = (asked_here(&mut bench), asked(&asking));
+        assert_eq!((others.len(), sent(&asking).len()), (2, 2), "{asking:?}");
+        for (_, vote) in others.iter().chain([&here]) {
+            assert_eq!(*vote, Vote::Prepare { ballot: None, keys: vec![key.clone()] });
+        }
+        assert!(promise(&mut bench, here.0, &key, held.clone()).is_empty());
+        let effects = promise(&mut bench, others[0].0, &key, held);
+        let Some(Response::Found { versions, .. }) = response(&effects) else { panic!("{effects:?}") };
+        assert!(matches!(&versions[..], [only] if only.dot == dot), "{versions:?}");
+        assert!(sent(&effects).is_empty() && bench.local.is_empty(), "{effects:?} {:?}", bench.local);
+    }
+}
+
 #[test]
 fn a_replica_sends_its_promise_before_the_first_write_of_a_series() {
     let (mut bench, key) = with_key_of(OTHER);

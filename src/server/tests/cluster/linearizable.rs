@@ -3,13 +3,14 @@
 //! Clients read and write two keys that share a hash tag. In the history file, the field `key` holds the command, and the field
 //! `value` holds the reply.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, info};
 use super::connection::{Answer, Connection};
 use super::history::{History, Operation, Outcome};
 use super::is_full;
 use super::linearizability::{Call, Pairs, check};
 use super::network::{Network, cluster_on};
-use super::process::PATIENCE;
+use super::process::{PATIENCE, Process};
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -138,19 +139,53 @@ fn histories_with_kills_and_pauses_are_linearizable() {
     });
 }
 
+/// Sends a command that must fail with one of `codes`, and returns the code.
+#[track_caller]
+fn error_code(node: &Process, command: &str, codes: &[&'static str]) -> &'static str {
+    let answer = node.say(command).unwrap();
+    let Answer::Error(error) = &answer else { panic!("the minority answered {command} with {answer:?}") };
+    let code = codes.iter().copied().find(|code| error.starts_with(code));
+    code.unwrap_or_else(|| panic!("{command}: {error}, and not one of {codes:?}"))
+}
+
+/// Reads and writes through a node that is cut off. The keys are new in each round, and are not part of the history. Returns the
+/// keys whose writes were refused outright.
+fn refused_writes(node: &mut Process, round: usize) -> Vec<String> {
+    let (early, late) = (format!("early-{round}"), format!("late-{round}"));
+    // The node may still try to reach the others. Then a write can have an unknown outcome, and may take effect.
+    let code = error_code(node, &format!("SET {early} v"), &["CLUSTERDOWN", "TIMEOUT", "UNKNOWN"]);
+    error_code(node, "GET key", &["CLUSTERDOWN", "TIMEOUT"]);
+    node.until("be alone", |node| info(node, "cluster_nodes_down").as_deref() == Some("2"));
+    error_code(node, &format!("SET {late} v"), &["CLUSTERDOWN"]);
+    error_code(node, "GET key", &["CLUSTERDOWN"]);
+    if code == "UNKNOWN" { vec![late] } else { vec![early, late] }
+}
+
+/// Waits until the node answers a read of `key`, and checks that the key has no value.
+fn assert_absent(node: &mut Process, key: &str) {
+    node.until("read again", |node| match node.say(&format!("GET {key}")) {
+        Ok(Answer::Nothing) => true,
+        Ok(Answer::Error(_)) | Err(_) => false,
+        Ok(value) => panic!("the refused write of {key} took effect: {value:?}"),
+    });
+}
+
 #[test]
 fn histories_with_one_way_partitions_are_linearizable() {
     let Some(network) = Network::make(3) else {
         return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
+    let round = Cell::new(0);
     check_under(cluster_on(&network, &FLAGS), "linearizable-cuts", |cluster, node, progress| {
         network.cut((node + 1) % 3, node);
         progress();
         network.cut((node + 2) % 3, node);
         progress();
-        let answer = cluster.nodes[node].say("GET key").unwrap();
-        assert!(matches!(answer, Answer::Error(_)), "the minority answered {answer:?}");
+        let refused = refused_writes(&mut cluster.nodes[node], round.replace(round.get() + 1));
         network.heal();
         cluster.heal();
+        for node in &mut cluster.nodes {
+            refused.iter().for_each(|key| assert_absent(node, key));
+        }
     });
 }

@@ -2,10 +2,16 @@
 //! in a running cluster.
 
 use super::cluster::{Cluster, esker, info};
-use super::connection::{Answer, request};
-use super::process::{Process, Settings};
+use super::connection::{Answer, request, trusting};
+use super::process::{Addresses, PATIENCE, Process, Settings};
+use rustls::ClientConnection;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use std::net::{SocketAddr, TcpStream};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
 use std::process::Output;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -36,13 +42,35 @@ pub(crate) fn secured(nodes: usize) -> Cluster {
         }
         Settings {
             data: scratch.join(format!("node{number}")),
-            addresses: super::process::Addresses::free(),
+            addresses: Addresses::free(),
             join: Vec::new(),
             flags: flags(&tls),
             namespace: None,
             binary: None,
         }
     })
+}
+
+/// Returns the certificate that a new connection to `address` is served.
+fn served(address: SocketAddr, authority: &Path) -> CertificateDer<'static> {
+    let config = Arc::new(trusting(authority).with_no_client_auth());
+    let mut session = ClientConnection::new(config, address.ip().into()).unwrap();
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    while session.is_handshaking() {
+        session.complete_io(&mut stream).unwrap();
+    }
+    session.peer_certificates().unwrap()[0].clone().into_owned()
+}
+
+/// Checks that all three ports of a node serve this certificate.
+#[track_caller]
+fn assert_serves(node: &Process, certificate: &CertificateDer<'static>) {
+    let Addresses { resp, peer, http } = node.settings.addresses;
+    for address in [resp, peer, http] {
+        let found = served(address, node.settings.authority().unwrap());
+        assert!(found == *certificate, "{address} serves another certificate");
+    }
 }
 
 /// Writes and reads through all nodes, with new and old connections, until `work` is done. Returns how many requests were answered.
@@ -75,19 +103,57 @@ fn under_load(nodes: &[Settings], work: impl FnOnce(&AtomicU64)) -> u64 {
                 scope.spawn(move || client(settings, number))
             })
             .collect();
-        work(&answered);
+        // The clients must stop even if `work` panics. Otherwise the test would hang.
+        let worked = catch_unwind(AssertUnwindSafe(|| work(&answered)));
         stop.store(true, Ordering::Relaxed);
+        if let Err(panic) = worked {
+            resume_unwind(panic);
+        }
         clients.into_iter().for_each(|client| client.join().unwrap());
     });
     answered.into_inner()
 }
 
+/// The hosts of the nodes that have their own certificates. Every certificate is valid for 127.0.0.1, so no node uses that.
+const HOSTS: [&str; 3] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
+
+/// Follows the section "TLS" of `docs/operating.md`: one command makes a certificate for each node in `tls`, and each node starts
+/// with the options that the command prints.
+fn secured_as_documented(tls: &Path) -> Cluster {
+    let made = esker(&["certificates", tls.to_str().unwrap(), HOSTS[0], HOSTS[1], HOSTS[2]]);
+    let text = printed(&made);
+    assert!(made.status.success(), "{text}");
+    let options = text.lines().find_map(|line| line.trim().strip_prefix("esker serve ")).expect(&text);
+    Cluster::start_at(HOSTS.len(), |scratch, number| {
+        let folder = tls.join(HOSTS[number]).display().to_string();
+        let words = options.split(' ').filter(|word| *word != "...");
+        let mut addresses = Addresses::free();
+        for address in [&mut addresses.resp, &mut addresses.peer, &mut addresses.http] {
+            address.set_ip(HOSTS[number].parse().unwrap());
+        }
+        Settings {
+            data: scratch.join(format!("node{number}")),
+            addresses,
+            join: Vec::new(),
+            flags: words.map(|word| word.replace("/etc/esker/tls", &folder)).collect(),
+            namespace: None,
+            binary: None,
+        }
+    })
+}
+
 #[test]
 fn the_documented_commands_secure_a_cluster() {
-    let cluster = secured(3);
+    let scratch = tempfile::tempdir().unwrap();
+    let (tls, began) = (scratch.path().join("tls"), Instant::now());
+    let cluster = secured_as_documented(&tls);
     assert_eq!(cluster.nodes[0].say("SET greeting hello").unwrap().text(), "OK");
     assert_eq!(cluster.nodes[2].say("GET greeting").unwrap().text(), "hello");
-    let (at, tls) = (cluster.nodes[1].settings.addresses.http, cluster.scratch.path().join("tls"));
+    println!("  the secured cluster answered {:.1?} after the first command", began.elapsed());
+    for (node, host) in cluster.nodes.iter().zip(HOSTS) {
+        assert_serves(node, &CertificateDer::from_pem_file(tls.join(host).join("cert.pem")).unwrap());
+    }
+    let at = cluster.nodes[1].settings.addresses.http;
     let authority = tls.join("ca.pem").display().to_string();
     for at in [format!("https://{at}"), at.to_string()] {
         let status = esker(&["cluster", "status", "--at", &at, "--ca", &authority]);
@@ -97,7 +163,8 @@ fn the_documented_commands_secure_a_cluster() {
         use std::os::unix::fs::PermissionsExt as _;
         std::fs::metadata(tls.join(name)).unwrap().permissions().mode() & 0o777
     };
-    assert_eq!((mode("ca-key.pem"), mode("127.0.0.1/key.pem")), (0o600, 0o600));
+    assert_eq!(mode("ca-key.pem"), 0o600);
+    assert_eq!(HOSTS.map(|host| mode(&format!("{host}/key.pem"))), [0o600; 3]);
 }
 
 #[test]
@@ -112,13 +179,16 @@ fn certificates_change_under_load() {
     let answered = under_load(&settings, |answered| {
         certify(&tls);
         assert_ne!(std::fs::read(&cert).unwrap(), good);
+        let new = CertificateDer::from_pem_file(&cert).unwrap();
         for node in nodes.iter_mut() {
             node.until("use the new certificate", |node| node.log().contains("use the new certificate"));
+            assert_serves(node, &new);
         }
         std::fs::write(&cert, "-----BEGIN CERTIFICATE-----\nhalf").unwrap();
         for node in nodes.iter_mut() {
             node.until("refuse half a file", |node| node.log().contains("the old ones stay in use: "));
             assert!(node.log().contains("cert.pem is not valid PEM: its end is missing"), "{}", node.log());
+            assert_serves(node, &new);
         }
         let (before, end) = (answered.load(Ordering::Relaxed), Instant::now() + Duration::from_secs(30));
         while answered.load(Ordering::Relaxed) < before + 24 && Instant::now() < end {
