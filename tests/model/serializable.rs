@@ -1,15 +1,18 @@
 //! Transactions on eight threads, with real background work and with power losses: a bank, doctors on call, and histories that a
-//! checker must accept as serializable. `ESKER_TRANSACTIONS=1000000` sets the number of transactions in each test.
+//! checker must accept as serializable. Changes of single keys run on eight threads too, without power losses.
+//! `ESKER_TRANSACTIONS=1000000` sets the number of transactions, which scales each test.
 
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Background, Db, Durability, Keyspace, Slice, Transaction, TransactionOptions};
 use esker_tests::bytes::Random;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 const THREADS: u64 = 8;
+const ROUNDS: u64 = 8;
 
 fn transactions() -> u64 {
     crate::number("ESKER_TRANSACTIONS").unwrap_or(16_000)
@@ -49,14 +52,22 @@ fn dawdle(random: &mut Random) {
     }
 }
 
+/// Which store a check gets.
+#[derive(Clone, Copy)]
+enum Stage {
+    /// The store that went on to the end of the round.
+    EndOfRound,
+    /// What the power loss left. `synced` is the last number whose transaction was synced before the power failed.
+    Recovered { synced: Option<u64> },
+}
+
 /// Runs `each` in rounds. The power fails in the middle of each round, and the next one goes on with what was left. `check` gets
-/// each such store, and the last number whose transaction was synced before the power failed.
+/// both stores of each round.
 fn with_power_losses(
     start: impl Fn(&Db),
     each: impl Fn(&Db, TransactionOptions, u64, &mut Random) + Sync,
-    check: impl Fn(&Db, Option<u64>),
+    check: impl Fn(&Db, Stage),
 ) {
-    const ROUNDS: u64 = 8;
     let (mut env, count) = (SimEnv::new().with_background(Background::Threads), transactions() / ROUNDS);
     let mut db = open(&env);
     start(&db);
@@ -74,11 +85,11 @@ fn with_power_losses(
                 *left.lock().unwrap() = Some((env.power_loss(CrashMode::Subset(round)), synced));
             }
         });
-        check(&db, None);
+        check(&db, Stage::EndOfRound);
         let (after, synced) = left.into_inner().unwrap().unwrap();
         env = after.with_background(Background::Threads);
         db = open(&env);
-        check(&db, synced);
+        check(&db, Stage::Recovered { synced });
     }
 }
 
@@ -125,12 +136,11 @@ fn a_bank_keeps_its_sum() {
         });
         done.unwrap();
     };
-    with_power_losses(start, transfer, |db, synced| {
+    with_power_losses(start, transfer, |db, stage| {
         assert_eq!(sum(&db.begin(), &banks(db)).unwrap(), 100 * i64::from(ACCOUNTS));
-        assert!(
-            synced.is_none_or(|n| db.contains_key(n.to_be_bytes()).unwrap()),
-            "a synced transfer is lost"
-        );
+        if let Stage::Recovered { synced: Some(n) } = stage {
+            assert!(db.contains_key(n.to_be_bytes()).unwrap(), "a synced transfer is lost");
+        }
     });
 }
 
@@ -157,11 +167,13 @@ fn one_or_two_doctors_are_always_on_call() {
 }
 
 /// A committed transaction: the keys that it read, each with the transaction whose value it found, and the keys that it wrote. It
-/// has read every key that it wrote. Transactions are numbered from 1; 0 stands for an absent key.
-#[derive(Debug, Default)]
+/// has read every key that it wrote. Transactions are numbered from 1; 0 stands for the state before the history.
+#[derive(Clone, Debug, Default)]
 struct Record {
-    reads: Vec<(u8, u64)>,
-    writes: Vec<u8>,
+    reads: Vec<(u32, u64)>,
+    writes: Vec<u32>,
+    /// Those of the writes that are deletes.
+    deletes: Vec<u32>,
 }
 
 /// Whether some order of the transactions explains all reads. It knows nothing of sequence numbers.
@@ -205,10 +217,13 @@ fn is_serializable(history: &HashMap<u64, Record>) -> bool {
 
 #[test]
 fn the_checker_refuses_lost_updates_write_skew_and_reads_of_uncommitted_values() {
-    type Reads<'a> = &'a [(u8, u64)];
-    let history = |records: [(Reads<'_>, &[u8]); 2]| {
-        let records =
-            records.map(|(reads, writes)| Record { reads: reads.to_vec(), writes: writes.to_vec() });
+    type Reads<'a> = &'a [(u32, u64)];
+    let history = |records: [(Reads<'_>, &[u32]); 2]| {
+        let records = records.map(|(reads, writes)| Record {
+            reads: reads.to_vec(),
+            writes: writes.to_vec(),
+            deletes: Vec::new(),
+        });
         is_serializable(&(1..).zip(records).collect())
     };
     assert!(history([(&[(0, 0), (1, 0)], &[0]), (&[(0, 1), (1, 0)], &[1])]));
@@ -217,49 +232,226 @@ fn the_checker_refuses_lost_updates_write_skew_and_reads_of_uncommitted_values()
     assert!(!history([(&[(0, 0)], &[0]), (&[(1, 7)], &[])]));
 }
 
+/// The transactions of a history use this many neighbouring keys at a time. This window moves on by one key every `STAY` numbers.
+const WINDOW: usize = 24;
+const STAY: u64 = 8;
+
+/// The length of the ranges that they read.
+const SPAN: u32 = 3;
+
+/// These stand in for the number of a writer: of a key without a value, of the first values, and of the check after a round.
+const ABSENT: u64 = u64::MAX;
+const SETUP: u64 = u64::MAX - 1;
+const CHECK: u64 = u64::MAX - 2;
+
+/// All keys that the window passes in a round.
+fn all_keys() -> Range<u32> {
+    0..(transactions() / ROUNDS / STAY) as u32 + WINDOW as u32 + SPAN
+}
+
+/// Each value is the number of the transaction that wrote it.
+fn writer(value: Option<&[u8]>) -> u64 {
+    value.map_or(ABSENT, |value| u64::from_be_bytes(value.try_into().unwrap()))
+}
+
+/// Reads a range, and returns the writer of each of its keys.
+fn writers(tx: &Transaction, keys: Range<u32>) -> esker::Result<Vec<(u32, u64)>> {
+    let found: HashMap<Slice, Slice> =
+        tx.range(keys.start.to_be_bytes()..keys.end.to_be_bytes()).collect::<esker::Result<_>>()?;
+    Ok(keys.map(|key| (key, writer(found.get(&key.to_be_bytes()[..]).map(|value| &value[..])))).collect())
+}
+
+/// The history between two power losses.
+///
+/// An absent key does not tell who deleted it. So a round deletes only keys that had a value at its start, and leaves it to later
+/// rounds to insert them again. Each key then has at most one absent version in a round, and the checker stays exact.
+struct Round {
+    /// The writer of each key at the start.
+    initial: HashMap<u32, u64>,
+    /// The reads in these records name the writers that they found, or `ABSENT`.
+    history: Mutex<HashMap<u64, Record>>,
+}
+
+impl Round {
+    fn new(db: &Db) -> Round {
+        let initial = writers(&db.begin(), all_keys()).unwrap().into_iter().collect();
+        Round { initial, history: Mutex::default() }
+    }
+
+    /// Chooses the next value of a key that transaction `id` has read, and records the write if there is one.
+    fn change(
+        &self,
+        id: u64,
+        (key, found): (u32, u64),
+        record: &mut Record,
+        random: &mut Random,
+    ) -> Option<[u8; 8]> {
+        let had_value = self.initial[&key] != ABSENT;
+        if had_value && found == ABSENT {
+            return None;
+        }
+        record.writes.push(key);
+        if had_value && random.below(4) == 0 {
+            record.deletes.push(key);
+            return None;
+        }
+        Some(id.to_be_bytes())
+    }
+
+    /// Reads a range and a key. May write that key, and the first key of the range.
+    fn attempt(
+        &self,
+        tx: &Transaction,
+        id: u64,
+        [first, other]: [u32; 2],
+        random: &mut Random,
+    ) -> esker::Result<Record> {
+        let mut record = Record { reads: writers(tx, first..first + SPAN)?, ..Record::default() };
+        dawdle(random);
+        let key = other.to_be_bytes();
+        let value = if id.is_multiple_of(4) { tx.get_for_update(key) } else { tx.get(key) };
+        let single = (other, writer(value?.as_deref()));
+        record.reads.push(single);
+        for read @ (key, found) in [record.reads[0], single] {
+            if random.below(2) == 0 || record.writes.contains(&key) {
+                continue;
+            }
+            match self.change(id, read, &mut record, random) {
+                Some(value) => tx.put(key.to_be_bytes(), value)?,
+                None if found != ABSENT => tx.delete(key.to_be_bytes())?,
+                None => {}
+            }
+        }
+        Ok(record)
+    }
+
+    /// Changes one key with `update`.
+    fn update(&self, db: &Db, id: u64, key: u32, random: &mut Random) -> esker::Result<Record> {
+        let mut record = Record::default();
+        db.update(key.to_be_bytes(), |old| {
+            let read = (key, writer(old));
+            record = Record { reads: vec![read], ..Record::default() };
+            self.change(id, read, &mut record, random)
+        })?;
+        Ok(record)
+    }
+
+    /// Runs and records the transaction that has the number `n + 1`.
+    fn run(&self, db: &Db, options: TransactionOptions, n: u64, random: &mut Random) {
+        let window = (n % (transactions() / ROUNDS) / STAY) as u32;
+        let (id, keys) = (n + 1, [(); 2].map(|()| window + random.below(WINDOW) as u32));
+        // An update cannot choose its durability.
+        let record = if n.is_multiple_of(8) && options.durability != Some(Durability::Synced) {
+            self.update(db, id, keys[0], random)
+        } else {
+            db.transaction_with(options, |tx| self.attempt(tx, id, keys, random))
+        };
+        let record = record.unwrap();
+        self.history.lock().unwrap().insert(id, record);
+    }
+
+    /// The history for the checker. It ends with `CHECK`, which reads all keys of `db`. `CHECK` also counts as a writer of all
+    /// keys, so the checker refuses the history if `db` lacks one of its writes.
+    fn ending_in(&self, db: &Db) -> HashMap<u64, Record> {
+        let mut history = self.history.lock().unwrap().clone();
+        let reads = writers(&db.begin(), all_keys()).unwrap();
+        history.insert(CHECK, Record { reads, writes: all_keys().collect(), deletes: Vec::new() });
+        let deleters: HashMap<u32, u64> = history
+            .iter()
+            .flat_map(|(&id, record)| record.deletes.iter().map(move |&key| (key, id)))
+            .collect();
+        assert!(!deleters.is_empty(), "too tame a round");
+        for (key, found) in history.values_mut().flat_map(|record| &mut record.reads) {
+            if *found == self.initial[&*key] {
+                *found = 0;
+            } else if *found == ABSENT {
+                *found = deleters.get(&*key).copied().unwrap_or(ABSENT);
+            }
+        }
+        history
+    }
+}
+
+/// The part of a history that a power loss has left: `CHECK`, the writers of what it read, and so on from each of those.
+fn survivors(history: &HashMap<u64, Record>) -> HashMap<u64, Record> {
+    let (mut left, mut pending) = (HashMap::new(), vec![CHECK]);
+    while let Some(id) = pending.pop() {
+        if let Some(record) = history.get(&id)
+            && left.insert(id, record.clone()).is_none()
+        {
+            pending.extend(record.reads.iter().map(|read| read.1));
+        }
+    }
+    left
+}
+
 #[test]
 fn histories_are_serializable() {
-    const KEYS: usize = 24;
-    let db = open(&SimEnv::new().with_background(Background::Threads));
-    let (history, attempts) = (Mutex::new(HashMap::new()), AtomicU64::new(0));
-    let writer =
-        |value: Option<&[u8]>| value.map_or(0, |value| u64::from_be_bytes(value.try_into().unwrap()));
-    let in_transaction = |id: u64, random: &mut Random| {
-        db.transaction_with(patient(), |tx| -> esker::Result<Record> {
-            attempts.fetch_add(1, SeqCst);
-            let (mut record, first, other) =
-                (Record::default(), random.below(KEYS) as u8, random.below(KEYS) as u8);
-            let found: HashMap<Slice, Slice> =
-                tx.range([first]..[first + 3]).collect::<esker::Result<_>>()?;
-            record.reads.extend(
-                (first..first + 3).map(|key| (key, writer(found.get(&[key][..]).map(|value| &value[..])))),
-            );
-            dawdle(random);
-            let value = if id.is_multiple_of(4) { tx.get_for_update([other]) } else { tx.get([other]) };
-            record.reads.push((other, writer(value?.as_deref())));
-            record.writes.extend([first, other].into_iter().filter(|_| random.below(2) == 0));
-            record.writes.iter().try_for_each(|&key| tx.put([key], id.to_be_bytes()))?;
-            Ok(record)
-        })
+    let round = RwLock::new(None::<Round>);
+    let begin_round = |db: &Db| *round.write().unwrap() = Some(Round::new(db));
+    let start = |db: &Db| {
+        all_keys().step_by(2).for_each(|key| db.put(key.to_be_bytes(), SETUP.to_be_bytes()).unwrap());
+        begin_round(db);
     };
-    let alone = |id: u64, key: u8| {
-        let mut read = 0;
-        let change = |old: Option<&[u8]>| {
-            read = writer(old);
-            Some(id.to_be_bytes())
-        };
-        db.update([key], change).map(|_| Record { reads: vec![(key, read)], writes: vec![key] })
+    let each = |db: &Db, options: TransactionOptions, n: u64, random: &mut Random| {
+        round.read().unwrap().as_ref().unwrap().run(db, options, n, random);
+        if n % 700 == 699 {
+            db.flush().unwrap();
+        }
     };
-    in_threads(1, transactions(), |n, random| {
-        let record =
-            if n % 8 == 0 { alone(n + 1, random.below(KEYS) as u8) } else { in_transaction(n + 1, random) };
-        history.lock().unwrap().insert(n + 1, record.unwrap());
+    with_power_losses(start, each, |db, stage| {
+        let history = round.read().unwrap().as_ref().unwrap().ending_in(db);
+        match stage {
+            Stage::EndOfRound => assert!(is_serializable(&history)),
+            Stage::Recovered { synced } => {
+                let left = survivors(&history);
+                assert!(
+                    is_serializable(&left),
+                    "the power loss left a part of a transaction, or of its causes"
+                );
+                let is_kept = |n: u64| history[&(n + 1)].writes.is_empty() || left.contains_key(&(n + 1));
+                assert!(synced.is_none_or(is_kept), "a synced transaction is lost");
+                begin_round(db);
+            }
+        }
     });
-    println!(
-        "{} transactions, {} attempts, {} flushes",
-        transactions(),
-        attempts.into_inner(),
-        db.stats().flushes
-    );
-    assert!(is_serializable(&history.into_inner().unwrap()));
+}
+
+#[test]
+fn exactly_one_thread_inserts_each_key() {
+    let (db, winners) = (open(&SimEnv::new().with_background(Background::Threads)), Mutex::new(Vec::new()));
+    let keys = transactions() / THREADS;
+    // The threads take consecutive numbers, so they try the same key at the same time.
+    in_threads(1, keys * THREADS, |n, random| {
+        dawdle(random);
+        if db.insert_if_absent((n / THREADS).to_be_bytes(), n.to_be_bytes()).unwrap() {
+            winners.lock().unwrap().push(n);
+        }
+    });
+    let mut winners = winners.into_inner().unwrap();
+    winners.sort_unstable();
+    assert!(winners.iter().map(|n| n / THREADS).eq(0..keys), "a key has no winner, or several");
+    assert!(db.range(..).map(|pair| writer(Some(&pair.unwrap().1[..]))).eq(winners), "a loser has written");
+}
+
+#[test]
+fn a_counter_by_compare_and_swap_loses_no_update_among_other_writes() {
+    let (db, count) = (open(&SimEnv::new().with_background(Background::Threads)), transactions() / 4);
+    db.put("counter", 0i64.to_be_bytes()).unwrap();
+    in_threads(1, 2 * count, |n, random| {
+        if n.is_multiple_of(2) {
+            return db.put(n.to_be_bytes(), [0u8; 200]).unwrap();
+        }
+        let mut seen = amount(db.get("counter").unwrap());
+        dawdle(random);
+        let swap = |old: i64| {
+            db.compare_and_swap("counter", Some(&old.to_be_bytes()[..]), Some(&(old + 1).to_be_bytes()[..]))
+        };
+        while let Err(current) = swap(seen).unwrap() {
+            let current = amount(current);
+            assert!(current > seen, "a swap of {seen} was refused at {current}");
+            seen = current;
+        }
+    });
+    assert_eq!(amount(db.get("counter").unwrap()), count as i64);
 }

@@ -1,10 +1,11 @@
-//! Interleaves transactions, operands and entries that expire with flushes, compactions, crashes and repairs, and compares every
-//! answer with a model. `ESKER_SEED=n` runs one seed.
+//! Interleaves transactions, swaps, operands and entries that expire with flushes, compactions, crashes and repairs, and compares
+//! every answer with a model. `ESKER_SEED=n` runs one seed.
 //!
 //! A commit must fail if a read of the transaction would now give another answer, and must succeed if nobody wrote to what it read.
 
 mod model;
 mod reads;
+mod single_key;
 
 use esker::operator::{Append, MergeOperator};
 use esker::testing::{CrashMode, SimEnv};
@@ -49,6 +50,8 @@ struct Tally {
     commits_after_writes: u64,
     conflicts: u64,
     compactions: u64,
+    swaps: u64,
+    refused_swaps: u64,
 }
 
 struct World {
@@ -120,7 +123,7 @@ impl World {
 
     fn step(&mut self, tally: &mut Tally) {
         let keyspace = self.random.below(2);
-        match self.random.below(200) {
+        match self.random.below(212) {
             0..=39 => {
                 let writes: Vec<Write> = (0..=self.random.below(3)).map(|_| self.any_write()).collect();
                 self.write(&writes);
@@ -145,6 +148,7 @@ impl World {
                 self.written(&[Write::Put(keyspace, key, b"ingested".to_vec(), None)]);
             }
             198 => self.crash(tally),
+            200..=211 => self.swap(keyspace, tally),
             _ => {}
         }
     }
@@ -279,12 +283,13 @@ fn every_answer_of_transactions_operands_and_expiries_is_the_models() {
     for seed in seeds {
         let run = || {
             let mut world = World::new(seed);
-            (0..[150, 1000][seed as usize % 2]).for_each(|_| world.step(&mut tally));
+            (0..[160, 1060][seed as usize % 2]).for_each(|_| world.step(&mut tally));
             world.crash(&mut tally);
         };
         assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).is_ok(), "ESKER_SEED={seed}");
     }
     println!("{tally:?}");
-    let Tally { commits_after_writes, conflicts, compactions } = tally;
-    assert!(only.is_some() || commits_after_writes.min(conflicts).min(compactions) > 500, "too tame a run");
+    let Tally { commits_after_writes, conflicts, compactions, swaps, refused_swaps } = tally;
+    let rarest = commits_after_writes.min(conflicts).min(compactions).min(swaps).min(refused_swaps);
+    assert!(only.is_some() || rarest > 500, "too tame a run");
 }
