@@ -137,6 +137,43 @@ fn a_commit_has_the_durability_of_the_store_unless_no_keyspace_of_it_has_a_log()
     assert!(after.contains_key("synced").unwrap() && !after.contains_key("buffered").unwrap());
 }
 
+#[test]
+fn a_submitted_transaction_is_visible_and_unlocked_before_it_is_durable() {
+    let env = SimEnv::new();
+    let (db, synced) = (open(&env), WriteOptions::new(Durability::Synced));
+    let is_durable = || open(&env.power_loss(esker::testing::CrashMode::LoseAll)).contains_key("k").unwrap();
+    let (tx, late) = (db.begin(), db.begin());
+    late.get("k").and_then(|_| late.put("late", "")).unwrap();
+    tx.lock("k").and_then(|()| tx.put("k", "v")).unwrap();
+    let commit = tx.submit(synced).unwrap();
+    assert_eq!(db.get("k").unwrap().unwrap(), "v");
+    db.begin_with(impatient()).lock("k").unwrap();
+    assert!(commit.poll().is_none() && !is_durable());
+    commit.wait().unwrap();
+    assert!(is_durable());
+    assert!(matches!(late.submit(synced), Err(Error::Conflict { .. })));
+    assert!(!db.contains_key("late").unwrap());
+    assert!(matches!(db.begin().submit(synced).unwrap().poll(), Some(Ok(()))));
+}
+
+#[test]
+fn a_released_savepoint_leaves_its_writes_to_the_savepoint_before_it() {
+    let db = open(&SimEnv::new());
+    let mut tx = db.begin();
+    tx.set_savepoint();
+    tx.put("kept", "").and_then(|()| tx.release_savepoint()).unwrap();
+    for key in ["outer", "inner"] {
+        tx.set_savepoint();
+        tx.put(key, "").unwrap();
+    }
+    tx.release_savepoint().unwrap();
+    assert_eq!(tx.range(..).count(), 3);
+    tx.rollback_to_savepoint().unwrap();
+    assert!(matches!(tx.release_savepoint(), Err(Error::Invalid { option: "savepoint", .. })));
+    tx.commit().unwrap();
+    assert_eq!(db.range(..).map(|pair| pair.unwrap().0).collect::<Vec<_>>(), ["kept"]);
+}
+
 struct Flag(AtomicBool);
 
 impl Wake for Flag {
