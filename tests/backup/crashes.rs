@@ -1,9 +1,11 @@
 //! The power fails, the process is killed, or the device fails, at every call of a backup, a removal and a restore.
 
 use super::{Contents, backups, builder, contents, files, restored, write_day};
+use esker::operator::Append;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Backups, Error, Result};
+use esker::{Backups, Db, Error, KeyspaceOptions, Result};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 /// Runs `work` once for each of its calls and each fault, and lets `check` look at each disk that a crash can then leave. `check`
 /// also learns whether the work has succeeded.
@@ -41,11 +43,28 @@ fn fail_everywhere<T>(
     }
 }
 
+/// Like `write_day`, with two transactions that write operands and entries that expire. One reaches the tables, and one stays
+/// in the log. The contents show an operand that is lost or applied twice, and an expired entry that comes back.
+fn write_mixed_day(db: &Db, day: u8) {
+    let merged =
+        db.keyspace_or_create("merged", KeyspaceOptions::new().merge_operator(Arc::new(Append))).unwrap();
+    let transact = |part: u8| {
+        db.transaction(|tx| {
+            tx.merge_in(&merged, "parts", [day, part])?;
+            tx.put_expiring([b'e', day, part], "alive", Duration::from_secs(3600))?;
+            tx.put_expiring([day, part], "expired", SystemTime::UNIX_EPOCH + Duration::from_millis(1))
+        })
+    };
+    transact(0).unwrap();
+    write_day(db, day);
+    transact(1).unwrap();
+}
+
 /// Backs up a store after each of `days` days. Returns what the generations have.
 fn back_up_days(env: &SimEnv, days: u8) -> Vec<Contents> {
     let db = builder(env).open("store").unwrap();
     let back_up = |day| {
-        write_day(&db, day);
+        write_mixed_day(&db, day);
         db.backup("backups").unwrap();
         contents(&db)
     };
@@ -59,7 +78,7 @@ fn an_interrupted_backup_leaves_the_last_complete_generation() {
         let prepare = |env: &SimEnv| {
             back_up_days(env, earlier);
             let db = builder(env).open("store").unwrap();
-            write_day(&db, earlier + 1);
+            write_mixed_day(&db, earlier + 1);
             db
         };
         let check = |env: &SimEnv, has_succeeded: bool| {

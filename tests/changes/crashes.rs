@@ -4,11 +4,19 @@
 //! its position alone. That fails if the feed skips a write, gives one that is lost, or if a sequence number is used twice.
 
 use super::builder;
+use esker::operator::Append;
 use esker::testing::{CrashMode, Fault, SimEnv};
-use esker::{Change, ChangeKind, Db, Durability, KeyspaceOptions, Result, WriteBatch};
+use esker::{Change, ChangeKind, Db, Durability, Keyspace, KeyspaceOptions, Result, WriteBatch};
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
+/// The first of these keyspaces gets entries that expire, and the second gets merge operands.
 const LOGGED: [&str; 2] = ["default", "other"];
+
+/// Two times of expiry, in milliseconds since 1970.
+const PAST: u64 = 1;
+const FUTURE: u64 = 1 << 45;
 
 #[derive(Clone, Default)]
 struct Reader {
@@ -39,8 +47,16 @@ impl Reader {
     fn apply(&mut self, change: Change) {
         let at = |key: &[u8]| (change.keyspace.to_string(), key.to_vec());
         match &change.kind {
-            ChangeKind::Put { key, value } => drop(self.mirror.insert(at(key), value.to_vec())),
-            ChangeKind::Delete { key } => drop(self.mirror.remove(&at(key))),
+            ChangeKind::Put { key, value }
+            | ChangeKind::PutExpiring { key, value, expires_millis: FUTURE } => {
+                drop(self.mirror.insert(at(key), value.to_vec()))
+            }
+            ChangeKind::Delete { key } | ChangeKind::PutExpiring { key, expires_millis: PAST, .. } => {
+                drop(self.mirror.remove(&at(key)))
+            }
+            ChangeKind::Merge { key, operand } => {
+                self.mirror.entry(at(key)).or_default().extend_from_slice(operand)
+            }
             ChangeKind::DeleteRange { start, end } => {
                 self.mirror.retain(|key, _| !(at(start)..at(end)).contains(key))
             }
@@ -90,6 +106,30 @@ fn read_at_rest(env: &SimEnv) -> Vec<Change> {
     feed.flat_map(|batch| batch.unwrap().changes).filter(is_logged).collect()
 }
 
+fn logged(db: &Db, name: &str) -> Result<Keyspace> {
+    let options = KeyspaceOptions::new();
+    db.keyspace_or_create(
+        name,
+        if name == "other" { options.merge_operator(Arc::new(Append)) } else { options },
+    )
+}
+
+/// Commits a transaction with a read, and with operands or entries that expire. One of those entries hides a value.
+fn transact(db: &Db, keyspace: &Keyspace, key: u8, value: &[u8]) -> Result<()> {
+    let at = |millis| SystemTime::UNIX_EPOCH + Duration::from_millis(millis);
+    db.transaction(|tx| {
+        let old = tx.get_in(keyspace, [key])?.unwrap_or_default();
+        tx.put([key + 1], old.len().to_string())?;
+        if keyspace.name() == "other" {
+            tx.merge_in(keyspace, [key], value)?;
+            tx.merge_in(keyspace, "all", [key])
+        } else {
+            tx.put_expiring([key], value, at(FUTURE))?;
+            tx.put_expiring([key + 1], "expired", at(PAST))
+        }
+    })
+}
+
 /// Writes and reads in an order that the seed decides, up to the first error.
 fn run(env: &SimEnv, reader: &mut Reader, mut seed: u64) -> Result<()> {
     let mut draw = |below: u64| {
@@ -100,7 +140,7 @@ fn run(env: &SimEnv, reader: &mut Reader, mut seed: u64) -> Result<()> {
     db.create_keyspace("cache", KeyspaceOptions::new().log(false))?;
     reader.catch_up(&db)?;
     for step in 0..70 {
-        let keyspace = db.keyspace_or_create(LOGGED[draw(2) as usize], KeyspaceOptions::new())?;
+        let keyspace = logged(&db, LOGGED[draw(2) as usize])?;
         let (key, value) = ([b'a' + draw(20) as u8], vec![step; draw(1500) as usize]);
         match draw(24) {
             0 | 1 => keyspace.flush()?,
@@ -132,6 +172,7 @@ fn run(env: &SimEnv, reader: &mut Reader, mut seed: u64) -> Result<()> {
                     .put([key[0] + 1], &value);
                 db.write(batch, if step % 2 == 0 { Durability::Synced } else { Durability::Buffered })?;
             }
+            16..=19 => transact(&db, &keyspace, key[0], &value)?,
             _ => keyspace.put(key, value)?,
         }
     }
