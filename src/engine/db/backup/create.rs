@@ -90,6 +90,23 @@ impl Db {
     ///
     /// # Errors
     /// Those of [`backup`](Db::backup). `Invalid` if this store was opened for writing.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let path = |name| dir.path().join(name);
+    /// use esker::{Backups, Db};
+    /// let db = Db::open(path("store"))?;
+    /// db.put("k", "v")?;
+    /// db.checkpoint(path("checkpoint"))?;
+    ///
+    /// let checkpoint = Db::builder().read_only(true).open(path("checkpoint"))?;
+    /// let generation = checkpoint.backup_for(path("store"), path("backups"))?.generation;
+    /// assert!(generation.store.ends_with("store"));
+    ///
+    /// Backups::open(path("backups"))?.restore(None, path("restored"))?;
+    /// assert_eq!(Db::open(path("restored"))?.get("k")?.unwrap(), "v");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn backup_for(&self, origin: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<BackupReport> {
         let core = self.core();
         if !core.read_only {

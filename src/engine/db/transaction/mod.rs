@@ -130,6 +130,18 @@ impl Db {
     }
 
     /// Like [`begin`](Db::begin), with options.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Error, TransactionOptions};
+    /// use std::time::Duration;
+    /// let holder = db.begin();
+    /// holder.lock("printer")?;
+    /// let hasty = db.begin_with(TransactionOptions::new().timeout(Duration::from_millis(10)));
+    /// assert!(matches!(hasty.lock("printer"), Err(Error::LockTimeout { .. })));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn begin_with(&self, options: TransactionOptions) -> Transaction {
         Transaction::new(self, options)
     }
@@ -162,6 +174,21 @@ impl Transaction {
     ///
     /// # Errors
     /// Those of [`lock_in`](Transaction::lock_in).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// let book = || {
+    ///     let tx = db.begin();
+    ///     tx.lock("seats")?; // one lock stands for all seats
+    ///     let taken = tx.prefix("seat/").count();
+    ///     tx.put(format!("seat/{taken}"), "booked")?;
+    ///     tx.commit() // no conflict: the threads take turns
+    /// };
+    /// std::thread::scope(|scope| [(); 4].map(|()| scope.spawn(book)).map(|thread| thread.join().unwrap().unwrap()));
+    /// assert_eq!(db.prefix("seat/").count(), 4);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn lock(&self, key: impl AsRef<[u8]>) -> Result<()> {
         self.lock_in(&self.default, key)
     }
@@ -227,6 +254,19 @@ impl Transaction {
     ///
     /// # Errors
     /// `Invalid` if there is no savepoint.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// let mut tx = db.begin();
+    /// tx.set_savepoint();
+    /// tx.put("gift/1", "wrapped")?;
+    /// tx.release_savepoint()?;
+    /// assert!(tx.rollback_to_savepoint().is_err());
+    /// tx.commit()?;
+    /// assert!(db.contains_key("gift/1")?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn release_savepoint(&mut self) -> Result<()> {
         self.pop_savepoint().map(drop)
     }
@@ -252,6 +292,17 @@ impl Transaction {
     ///
     /// # Errors
     /// Those of [`commit`](Transaction::commit) and of [`Db::write_with`].
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Durability, WriteOptions};
+    /// let tx = db.begin();
+    /// tx.put("invoice/7", "paid")?;
+    /// tx.commit_with(WriteOptions::new(Durability::Synced))?;
+    /// assert_eq!(db.get("invoice/7")?.unwrap(), "paid");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn commit_with(mut self, options: WriteOptions) -> Result<()> {
         let Some(committed) = self.make_visible(options)? else { return Ok(()) };
         self.default.core().committer.persist(committed.lsn, options.durability)
@@ -261,6 +312,18 @@ impl Transaction {
     ///
     /// # Errors
     /// Those of [`commit_with`](Transaction::commit_with), except for errors of making the writes durable.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Durability, WriteOptions};
+    /// let tx = db.begin();
+    /// tx.put("invoice/7", "paid")?;
+    /// let commit = tx.submit(WriteOptions::new(Durability::Synced))?;
+    /// assert!(db.contains_key("invoice/7")?); // visible already
+    /// commit.wait()?; // and now durable
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn submit(mut self, options: WriteOptions) -> Result<Commit> {
         let committed = self.make_visible(options)?;
         Ok(Commit::submitted(&self.default.core().committer, committed, options))

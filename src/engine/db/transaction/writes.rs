@@ -24,6 +24,24 @@ impl Transaction {
     }
 
     /// Sets a key of the default keyspace to a value that expires.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use std::time::Duration;
+    /// let take_lease = |owner: &str| {
+    ///     db.transaction(|tx| {
+    ///         let is_free = tx.get("lease")?.is_none();
+    ///         if is_free {
+    ///             tx.put_expiring("lease", owner, Duration::from_secs(3600))?;
+    ///         }
+    ///         Ok(is_free)
+    ///     })
+    /// };
+    /// assert!(take_lease("ada")? && !take_lease("alan")?);
+    /// assert!(db.get_expiring("lease")?.unwrap().1.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn put_expiring(
         &self,
         key: impl AsRef<[u8]>,
@@ -45,6 +63,21 @@ impl Transaction {
     }
 
     /// Merges an operand into a key of the default keyspace.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{KeyspaceOptions, operator::Counter};
+    /// use std::sync::Arc;
+    /// db.set_options(KeyspaceOptions::new().merge_operator(Arc::new(Counter)))?;
+    /// let (first, second) = (db.begin(), db.begin());
+    /// first.merge("orders", Counter::encode(1))?;
+    /// second.merge("orders", Counter::encode(2))?;
+    /// first.commit()?;
+    /// second.commit()?; // no conflict: a merge reads nothing
+    /// assert_eq!(db.get("orders")?.and_then(Counter::decode), Some(3));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn merge(&self, key: impl AsRef<[u8]>, operand: impl AsRef<[u8]>) -> Result<()> {
         self.merge_in(&self.default, key, operand)
     }
@@ -71,6 +104,20 @@ impl Transaction {
     }
 
     /// Deletes a range of the default keyspace.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("cart/1", "tea")?;
+    /// db.put("cart/2", "milk")?;
+    /// db.transaction(|tx| {
+    ///     tx.delete_range("cart/1".."cart/9")?;
+    ///     tx.put("cart/1", "coffee") // a later write stays
+    /// })?;
+    /// assert_eq!(db.get("cart/1")?.unwrap(), "coffee");
+    /// assert_eq!(db.get("cart/2")?, None);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn delete_range(&self, range: impl KeyRange) -> Result<()> {
         self.delete_range_in(&self.default, range)
     }
