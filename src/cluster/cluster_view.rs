@@ -414,10 +414,9 @@ impl ClusterView {
         distinct(self.partitions().flat_map(lists).filter(|list| list.contains(&self.me)))
     }
 
-    /// Whether these nodes are a quorum of the replicas of a partition.
-    pub(crate) fn has_quorum(&self, partition: Partition, nodes: &[NodeId]) -> bool {
-        self.quota(Level::Quorum, &self.replicas_of(partition, Copies::ALL))
-            .is_ok_and(|quota| quota.is_met(nodes))
+    /// Whether `nodes` include enough replicas of a partition for `level`.
+    pub(crate) fn has_quorum(&self, level: Level, partition: Partition, nodes: &[NodeId]) -> bool {
+        self.quota(level, &self.replicas_of(partition, Copies::ALL)).is_ok_and(|quota| quota.is_met(nodes))
     }
 
     fn partitions(&self) -> impl ExactSizeIterator<Item = Partition> {

@@ -32,6 +32,11 @@ fn histories_are_linearizable() {
 }
 
 #[test]
+fn histories_are_linearizable_while_the_ring_changes_with_all_faults() {
+    are_accepted(CHANGES.len() as u64, |seed| plan(seed, &CHANGES, None).with_all_faults());
+}
+
+#[test]
 fn a_keyspace_becomes_linearizable_while_it_is_used() {
     are_accepted(10, |seed| plan_of_change(seed, None));
 }

@@ -106,40 +106,45 @@ fn no_checker_is_violated() {
 
 #[test]
 fn nodes_join_a_cluster_with_data() {
-    changes_lose_nothing(Focus::Growth, PLAIN / 2);
+    changes_lose_nothing(Focus::Growth, PLAIN / 2, &["join done"]);
 }
 
 #[test]
 fn partitions_move_to_further_nodes() {
-    changes_lose_nothing(Focus::Moves, PLAIN / 2);
+    changes_lose_nothing(Focus::Moves, PLAIN / 2, &["join done"]);
 }
 
 #[test]
 fn nodes_leave_a_cluster_with_more_nodes_than_copies() {
-    changes_lose_nothing(Focus::Leavers, PLAIN / 16);
+    changes_lose_nothing(Focus::Leavers, PLAIN / 16, &["drain done"]);
 }
 
 #[test]
 fn the_number_of_copies_changes() {
-    changes_lose_nothing(Focus::Copies, PLAIN / 16);
+    changes_lose_nothing(Focus::Copies, PLAIN / 16, &["resize done"]);
 }
 
 #[test]
 fn a_cluster_goes_on_without_machines_that_are_gone_for_good() {
-    changes_lose_nothing(Focus::GoneForGood, PLAIN / 16);
+    changes_lose_nothing(Focus::GoneForGood, PLAIN / 16, &["removal done"]);
 }
 
 #[test]
 fn two_operators_change_the_cluster_at_once() {
-    changes_lose_nothing(Focus::Operators, PLAIN / 16);
+    changes_lose_nothing(
+        Focus::Operators,
+        PLAIN / 16,
+        &["join done", "join aborted", "drain done", "drain aborted"],
+    );
 }
 
 #[test]
 fn another_member_leads_if_the_leader_is_away() {
-    changes_lose_nothing(Focus::Leaders, PLAIN / 10);
+    changes_lose_nothing(Focus::Leaders, PLAIN / 10, &[]);
 }
 
-fn changes_lose_nothing(focus: Focus, count: u64) {
+/// Runs `count` schedules. No checker may fail, and each of the `endings` must occur.
+fn changes_lose_nothing(focus: Focus, count: u64, endings: &[&str]) {
     if let Some(seed) = from_environment("ESKER_SIM_SEED") {
         return replay(Plan::with(seed, focus, None));
     }
@@ -148,6 +153,9 @@ fn changes_lose_nothing(focus: Focus, count: u64) {
     let report = run_many(first, count, |seed| Plan::with(seed, focus, None));
     print(&report);
     assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
+    for ending in endings {
+        assert!(report.event_counts.changes.contains_key(*ending), "no schedule had `{ending}`");
+    }
 }
 
 #[test]

@@ -165,6 +165,16 @@ const HARMLESS: &[FaultKind] = &[
     FaultKind::LossyNetwork,
 ];
 
+/// The kinds that may destroy data of a replica.
+const DESTRUCTIVE: &[FaultKind] = &[
+    FaultKind::BitFlip,
+    FaultKind::DamagedRecord,
+    FaultKind::Wipe,
+    FaultKind::PutBack,
+    FaultKind::Repair,
+    FaultKind::NextDisk,
+];
+
 impl Focus {
     /// Whether machines give keys up, and may get them again.
     pub(crate) fn gives_keys_up(self) -> bool {
@@ -272,6 +282,19 @@ pub(crate) struct MachinePlan {
 impl Plan {
     pub(crate) fn is_linearizable(&self) -> bool {
         self.mode == ConflictMode::Linearizable
+    }
+
+    /// Adds the kinds of faults that the focus leaves out. Destructive kinds are added only if each key keeps three replicas. With
+    /// fewer, they may destroy every copy of a write.
+    pub(crate) fn with_all_faults(mut self) -> Plan {
+        let keeps_three = matches!(self.focus, Focus::Moves | Focus::Leavers);
+        for &(kind, weight) in EVERYTHING {
+            let is_new = self.faults.iter().all(|(known, _)| *known != kind);
+            if is_new && (keeps_three || !DESTRUCTIVE.contains(&kind)) {
+                self.faults.push((kind, weight));
+            }
+        }
+        self
     }
 
     /// The plan for a seed.

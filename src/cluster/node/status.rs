@@ -10,6 +10,7 @@ use crate::membership::{CopyProgress, Liveness};
 use crate::message::{Message, WantedChange};
 use crate::rebuild::{Obstacle, Rebuild};
 use crate::replica::CopiedCounters;
+use crate::request::Level;
 use crate::ring::Partition;
 use crate::state::{ClusterState, MemberRecord};
 use crate::store::KeyspaceId;
@@ -92,6 +93,8 @@ pub struct NodeStatus {
     pub clock: Option<String>,
     /// A warning if too few nodes are available to read all keys at QUORUM. It states the fraction of the keys affected.
     pub minority: Option<String>,
+    /// Like `minority`, for LOCAL_QUORUM in this node's data centre.
+    pub local_minority: Option<String>,
     /// Whether a majority of the members was reachable at any time since the node started.
     pub had_majority: bool,
     /// Whether an operator wants the node to leave the cluster.
@@ -154,7 +157,8 @@ impl Node {
             waits: self.formation.waiting_reason(&self.config, &self.view.unreachable, self.ticked_at),
             away: self.address_mismatch_reason(),
             clock: self.clock_lead.map(wrong_clock),
-            minority: self.minority(),
+            minority: self.minority(Level::Quorum),
+            local_minority: self.minority(Level::LocalQuorum),
             had_majority: self.had_majority,
             draining: self.draining,
             stirred: self.ticked_at.saturating_sub(self.members_changed_at) < STIRRED_FOR,
@@ -231,8 +235,8 @@ impl Node {
         }
     }
 
-    /// Reports keys without a quorum of available replicas.
-    fn minority(&self) -> Option<String> {
+    /// Reports keys that have too few available replicas for `level`.
+    fn minority(&self, level: Level) -> Option<String> {
         let ring = self.view.ring.as_ref()?;
         let entries = &self.view.members;
         let readable: Vec<NodeId> =
@@ -240,11 +244,11 @@ impl Node {
         if readable.len() == entries.len() {
             return None;
         }
-        let has_quorum = |partition| self.view.has_quorum(Partition(partition), &readable);
+        let has_quorum = |partition| self.view.has_quorum(level, Partition(partition), &readable);
         let without = (0..ring.partitions()).filter(|partition| !has_quorum(*partition)).count();
         (without > 0).then(|| {
             format!(
-                "only {} of {} nodes can be reached and have their data: requests at QUORUM fail for {} % of the keys",
+                "only {} of {} nodes can be reached and have their data: requests at {level} fail for {} % of the keys",
                 readable.len(),
                 entries.len(),
                 (without * 100).div_ceil(ring.partitions() as usize)

@@ -44,7 +44,7 @@ pub(super) fn check_operator(access: &Access, caller: &Caller) -> Result<(), Ref
     check_basic(access, authorization).map_err(|refused| match refused {
         NotAllowed::Unauthenticated => (
             StatusCode::UNAUTHORIZED,
-            "the node needs a user and a password; pass them with --user".to_owned(),
+            "the node needs a user and a password; set ESKER_USER or --user to NAME:PASSWORD".to_owned(),
         ),
         NotAllowed::Restricted => {
             (StatusCode::FORBIDDEN, "this user is restricted; use an unrestricted one".to_owned())

@@ -138,10 +138,11 @@ const STOPPED: &str = "the node is stopped; start it again";
 fn readiness(server: &Server, node: Option<&NodeStatus>) -> Result<(), String> {
     server.readiness()?;
     let node = node.ok_or_else(|| STOPPED.to_owned())?;
-    // At weaker levels a single replica is enough, so a node without a quorum can still answer.
-    let needs_quorum = !matches!(server.config.level, Level::Any | Level::One | Level::LocalOne);
-    match needs_quorum {
-        true => node.takes_requests(),
-        false => NodeStatus { minority: None, ..node.clone() }.takes_requests(),
-    }
+    let minority = match server.config.level {
+        // A single replica is enough, so a node without a quorum can still answer.
+        Level::Any | Level::One | Level::LocalOne => None,
+        Level::LocalQuorum => node.local_minority.clone(),
+        _ => node.minority.clone(),
+    };
+    NodeStatus { minority, ..node.clone() }.takes_requests()
 }

@@ -110,6 +110,11 @@ fn each_data_centre_continues_while_their_connection_is_cut() {
     }
     let cut = write_meanwhile(&writers, "cut", || thread::sleep(Duration::from_secs(seconds)));
     assert!(!writes_to_each(&cluster.nodes[0]));
+    let others = local.to_string();
+    for node in &mut cluster.nodes {
+        node.until("miss the other side", |node| info(node, "cluster_nodes_down").as_ref() == Some(&others));
+        node.until("be ready without the other side", |node| http(node, "/readyz").0 == 200);
+    }
     let before = sent(&cluster);
     network.heal();
     let count = |took: &[Vec<Duration>]| took.iter().map(Vec::len).sum::<usize>();
