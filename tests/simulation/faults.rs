@@ -451,7 +451,9 @@ impl World {
         self.machines[target].wipe(&mut self.random);
         self.move_back(target);
         // The founder's configuration may still be that of its first start, which names no node to join.
-        self.machines[target].forgets = target == 0 && self.random.chance(300);
+        // If other machines are still to join, they would join the founder's new cluster. Only an operator can undo that.
+        let others_join = matches!(self.plan.focus, Focus::Moves | Focus::Leavers) && self.busy;
+        self.machines[target].forgets = target == 0 && self.random.chance(300) && !others_join;
         self.lost(target, Loss::Directory);
         self.forget_synced(target);
         self.gone(target);

@@ -7,6 +7,8 @@
 //! A copied directory lacks recent writes, so its node must rebuild first and reports that it is not ready. Such a node replaces
 //! the member only if an operator [allows](AddressChanges::allow) it, or if most members ask at the same time. In the second
 //! case, the whole cluster was probably restarted from copies on other machines.
+//!
+//! A member that is still joining is not ready either. It may move without an operator, because no quorum relies on its data yet.
 
 use super::state_change::StateChange;
 use super::{Formation, RETRY_INTERVAL};
@@ -29,7 +31,7 @@ struct AddressChange {
     /// The start of the period in which the member has kept asking and its old address has been silent.
     since: Duration,
     asked: Duration,
-    /// Whether it has all its data.
+    /// Whether it has all its data, or needs none yet because it is joining.
     ready: bool,
     /// Whether an operator confirmed that it is the member.
     allowed: bool,
@@ -110,7 +112,12 @@ impl Formation {
     /// Handles a member's request to record its new address. The member sends the request to all nodes. The leader records the
     /// address. The other nodes need the request in order to accept a leadership claim from the new address.
     pub(crate) fn request_address_change(&mut self, info: &MemberInfo, now: Duration) {
-        self.address_changes.ask(info.id, &info.peer, info.status.ready, now);
+        self.address_changes.ask(info.id, &info.peer, info.status.ready || self.is_joining(info.id), now);
+    }
+
+    /// Whether `node` is a new member that is still copying its data.
+    pub(crate) fn is_joining(&self, node: NodeId) -> bool {
+        self.state.as_ref().is_some_and(|state| state.joining() == Some(node))
     }
 
     /// Records that an operator accepts the node at the new address as the member `node`.

@@ -65,7 +65,8 @@ impl Node {
         self.view.unreachable.remove(&reply_to);
         self.formation.on_message(from, &reply_to, now.monotonic);
         if let Message::Join(info) = &message
-            && cluster != 0
+            // A joining node may have moved before it learned that it is a member.
+            && (cluster != 0 || self.formation.is_joining(info.id))
             && self.on_moved_member(now, info)
         {
             return;
