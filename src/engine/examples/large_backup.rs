@@ -59,6 +59,7 @@ fn main() -> Result<()> {
     if size == "child" {
         return back_up(&Db::open(dir.join("store"))?, dir, "child");
     }
+    std::fs::create_dir_all(dir)?;
     let (keys, scratch) = (size.parse::<u64>()? * 1000, tempfile::tempdir_in(dir)?);
     let dir = scratch.path();
     let db = Db::open(dir.join("store"))?;
