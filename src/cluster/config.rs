@@ -105,7 +105,7 @@ pub enum Protection {
     VoteEpochs,
     /// A keyspace runs no requests while its mode changes to or from linearizable.
     ModePauses,
-    /// While keys move, reads and writes need enough of their previous and of their next replicas.
+    /// While a key moves, a read or write needs enough answers from both its old and its new replicas.
     BothRings,
     /// Replicas reject requests from a node that does not know yet that it was removed or replaced.
     Fencing,

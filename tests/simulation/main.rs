@@ -121,8 +121,7 @@ fn nodes_leave_a_cluster_with_more_nodes_than_copies() {
 
 #[test]
 fn the_number_of_copies_changes() {
-    // Most of these changes are aborted, and all of them in the first seeds.
-    changes_lose_nothing_from(13, Focus::Copies, PLAIN / 16, &["resize done"]);
+    changes_lose_nothing(Focus::Copies, PLAIN / 10, &["resize done"]);
 }
 
 #[test]
@@ -146,15 +145,11 @@ fn another_member_leads_if_the_leader_is_away() {
 
 /// Runs `count` schedules. No checker may fail, and each of the `endings` must occur.
 fn changes_lose_nothing(focus: Focus, count: u64, endings: &[&str]) {
-    changes_lose_nothing_from(1, focus, count, endings);
-}
-
-fn changes_lose_nothing_from(first: u64, focus: Focus, count: u64, endings: &[&str]) {
     if let Some(seed) = from_environment("ESKER_SIM_SEED") {
         return replay(Plan::with(seed, focus, None));
     }
     let count = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(count);
-    let first = from_environment("ESKER_SIM_FIRST").unwrap_or(first);
+    let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
     let report = run_many(first, count, |seed| Plan::with(seed, focus, None));
     print(&report);
     assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());

@@ -8,7 +8,8 @@
 //! the member only if an operator [allows](AddressChanges::allow) it, or if most members ask at the same time. In the second
 //! case, the whole cluster was probably restarted from copies on other machines.
 //!
-//! A member that is still joining is not ready either. It may move without an operator, because no quorum relies on its data yet.
+//! A member that is still joining is not ready either. It may move without an operator. It answers no reads until it has
+//! copied its data, and the other members have every acknowledged write without it.
 
 use super::state_change::StateChange;
 use super::{Formation, RETRY_INTERVAL};

@@ -80,8 +80,20 @@ impl Formation {
             if !self.is_pending(asked_before) {
                 self.queue.push_back(StateChange::Join { info: Box::new(info), reply_to });
             }
-        } else if let Some(leader) = self.acting_address(me).filter(|_| from == info.id) {
-            // The leader answers the joining node directly.
+        } else if from == info.id {
+            self.pass_to_leader(info, reply_to, me, out);
+        }
+    }
+
+    /// Passes a request to join on to the leader, if another node leads. The leader answers the joining node directly.
+    pub(crate) fn pass_to_leader(
+        &self,
+        info: MemberInfo,
+        reply_to: Address,
+        me: NodeId,
+        out: &mut Outbox<'_>,
+    ) {
+        if let Some(leader) = self.acting_address(me).filter(|_| !self.acts(me)) {
             out.pass_on(&leader, reply_to, Message::Join(info));
         }
     }

@@ -182,8 +182,8 @@ impl Formation {
     }
 
     /// Whether this node must skip an epoch number. That is the case if it leads, may have lost an epoch that it published, and
-    /// cannot begin a new [term](leadership). A new term needs promises from other members. They make none before the cluster has
-    /// data, or while most members are restarting from copied directories on other machines.
+    /// cannot begin a new [term](leadership). A new term needs promises from other members. Promises are unavailable in two cases:
+    /// the cluster has no data yet, or most members are restarting from copied directories on other machines.
     fn must_skip_epoch(&self, me: NodeId) -> bool {
         let is_alone = !self.is_sealed() || self.address_changes.all_move();
         self.leadership.promise.is_forgetful && is_alone && self.is_founder(me)

@@ -69,6 +69,11 @@ impl Node {
             && (cluster != 0 || self.formation.is_joining(info.id))
             && self.on_moved_member(now, info)
         {
+            if cluster == 0 {
+                // Such a node knows only its `join` addresses, which may lack the leader's.
+                let mut out = outbox!(self, now, effects);
+                self.formation.pass_to_leader(info.clone(), reply_to, self.identity.node, &mut out);
+            }
             return;
         }
         self.dispatch(now, from, reply_to, message, effects);

@@ -26,7 +26,7 @@ pub(super) const TOKEN_LEN: usize = 8;
 const DOT_LEN: usize = 16;
 const HINT_PREFIX_LEN: usize = 12;
 
-/// Whether the name of an engine keyspace is reserved for the store and its replicated keyspaces. Nobody else may
+/// Whether the name of an engine keyspace is reserved for the cluster's own records and metadata. No other code may
 /// create, read or write such a keyspace.
 pub fn is_internal(name: &str) -> bool {
     name.starts_with("esker.") || name.ends_with(HEADS) || name.ends_with(BODIES)

@@ -180,7 +180,7 @@ impl Range {
         ))
     }
 
-    /// Reads a batch for this end if it has no pairs left.
+    /// Reads the next batch for the front or the back of the range, if the buffer of that end is empty.
     fn fill(&mut self, front: bool) {
         let end = if front { &self.front } else { &self.back };
         if !end.ready.is_empty() || end.then.is_some() {

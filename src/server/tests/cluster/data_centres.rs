@@ -134,4 +134,7 @@ fn each_data_centre_continues_while_their_connection_is_cut() {
     println!("  p99 of writes: {usual:?}, and {during:?} while the connection was cut: {ratio:.2} x");
     println!("  {missed} writes were missed, {least} bytes; afterwards the nodes sent {moved}");
     assert!(moved <= 2 * least, "{moved} bytes were sent for {least}");
+    // Most nodes still run, but this data centre has no quorum.
+    cluster.nodes[1..local].iter_mut().for_each(Process::kill);
+    cluster.nodes[0].until("miss its local quorum", |node| http(node, "/readyz").1.contains("LOCAL_QUORUM"));
 }
