@@ -58,7 +58,6 @@ impl Keyspace {
         &self.state.record.kind
     }
 
-    #[inline]
     pub(super) fn check_open(&self) -> Result<()> {
         self.core().store.health.check_open()?;
         if self.state.is_dropped() {

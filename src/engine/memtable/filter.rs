@@ -92,9 +92,8 @@ impl Filter {
     #[inline(always)]
     pub(super) fn may_contain(&self, hash: u64) -> bool {
         let bits = bits_of(hash);
-        // An inclusive range would not be inlined.
-        let parts = self.last.load(Ordering::Relaxed) + 1;
-        (0..parts).any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
+        (0..=self.last.load(Ordering::Relaxed))
+            .any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
     }
 
     /// Whether new keys must go to the next part: `keys` keys fill `part` and all parts before it, and a next part exists.

@@ -59,7 +59,6 @@ impl ReadState {
     /// # Errors
     /// Those of [`TableSlot::table`]. `Corruption`, `Io` or `Unsupported` if a table cannot be read. `Unsupported` if the
     /// entry is of an unknown kind. `Unmergeable`.
-    #[inline]
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Slice>> {
         self.get_noting_expiry(key, options, &mut None)
     }
