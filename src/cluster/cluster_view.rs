@@ -32,7 +32,7 @@ pub(crate) struct MemberView {
     /// may have lost data that only this member had.
     pub(crate) empty: bool,
     /// The member's progress towards settled periods. A period is settled when all members have all writes from before it. `None`
-    /// if the member has not sent gossip to this node yet, or does not support anti-entropy (the first release does not).
+    /// if the member has not sent gossip to this node yet, or does not support anti-entropy (0.1.0 does not).
     pub(crate) periods: Option<PeriodReport>,
 }
 
@@ -127,7 +127,7 @@ pub(crate) struct ClusterView {
     /// See [`ClusterState::is_copying`](crate::ClusterState::is_copying).
     pub(crate) is_copying: bool,
     pub(crate) keyspaces: Vec<KeyspaceDefinition>,
-    /// The last clear digest of each member. It is 0 for nodes of the first release, which send none.
+    /// The last clear digest of each member. It is 0 for nodes of 0.1.0, which send none.
     pub(crate) clear_digests: BTreeMap<NodeId, u64>,
     /// The last settled period that this node's store knows.
     pub(crate) settled: Period,

@@ -65,7 +65,7 @@ pub(crate) struct Placement {
 }
 
 /// A marker in the last 32 bits of a cluster id. In a marked cluster, Redis commands read the newest of several siblings. Nodes
-/// of the first release choose the whole id at random and accept any id, so they can join both marked and unmarked clusters.
+/// of 0.1.0 choose the whole id at random and accept any id, so they can join both marked and unmarked clusters.
 const SHOWS_NEWEST: u32 = 0x5e1f_0002;
 
 /// What all members of a cluster agree on. One member creates the next epoch, and the others adopt any newer one.
@@ -368,8 +368,8 @@ impl ClusterState {
         random & !u128::from(u32::MAX) | u128::from(SHOWS_NEWEST)
     }
 
-    /// Whether Redis commands read the newest of several siblings if the node has no setting for this. In clusters that the first
-    /// release started, such a command fails instead.
+    /// Whether Redis commands read the newest of several siblings if the node has no setting for this. In clusters that 0.1.0
+    /// started, such a command fails instead.
     pub fn shows_newest(&self) -> bool {
         self.cluster as u32 == SHOWS_NEWEST
     }
@@ -394,7 +394,7 @@ mod tests {
             resize: None,
         };
         for random in [0, u128::MAX, 0x9a3f_11d2_7c58_40b6_8e21_f0c4_5d97_ab13] {
-            // The first release chose ids like these.
+            // Esker 0.1.0 chose ids like these.
             assert!(!of(random).shows_newest());
             let name = ClusterState::new_name(random);
             assert!(of(name).shows_newest() && name >> 32 == random >> 32);

@@ -255,7 +255,9 @@ const CRATES: &[(&str, &[&str])] = &[
     ("formats/conformance", &["esker-table"]),
     ("src/engine", &["esker-table", "esker-format-block", "esker-format-plain"]),
     ("src/cluster", &["esker"]),
-    ("src/server", &["esker", "esker-cluster"]),
+    ("src/server", &["esker", "esker-cluster", "esker-redis", "esker-tools"]),
+    ("src/redis", &["esker"]),
+    ("src/tools", &["esker"]),
     // This example must use only published crates.
     ("examples/third-party-format", &["esker", "esker-table"]),
 ];

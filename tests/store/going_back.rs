@@ -1,4 +1,4 @@
-//! The mark in the log by which the first release refuses a store with operands or expiries, instead of calling it damaged.
+//! The mark in the log by which 0.1.0 refuses a store with operands or expiries, instead of calling it damaged.
 
 use esker::operator::Append;
 use esker::testing::{CrashMode, Fault, SimEnv};
@@ -9,7 +9,7 @@ use std::time::Duration;
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Only operands and entries with an expiry have this value.
-const LATER: &str = "unknown to the first release";
+const LATER: &str = "unknown to 0.1.0";
 
 fn open(env: &SimEnv) -> Db {
     Db::builder().env(Arc::new(env.clone())).open("store").unwrap()
@@ -21,7 +21,7 @@ fn segments(env: &SimEnv) -> Vec<(String, Vec<u8>)> {
     logs.map(|(path, _)| (path.clone(), env.read_file(path).unwrap())).collect()
 }
 
-/// The first release knows no incompatible feature of a log.
+/// Esker 0.1.0 knows no incompatible feature of a log.
 fn is_marked(segment: &[u8]) -> bool {
     segment[16..20] == [2, 0, 0, 0]
 }
@@ -34,7 +34,7 @@ fn find(segment: &[u8], text: &str) -> Option<usize> {
     segment.windows(text.len()).position(|bytes| bytes == text.as_bytes())
 }
 
-/// Whether the log has an entry that the first release does not know. Its segment must be marked.
+/// Whether the log has an entry that 0.1.0 does not know. Its segment must be marked.
 fn has_later_entry(env: &SimEnv) -> bool {
     let later: Vec<_> = segments(env).into_iter().filter(|(_, bytes)| find(bytes, LATER).is_some()).collect();
     later.iter().for_each(|(path, bytes)| assert!(is_marked(bytes), "{path} has no mark"));

@@ -104,8 +104,7 @@ pub struct RepairStatus {
     /// Whether a round has compared all keyspaces with all replicas since the repair began. If so, this node and each other
     /// replica have exchanged all writes from before the repair. Members that a change of the ring does not wait for are left out.
     pub exchanged: bool,
-    /// Members that could not be compared: they cannot be reached, are not ready, take no writes, or run the first
-    /// release.
+    /// Members that could not be compared: they cannot be reached, are not ready, take no writes, or run 0.1.0.
     pub missed: Vec<NodeId>,
 }
 

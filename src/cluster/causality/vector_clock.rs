@@ -9,7 +9,7 @@ const EVERY_ACTOR: Actor = Actor(0);
 /// A version vector: the highest known counter of each actor. It covers every dot of the actor up to that counter.
 ///
 /// A *watermark* covers the dots of all actors up to one counter. The clock holds it as an ordinary entry for actor 0, so nodes
-/// that run Esker's first release can store it and send it.
+/// that run Esker 0.1.0 can store it and send it.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct VectorClock {
     /// Sorted by actor, one entry each.

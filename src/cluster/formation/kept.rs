@@ -111,6 +111,6 @@ mod tests {
                 (0..bytes.len()).for_each(|len| assert!(kept(&bytes[..len]).is_err(), "{len}"));
             }
         }
-        assert_eq!(keep(&state, true)[0], 1, "as the first release wrote it");
+        assert_eq!(keep(&state, true)[0], 1, "as 0.1.0 wrote it");
     }
 }

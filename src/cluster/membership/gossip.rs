@@ -29,7 +29,7 @@ pub struct Gossip {
     /// Members that are silent, and who reported it.
     pub suspicions: Vec<Suspicion>,
     /// The highest mark that the sender remembers for each member's store. A mark grows with each write, so a store whose own
-    /// mark is lower is an older copy. Entries with non-member ids carry fields that the first release does not know; see
+    /// mark is lower is an older copy. Entries with non-member ids carry fields that 0.1.0 does not know; see
     /// `WIRE.md`.
     pub marks: Vec<(NodeId, u64)>,
 }

@@ -1,6 +1,6 @@
-//! [`Note`]: the status fields that were added after the first release.
+//! [`Note`]: the status fields that were added after 0.1.0.
 //!
-//! Nodes of the first release reject gossip with unknown fields. But they ignore entries of `Gossip::marks` whose id is not a
+//! Nodes of 0.1.0 reject gossip with unknown fields. But they ignore entries of `Gossip::marks` whose id is not a
 //! member's. So a note is encoded as marks with pseudo ids, which are hashes of the sender's id. Each node sends only its own
 //! note.
 
@@ -23,7 +23,7 @@ pub enum Vote {
     Follows,
 }
 
-/// The status fields that were added after the first release. Nodes of the first release send none.
+/// The status fields that were added after 0.1.0. Nodes of 0.1.0 send none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Note {
     /// Whether the node started with an empty directory, joined a cluster with data, and is not rebuilt yet.

@@ -228,7 +228,7 @@ impl Membership {
         self.my_note = note;
     }
 
-    /// The note of a member, once it has sent gossip to this node. Nodes of the first release send none.
+    /// The note of a member, once it has sent gossip to this node. Nodes of 0.1.0 send none.
     pub fn note(&self, id: NodeId) -> Option<Note> {
         self.notes.get(&id).copied()
     }

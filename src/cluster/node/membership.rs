@@ -253,7 +253,7 @@ impl Node {
                 },
                 empty: match member.id == me {
                     true => self.identity.empty,
-                    // A member of the first release does not say why it is not ready, so it may be empty.
+                    // A member of 0.1.0 does not say why it is not ready, so it may be empty.
                     false => {
                         info.is_some_and(|info| !info.status.ready)
                             && membership.note(member.id).is_none_or(|note| note.empty)

@@ -38,7 +38,7 @@ pub enum Operation {
         values: bool,
     },
     /// Deletes all earlier writes to the keyspace. Concurrent writes may survive. Rejected as invalid unless all nodes are known
-    /// to support it. Nodes of the first release do not, so a cluster that has any must delete the keys one by one.
+    /// to support it. Nodes of 0.1.0 do not, so a cluster that has any must delete the keys one by one.
     Clear,
     /// Reads or changes keys of one [group](crate::consensus::Group) in one step. Only for linearizable keyspaces.
     ///

@@ -100,7 +100,7 @@ impl Settling {
         let reports = || others().filter_map(|member| member.periods);
         let mut next = self.stored;
         next.settled = reports().map(|other| other.settled).fold(next.settled, Period::max);
-        // Promise and verify only if every member has sent a report. A member without a report may run the first release, which
+        // Promise and verify only if every member has sent a report. A member without a report may run 0.1.0, which
         // does not support watermarks.
         if reports().count() == others().count() {
             let prepared = reports().map(|other| other.prepared).fold(self.prepared, Period::min);

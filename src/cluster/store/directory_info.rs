@@ -1,7 +1,7 @@
 //! [`DirectoryInfo`]: facts about the data directory. The store compares them at the next opening, to detect whether
 //! data was lost.
 //!
-//! These facts are not part of the stored identity, because programs of the first release would reject an identity with
+//! These facts are not part of the stored identity, because programs of 0.1.0 would reject an identity with
 //! more fields. Those programs ignore this separate entry.
 //!
 //! ```text

@@ -216,7 +216,7 @@ fn begin_identity(
     mut ids: IdGenerator,
 ) -> Result<(IdentityState, Settlement), OpenError> {
     let noted = match node.get(CONDITION_KEY)? {
-        // The first release did not write this entry, and its repairs left no trace.
+        // Esker 0.1.0 did not write this entry, and its repairs left no trace.
         None => DirectoryInfo::default(),
         Some(bytes) => {
             let damaged = || OpenError::Damaged { entry: format!("`{CONDITION_KEY}`") };

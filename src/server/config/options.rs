@@ -196,8 +196,8 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     option!(
         "siblings",
         "error, newest or auto",
-        "What `GET` returns for a key with several siblings. `auto` means `newest`, but `error` in clusters that the \
-         first release created.",
+        "What `GET` returns for a key with several siblings. `auto` means `newest`, but `error` in clusters that \
+         0.1.0 created.",
         |c, v| value::siblings(v.text()?).map(|s| c.siblings = s),
         |c| value::show_siblings(c.siblings)
     ),

@@ -14,7 +14,7 @@ pub(crate) enum Siblings {
     Error,
     /// It returns the newest.
     Newest,
-    /// It returns the newest, but an error in clusters that the first release created.
+    /// It returns the newest, but an error in clusters that 0.1.0 created.
     ByCluster,
 }
 

@@ -10,7 +10,7 @@
 //!   └───┴───┴─────────────────────────────────┘
 //! ```
 //!
-//! Any other number, such as a cursor from the first release of Esker, starts the scan from the beginning. Then keys are returned
+//! Any other number, such as a cursor from Esker 0.1.0, starts the scan from the beginning. Then keys are returned
 //! twice, but none is missed. Some clients store the cursor as a double, so it has at most 53 bits.
 //!
 //! Replicated keyspaces are sorted by token, so the high bits of a token are enough to continue. Plain keyspaces are sorted by

@@ -115,7 +115,7 @@ pub(super) fn state(r: &mut Reader<'_>) -> Read<ClusterState> {
         other_ring: None,
         resize: None,
     };
-    // The first release supports at most one ring and no resize. Anything more is sent only to nodes that support it.
+    // Esker 0.1.0 supports at most one ring and no resize. Anything more is sent only to nodes that support it.
     let parts = r.u8()?;
     match if parts & RESIZE == 0 { parts } else { parts & !(RESIZE | NEXT_MODE) } {
         0 => {}

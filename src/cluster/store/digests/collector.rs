@@ -109,7 +109,7 @@ impl CollectorFactory for TableDigests {
         }))
     }
 
-    /// Returns whether a table's sums are missing or unusable. Tables of the first release have none. Sums in another format
+    /// Returns whether a table's sums are missing or unusable. Tables of 0.1.0 have none. Sums in another format
     /// version or for another period length are unusable.
     fn is_outdated(&self, collected: Option<&[u8]>) -> bool {
         collected.is_none_or(|property| header(property, self.watermark.periods()).is_none())

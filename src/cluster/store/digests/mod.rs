@@ -164,7 +164,7 @@ pub(super) struct RangeDigests {
 impl RangeDigests {
     /// Builds the digests of `heads` by adding up the sums of its tables and of its unflushed entries. Leaves out tombstones and
     /// expired values from before the last settled period. If some sums are missing, marks all digests to be recomputed from the
-    /// records. Tables of the first release have no sums, and neither do engine deletes.
+    /// records. Tables of 0.1.0 have no sums, and neither do engine deletes.
     ///
     /// `doubtful` also marks all digests. It means that records were removed instead of overwritten. The sums in tables may then
     /// be wrong: compaction may have merged an engine delete into a newer record, while older records of the key remain.

@@ -99,7 +99,7 @@ fn digests_are_those_of_the_records_whatever_happens_to_the_files() {
     assert!(differed > 200 && differed < 400, "{differed}");
 }
 
-/// Copies a store into one whose tables have no digests, as the first release wrote them.
+/// Copies a store into one whose tables have no digests, as 0.1.0 wrote them.
 fn copy_without_digests(store: &Store) -> SimEnv {
     let env = SimEnv::new();
     let options = |name: &str| {

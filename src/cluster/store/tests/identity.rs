@@ -187,7 +187,7 @@ fn another_creation_time_means_another_directory() {
     let actor = store.identity().actor;
     store.close().unwrap();
     drop(store);
-    // The first release did not store the creation time, and some file systems do not have it.
+    // Esker 0.1.0 did not store the creation time, and some file systems do not have it.
     for (entropy, born) in [(2, 7), (3, 0), (4, 7)] {
         let store = open_born(&env, born, entropy);
         assert!(store.identity().ready && store.identity().actor == actor, "born at {born}");

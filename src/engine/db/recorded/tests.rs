@@ -211,7 +211,7 @@ fn a_copy_and_a_repaired_store_have_the_options() {
     assert_eq!(said(&Db::open(&store).unwrap(), "k"), "format plain, ttl 5s", "tables say it too");
 }
 
-/// Writes a store as the first release left it: a MANIFEST with these bytes, and CURRENT.
+/// Writes a store as 0.1.0 left it: a MANIFEST with these bytes, and CURRENT.
 fn released(dir: &Path) {
     let payload = b"\x01\x01\x02\x02\x01\x00\x03\x01\x00\x04\x01\x00\x05\x01\x02\
         \x07\x11\x01\x01\x00\x02\x09\x01\x07default\x04\x01\x00\
@@ -240,9 +240,9 @@ fn a_store_of_the_first_release_has_the_defaults_and_stays_one_until_it_has_opti
     assert_eq!((db.options().ttl, db.options().format.at(0).as_str()), (None, "block"));
     db.put("k", "v").unwrap();
     db.flush().unwrap();
-    assert_eq!(features(dir.path()), 0, "the first release can still write it");
+    assert_eq!(features(dir.path()), 0, "0.1.0 can still write it");
     db.set_options(ttl(5)).unwrap();
-    assert_eq!(features(dir.path()), 1, "the first release would drop the options");
+    assert_eq!(features(dir.path()), 1, "0.1.0 would drop the options");
     db.close().unwrap();
     let db = Db::open(dir.path()).unwrap();
     assert_eq!((features(dir.path()), said(&db, "default")), (1, "ttl 5s".to_owned()));

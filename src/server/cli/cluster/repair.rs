@@ -51,7 +51,7 @@ impl Repair {
         print_line(format!("{equal}: {}", exchanged(document)))?;
         for node in missed {
             print_line(format!(
-                "node {node} was not compared: it is down, not ready, read-only, or of the first release"
+                "node {node} was not compared: it is down, not ready or read-only, or runs Esker 0.1.0"
             ))?;
         }
         Ok(outcome)

@@ -48,7 +48,7 @@ fn answer(document: &Value) -> Vec<String> {
         list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
     };
     let mut lines = document.get("warnings").map(strings).unwrap_or_default();
-    // Nodes of the first release do not report this.
+    // Nodes of 0.1.0 do not report this.
     if let Some(safe) = document.get("safe_to_stop") {
         let may = if is(safe, "safe") { "yes" } else { "no" };
         lines.push(format!("may a node be taken down? {may}: {}", text(safe, "reason")));

@@ -216,7 +216,7 @@ fn a_stream_follows_the_rules_after_its_beginning() {
     }
 }
 
-/// The first release escaped no more than `escape_into` does. `scan` sorts by key or by token, in either direction.
+/// Esker 0.1.0 escaped no more than `escape_into` does. `scan` sorts by key or by token, in either direction.
 #[test]
 fn exports_have_no_header_and_no_quotes() {
     let words = [

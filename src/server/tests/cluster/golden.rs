@@ -38,7 +38,7 @@ fn a_directory_of_the_first_release_grows_to_three_nodes() {
     cluster.nodes[1].until("read without the first node", |node| {
         node.say("GET 00160f").is_ok_and(|value| value.text().starts_with("uuu"))
     });
-    // Each new node must have exactly the pairs that `scan` printed in the first release.
+    // Each new node must have exactly the pairs that `scan` printed in 0.1.0.
     for node in &mut cluster.nodes[1..] {
         node.kill();
         for keyspace in keyspaces {

@@ -1,4 +1,4 @@
-//! A cluster of the first release is upgraded node by node. `tests/upgrade/run` builds the old binary and runs this test.
+//! A cluster of 0.1.0 is upgraded node by node. `tests/upgrade/run` builds the old binary and runs this test.
 //!
 //! Afterwards the cluster must change like a new one: it elects another leader, gains a node and drains its founder.
 
@@ -13,7 +13,7 @@ const KEYS: usize = 500;
 #[test]
 fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
     let Some(old) = std::env::var_os("ESKER_FIRST_RELEASE") else {
-        println!("skipped: tests/upgrade/run builds the first release, which this test needs");
+        println!("skipped: tests/upgrade/run builds 0.1.0, which this test needs");
         return;
     };
     let mut cluster = Cluster::start_at(3, |scratch, number| Settings {
@@ -48,7 +48,7 @@ fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
         write(&cluster.nodes, &[0, 1, 2]);
         assert_eq!(cluster.nodes[upgraded].say(&format!("DEL missed-{upgraded}")).unwrap().text(), "1");
     }
-    // The tables of the first release have no anti-entropy digests. Each node computes them before it compares its data with
+    // The tables of 0.1.0 have no anti-entropy digests. Each node computes them before it compares its data with
     // other replicas.
     for node in &cluster.nodes {
         let said = repair(node);
@@ -82,7 +82,7 @@ fn in_new_keyspace(node: &Process, line: &str, expected: &str) -> bool {
 }
 
 /// Restarts node 1 with a new keyspace while the founder is down, and then restarts the founder. Only node 2 runs at the start.
-/// In the first release, only the founder could define a keyspace.
+/// In 0.1.0, only the founder could define a keyspace.
 fn define_keyspace_without_founder(cluster: &mut Cluster, founder: &str) {
     cluster.nodes[2].until("miss two", |node| info(node, "cluster_nodes_down").as_deref() == Some("2"));
     cluster.nodes[1].settings.flags.push("--databases=default,more".to_owned());

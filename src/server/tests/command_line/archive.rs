@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Unpacks the stores of the first release, and what `scan` printed when they were written. Returns the paths of the files.
+/// Unpacks the stores of 0.1.0, and what `scan` printed when they were written. Returns the paths of the files.
 pub(crate) fn unpack(to: &Path) -> Vec<PathBuf> {
     unpack_archive("esker-v1.tar.zst", to)
 }

@@ -1,0 +1,3 @@
+//! Loading, exporting and measuring an Esker store.
+
+#![forbid(unsafe_code)]
