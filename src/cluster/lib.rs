@@ -7,6 +7,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `bytes` | reads and writes the numbers, texts and lists that all encodings are made of |
 //! | [`ring`] | which nodes own which part of the token space; a pure function of the members |
 //! | [`causality`] | which write replaces which: dots, version vectors, siblings, contexts |
 //! | [`membership`] | the members and their state: gossip and the failure detector |
@@ -26,6 +27,7 @@
 #![forbid(unsafe_code)]
 
 mod anti_entropy;
+mod bytes;
 pub mod causality;
 mod cluster_view;
 mod component;

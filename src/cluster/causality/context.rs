@@ -20,6 +20,7 @@
 use super::dot::{Actor, Dot};
 use super::sibling_set::SiblingSet;
 use super::vector_clock::VectorClock;
+use crate::bytes::Reader;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -173,32 +174,24 @@ impl Context {
         if checksum(covered, key).to_le_bytes() != crc {
             return Err(MalformedContext);
         }
-        let &[VERSION, actors, beside, ref rest @ ..] = covered else { return Err(MalformedContext) };
-        let (actors, beside) = (usize::from(actors), usize::from(beside));
-        if rest.len() != actors * ENTRY + beside * EXCEPTION {
-            return Err(MalformedContext);
-        }
-        let (entries, exceptions) = rest.split_at(actors * ENTRY);
-        let number = |b: &[u8]| b.iter().rev().fold(0u64, |n, &byte| n << 8 | u64::from(byte));
-        let dots: Vec<Dot> = entries
-            .chunks_exact(ENTRY)
-            .map(|e| Dot { actor: Actor(number(&e[..8])), counter: number(&e[8..]) })
-            .collect();
-        let exceptions: Option<Vec<Dot>> = exceptions
-            .chunks_exact(EXCEPTION)
-            .map(|e| {
-                let known = dots.get(usize::from(e[0]))?;
-                let exception = Dot { actor: known.actor, counter: number(&e[1..]) };
-                (exception.counter <= known.counter).then_some(exception)
-            })
-            .collect();
-        let exceptions = exceptions.ok_or(MalformedContext)?;
+        Reader::new(covered).whole(Context::decode).map_err(|_| MalformedContext)
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Option<Context> {
+        let [VERSION, actors, beside] = r.array()? else { return None };
+        let dots = (0..actors).map(|_| Some(Dot { actor: Actor(r.u64()?), counter: r.u64()? }));
+        let dots: Vec<Dot> = dots.collect::<Option<_>>()?;
+        let exceptions = (0..beside).map(|_| {
+            let (known, counter) = (dots.get(usize::from(r.u8()?))?, r.u64()?);
+            (counter <= known.counter).then_some(Dot { actor: known.actor, counter })
+        });
+        let exceptions: Vec<Dot> = exceptions.collect::<Option<_>>()?;
         let is_in_order =
             dots.is_sorted_by(|a, b| a.actor < b.actor) && exceptions.is_sorted_by(|a, b| a < b);
         if !is_in_order || dots.iter().chain(&exceptions).any(|dot| dot.counter == 0) {
-            return Err(MalformedContext);
+            return None;
         }
-        Ok(Context { clock: dots.into_iter().collect(), exceptions })
+        Some(Context { clock: dots.into_iter().collect(), exceptions })
     }
 
     /// Encodes the context as hexadecimal digits.

@@ -11,6 +11,7 @@
 //! ```
 
 use super::leadership::Promise;
+use crate::bytes::Reader;
 use crate::message::encoding::{decode_state, encode_state};
 use crate::state::ClusterState;
 
@@ -75,18 +76,13 @@ pub fn kept_decisions(bytes: &[u8]) -> Result<Decisions, String> {
 
 fn split(bytes: &[u8]) -> Result<(ClusterState, bool, Decisions), String> {
     let early = || "the state of the cluster ends too early".to_owned();
-    let (flags, mut rest) = bytes.split_first().ok_or_else(early)?;
-    let mut decisions = Decisions::default();
-    decisions.promise.is_forgetful = flags & FORGETFUL != 0;
-    if flags & PROMISED != 0 {
-        let (epoch, after) = rest.split_first_chunk().ok_or_else(early)?;
-        (decisions.promise.epoch, rest) = (u64::from_le_bytes(*epoch), after);
-    }
-    if flags & UNDECIDED != 0 {
-        let (undecided, after) = rest.split_first().ok_or_else(early)?;
-        (decisions.undecided, rest) = (*undecided, after);
-    }
-    let state = decode_state(rest).map_err(|e| format!("the state of the cluster is damaged: {e}"))?;
+    let mut r = Reader::new(bytes);
+    let flags = r.u8().ok_or_else(early)?;
+    let epoch = if flags & PROMISED == 0 { 0 } else { r.u64().ok_or_else(early)? };
+    let undecided = if flags & UNDECIDED == 0 { 0 } else { r.u8().ok_or_else(early)? };
+    let decisions = Decisions { promise: Promise { epoch, is_forgetful: flags & FORGETFUL != 0 }, undecided };
+    let state = decode_state(&bytes[r.offset()..])
+        .map_err(|e| format!("the state of the cluster is damaged: {e}"))?;
     Ok((state, flags & CONFIRMED != 0, decisions))
 }
 

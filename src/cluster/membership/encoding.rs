@@ -18,7 +18,7 @@
 use super::config::{MEMBERS_MAX, TEXT_MAX};
 use super::gossip::{Entry, Gossip, OBSERVERS_MAX, Suspicion};
 use super::info::{MemberInfo, Status};
-use crate::NodeId;
+use crate::bytes::{ENDS_EARLY, Flaw, OVER_64_BITS, Reader, Writer};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,75 +66,50 @@ impl std::error::Error for MalformedGossip {}
 
 /// Encodes `gossip` and appends it to `out`. Members, suspicions and marks beyond [`MEMBERS_MAX`] are left out.
 pub fn encode(gossip: &Gossip, out: &mut Vec<u8>) {
-    out.push(VERSION);
-    out.push(u8::from(gossip.answer));
-    out.extend_from_slice(&gossip.cluster.to_le_bytes());
-    let others = &gossip.members[..gossip.members.len().min(MEMBERS_MAX - 1)];
-    put_varint(out, 1 + others.len() as u64);
-    put_entry(out, &gossip.from);
-    for entry in others {
-        put_entry(out, entry);
-    }
-    let suspicions = &gossip.suspicions[..gossip.suspicions.len().min(MEMBERS_MAX)];
-    put_varint(out, suspicions.len() as u64);
-    for suspicion in suspicions {
-        put_suspicion(out, suspicion);
-    }
-    let marks = &gossip.marks[..gossip.marks.len().min(MEMBERS_MAX)];
-    put_varint(out, marks.len() as u64);
-    for (member, number) in marks {
-        out.extend_from_slice(&member.0.to_le_bytes());
-        put_varint(out, *number);
-    }
+    let w = &mut Writer::new(out);
+    w.u8(VERSION);
+    w.flag(gossip.answer);
+    w.u128(gossip.cluster);
+    let others = at_most(MEMBERS_MAX - 1, &gossip.members);
+    w.len(1 + others.len());
+    put_entry(w, &gossip.from);
+    others.iter().for_each(|entry| put_entry(w, entry));
+    w.list(at_most(MEMBERS_MAX, &gossip.suspicions), put_suspicion);
+    w.list(at_most(MEMBERS_MAX, &gossip.marks), |w, (member, number)| {
+        w.node(*member);
+        w.varint(*number);
+    });
 }
 
-fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
+fn at_most<T>(most: usize, items: &[T]) -> &[T] {
+    &items[..items.len().min(most)]
+}
+
+fn put_entry(w: &mut Writer<'_>, entry: &Entry) {
     let info = &*entry.info;
-    out.extend_from_slice(&info.id.0.to_le_bytes());
-    put_varint(out, info.generation);
-    put_varint(out, entry.heartbeat);
-    put_varint(out, u64::try_from(entry.silent.as_millis()).unwrap_or(u64::MAX));
-    out.extend_from_slice(&info.incarnation.to_le_bytes());
+    w.node(info.id);
+    w.varint(info.generation);
+    w.varint(entry.heartbeat);
+    w.varint(u64::try_from(entry.silent.as_millis()).unwrap_or(u64::MAX));
+    w.u64(info.incarnation);
     for text in [&info.peer, &info.resp, &info.http, &info.zone, &info.dc] {
-        put_text(out, text);
+        w.cut_text(text, TEXT_MAX);
     }
-    put_varint(out, u64::from(info.weight));
+    w.varint(info.weight);
     let status = &info.status;
     let flag = |set: bool, bit: u8| if set { bit } else { 0 };
-    out.push(flag(status.ready, READY) | flag(status.writable, WRITABLE) | flag(status.sealed, SEALED));
-    put_varint(out, status.ring_epoch);
-    out.extend_from_slice(&status.ring_digest.to_le_bytes());
-    put_varint(out, status.hints_waiting);
-    put_varint(out, info.wall_ms);
+    w.u8(flag(status.ready, READY) | flag(status.writable, WRITABLE) | flag(status.sealed, SEALED));
+    w.varint(status.ring_epoch);
+    w.u64(status.ring_digest);
+    w.varint(status.hints_waiting);
+    w.varint(info.wall_ms);
 }
 
-fn put_suspicion(out: &mut Vec<u8>, suspicion: &Suspicion) {
-    out.extend_from_slice(&suspicion.suspect.0.to_le_bytes());
-    put_varint(out, suspicion.version.0);
-    put_varint(out, suspicion.version.1);
-    let observers = &suspicion.observers[..suspicion.observers.len().min(OBSERVERS_MAX)];
-    put_varint(out, observers.len() as u64);
-    for observer in observers {
-        out.extend_from_slice(&observer.0.to_le_bytes());
-    }
-}
-
-fn put_varint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-/// Appends a string. If it is longer than decoders accept, truncates it at a character boundary.
-fn put_text(out: &mut Vec<u8>, text: &str) {
-    let mut len = text.len().min(TEXT_MAX);
-    while !text.is_char_boundary(len) {
-        len -= 1;
-    }
-    put_varint(out, len as u64);
-    out.extend_from_slice(&text.as_bytes()[..len]);
+fn put_suspicion(w: &mut Writer<'_>, suspicion: &Suspicion) {
+    w.node(suspicion.suspect);
+    w.varint(suspicion.version.0);
+    w.varint(suspicion.version.1);
+    w.list(at_most(OBSERVERS_MAX, &suspicion.observers), |w, observer| w.node(*observer));
 }
 
 /// Decodes a gossip message that fills all of `bytes`.
@@ -142,148 +117,94 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 /// # Errors
 /// Returns where the bytes are malformed, and why.
 pub fn decode(bytes: &[u8]) -> Result<Gossip, MalformedGossip> {
-    let mut input = Input { bytes, at: 0 };
-    let version = input.byte()?;
-    if version != VERSION {
+    if let Some(&version) = bytes.first().filter(|version| **version != VERSION) {
         return Err(MalformedGossip::UnknownVersion(version));
     }
-    let answer = match input.byte()? {
-        0 => false,
-        1 => true,
-        _ => return Err(input.broken("an unknown kind ends")),
+    Reader::new(bytes).whole(gossip).map_err(|Flaw { what, at }| {
+        let what = match what {
+            ENDS_EARLY => "the bytes end too soon",
+            OVER_64_BITS => "a number of more than 64 bits ends",
+            what => what,
+        };
+        MalformedGossip::Broken { at, what }
+    })
+}
+
+fn gossip(r: &mut Reader<'_>) -> Option<Gossip> {
+    let (_version, kind) = (r.u8()?, r.u8()?);
+    if kind > 1 {
+        return r.wrong("an unknown kind ends");
+    }
+    let cluster = r.u128()?;
+    let mut members = list(r, MEMBERS_MAX, ENTRY_MIN, entry)?;
+    if members.is_empty() {
+        return r.wrong("the sender is missing");
+    }
+    let suspicions = list(r, MEMBERS_MAX, SUSPICION_MIN, suspicion)?;
+    let marks = list(r, MEMBERS_MAX, MARK_MIN, |r| Some((r.node()?, varint(r)?)))?;
+    if r.left() > 0 {
+        return r.wrong("bytes follow the end");
+    }
+    Some(Gossip { cluster, answer: kind == 1, from: members.remove(0), members, suspicions, marks })
+}
+
+fn varint(r: &mut Reader<'_>) -> Option<u64> {
+    Some(r.any_varint()?.0)
+}
+
+/// Decodes the length of a list: at most `most` items, of at least `min` bytes each.
+fn count(r: &mut Reader<'_>, most: usize, min: usize) -> Option<usize> {
+    match varint(r)? {
+        count if count > most as u64 => r.wrong("a count above the limit ends"),
+        count if count as usize * min > r.left() => r.wrong(ENDS_EARLY),
+        count => Some(count as usize),
+    }
+}
+
+fn list<T>(
+    r: &mut Reader<'_>,
+    most: usize,
+    min: usize,
+    read: fn(&mut Reader<'_>) -> Option<T>,
+) -> Option<Vec<T>> {
+    (0..count(r, most, min)?).map(|_| read(r)).collect()
+}
+
+fn text(r: &mut Reader<'_>) -> Option<String> {
+    let len = count(r, TEXT_MAX, 1)?;
+    String::from_utf8(r.take(len)?.to_vec()).ok().or_else(|| r.wrong("a text that is not UTF-8 ends"))
+}
+
+fn entry(r: &mut Reader<'_>) -> Option<Entry> {
+    let id = r.node()?;
+    let generation = varint(r)?;
+    let heartbeat = varint(r)?;
+    let silent = Duration::from_millis(varint(r)?);
+    let incarnation = r.u64()?;
+    let (peer, resp, http) = (text(r)?, text(r)?, text(r)?);
+    let (zone, dc) = (text(r)?, text(r)?);
+    let Ok(weight) = u32::try_from(varint(r)?) else {
+        return r.wrong("a weight of more than 32 bits ends");
     };
-    let cluster = u128::from_le_bytes(input.array()?);
-    let count = input.count(MEMBERS_MAX, ENTRY_MIN)?;
-    if count == 0 {
-        return Err(input.broken("the sender is missing"));
+    let flags = r.u8()?;
+    if flags & !(READY | WRITABLE | SEALED) != 0 {
+        return r.wrong("unknown flags end");
     }
-    let from = input.entry()?;
-    let mut members = Vec::with_capacity(count - 1);
-    for _ in 1..count {
-        members.push(input.entry()?);
-    }
-    let count = input.count(MEMBERS_MAX, SUSPICION_MIN)?;
-    let mut suspicions = Vec::with_capacity(count);
-    for _ in 0..count {
-        suspicions.push(input.suspicion()?);
-    }
-    let count = input.count(MEMBERS_MAX, MARK_MIN)?;
-    let mut marks = Vec::with_capacity(count);
-    for _ in 0..count {
-        marks.push((NodeId(input.fixed()?), input.varint()?));
-    }
-    if input.at != bytes.len() {
-        return Err(input.broken("bytes follow the end"));
-    }
-    Ok(Gossip { cluster, answer, from, members, suspicions, marks })
+    let status = Status {
+        ready: flags & READY != 0,
+        writable: flags & WRITABLE != 0,
+        sealed: flags & SEALED != 0,
+        ring_epoch: varint(r)?,
+        ring_digest: r.u64()?,
+        hints_waiting: varint(r)?,
+    };
+    let wall_ms = varint(r)?;
+    let info =
+        MemberInfo { id, generation, incarnation, peer, resp, http, zone, dc, weight, status, wall_ms };
+    Some(Entry { info: Arc::new(info), heartbeat, silent })
 }
 
-/// The input and the current offset.
-struct Input<'a> {
-    bytes: &'a [u8],
-    at: usize,
-}
-
-impl<'a> Input<'a> {
-    fn broken(&self, what: &'static str) -> MalformedGossip {
-        MalformedGossip::Broken { at: self.at, what }
-    }
-
-    fn take(&mut self, len: usize) -> Result<&'a [u8], MalformedGossip> {
-        let rest = &self.bytes[self.at..];
-        let Some(taken) = rest.get(..len) else { return Err(self.broken("the bytes end too soon")) };
-        self.at += len;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], MalformedGossip> {
-        let mut array = [0; N];
-        array.copy_from_slice(self.take(N)?);
-        Ok(array)
-    }
-
-    fn byte(&mut self) -> Result<u8, MalformedGossip> {
-        Ok(self.array::<1>()?[0])
-    }
-
-    fn fixed(&mut self) -> Result<u64, MalformedGossip> {
-        Ok(u64::from_le_bytes(self.array()?))
-    }
-
-    fn varint(&mut self) -> Result<u64, MalformedGossip> {
-        let mut number = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                break;
-            }
-            number |= bits << shift;
-            if byte < 0x80 {
-                return Ok(number);
-            }
-        }
-        Err(self.broken("a number of more than 64 bits ends"))
-    }
-
-    /// Decodes the length of a list: at most `most` items, of at least `min` bytes each.
-    fn count(&mut self, most: usize, min: usize) -> Result<usize, MalformedGossip> {
-        let count = self.varint()?;
-        match usize::try_from(count) {
-            Ok(count) if count > most => Err(self.broken("a count above the limit ends")),
-            Ok(count) if count * min > self.bytes.len() - self.at => {
-                Err(self.broken("the bytes end too soon"))
-            }
-            Ok(count) => Ok(count),
-            Err(_) => Err(self.broken("a count above the limit ends")),
-        }
-    }
-
-    fn text(&mut self) -> Result<String, MalformedGossip> {
-        let len = self.count(TEXT_MAX, 1)?;
-        match std::str::from_utf8(self.take(len)?) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(_) => Err(self.broken("a text that is not UTF-8 ends")),
-        }
-    }
-
-    fn entry(&mut self) -> Result<Entry, MalformedGossip> {
-        let id = NodeId(self.fixed()?);
-        let generation = self.varint()?;
-        let heartbeat = self.varint()?;
-        let silent = Duration::from_millis(self.varint()?);
-        let incarnation = self.fixed()?;
-        let (peer, resp, http) = (self.text()?, self.text()?, self.text()?);
-        let (zone, dc) = (self.text()?, self.text()?);
-        let Ok(weight) = u32::try_from(self.varint()?) else {
-            return Err(self.broken("a weight of more than 32 bits ends"));
-        };
-        let flags = self.byte()?;
-        if flags & !(READY | WRITABLE | SEALED) != 0 {
-            return Err(self.broken("unknown flags end"));
-        }
-        let status = Status {
-            ready: flags & READY != 0,
-            writable: flags & WRITABLE != 0,
-            sealed: flags & SEALED != 0,
-            ring_epoch: self.varint()?,
-            ring_digest: self.fixed()?,
-            hints_waiting: self.varint()?,
-        };
-        let wall_ms = self.varint()?;
-        let info =
-            MemberInfo { id, generation, incarnation, peer, resp, http, zone, dc, weight, status, wall_ms };
-        Ok(Entry { info: Arc::new(info), heartbeat, silent })
-    }
-
-    fn suspicion(&mut self) -> Result<Suspicion, MalformedGossip> {
-        let suspect = NodeId(self.fixed()?);
-        let version = (self.varint()?, self.varint()?);
-        let count = self.count(OBSERVERS_MAX, 8)?;
-        let mut observers = Vec::with_capacity(count);
-        for _ in 0..count {
-            observers.push(NodeId(self.fixed()?));
-        }
-        Ok(Suspicion { suspect, version, observers })
-    }
+fn suspicion(r: &mut Reader<'_>) -> Option<Suspicion> {
+    let (suspect, version) = (r.node()?, (varint(r)?, varint(r)?));
+    Some(Suspicion { suspect, version, observers: list(r, OBSERVERS_MAX, 8, |r| r.node())? })
 }

@@ -24,7 +24,7 @@
 //! input's length allows.
 
 use super::{MAX_MEMBERS, MAX_PARTITIONS, MAX_REPLICAS, Ring, RingError, RingMember};
-use crate::NodeId;
+use crate::bytes::{Reader, append_checksum};
 
 const MAGIC: [u8; 4] = *b"ESKR";
 const VERSION: u8 = 1;
@@ -53,16 +53,15 @@ pub(super) fn encode(ring: &Ring, out: &mut Vec<u8>) {
     } else {
         out.extend(ring.places.iter().flat_map(|at| at.to_le_bytes()));
     }
-    let crc = crc32c::crc32c(&out[start..]);
-    out.extend_from_slice(&crc.to_le_bytes());
+    append_checksum(out, start);
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Ring, RingError> {
-    let mut rest = Rest(bytes);
-    if rest.array()? != MAGIC {
+    let mut rest = Reader::new(bytes);
+    if rest.array().ok_or(CUT)? != MAGIC {
         return Err(damaged("they do not begin as one does"));
     }
-    let [version] = rest.array()?;
+    let [version] = rest.array().ok_or(CUT)?;
     if version != VERSION {
         return Err(RingError::Version { found: version });
     }
@@ -71,8 +70,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Ring, RingError> {
     if crc32c::crc32c(checked).to_le_bytes() != crc {
         return Err(damaged("the checksum does not fit"));
     }
-    rest = Rest(&checked[MAGIC.len() + 1..]);
-    let [bits, asked] = rest.array()?;
+    rest = Reader::new(&checked[MAGIC.len() + 1..]);
+    let [bits, asked] = rest.array().ok_or(CUT)?;
     if u32::from(bits) > MAX_PARTITIONS.trailing_zeros() {
         return Err(damaged("there are too many partitions"));
     }
@@ -83,23 +82,23 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Ring, RingError> {
     }
     let members = members(&mut rest)?;
     let places = places(&mut rest, partitions, asked.min(members.len()), members.len())?;
-    if !rest.0.is_empty() {
+    if rest.left() > 0 {
         return Err(damaged("there is something behind the last row"));
     }
     Ok(Ring { partitions, asked, members, places })
 }
 
-fn members(rest: &mut Rest<'_>) -> Result<Vec<RingMember>, RingError> {
-    let count = usize::from(u16::from_le_bytes(rest.array()?));
+fn members(rest: &mut Reader<'_>) -> Result<Vec<RingMember>, RingError> {
+    let count = usize::from(u16::from_le_bytes(rest.array().ok_or(CUT)?));
     if !(1..=MAX_MEMBERS).contains(&count) {
         return Err(damaged("the number of members is out of bounds"));
     }
     let mut members: Vec<RingMember> = Vec::new();
     for _ in 0..count {
-        let id = NodeId(u64::from_le_bytes(rest.array()?));
-        let weight = u32::from_le_bytes(rest.array()?);
-        let zone = rest.name()?;
-        let dc = rest.name()?;
+        let id = rest.node().ok_or(CUT)?;
+        let weight = rest.u32().ok_or(CUT)?;
+        let zone = name(rest)?;
+        let dc = name(rest)?;
         if weight == 0 {
             return Err(damaged("a member has weight 0"));
         }
@@ -111,12 +110,12 @@ fn members(rest: &mut Rest<'_>) -> Result<Vec<RingMember>, RingError> {
     Ok(members)
 }
 
-fn places(rest: &mut Rest<'_>, partitions: u32, n: usize, members: usize) -> Result<Vec<u16>, RingError> {
+fn places(rest: &mut Reader<'_>, partitions: u32, n: usize, members: usize) -> Result<Vec<u16>, RingError> {
     let count = partitions as usize * n;
     let places: Vec<u16> = if members <= SMALL {
-        rest.take(count)?.iter().map(|at| u16::from(*at)).collect()
+        rest.take(count).ok_or(CUT)?.iter().map(|at| u16::from(*at)).collect()
     } else {
-        let (pairs, _) = rest.take(2 * count)?.as_chunks::<2>();
+        let (pairs, _) = rest.take(2 * count).ok_or(CUT)?.as_chunks::<2>();
         pairs.iter().map(|pair| u16::from_le_bytes(*pair)).collect()
     };
     if places.iter().any(|at| usize::from(*at) >= members) {
@@ -135,26 +134,7 @@ const fn damaged(what: &'static str) -> RingError {
     RingError::Damaged { what }
 }
 
-/// The remaining input.
-struct Rest<'a>(&'a [u8]);
-
-impl<'a> Rest<'a> {
-    fn take(&mut self, len: usize) -> Result<&'a [u8], RingError> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(CUT)?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], RingError> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(CUT)?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-
-    fn name(&mut self) -> Result<String, RingError> {
-        let [len] = self.array()?;
-        let bytes = self.take(usize::from(len))?;
-        let name = std::str::from_utf8(bytes).map_err(|_| damaged("a name is not UTF-8"))?;
-        Ok(name.to_owned())
-    }
+fn name(rest: &mut Reader<'_>) -> Result<String, RingError> {
+    let bytes = rest.u8().and_then(|len| rest.take(usize::from(len))).ok_or(CUT)?;
+    std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| damaged("a name is not UTF-8"))
 }

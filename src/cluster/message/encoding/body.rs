@@ -9,18 +9,18 @@ use super::cluster::{
     join_answer, member_info, put_join_answer, put_member_info, put_state, put_wanted, state, wanted,
 };
 use super::consensus::{put_vote, vote};
-use super::limits::{RANGES_MAX, RECORDS_MAX};
-use super::reader::{Read, Reader};
+use super::fields::{key, keyspace, position, string};
+use super::limits::{RANGES_MAX, RECORDS_MAX, TEXT_MAX};
 use super::refusal::{durability, outcome, put_durability, put_outcome};
 use super::request::{put_request, put_response, request, response};
-use super::writer::Writer;
+use crate::bytes::{Reader, Writer};
 use crate::causality::{Period, SiblingSet};
 use crate::consensus::Ballot;
 use crate::membership::encoding as gossip;
 use crate::message::{EarlyPromise, Message, QuestionId};
 use crate::request::{Operation, Response};
 use crate::ring::Token;
-use crate::store::{Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, KeyspaceId, Page, Parts, Record};
+use crate::store::{Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, Page, Parts, Record};
 
 const GOSSIP: u8 = 1;
 const JOIN: u8 = 2;
@@ -135,7 +135,7 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             }
             Err(why) => {
                 w.flag(false);
-                w.sentence(why);
+                w.cut_text(why, TEXT_MAX);
             }
         },
         Message::SealWanted | Message::StateWanted => {}
@@ -154,36 +154,36 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
         }
         Message::Wanted(change) => put_wanted(w, change),
         Message::EarlyPromise(EarlyPromise { quoted, keyspace, epoch, ballot, records }) => {
-            put_question(w, *quoted);
-            put_keyspace(w, *keyspace);
+            w.varint(quoted.0);
+            w.varint(keyspace.0);
             w.varint(*epoch);
             w.u64(ballot.0);
             put_records(w, records);
         }
         Message::Vote { question, keyspace, epoch, vote } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
             w.varint(*epoch);
             put_vote(w, vote);
         }
-        Message::PromiseWanted { question } => put_question(w, *question),
+        Message::PromiseWanted { question } => w.varint(question.0),
         Message::Promised { question, ballot } => {
-            put_question(w, *question);
+            w.varint(question.0);
             w.u64(ballot.0);
         }
         Message::Read { question, keyspace, key, bodies } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
             w.bytes(key);
             w.flag(*bodies);
         }
         Message::ReadAnswer { question, result } => {
-            put_question(w, *question);
+            w.varint(question.0);
             put_outcome(w, result, put_set);
         }
         Message::Write { question, keyspace, key, set, durability, stands_in_for, heals } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
             w.bytes(key);
             put_durability(w, *durability);
             w.option(*stands_in_for, Writer::node);
@@ -191,39 +191,39 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             put_set(w, set);
         }
         Message::WriteAnswer { question, result } => {
-            put_question(w, *question);
+            w.varint(question.0);
             put_outcome(w, result, |_, ()| {});
         }
         Message::Forward { question, life, request } => {
-            put_question(w, *question);
+            w.varint(question.0);
             w.varint(*life);
             put_request(w, request);
         }
         Message::ForwardAnswer { question, response } => {
-            put_question(w, *question);
+            w.varint(question.0);
             put_response(w, response);
         }
         Message::Page { question, keyspace, from, records, bodies, replica } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
             w.bytes(from);
-            w.varint(u64::from(*records));
+            w.varint(*records);
             w.flag(*bodies);
             w.option(*replica, Writer::node);
         }
         Message::CopyLeaves { question, keyspace, leaves, from, records } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
             w.list(leaves, |w, CopiedLeaves { leaves, digest }| {
-                w.varint(u64::from(leaves.start));
-                w.varint(u64::from(leaves.end));
+                w.varint(leaves.start);
+                w.varint(leaves.end);
                 w.varint(*digest);
             });
             w.bytes(from);
-            w.varint(u64::from(*records));
+            w.varint(*records);
         }
         Message::PageAnswer { question, ready, result } => {
-            put_question(w, *question);
+            w.varint(question.0);
             w.flag(*ready);
             put_outcome(w, result, |w, page| {
                 put_records(w, &page.records);
@@ -233,37 +233,37 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             });
         }
         Message::Known { question, keyspace } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
         }
         Message::Clear { question, keyspace, clock } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
             put_clock(w, clock);
         }
         Message::Compare { question, keyspace, ranges, settled } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
+            w.varint(question.0);
+            w.varint(keyspace.0);
             w.list(ranges, |w, range| {
                 w.u8(range.depth);
-                w.varint(u64::from(range.index));
+                w.varint(range.index);
             });
-            w.varint(u64::from(settled.0));
+            w.varint(settled.0);
         }
         Message::CompareAnswer { question, result } => {
-            put_question(w, *question);
+            w.varint(question.0);
             put_outcome(w, result, |w, ranges| {
                 w.list(ranges, |w, parts| parts.iter().for_each(|part| w.u64(*part)));
             });
         }
         Message::ListKeys { question, keyspace, leaves, from } => {
-            put_question(w, *question);
-            put_keyspace(w, *keyspace);
-            w.list(leaves, |w, leaf| w.varint(u64::from(*leaf)));
+            w.varint(question.0);
+            w.varint(keyspace.0);
+            w.list(leaves, |w, leaf| w.varint(*leaf));
             w.u64(from.0);
         }
         Message::KeyList { question, result } => {
-            put_question(w, *question);
+            w.varint(question.0);
             put_outcome(w, result, |w, list| {
                 w.list(&list.keys, |w, key| {
                     w.u64(key.token.0);
@@ -277,14 +277,14 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
     }
 }
 
-pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Read<Message> {
-    Ok(match kind {
-        GOSSIP => match gossip::decode(r.blob()?) {
+pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Option<Message> {
+    Some(match kind {
+        GOSSIP => match gossip::decode(r.bytes(usize::MAX)?) {
             Ok(told) => Message::Gossip(told),
             Err(_) => return r.wrong("its gossip is malformed"),
         },
         JOIN => Message::Join(member_info(r)?),
-        JOINED => Message::Joined(if r.flag()? { Ok(join_answer(r)?) } else { Err(r.string()?) }),
+        JOINED => Message::Joined(if r.flag()? { Ok(join_answer(r)?) } else { Err(string(r)?) }),
         SEAL_WANTED => Message::SealWanted,
         STATE => Message::State(state(r)?),
         STATE_KEPT => Message::StateKept { epoch: r.varint()? },
@@ -315,25 +315,25 @@ pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Read<Message> {
         PROMISE_WANTED => Message::PromiseWanted { question: question(r)? },
         PROMISED => Message::Promised { question: question(r)?, ballot: Ballot(r.u64()?) },
         READ => {
-            Message::Read { question: question(r)?, keyspace: keyspace(r)?, key: r.key()?, bodies: r.flag()? }
+            Message::Read { question: question(r)?, keyspace: keyspace(r)?, key: key(r)?, bodies: r.flag()? }
         }
         READ_ANSWER => Message::ReadAnswer { question: question(r)?, result: outcome(r, set)? },
         WRITE => Message::Write {
             question: question(r)?,
             keyspace: keyspace(r)?,
-            key: r.key()?,
+            key: key(r)?,
             durability: durability(r)?,
             stands_in_for: r.option(Reader::node)?,
             heals: r.flag()?,
             set: set(r)?,
         },
-        WRITE_ANSWER => Message::WriteAnswer { question: question(r)?, result: outcome(r, |_| Ok(()))? },
+        WRITE_ANSWER => Message::WriteAnswer { question: question(r)?, result: outcome(r, |_| Some(()))? },
         FORWARD => Message::Forward { question: question(r)?, life: r.varint()?, request: request(r)? },
         FORWARD_ANSWER => Message::ForwardAnswer { question: question(r)?, response: response(r)? },
         PAGE => Message::Page {
             question: question(r)?,
             keyspace: keyspace(r)?,
-            from: r.position()?,
+            from: position(r)?,
             records: r.number()?,
             bodies: r.flag()?,
             replica: r.option(Reader::node)?,
@@ -342,7 +342,7 @@ pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Read<Message> {
             question: question(r)?,
             keyspace: keyspace(r)?,
             leaves: r.list(RANGES_MAX, 3, copied_leaves)?,
-            from: r.position()?,
+            from: position(r)?,
             records: r.number()?,
         },
         PAGE_ANSWER => {
@@ -371,29 +371,28 @@ pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Read<Message> {
     })
 }
 
-fn copied_leaves(r: &mut Reader<'_>) -> Read<CopiedLeaves> {
-    Ok(CopiedLeaves { leaves: r.number()?..r.number()?, digest: r.varint()? })
+fn copied_leaves(r: &mut Reader<'_>) -> Option<CopiedLeaves> {
+    Some(CopiedLeaves { leaves: r.number()?..r.number()?, digest: r.varint()? })
 }
 
-fn digest_range(r: &mut Reader<'_>) -> Read<DigestRange> {
+fn digest_range(r: &mut Reader<'_>) -> Option<DigestRange> {
     let range = DigestRange { depth: r.u8()?, index: r.number()? };
-    if range.is_valid() { Ok(range) } else { r.wrong("there is no such range of leaves") }
+    if range.is_valid() { Some(range) } else { r.wrong("there is no such range of leaves") }
 }
 
-fn parts(r: &mut Reader<'_>) -> Read<Parts> {
+fn parts(r: &mut Reader<'_>) -> Option<Parts> {
     let mut parts = Parts::default();
     for part in &mut parts {
         *part = r.u64()?;
     }
-    Ok(parts)
+    Some(parts)
 }
 
-fn key_list(r: &mut Reader<'_>) -> Read<KeyList> {
+fn key_list(r: &mut Reader<'_>) -> Option<KeyList> {
     let key = |r: &mut Reader<'_>| {
-        let (token, digest) = (Token(r.u64()?), r.u64()?);
-        Ok(KeyDigest { token, digest, newest: r.u64()?, oldest: r.u64()? })
+        Some(KeyDigest { token: Token(r.u64()?), digest: r.u64()?, newest: r.u64()?, oldest: r.u64()? })
     };
-    Ok(KeyList { keys: r.list(RECORDS_MAX, 32, key)?, next: r.option(|r| r.u64().map(Token))? })
+    Some(KeyList { keys: r.list(RECORDS_MAX, 32, key)?, next: r.option(|r| r.u64().map(Token))? })
 }
 
 fn put_records(w: &mut Writer<'_>, records: &[Record]) {
@@ -403,31 +402,19 @@ fn put_records(w: &mut Writer<'_>, records: &[Record]) {
     });
 }
 
-fn records(r: &mut Reader<'_>) -> Read<Vec<Record>> {
-    r.list(RECORDS_MAX, RECORD_LEAST, |r| Ok(Record { key: r.key()?, set: set(r)? }))
+fn records(r: &mut Reader<'_>) -> Option<Vec<Record>> {
+    r.list(RECORDS_MAX, RECORD_LEAST, |r| Some(Record { key: key(r)?, set: set(r)? }))
 }
 
-fn page(r: &mut Reader<'_>) -> Read<Page> {
-    Ok(Page {
+fn page(r: &mut Reader<'_>) -> Option<Page> {
+    Some(Page {
         records: records(r)?,
-        unreadable: r.list(RECORDS_MAX, 1, Reader::key)?,
+        unreadable: r.list(RECORDS_MAX, 1, key)?,
         gap: r.flag()?,
-        next: r.option(Reader::position)?,
+        next: r.option(position)?,
     })
 }
 
-fn put_question(w: &mut Writer<'_>, question: QuestionId) {
-    w.varint(question.0);
-}
-
-fn question(r: &mut Reader<'_>) -> Read<QuestionId> {
+fn question(r: &mut Reader<'_>) -> Option<QuestionId> {
     r.varint().map(QuestionId)
-}
-
-pub(super) fn put_keyspace(w: &mut Writer<'_>, id: KeyspaceId) {
-    w.varint(u64::from(id.0));
-}
-
-pub(super) fn keyspace(r: &mut Reader<'_>) -> Read<KeyspaceId> {
-    r.number().map(KeyspaceId)
 }

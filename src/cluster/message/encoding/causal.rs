@@ -19,10 +19,10 @@
 //! The low bits of `what`: 0 a tombstone, 1 a value without its bytes, 2 a value. The hash is sent with the value and
 //! checked against its bytes, so that a damaged value does not spread.
 
-use super::limits::{CLOCK_MAX, SIBLINGS_MAX};
-use super::malformed::MalformedMessage;
-use super::reader::{Read, Reader};
-use super::writer::Writer;
+use super::fields::{dot, put_dot};
+use super::limits::{CLOCK_MAX, SIBLINGS_MAX, VALUE_MAX};
+use super::malformed::{MalformedMessage, malformed};
+use crate::bytes::{Reader, Writer};
 use crate::causality::{Body, Content, Context, Sibling, SiblingSet, VectorClock};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -48,38 +48,35 @@ pub fn encode_set(set: &SiblingSet, out: &mut Vec<u8>) {
 /// # Errors
 /// Fails if the bytes are not what [`encode_set`] writes.
 pub fn decode_set(bytes: &[u8]) -> Result<SiblingSet, MalformedMessage> {
-    let mut reader = Reader::new(bytes);
-    let set = set(&mut reader)?;
-    reader.end()?;
-    Ok(set)
+    Reader::new(bytes).whole(set).map_err(malformed)
 }
 
 pub(super) fn put_clock(w: &mut Writer<'_>, clock: &VectorClock) {
-    w.list(clock.entries(), |w, dot| w.dot(*dot));
+    w.list(clock.entries(), |w, dot| put_dot(w, *dot));
 }
 
-pub(super) fn clock(r: &mut Reader<'_>) -> Read<VectorClock> {
-    let dots = r.list(CLOCK_MAX, DOT_LEN, Reader::dot)?;
+pub(super) fn clock(r: &mut Reader<'_>) -> Option<VectorClock> {
+    let dots = r.list(CLOCK_MAX, DOT_LEN, dot)?;
     if !dots.is_sorted_by(|a, b| a.actor < b.actor) {
         return r.wrong("the actors of a clock are not in order");
     }
-    Ok(dots.into_iter().collect())
+    Some(dots.into_iter().collect())
 }
 
 pub(super) fn put_context(w: &mut Writer<'_>, context: &Context) {
     put_clock(w, context.clock());
-    w.list(context.exceptions(), |w, dot| w.dot(*dot));
+    w.list(context.exceptions(), |w, dot| put_dot(w, *dot));
 }
 
-pub(super) fn context(r: &mut Reader<'_>) -> Read<Context> {
+pub(super) fn context(r: &mut Reader<'_>) -> Option<Context> {
     let clock = clock(r)?;
-    let exceptions = r.list(SIBLINGS_MAX, DOT_LEN, Reader::dot)?;
+    let exceptions = r.list(SIBLINGS_MAX, DOT_LEN, dot)?;
     if !exceptions.is_sorted_by(|a, b| a < b)
         || !exceptions.iter().all(|dot| clock.entry(dot.actor) >= dot.counter)
     {
         return r.wrong("the exceptions of a context are not in order, or not covered by its clock");
     }
-    Ok(Context::new(clock, exceptions))
+    Some(Context::new(clock, exceptions))
 }
 
 pub(super) fn put_set(w: &mut Writer<'_>, set: &SiblingSet) {
@@ -87,7 +84,7 @@ pub(super) fn put_set(w: &mut Writer<'_>, set: &SiblingSet) {
     w.list(set.siblings(), put_sibling);
 }
 
-pub(super) fn set(r: &mut Reader<'_>) -> Read<SiblingSet> {
+pub(super) fn set(r: &mut Reader<'_>) -> Option<SiblingSet> {
     let clock = clock(r)?;
     let siblings = r.list(SIBLINGS_MAX, SIBLING_LEAST, sibling)?;
     if !siblings.is_sorted_by(|a, b| a.dot < b.dot) {
@@ -96,11 +93,11 @@ pub(super) fn set(r: &mut Reader<'_>) -> Read<SiblingSet> {
     if !siblings.iter().all(|sibling| clock.entry(sibling.dot.actor) >= sibling.dot.counter) {
         return r.wrong("a sibling is not covered by its clock");
     }
-    Ok(SiblingSet::from_parts(clock, siblings))
+    Some(SiblingSet::from_parts(clock, siblings))
 }
 
 fn put_sibling(w: &mut Writer<'_>, sibling: &Sibling) {
-    w.dot(sibling.dot);
+    put_dot(w, sibling.dot);
     let what = match &sibling.content {
         Content::Tombstone => TOMBSTONE,
         Content::Value { body: Body::Elsewhere, .. } => ELSEWHERE,
@@ -114,28 +111,31 @@ fn put_sibling(w: &mut Writer<'_>, sibling: &Sibling) {
         w.u64(*hash);
         match body {
             Body::Here(bytes) => w.bytes(bytes),
-            Body::Elsewhere => w.varint(u64::from(*len)),
+            Body::Elsewhere => w.varint(*len),
         }
     }
 }
 
-fn sibling(r: &mut Reader<'_>) -> Read<Sibling> {
-    let dot = r.dot()?;
+fn sibling(r: &mut Reader<'_>) -> Option<Sibling> {
+    let dot = dot(r)?;
     let what = r.u8()?;
     let expires_at = if what & EXPIRES == 0 { None } else { Some(r.varint()?) };
     let content = match what & !EXPIRES {
         TOMBSTONE => Content::Tombstone,
-        ELSEWHERE => Content::Value { hash: r.u64()?, len: r.length_elsewhere()?, body: Body::Elsewhere },
+        ELSEWHERE => match (r.u64()?, r.number::<u32>()?) {
+            (_, len) if len as usize > VALUE_MAX => return r.wrong("a length is beyond its limit"),
+            (hash, len) => Content::Value { hash, len, body: Body::Elsewhere },
+        },
         HERE => {
             let hash = r.u64()?;
-            let bytes = r.value()?;
+            let bytes = r.slice(VALUE_MAX)?;
             if xxh3_64(&bytes) != hash {
                 return r.wrong("a value does not have its hash");
             }
-            // The cast is safe: `Reader::value` checked the length against `VALUE_MAX`.
+            // The cast is safe: the length is at most `VALUE_MAX`.
             Content::Value { hash, len: bytes.len() as u32, body: Body::Here(bytes) }
         }
         _ => return r.wrong("a sibling is neither a value nor a tombstone"),
     };
-    Ok(Sibling { dot, content, expires_at })
+    Some(Sibling { dot, content, expires_at })
 }

@@ -10,12 +10,11 @@
 //!   └─────────┴───────────────────────────┴──────────┘
 //! ```
 
-use super::body::{keyspace, put_keyspace};
-use super::frame::{append_checksum, checked};
+use super::fields::{keyspace, string};
+use super::frame::checked;
 use super::limits::{KEYSPACES_MAX, MEMBERS_MAX};
-use super::malformed::MalformedMessage;
-use super::reader::{Read, Reader};
-use super::writer::Writer;
+use super::malformed::{MalformedMessage, malformed};
+use crate::bytes::{Reader, Writer, append_checksum};
 use crate::causality::ConflictMode;
 use crate::membership::{MemberInfo, Status, TEXT_MAX as INFO_TEXT_MAX};
 use crate::message::{JoinAnswer, WantedChange};
@@ -62,13 +61,12 @@ pub fn encode_state(state: &ClusterState, out: &mut Vec<u8>) {
 /// # Errors
 /// Fails if the bytes are not what [`encode_state`] writes.
 pub fn decode_state(bytes: &[u8]) -> Result<ClusterState, MalformedMessage> {
-    let mut r = checked(bytes)?;
-    if r.u8()? != STATE_VERSION {
-        return r.wrong("the state of the cluster is written in a version that this node does not read");
-    }
-    let state = state(&mut r)?;
-    r.end()?;
-    Ok(state)
+    checked(Reader::new(bytes), bytes)?
+        .whole(|r| match r.u8()? {
+            STATE_VERSION => state(r),
+            _ => r.wrong("the state of the cluster is written in a version that this node does not read"),
+        })
+        .map_err(malformed)
 }
 
 pub(super) fn put_state(w: &mut Writer<'_>, state: &ClusterState) {
@@ -76,16 +74,16 @@ pub(super) fn put_state(w: &mut Writer<'_>, state: &ClusterState) {
     w.node(state.founder);
     w.varint(state.epoch);
     w.u8(state.replicas);
-    w.varint(u64::from(state.partitions));
+    w.varint(state.partitions);
     w.list(&state.members, |w, member| {
         w.node(member.id);
         w.text(&member.peer_address);
-        w.varint(u64::from(member.weight));
+        w.varint(member.weight);
         w.text(&member.zone);
         w.text(&member.dc);
     });
     w.list(&state.keyspaces, |w, definition| {
-        put_keyspace(w, definition.id);
+        w.varint(definition.id.0);
         w.text(&definition.name);
         put_mode(w, definition.mode);
         w.u8(definition.replicas);
@@ -95,14 +93,14 @@ pub(super) fn put_state(w: &mut Writer<'_>, state: &ClusterState) {
     w.u8(rings.len() as u8 | state.resize.map_or(0, parts));
     rings.into_iter().for_each(|ring| w.blob(|out| ring.encode(out)));
     if let Some(resize) = state.resize {
-        put_keyspace(w, resize.keyspace);
+        w.varint(resize.keyspace.0);
         w.u8(resize.other_replicas);
         w.flag(resize.is_copying);
         resize.next_mode.into_iter().for_each(|mode| put_mode(w, mode));
     }
 }
 
-pub(super) fn state(r: &mut Reader<'_>) -> Read<ClusterState> {
+pub(super) fn state(r: &mut Reader<'_>) -> Option<ClusterState> {
     let mut state = ClusterState {
         cluster: r.u128()?,
         founder: r.node()?,
@@ -125,7 +123,7 @@ pub(super) fn state(r: &mut Reader<'_>) -> Read<ClusterState> {
     }
     if parts & RESIZE != 0 {
         let (keyspace, other_replicas, is_copying) = (keyspace(r)?, r.u8()?, r.flag()?);
-        let next_mode = (parts & NEXT_MODE != 0).then(|| mode(r)).transpose()?;
+        let next_mode = if parts & NEXT_MODE == 0 { None } else { Some(mode(r)?) };
         state.resize = Some(Resize { keyspace, other_replicas, is_copying, next_mode });
     }
     if !state.members.is_sorted_by(|a, b| a.id < b.id) {
@@ -134,21 +132,21 @@ pub(super) fn state(r: &mut Reader<'_>) -> Read<ClusterState> {
     if !state.keyspaces.is_sorted_by(|a, b| a.id < b.id) {
         return r.wrong("the keyspaces of a cluster are not in order");
     }
-    Ok(state)
+    Some(state)
 }
 
-fn member(r: &mut Reader<'_>) -> Read<MemberRecord> {
-    Ok(MemberRecord {
+fn member(r: &mut Reader<'_>) -> Option<MemberRecord> {
+    Some(MemberRecord {
         id: r.node()?,
-        peer_address: r.string()?,
+        peer_address: string(r)?,
         weight: r.number()?,
-        zone: r.string()?,
-        dc: r.string()?,
+        zone: string(r)?,
+        dc: string(r)?,
     })
 }
 
-fn definition(r: &mut Reader<'_>) -> Read<KeyspaceDefinition> {
-    Ok(KeyspaceDefinition { id: keyspace(r)?, name: r.string()?, mode: mode(r)?, replicas: r.u8()? })
+fn definition(r: &mut Reader<'_>) -> Option<KeyspaceDefinition> {
+    Some(KeyspaceDefinition { id: keyspace(r)?, name: string(r)?, mode: mode(r)?, replicas: r.u8()? })
 }
 
 fn put_mode(w: &mut Writer<'_>, mode: ConflictMode) {
@@ -159,11 +157,11 @@ fn put_mode(w: &mut Writer<'_>, mode: ConflictMode) {
     });
 }
 
-fn mode(r: &mut Reader<'_>) -> Read<ConflictMode> {
+fn mode(r: &mut Reader<'_>) -> Option<ConflictMode> {
     match r.u8()? {
-        CAUSAL => Ok(ConflictMode::Causal),
-        LAST_WRITE_WINS => Ok(ConflictMode::LastWriteWins),
-        LINEARIZABLE => Ok(ConflictMode::Linearizable),
+        CAUSAL => Some(ConflictMode::Causal),
+        LAST_WRITE_WINS => Some(ConflictMode::LastWriteWins),
+        LINEARIZABLE => Some(ConflictMode::Linearizable),
         _ => r.wrong("the conflict mode of a keyspace is not known"),
     }
 }
@@ -192,37 +190,31 @@ pub(super) fn put_wanted(w: &mut Writer<'_>, change: &WantedChange) {
         WantedChange::ChangeKeyspace { name, mode, replicas } => {
             w.u8(CHANGE_KEYSPACE);
             w.text(name);
-            w.flag(mode.is_some());
-            if let Some(mode) = mode {
-                put_mode(w, *mode);
-            }
+            w.option(*mode, put_mode);
             w.u8(replicas.unwrap_or(UNCHANGED));
         }
     }
 }
 
-pub(super) fn wanted(r: &mut Reader<'_>) -> Read<WantedChange> {
-    Ok(match r.u8()? {
+pub(super) fn wanted(r: &mut Reader<'_>) -> Option<WantedChange> {
+    Some(match r.u8()? {
         DEFINE_KEYSPACE => {
-            WantedChange::DefineKeyspace { name: r.string()?, mode: mode(r)?, replicas: r.u8()? }
+            WantedChange::DefineKeyspace { name: string(r)?, mode: mode(r)?, replicas: r.u8()? }
         }
         FORGET => WantedChange::Forget(r.node()?),
         ALLOW_MOVE => WantedChange::AllowMove(r.node()?),
-        REPLACE => WantedChange::Replace { member: r.node()?, address: r.string()? },
+        REPLACE => WantedChange::Replace { member: r.node()?, address: string(r)? },
         CHANGE_KEYSPACE => WantedChange::ChangeKeyspace {
-            name: r.string()?,
-            mode: if r.flag()? { Some(mode(r)?) } else { None },
+            name: string(r)?,
+            mode: r.option(mode)?,
             replicas: Some(r.u8()?).filter(|replicas| *replicas != UNCHANGED),
         },
         _ => return r.wrong("the wanted change of a cluster is not known"),
     })
 }
 
-fn ring(r: &mut Reader<'_>) -> Read<Ring> {
-    match Ring::decode(r.blob()?) {
-        Ok(ring) => Ok(ring),
-        Err(_) => r.wrong("the ring of a cluster cannot be read"),
-    }
+fn ring(r: &mut Reader<'_>) -> Option<Ring> {
+    Ring::decode(r.bytes(usize::MAX)?).ok().or_else(|| r.wrong("the ring of a cluster cannot be read"))
 }
 
 pub(super) fn put_join_answer(w: &mut Writer<'_>, answer: &JoinAnswer) {
@@ -231,8 +223,8 @@ pub(super) fn put_join_answer(w: &mut Writer<'_>, answer: &JoinAnswer) {
     put_state(w, &answer.state);
 }
 
-pub(super) fn join_answer(r: &mut Reader<'_>) -> Read<JoinAnswer> {
-    Ok(JoinAnswer { you: r.node()?, generation: r.varint()?, state: state(r)? })
+pub(super) fn join_answer(r: &mut Reader<'_>) -> Option<JoinAnswer> {
+    Some(JoinAnswer { you: r.node()?, generation: r.varint()?, state: state(r)? })
 }
 
 pub(super) fn put_member_info(w: &mut Writer<'_>, info: &MemberInfo) {
@@ -243,7 +235,7 @@ pub(super) fn put_member_info(w: &mut Writer<'_>, info: &MemberInfo) {
     for text in [&info.peer, &info.resp, &info.http, &info.zone, &info.dc] {
         w.text(text);
     }
-    w.varint(u64::from(info.weight));
+    w.varint(info.weight);
     w.flag(status.ready);
     w.flag(status.writable);
     w.flag(status.sealed);
@@ -254,9 +246,9 @@ pub(super) fn put_member_info(w: &mut Writer<'_>, info: &MemberInfo) {
 }
 
 /// Decodes a node's description. Applies gossip's length limit to the strings, because gossip would truncate longer ones.
-pub(super) fn member_info(r: &mut Reader<'_>) -> Read<MemberInfo> {
+pub(super) fn member_info(r: &mut Reader<'_>) -> Option<MemberInfo> {
     let text = |r: &mut Reader<'_>| r.text(INFO_TEXT_MAX).map(str::to_owned);
-    Ok(MemberInfo {
+    Some(MemberInfo {
         id: r.node()?,
         generation: r.varint()?,
         incarnation: r.u64()?,

@@ -1,8 +1,8 @@
 //! The encoding of votes, and of the keys of atomic requests.
 
-use super::limits::RECORDS_MAX;
-use super::reader::{Read, Reader};
-use super::writer::Writer;
+use super::fields::{dot, key, put_dot};
+use super::limits::{RECORDS_MAX, VALUE_MAX};
+use crate::bytes::{Reader, Writer};
 use crate::consensus::{Ballot, MAX_KEYS};
 use crate::request::{AtomicKey, Condition};
 use crate::store::{Change, Vote};
@@ -25,16 +25,13 @@ pub(super) fn put_vote(w: &mut Writer<'_>, vote: &Vote) {
     }
 }
 
-pub(super) fn vote(r: &mut Reader<'_>) -> Read<Vote> {
+pub(super) fn vote(r: &mut Reader<'_>) -> Option<Vote> {
     if r.flag()? {
         let ballot = Ballot(r.u64()?);
-        let writes = r.list(MAX_KEYS + 1, 2, |r| Ok((r.key()?, change(r)?)))?;
-        return Ok(Vote::Accept { ballot, writes, expected: None });
+        let writes = r.list(MAX_KEYS + 1, 2, |r| Some((key(r)?, change(r)?)))?;
+        return Some(Vote::Accept { ballot, writes, expected: None });
     }
-    Ok(Vote::Prepare {
-        ballot: r.option(Reader::u64)?.map(Ballot),
-        keys: r.list(RECORDS_MAX, 1, Reader::key)?,
-    })
+    Some(Vote::Prepare { ballot: r.option(Reader::u64)?.map(Ballot), keys: r.list(RECORDS_MAX, 1, key)? })
 }
 
 pub(super) fn put_atomic_keys(w: &mut Writer<'_>, keys: &[AtomicKey]) {
@@ -42,17 +39,17 @@ pub(super) fn put_atomic_keys(w: &mut Writer<'_>, keys: &[AtomicKey]) {
         w.bytes(key);
         w.flag(*condition != Condition::Any);
         if let Condition::Holds(dot) = condition {
-            w.option(*dot, Writer::dot);
+            w.option(*dot, put_dot);
         }
         w.option(change.as_ref(), put_change);
     });
 }
 
-pub(super) fn atomic_keys(r: &mut Reader<'_>) -> Read<Vec<AtomicKey>> {
+pub(super) fn atomic_keys(r: &mut Reader<'_>) -> Option<Vec<AtomicKey>> {
     r.list(MAX_KEYS, 3, |r| {
-        let key = r.key()?;
-        let condition = r.option(|r| r.option(Reader::dot))?.map_or(Condition::Any, Condition::Holds);
-        Ok(AtomicKey { key, condition, change: r.option(change)? })
+        let key = key(r)?;
+        let condition = r.option(|r| r.option(dot))?.map_or(Condition::Any, Condition::Holds);
+        Some(AtomicKey { key, condition, change: r.option(change)? })
     })
 }
 
@@ -64,7 +61,9 @@ fn put_change(w: &mut Writer<'_>, change: &Change) {
     }
 }
 
-fn change(r: &mut Reader<'_>) -> Read<Change> {
-    let put = r.option(|r| Ok(Change::Put { value: r.value()?, expires_at: r.option(Reader::varint)? }))?;
-    Ok(put.unwrap_or(Change::Delete))
+fn change(r: &mut Reader<'_>) -> Option<Change> {
+    let put = r.option(|r| {
+        Some(Change::Put { value: r.slice(VALUE_MAX)?, expires_at: r.option(Reader::varint)? })
+    })?;
+    Some(put.unwrap_or(Change::Delete))
 }

@@ -10,9 +10,8 @@
 
 use super::body;
 use super::limits::TEXT_MAX;
-use super::malformed::MalformedMessage;
-use super::reader::{Read, Reader};
-use super::writer::Writer;
+use super::malformed::{MalformedMessage, malformed};
+use crate::bytes::{ENDS_EARLY, Reader, Writer, append_checksum};
 use crate::id::Address;
 use crate::message::Envelope;
 use esker::Slice;
@@ -61,42 +60,31 @@ pub fn decode_shared(bytes: Slice) -> Result<Envelope, MalformedMessage> {
 }
 
 fn envelope(mut r: Reader<'_>, frame: &[u8]) -> Result<Envelope, MalformedMessage> {
-    if r.array()? != MAGIC {
+    let ends = |at| MalformedMessage::Content { what: ENDS_EARLY, at };
+    if r.array().ok_or(ends(0))? != MAGIC {
         return Err(MalformedMessage::Content { what: "they do not begin as a message does", at: 0 });
     }
-    let version = r.u8()?;
+    let version = r.u8().ok_or(ends(MAGIC.len()))?;
     if version != VERSION {
         return Err(MalformedMessage::Version { found: version });
     }
-    check(frame)?;
-    let mut r = r.without_last(CHECKSUM_LEN);
-    let kind = r.u8()?;
-    let cluster = r.u128()?;
-    let from = r.node()?;
-    let reply_to = Address::from(r.text(TEXT_MAX)?);
-    let message = body::message(&mut r, kind)?;
-    r.end()?;
-    Ok(Envelope { cluster, from, reply_to, message })
+    checked(r, frame)?
+        .whole(|r| {
+            let (kind, cluster, from) = (r.u8()?, r.u128()?, r.node()?);
+            let reply_to = Address::from(r.text(TEXT_MAX)?);
+            Some(Envelope { cluster, from, reply_to, message: body::message(r, kind)? })
+        })
+        .map_err(malformed)
 }
 
-/// Appends the checksum of everything from `start` on.
-pub(super) fn append_checksum(out: &mut Vec<u8>, start: usize) {
-    let crc = crc32c::crc32c(&out[start..]);
-    out.extend_from_slice(&crc.to_le_bytes());
-}
-
-/// Checks the checksum at the end of the bytes.
-fn check(bytes: &[u8]) -> Read<()> {
+/// Checks the checksum at the end of `bytes`, and returns their reader without it.
+pub(super) fn checked<'a>(r: Reader<'a>, bytes: &[u8]) -> Result<Reader<'a>, MalformedMessage> {
     let wrong = |what| Err(MalformedMessage::Content { what, at: bytes.len().saturating_sub(CHECKSUM_LEN) });
     match bytes.split_last_chunk() {
-        Some((covered, crc)) if crc32c::crc32c(covered).to_le_bytes() == *crc => Ok(()),
+        Some((covered, crc)) if crc32c::crc32c(covered).to_le_bytes() == *crc => {
+            Ok(r.without_last(CHECKSUM_LEN))
+        }
         Some(_) => wrong("the checksum does not fit: it was damaged on the way, or cut"),
-        None => wrong("it ends too early"),
+        None => wrong(ENDS_EARLY),
     }
-}
-
-/// Checks the checksum at the end of the bytes, and returns a reader of what is before it.
-pub(super) fn checked(bytes: &[u8]) -> Read<Reader<'_>> {
-    check(bytes)?;
-    Ok(Reader::new(bytes).without_last(CHECKSUM_LEN))
 }

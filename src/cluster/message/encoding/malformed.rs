@@ -1,6 +1,7 @@
 //! [`MalformedMessage`]: why bytes cannot be decoded, and at which offset.
 
 use super::frame::VERSION;
+use crate::bytes::Flaw;
 use std::fmt;
 
 /// The bytes are not a message. They come from another program or version, or were damaged.
@@ -19,6 +20,10 @@ pub enum MalformedMessage {
         /// The offset of the error.
         at: usize,
     },
+}
+
+pub(super) fn malformed(Flaw { what, at }: Flaw) -> MalformedMessage {
+    MalformedMessage::Content { what, at }
 }
 
 impl fmt::Display for MalformedMessage {

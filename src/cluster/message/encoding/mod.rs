@@ -12,7 +12,7 @@
 //! | `request` | client requests and responses |
 //! | `refusal` | the results of replicas |
 //! | `cluster` | the cluster state, joining, a node's info |
-//! | `writer`, `reader` | the basic types |
+//! | `fields` | the fields that many messages have |
 //! | `limits` | the largest values |
 //! | `malformed` | the error of decoding |
 //! | `testing` | random messages, and the bodies of fuzz targets |
@@ -21,17 +21,16 @@ mod body;
 mod causal;
 mod cluster;
 mod consensus;
+mod fields;
 mod frame;
 pub mod limits;
 mod malformed;
-mod reader;
 mod refusal;
 mod request;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod writer;
 
 pub use causal::{decode_set, encode_set};
 pub use cluster::{decode_state, encode_state};

@@ -10,9 +10,9 @@
 //!            └──────┴──────────────────────────┘
 //! ```
 
-use super::body::{keyspace, put_keyspace};
-use super::reader::{Read, Reader};
-use super::writer::Writer;
+use super::fields::{dot, keyspace, put_dot, string};
+use super::limits::TEXT_MAX;
+use crate::bytes::{Reader, Writer};
 use crate::consensus::Ballot;
 use crate::message::Refusal;
 use crate::store::StoreFailure;
@@ -57,9 +57,9 @@ pub(super) fn put_outcome<T>(
 
 pub(super) fn outcome<T>(
     r: &mut Reader<'_>,
-    answer: impl FnOnce(&mut Reader<'_>) -> Read<T>,
-) -> Read<Result<T, Refusal>> {
-    Ok(Err(match r.u8()? {
+    answer: impl FnOnce(&mut Reader<'_>) -> Option<T>,
+) -> Option<Result<T, Refusal>> {
+    Some(Err(match r.u8()? {
         DONE => return answer(r).map(Ok),
         NOT_READY => Refusal::NotReady,
         NOT_REPLICA => Refusal::NotReplica,
@@ -90,29 +90,29 @@ fn put_failure(w: &mut Writer<'_>, failure: &StoreFailure) {
         }
         StoreFailure::BehindContext { missing } => {
             w.u8(BEHIND_CONTEXT);
-            return w.dot(*missing);
+            return put_dot(w, *missing);
         }
         StoreFailure::NoSuchKeyspace(id) => {
             w.u8(NO_SUCH_KEYSPACE);
-            return put_keyspace(w, *id);
+            return w.varint(id.0);
         }
     };
     w.u8(kind);
-    w.sentence(why);
+    w.cut_text(why, TEXT_MAX);
 }
 
-fn failure(r: &mut Reader<'_>) -> Read<StoreFailure> {
-    Ok(match r.u8()? {
-        UNREADABLE => StoreFailure::Unreadable(r.string()?),
-        READ_ONLY => StoreFailure::ReadOnly(r.string()?),
+fn failure(r: &mut Reader<'_>) -> Option<StoreFailure> {
+    Some(match r.u8()? {
+        UNREADABLE => StoreFailure::Unreadable(string(r)?),
+        READ_ONLY => StoreFailure::ReadOnly(string(r)?),
         TOO_MANY_SIBLINGS => StoreFailure::TooManySiblings { siblings: r.number()? },
         CLOCK_TOO_FAR_AHEAD => StoreFailure::ClockTooFarAhead { lead_millis: r.varint()? },
         NO_SUCH_KEYSPACE => StoreFailure::NoSuchKeyspace(keyspace(r)?),
-        TOO_LONG => StoreFailure::TooLong(r.string()?),
-        ENGINE => StoreFailure::Engine(r.string()?),
-        BUSY => StoreFailure::Busy(r.string()?),
+        TOO_LONG => StoreFailure::TooLong(string(r)?),
+        ENGINE => StoreFailure::Engine(string(r)?),
+        BUSY => StoreFailure::Busy(string(r)?),
         OUTVOTED => StoreFailure::Outvoted(Ballot(r.u64()?)),
-        BEHIND_CONTEXT => StoreFailure::BehindContext { missing: r.dot()? },
+        BEHIND_CONTEXT => StoreFailure::BehindContext { missing: dot(r)? },
         _ => return r.wrong("a store's failure is of no known kind"),
     })
 }
@@ -122,6 +122,6 @@ pub(super) fn put_durability(w: &mut Writer<'_>, durability: Durability) {
     w.flag(!matches!(durability, Durability::Buffered));
 }
 
-pub(super) fn durability(r: &mut Reader<'_>) -> Read<Durability> {
-    Ok(if r.flag()? { Durability::Synced } else { Durability::Buffered })
+pub(super) fn durability(r: &mut Reader<'_>) -> Option<Durability> {
+    Some(if r.flag()? { Durability::Synced } else { Durability::Buffered })
 }

@@ -1,12 +1,11 @@
 //! The encoding of client requests and responses, which one node forwards to another.
 
-use super::body::{keyspace, put_keyspace};
 use super::causal::{DOT_LEN, context, put_context};
 use super::consensus::{atomic_keys, put_atomic_keys};
-use super::limits::{RECORDS_MAX, SIBLINGS_MAX};
-use super::reader::{Read, Reader};
+use super::fields::{dot, key, keyspace, position, put_dot, string};
+use super::limits::{RECORDS_MAX, SIBLINGS_MAX, TEXT_MAX, VALUE_MAX};
 use super::refusal::{durability, put_durability};
-use super::writer::Writer;
+use crate::bytes::{Reader, Writer};
 use crate::request::{Level, Operation, Rejection, Request, Response, Version};
 use crate::store::Change;
 use std::time::Duration;
@@ -51,12 +50,12 @@ const VERSION_LEAST: usize = DOT_LEN + 2;
 const PAIR_LEAST: usize = 2;
 
 pub(super) fn put_request(w: &mut Writer<'_>, request: &Request) {
-    put_keyspace(w, request.keyspace);
+    w.varint(request.keyspace.0);
     put_level(w, request.level);
     w.flag(request.sloppy);
     put_durability(w, request.durability);
     w.varint(request.timeout.as_secs());
-    w.varint(u64::from(request.timeout.subsec_nanos()));
+    w.varint(request.timeout.subsec_nanos());
     match &request.operation {
         Operation::Get { key, context } => {
             w.u8(GET);
@@ -93,8 +92,8 @@ pub(super) fn put_request(w: &mut Writer<'_>, request: &Request) {
     }
 }
 
-pub(super) fn request(r: &mut Reader<'_>) -> Read<Request> {
-    Ok(Request {
+pub(super) fn request(r: &mut Reader<'_>) -> Option<Request> {
+    Some(Request {
         keyspace: keyspace(r)?,
         level: level(r)?,
         sloppy: r.flag()?,
@@ -104,28 +103,28 @@ pub(super) fn request(r: &mut Reader<'_>) -> Read<Request> {
     })
 }
 
-fn timeout(r: &mut Reader<'_>) -> Read<Duration> {
+fn timeout(r: &mut Reader<'_>) -> Option<Duration> {
     let (seconds, nanos) = (r.varint()?, r.number::<u32>()?);
     if nanos >= 1_000_000_000 {
         return r.wrong("the nanoseconds of a time make up a second");
     }
-    Ok(Duration::new(seconds, nanos))
+    Some(Duration::new(seconds, nanos))
 }
 
-fn operation(r: &mut Reader<'_>) -> Read<Operation> {
+fn operation(r: &mut Reader<'_>) -> Option<Operation> {
     let kind = r.u8()?;
-    Ok(match kind {
-        GET => Operation::Get { key: r.key()?, context: r.option(context)? },
+    Some(match kind {
+        GET => Operation::Get { key: key(r)?, context: r.option(context)? },
         PUT | DELETE => {
-            let key = r.key()?;
+            let key = key(r)?;
             let change = if kind == PUT {
-                Change::Put { value: r.value()?, expires_at: r.option(Reader::varint)? }
+                Change::Put { value: r.slice(VALUE_MAX)?, expires_at: r.option(Reader::varint)? }
             } else {
                 Change::Delete
             };
             Operation::Write { key, change, context: r.option(context)? }
         }
-        SCAN => Operation::Scan { from: r.position()?, limit: r.number()?, values: r.flag()? },
+        SCAN => Operation::Scan { from: position(r)?, limit: r.number()?, values: r.flag()? },
         CLEAR => Operation::Clear,
         ATOMIC => Operation::Atomic { keys: atomic_keys(r)?, losses: r.u8()? },
         _ => return r.wrong("a request is of no known kind"),
@@ -150,8 +149,8 @@ fn put_level(w: &mut Writer<'_>, level: Level) {
     }
 }
 
-fn level(r: &mut Reader<'_>) -> Read<Level> {
-    Ok(match r.u8()? {
+fn level(r: &mut Reader<'_>) -> Option<Level> {
+    Some(match r.u8()? {
         ANY => Level::Any,
         ONE => Level::One,
         TWO => Level::Two,
@@ -172,13 +171,13 @@ pub(super) fn put_response(w: &mut Writer<'_>, response: &Response) {
             w.u8(FOUND);
             w.list(versions, put_version);
             put_context(w, context);
-            w.varint(u64::from(*replied));
+            w.varint(*replied);
         }
         Response::Written { context, acks, fallbacks } => {
             w.u8(WRITTEN);
             put_context(w, context);
-            w.varint(u64::from(*acks));
-            w.varint(u64::from(*fallbacks));
+            w.varint(*acks);
+            w.varint(*fallbacks);
         }
         Response::Scanned { pairs, next } => {
             w.u8(SCANNED);
@@ -194,35 +193,35 @@ pub(super) fn put_response(w: &mut Writer<'_>, response: &Response) {
         }
         Response::Unknown { acks, why } => {
             w.u8(UNKNOWN);
-            w.varint(u64::from(*acks));
-            w.sentence(why);
+            w.varint(*acks);
+            w.cut_text(why, TEXT_MAX);
         }
     }
 }
 
-pub(super) fn response(r: &mut Reader<'_>) -> Read<Response> {
-    Ok(match r.u8()? {
+pub(super) fn response(r: &mut Reader<'_>) -> Option<Response> {
+    Some(match r.u8()? {
         FOUND => Response::Found { versions: versions(r)?, context: context(r)?, replied: r.number()? },
         WRITTEN => Response::Written { context: context(r)?, acks: r.number()?, fallbacks: r.number()? },
         SCANNED => Response::Scanned {
-            pairs: r.list(RECORDS_MAX, PAIR_LEAST, |r| Ok((r.key()?, versions(r)?)))?,
-            next: r.option(Reader::position)?,
+            pairs: r.list(RECORDS_MAX, PAIR_LEAST, |r| Some((key(r)?, versions(r)?)))?,
+            next: r.option(position)?,
         },
         REJECTED => Response::Rejected(rejection(r)?),
-        UNKNOWN => Response::Unknown { acks: r.number()?, why: r.string()? },
+        UNKNOWN => Response::Unknown { acks: r.number()?, why: string(r)? },
         _ => return r.wrong("a response is of no known kind"),
     })
 }
 
 fn put_version(w: &mut Writer<'_>, version: &Version) {
-    w.dot(version.dot);
+    put_dot(w, version.dot);
     w.option(version.expires_at, Writer::varint);
     w.bytes(&version.value);
 }
 
-fn versions(r: &mut Reader<'_>) -> Read<Vec<Version>> {
+fn versions(r: &mut Reader<'_>) -> Option<Vec<Version>> {
     r.list(SIBLINGS_MAX, VERSION_LEAST, |r| {
-        Ok(Version { dot: r.dot()?, expires_at: r.option(Reader::varint)?, value: r.value()? })
+        Some(Version { dot: dot(r)?, expires_at: r.option(Reader::varint)?, value: r.slice(VALUE_MAX)? })
     })
 }
 
@@ -230,14 +229,14 @@ fn put_rejection(w: &mut Writer<'_>, rejection: &Rejection) {
     match rejection {
         Rejection::Unavailable { have, need, why } => {
             w.u8(UNAVAILABLE);
-            w.varint(u64::from(*have));
-            w.varint(u64::from(*need));
-            w.sentence(why);
+            w.varint(*have);
+            w.varint(*need);
+            w.cut_text(why, TEXT_MAX);
         }
         Rejection::Timeout { have, need } => {
             w.u8(TIMEOUT);
-            w.varint(u64::from(*have));
-            w.varint(u64::from(*need));
+            w.varint(*have);
+            w.varint(*need);
         }
         Rejection::Overloaded => w.u8(OVERLOADED),
         Rejection::Conflict => w.u8(CONFLICT),
@@ -248,29 +247,29 @@ fn put_rejection(w: &mut Writer<'_>, rejection: &Rejection) {
         }
         Rejection::TooManySiblings { siblings } => {
             w.u8(TOO_MANY_SIBLINGS);
-            w.varint(u64::from(*siblings));
+            w.varint(*siblings);
         }
         Rejection::Invalid(what) => {
             w.u8(INVALID);
-            w.sentence(what);
+            w.cut_text(what, TEXT_MAX);
         }
         Rejection::NotReady(what) => {
             w.u8(NOT_READY);
-            w.sentence(what);
+            w.cut_text(what, TEXT_MAX);
         }
     }
 }
 
-fn rejection(r: &mut Reader<'_>) -> Read<Rejection> {
-    Ok(match r.u8()? {
-        UNAVAILABLE => Rejection::Unavailable { have: r.number()?, need: r.number()?, why: r.string()? },
+fn rejection(r: &mut Reader<'_>) -> Option<Rejection> {
+    Some(match r.u8()? {
+        UNAVAILABLE => Rejection::Unavailable { have: r.number()?, need: r.number()?, why: string(r)? },
         TIMEOUT => Rejection::Timeout { have: r.number()?, need: r.number()? },
         OVERLOADED => Rejection::Overloaded,
         CONFLICT => Rejection::Conflict,
         PAIR_TOO_LARGE => Rejection::PairTooLarge { bytes: r.number()?, limit: r.number()? },
         TOO_MANY_SIBLINGS => Rejection::TooManySiblings { siblings: r.number()? },
-        INVALID => Rejection::Invalid(r.string()?),
-        NOT_READY => Rejection::NotReady(r.string()?),
+        INVALID => Rejection::Invalid(string(r)?),
+        NOT_READY => Rejection::NotReady(string(r)?),
         _ => return r.wrong("a rejection is of no known kind"),
     })
 }

@@ -1,9 +1,9 @@
 //! Random messages from a seed, and the body of the fuzz target `peer_message`. Used by the tests of this module, by
 //! the fuzzer's seeds, and by tests of transports.
 
-use super::frame::append_checksum;
 use super::{MalformedMessage, decode, decode_shared, encode};
 use crate::Random;
+use crate::bytes::append_checksum;
 use crate::causality::{
     Actor, Body, ConflictMode, Content, Context, Dot, Period, Sibling, SiblingSet, VectorClock,
 };

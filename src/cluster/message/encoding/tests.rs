@@ -22,7 +22,7 @@ fn from_nobody(message: Message) -> Envelope {
 
 /// Appends the correct checksum.
 fn sealed(mut covered: Vec<u8>) -> Vec<u8> {
-    frame::append_checksum(&mut covered, 0);
+    crate::bytes::append_checksum(&mut covered, 0);
     covered
 }
 
@@ -148,7 +148,7 @@ fn other_programs_and_versions_have_different_errors() {
 fn lengths_and_counts_are_checked() {
     let varint = |number: usize| {
         let mut out = Vec::new();
-        writer::Writer::new(&mut out).len(number);
+        crate::bytes::Writer::new(&mut out).len(number);
         out
     };
     let read = |length: Vec<u8>| framed(16, &[vec![1, 1], length, vec![0]].concat());
