@@ -7,7 +7,7 @@ use crate::measured::Measured;
 use crate::named::Named as _;
 use crate::peer::{PeerName, Result};
 use crate::workload::{Start, Workload};
-use esker_server::bench::choice::Random;
+use esker_tools::bench::choice::Random;
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::process::ExitStatusExt as _;

@@ -7,8 +7,8 @@ use crate::peer::{Peer, PeerName, Result, Setup};
 use crate::spent::Spent;
 use crate::work::{Done, Scale, work};
 use crate::workload::{Start, Workload};
-use esker_server::bench::process::MemoryWatch;
-use esker_server::bench::record::{KEY_LEN, is_value_of, key};
+use esker_tools::bench::process::MemoryWatch;
+use esker_tools::bench::record::{KEY_LEN, is_value_of, key};
 use std::path::Path;
 use std::time::{Duration, Instant};
 

@@ -5,7 +5,7 @@ use crate::peer::{PeerName, Result};
 use crate::work::Scale;
 use crate::workload::Workload;
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use esker_server::bench::record::KEY_LEN;
+use esker_tools::bench::record::KEY_LEN;
 use std::path::PathBuf;
 use std::time::Duration;
 

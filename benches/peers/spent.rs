@@ -1,7 +1,7 @@
 //! [`Spent`]: the resources that this process has used.
 
 use crate::device::DeviceBytes;
-use esker_server::bench::process;
+use esker_tools::bench::process;
 use std::time::Duration;
 
 /// The resources that this process has used, as far as the system reports them.

@@ -5,7 +5,7 @@ use crate::pace::{Long, longfill};
 use crate::peer::{Order, Peer, Result};
 use crate::worker::{Shared, Worker};
 use crate::workload::Workload;
-use esker_server::bench::record::{is_value_of, key, number_of};
+use esker_tools::bench::record::{is_value_of, key, number_of};
 use hdrhistogram::Histogram;
 use std::sync::atomic::Ordering;
 use std::thread;

@@ -4,8 +4,8 @@ use crate::latency::{histogram, nanos};
 use crate::peer::{Order, Peer, Result};
 use crate::work::{Done, Scale};
 use crate::workload::Workload;
-use esker_server::bench::choice::{Permutation, Random, Zipfian, mix};
-use esker_server::bench::record::{KEY_LEN, fill_value, is_value_of, key, missing_key, number_of};
+use esker_tools::bench::choice::{Permutation, Random, Zipfian, mix};
+use esker_tools::bench::record::{KEY_LEN, fill_value, is_value_of, key, missing_key, number_of};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 

@@ -16,7 +16,9 @@ mod http;
 mod limited_listener;
 mod metrics;
 pub mod node;
-mod pairs;
+mod pairs {
+    pub(crate) use esker_tools::size;
+}
 mod resp;
 pub mod rpc;
 mod runtime;

@@ -4,7 +4,7 @@
 //! crash.
 
 use super::{Order, Peer, Result, Visit};
-use esker_server::bench::record::{KEY_LEN, key, number_of};
+use esker_tools::bench::record::{KEY_LEN, key, number_of};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::RwLock;

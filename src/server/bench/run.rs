@@ -3,9 +3,9 @@
 use super::presence::Presence;
 use super::process::{self, Memory, MemoryWatch};
 use super::workload::{OperationError, Records, Worker, Workload};
-use crate::cli::{Failure, disk_bytes, say, steps};
-use crate::pairs::size::human_size;
+use crate::cli::{Failure, say, steps};
 use esker::{Db, Durability, Keyspace, WriteOptions};
+use esker_tools::size::{disk_bytes, human_size};
 use hdrhistogram::Histogram;
 use std::path::Path;
 use std::sync::RwLock;

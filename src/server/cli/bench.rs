@@ -5,8 +5,8 @@ use super::output::{Output, say};
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location};
 use crate::bench::run::{BenchError, BenchPlan, Report, Runner};
 use crate::bench::workload::Workload;
-use crate::pairs::size::count_within;
 use clap::Args;
+use esker_tools::size::count_within;
 
 /// Run workloads one after the other and measure them. Each checks the data that it reads. Exit status 1 if any of it is wrong.
 ///

@@ -4,9 +4,8 @@ use super::failure::{Outcome, RunResult};
 use super::output::print_line;
 use super::progress;
 use super::store::{Layout, Location};
-use crate::pairs::size::human_size;
 use clap::Args;
-use std::path::Path;
+use esker_tools::size::{disk_bytes, human_size};
 
 /// Merge all tables. This frees the disk space of deleted and overwritten data.
 #[derive(Args, Debug)]
@@ -44,21 +43,4 @@ impl Compact {
         }
         Ok(Outcome::Done)
     }
-}
-
-/// How many bytes the files of a directory occupy on disk. Files that are deleted in the meantime are not counted.
-pub(crate) fn disk_bytes(dir: &Path) -> u64 {
-    let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
-    entries.flatten().filter_map(|e| e.metadata().ok()).filter(|m| m.is_file()).map(|m| allocated(&m)).sum()
-}
-
-#[cfg(unix)]
-fn allocated(metadata: &std::fs::Metadata) -> u64 {
-    use std::os::unix::fs::MetadataExt as _;
-    metadata.blocks() * 512
-}
-
-#[cfg(not(unix))]
-fn allocated(metadata: &std::fs::Metadata) -> u64 {
-    metadata.len()
 }

@@ -1,7 +1,7 @@
 //! How a command ends: [`Outcome`], [`Failure`], and the exit status of each.
 
 use super::output::say;
-use crate::pairs::Malformed;
+use esker_tools::pairs::Malformed;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;

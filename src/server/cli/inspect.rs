@@ -2,10 +2,10 @@
 
 use super::failure::{Failure, Outcome, RunResult};
 use super::output::Output;
-use crate::pairs::escape::escaped;
-use crate::pairs::jsonl::member;
 use clap::Args;
 use esker::{InspectOptions, Inspected};
+use esker_tools::pairs::escape::escaped;
+use esker_tools::pairs::jsonl::member;
 use serde_json::{Map, Value};
 use std::path::PathBuf;
 

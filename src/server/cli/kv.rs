@@ -5,11 +5,11 @@ use super::output::{Output, print_line, say};
 use super::pair_source::{PairSource, keyspaces_of_users};
 use super::scan::after_prefix;
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location, Text};
-use crate::pairs::escape::{escape_into, escaped};
-use crate::pairs::jsonl;
 use clap::Args;
 use esker::{ByLevel, Db, Keyspace, WriteBatch};
 use esker_cluster::store::is_internal;
+use esker_tools::pairs::escape::{escape_into, escaped};
+use esker_tools::pairs::jsonl;
 use std::ops::Bound;
 
 /// Print the value of a key.

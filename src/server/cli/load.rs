@@ -8,11 +8,12 @@ use super::failure::{Failure, Outcome, RunResult};
 use super::output::{print_line, say};
 use super::progress;
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location};
-use crate::pairs::read::{
-    Charset, Choices, FormName, Quoting, Reader, Reading, Unreadable, parse_charset, parse_separator,
-};
 use clap::Args;
 use esker::{Commit, Db, Keyspace, MAX_KEY_LEN, MAX_VALUE_LEN, WriteBatch, WriteOptions};
+use esker_cluster::ring::Token;
+use esker_tools::pairs::read::{
+    Charset, Choices, FormName, Quoting, Reader, Reading, Unreadable, parse_charset, parse_separator,
+};
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
@@ -172,6 +173,7 @@ impl Load {
             value: self.value.clone(),
             header: (self.header || self.no_header).then_some(self.header),
             is_awaited: self.ack,
+            token: Some(|key| Token::of_key(key).0),
         }
     }
 

@@ -30,7 +30,6 @@ mod store;
 mod subscriptions;
 mod verify;
 
-pub(crate) use compact::disk_bytes;
 pub(crate) use failure::Failure;
 pub(crate) use output::say;
 pub(crate) use progress::steps;

@@ -4,9 +4,10 @@ use super::failure::{Outcome, RunResult};
 use super::output::{Output, say};
 use super::pair_source::{Pair, PairSource};
 use super::store::{KeyspaceName, Location, Text};
-use crate::pairs::PairFormat;
-use crate::pairs::size::parse_count;
+use crate::database::List;
 use clap::Args;
+use esker_tools::pairs::{jsonl, tsv, write_command};
+use esker_tools::size::parse_count;
 use std::ops::Bound;
 
 /// Print the pairs of a range, in a format that `load` reads.
@@ -40,6 +41,37 @@ pub(crate) struct Scan {
     /// The same as `--format jsonl`.
     #[arg(long, conflicts_with = "format")]
     json: bool,
+}
+
+/// A format in which pairs are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, clap::ValueEnum)]
+enum PairFormat {
+    /// Key, tab, value; `\t \n \r \\ \xNN` escape.
+    #[default]
+    Tsv,
+    /// One object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
+    #[value(alias = "json", alias = "ndjson")]
+    Jsonl,
+    /// `SET` commands for `redis-cli --pipe`; `DEL` and `RPUSH` for a list.
+    Resp,
+}
+
+impl PairFormat {
+    /// Appends a pair, as a line or as a command.
+    fn write(self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
+        match self {
+            PairFormat::Tsv => tsv::write(key, value, out),
+            PairFormat::Jsonl => jsonl::write(key, value, out),
+            PairFormat::Resp => match List::of(value) {
+                None => write_command(&[b"SET", key, value], out),
+                // A server rejects `SET` with a value in the list encoding, so recreate the list with `DEL` and `RPUSH`.
+                Some(list) => {
+                    write_command(&[b"DEL", key], out);
+                    write_command(&[b"RPUSH", key].into_iter().chain(list.elements).collect::<Vec<_>>(), out);
+                }
+            },
+        }
+    }
 }
 
 /// Returns the smallest key that sorts after all keys with `prefix`, or `None` if there is no such key.

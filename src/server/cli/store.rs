@@ -3,11 +3,11 @@
 use super::failure::Failure;
 use super::output::say;
 use super::pair_source::refuse_replicated;
-use crate::pairs::size::parse_size;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 use esker::{ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TornLog};
 use esker_cluster::store::DirectoryOptions;
+use esker_tools::size::parse_size;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -187,7 +187,7 @@ impl Text {
     /// The bytes, with the escapes of `load` and `scan` decoded.
     pub(crate) fn bytes(&self) -> Result<Vec<u8>, Failure> {
         let text = self.raw();
-        match crate::pairs::escape::unescape(text) {
+        match esker_tools::pairs::escape::unescape(text) {
             Ok(bytes) => Ok(bytes.into_owned()),
             Err(e) => Err(Failure::new(format!("in the argument `{}`: {e}", self.0.to_string_lossy()))),
         }

@@ -3,9 +3,9 @@
 use super::failure::{Outcome, RunResult};
 use super::output::{print_line, say};
 use super::store::{Layout, Location, open_for_reading};
-use crate::pairs::size::human_size;
 use clap::Args;
 use esker::Subscription;
+use esker_tools::size::human_size;
 use serde_json::{Value, json};
 
 /// List the readers for which the store keeps its log of changes, or release one of them.

@@ -4,9 +4,9 @@ use super::failure::{Failure, Outcome, RunResult};
 use super::output::{print_line, say};
 use super::progress;
 use super::store::{Location, open_for_reading, torn_sentence};
-use crate::pairs::size::human_size;
 use clap::Args;
 use esker::{Error, VerifyReport};
+use esker_tools::size::human_size;
 
 /// Read every byte of the store and check it. Changes nothing. Exit status 1 if something is damaged.
 #[derive(Args, Debug)]

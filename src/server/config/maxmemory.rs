@@ -1,8 +1,8 @@
 //! The values of `maxmemory` and `maxmemory-policy`, spelled as in Redis.
 
 use super::value::{self, InvalidValue};
-use crate::pairs::size::split_number;
 use esker::Eviction;
+use esker_tools::size::split_number;
 
 const POLICIES: [(&str, Eviction); 4] = [
     ("noeviction", Eviction::None),

@@ -1,10 +1,10 @@
 //! Values of options: parsing them from text, and formatting them.
 
-use crate::pairs::size::{parse_count, parse_size, split_number};
 use crate::tls::Port;
 use esker::Durability;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::request::Level;
+use esker_tools::size::{parse_count, parse_size, split_number};
 use std::time::Duration;
 
 /// What `GET` does if a key has several siblings, the values of concurrent writes.
@@ -136,7 +136,7 @@ pub(super) fn number(text: &str, least: u64, most: u64) -> Result<u64, InvalidVa
 
 /// Parses a size in bytes, which must be in `least..=most`.
 pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValue> {
-    let bytes = parse_size(text).map_err(|e| e.to_string())?;
+    let bytes = parse_size(text)?;
     if (least..=most).contains(&bytes) {
         Ok(bytes)
     } else {

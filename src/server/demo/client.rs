@@ -1,5 +1,6 @@
 //! [`Client`]: a small RESP client for the demonstration.
 
+use esker_tools::pairs::write_command;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -35,14 +36,9 @@ impl Client {
     }
 
     /// Sends a request and waits for the reply. An error reply becomes an error with the same text.
-    pub(super) fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Reply> {
-        let mut request = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words {
-            let word = word.as_ref();
-            request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            request.extend_from_slice(word);
-            request.extend_from_slice(b"\r\n");
-        }
+    pub(super) fn ask(&mut self, words: &[&str]) -> io::Result<Reply> {
+        let mut request = Vec::new();
+        write_command(&words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>(), &mut request);
         self.stream.get_mut().write_all(&request)?;
         self.reply()
     }

@@ -1,7 +1,7 @@
 //! [`Reader`]: reads pairs from files in many formats.
 //!
 //! The beginning of a file shows its compression, its encoding, and whether it is JSON or a table. A table is then read to its end
-//! once or a few times, to find out [how it is written](form), before any pair is returned. A stream can be read only once, so its
+//! once or a few times, to find out how it is written, before any pair is returned. A stream can be read only once, so its
 //! beginning has to decide.
 
 mod backslashes;
@@ -19,8 +19,8 @@ mod table;
 pub(super) mod tests;
 mod trial;
 
-pub(crate) use encoding::{Charset, parse_charset};
-pub(crate) use form::parse_separator;
+pub use encoding::{Charset, parse_charset};
+pub use form::parse_separator;
 
 use super::Malformed;
 use super::escape::escaped;
@@ -39,7 +39,7 @@ const MAX_CELLS: usize = 65_536;
 
 /// A format that the user can choose with `--format`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum FormName {
+pub enum FormName {
     /// Key, tab, value.
     #[value(alias = "txt", alias = "tab")]
     Tsv,
@@ -52,7 +52,7 @@ pub(crate) enum FormName {
 
 /// What backslashes and quotes mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Quoting {
+pub enum Quoting {
     /// Both are literal.
     Raw,
     /// Backslashes begin escapes.
@@ -63,18 +63,25 @@ pub(crate) enum Quoting {
 
 /// The input options that the user has set. The reader detects the options that are `None`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Choices {
-    pub(crate) form: Option<FormName>,
-    pub(crate) separator: Option<u8>,
-    pub(crate) marks: Option<Quoting>,
-    pub(crate) charset: Option<Charset>,
-    /// The columns or fields of the key and the value.
-    pub(crate) key: Option<String>,
-    pub(crate) value: Option<String>,
+pub struct Choices {
+    /// The format.
+    pub form: Option<FormName>,
+    /// The character between the columns of a table.
+    pub separator: Option<u8>,
+    /// What backslashes and quotes mean.
+    pub marks: Option<Quoting>,
+    /// The encoding of the text.
+    pub charset: Option<Charset>,
+    /// The column or field of the key.
+    pub key: Option<String>,
+    /// The column or field of the value.
+    pub value: Option<String>,
     /// Whether the first line of a table is a header.
-    pub(crate) header: Option<bool>,
+    pub header: Option<bool>,
     /// Whether the sender of a stream may wait until its pairs are stored.
-    pub(crate) is_awaited: bool,
+    pub is_awaited: bool,
+    /// The token of a key. `scan` sorts a replicated keyspace by it, and a file in that order has no header.
+    pub token: Option<fn(&[u8]) -> u64>,
 }
 
 impl Choices {
@@ -94,7 +101,7 @@ impl Choices {
 
 /// Why a file cannot be read.
 #[derive(Debug)]
-pub(crate) enum Unreadable {
+pub enum Unreadable {
     /// The system returned an error.
     Io(io::Error),
     /// The content cannot be read as pairs, or can be read in two ways.
@@ -115,11 +122,11 @@ impl From<Malformed> for Unreadable {
 
 /// How the text of a file is read. `None` stands for JSON.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading(Option<Layout>);
+pub struct Reading(Option<Layout>);
 
 impl Reading {
     /// Finds out how to read a file. Each call of `open` must return the file from its beginning.
-    pub(crate) fn of_file<R: Read>(
+    pub fn of_file<R: Read>(
         open: impl Fn() -> io::Result<R>,
         choices: &Choices,
     ) -> Result<Reading, Unreadable> {
@@ -203,7 +210,7 @@ fn shows_its_form(seen: &[u8], choices: &Choices) -> bool {
 }
 
 /// Reads the pairs of a file.
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     text: Text<'a>,
     records: Records,
     nulls: u64,
@@ -216,7 +223,7 @@ enum Records {
 
 impl<'a> Reader<'a> {
     /// Opens a file whose `reading` is known, or else a stream.
-    pub(crate) fn open(
+    pub fn open(
         source: impl Read + 'a,
         reading: Option<Reading>,
         choices: &Choices,
@@ -233,7 +240,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Puts the next pair into `key` and `value`, or returns why it is invalid. `None` if no complete pair has arrived.
-    pub(crate) fn next(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Option<Result<(), Malformed>> {
+    pub fn next(&mut self, key: &mut Vec<u8>, value: &mut Vec<u8>) -> Option<Result<(), Malformed>> {
         key.clear();
         value.clear();
         let input = &mut self.text.input;
@@ -247,13 +254,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads more input after [`Reader::next`] has returned `None`, and blocks if there is none yet. Returns `false` at the end.
-    pub(crate) fn fill(&mut self) -> io::Result<bool> {
+    pub fn fill(&mut self) -> io::Result<bool> {
         let is_more = !self.text.input.is_ended;
         self.text.input.fill().map(|()| is_more)
     }
 
     /// The line in which the last pair began.
-    pub(crate) fn line(&self) -> u64 {
+    pub fn line(&self) -> u64 {
         let line = match &self.records {
             Records::Table(table) => table.rows.row.line,
             Records::Objects(objects, _) => objects.line,
@@ -262,13 +269,13 @@ impl<'a> Reader<'a> {
     }
 
     /// How many lines the invalid rows had, beyond the first of each. A quote that is not closed takes all later lines with it.
-    pub(crate) fn lost_lines(&self) -> u64 {
+    pub fn lost_lines(&self) -> u64 {
         if let Records::Table(table) = &self.records { table.rows.lost_lines } else { 0 }
     }
 
     /// Describes how the file was read, for the summary that `load` prints. Returns an empty string if the file was
     /// uncompressed, tab-separated UTF-8 and nothing in it was ambiguous.
-    pub(crate) fn description(&self) -> String {
+    pub fn description(&self) -> String {
         let (form, mut notes) = match &self.records {
             Records::Table(table) => table.describe(),
             Records::Objects(..) => (Some("JSON".to_owned()), Vec::new()),

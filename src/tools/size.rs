@@ -1,9 +1,9 @@
-//! Sizes such as `4096`, `64MiB` or `1G`, and counts such as `100_000` or `10k`.
+//! Sizes such as `4096`, `64MiB` or `1G`, and counts such as `100_000` or `10k`. An error is a sentence that shows how to write one.
 
-use super::Malformed;
+use std::path::Path;
 
 /// Splits a text into a number and the rest. Underscores between digits are removed.
-pub(crate) fn split_number(text: &str) -> (String, &str) {
+pub fn split_number(text: &str) -> (String, &str) {
     let text = text.trim();
     let is_digit = |at: usize| text.as_bytes().get(at).is_some_and(u8::is_ascii_digit);
     let part_of_number = |(at, c): (usize, char)| match c {
@@ -25,7 +25,7 @@ fn times(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Parses a count: digits, with optional underscores, and `k`, `M` or `G` for thousands, millions and billions.
-pub(crate) fn parse_count(text: &str) -> Result<u64, Malformed> {
+pub fn parse_count(text: &str) -> Result<u64, String> {
     let (number, unit) = split_number(text);
     let unit = match unit {
         "" => Some(1),
@@ -34,17 +34,14 @@ pub(crate) fn parse_count(text: &str) -> Result<u64, Malformed> {
         "g" | "G" => Some(1_000_000_000),
         _ => None,
     };
-    unit.and_then(|unit| times(&number, unit)).ok_or_else(|| {
-        Malformed::new(format!("`{text}` is not a number; write one like 1000, 100_000 or 10k"))
-    })
+    unit.and_then(|unit| times(&number, unit))
+        .ok_or_else(|| format!("`{text}` is not a number; write one like 1000, 100_000 or 10k"))
 }
 
 /// Parses a number of bytes. `K`, `M`, `G` and `T`, also with `iB`, are powers of 1024. With `B` (`kB`, `MB`) they are powers of
 /// 1000. Case does not matter.
-pub(crate) fn parse_size(text: &str) -> Result<u64, Malformed> {
-    let bad = || {
-        Malformed::new(format!("`{text}` is not a size; write a number of bytes, or one like 64MiB or 1G"))
-    };
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    let bad = || format!("`{text}` is not a size; write a number of bytes, or one like 64MiB or 1G");
     let (number, unit) = split_number(text);
     let unit = unit.to_ascii_lowercase();
     let (letter, rest) = unit.split_at(unit.chars().next().map_or(0, char::len_utf8));
@@ -65,19 +62,16 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, Malformed> {
 }
 
 /// Returns a parser for a command-line flag that accepts a count from `least` to `most`, inclusive.
-pub(crate) fn count_within<T: TryFrom<u64>>(
-    least: u64,
-    most: u64,
-) -> impl Fn(&str) -> Result<T, Malformed> + Clone {
+pub fn count_within<T: TryFrom<u64>>(least: u64, most: u64) -> impl Fn(&str) -> Result<T, String> + Clone {
     move |text| {
         let count = parse_count(text)?;
         let within = (least..=most).contains(&count).then(|| T::try_from(count).ok()).flatten();
-        within.ok_or_else(|| Malformed::new(format!("`{text}` is not between {least} and {most}")))
+        within.ok_or_else(|| format!("`{text}` is not between {least} and {most}"))
     }
 }
 
 /// Formats a number of bytes with one decimal place and a unit.
-pub(crate) fn human_size(bytes: u64) -> String {
+pub fn human_size(bytes: u64) -> String {
     let mut value = bytes as f64;
     for unit in ["B", "KiB", "MiB", "GiB"] {
         if value < 1023.5 {
@@ -86,6 +80,23 @@ pub(crate) fn human_size(bytes: u64) -> String {
         value /= 1024.0;
     }
     format!("{value:.1} TiB")
+}
+
+/// How many bytes the files of a directory occupy on disk. Files that are deleted in the meantime are not counted.
+pub fn disk_bytes(dir: &Path) -> u64 {
+    let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
+    entries.flatten().filter_map(|e| e.metadata().ok()).filter(|m| m.is_file()).map(|m| allocated(&m)).sum()
+}
+
+#[cfg(unix)]
+fn allocated(metadata: &std::fs::Metadata) -> u64 {
+    use std::os::unix::fs::MetadataExt as _;
+    metadata.blocks() * 512
+}
+
+#[cfg(not(unix))]
+fn allocated(metadata: &std::fs::Metadata) -> u64 {
+    metadata.len()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub(super) type Try<'a> = &'a dyn Fn(Style) -> Result<Trial, Unreadable>;
 type Candidate = (Trial, Option<Malformed>);
 
 /// Parses the option `--separator`.
-pub(crate) fn parse_separator(text: &str) -> Result<u8, Malformed> {
+pub fn parse_separator(text: &str) -> Result<u8, Malformed> {
     match text.to_lowercase().as_bytes() {
         b"tab" | b"\\t" | b"\t" => Ok(b'\t'),
         [one] if (one.is_ascii_punctuation() || *one == b' ') && !b"\"\\".contains(one) => Ok(*one),

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Writing escapes backslashes, control characters (C0, DEL and C1) and bytes that are not valid UTF-8. It leaves all other text
-//! unchanged. Reading accepts any bytes, but only the escapes above. Database dumps use more escapes; see [`Dialect::Dump`].
+//! unchanged. Reading accepts any bytes, but only the escapes above. Database dumps use more escapes; see `Dialect::Dump`.
 
 use super::Malformed;
 use std::borrow::Cow;
@@ -47,7 +47,7 @@ pub(crate) fn escape_as_hex_into(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Appends the canonical escaped form of `bytes`.
-pub(crate) fn escape_into(bytes: &[u8], out: &mut Vec<u8>) {
+pub fn escape_into(bytes: &[u8], out: &mut Vec<u8>) {
     for chunk in bytes.utf8_chunks() {
         let valid = chunk.valid();
         let mut copied = 0;
@@ -71,7 +71,7 @@ pub(crate) fn escape_into(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// The canonical escaped form of `bytes`, for messages.
-pub(crate) fn escaped(bytes: &[u8]) -> String {
+pub fn escaped(bytes: &[u8]) -> String {
     let mut out = Vec::with_capacity(bytes.len());
     escape_into(bytes, &mut out);
     // The result is always UTF-8.
@@ -131,7 +131,7 @@ fn no_escape(text: &[u8]) -> Malformed {
 }
 
 /// Decodes `text`. Borrows it if it has no escapes.
-pub(crate) fn unescape(text: &[u8]) -> Result<Cow<'_, [u8]>, Malformed> {
+pub fn unescape(text: &[u8]) -> Result<Cow<'_, [u8]>, Malformed> {
     if memchr::memchr(b'\\', text).is_none() {
         return Ok(Cow::Borrowed(text));
     }

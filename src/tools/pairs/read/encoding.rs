@@ -6,7 +6,7 @@ use std::io::{self, Read};
 
 /// How the bytes of a file are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Charset {
+pub enum Charset {
     /// As text in this encoding.
     Text(&'static Encoding),
     /// Unchanged.
@@ -23,7 +23,7 @@ impl Charset {
 }
 
 /// Parses the name of an encoding. Accepts the labels used on the web, and retries with spaces, hyphens and underscores removed.
-pub(crate) fn parse_charset(name: &str) -> Result<Charset, Malformed> {
+pub fn parse_charset(name: &str) -> Result<Charset, Malformed> {
     let plain = name.trim().to_lowercase();
     if matches!(plain.as_str(), "binary" | "bytes") {
         return Ok(Charset::Binary);

@@ -5,7 +5,7 @@ use super::escape::{escape_as_hex_into, escape_into};
 use super::plain_text::{inside_quotes, is_plain, is_quoted};
 
 /// Appends a pair in the canonical form.
-pub(crate) fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
+pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     // Escape the quotes around a key. If all fields were quoted, `load` would mistake them for spreadsheet cells.
     if inside_quotes(key).is_some() {
         escape_as_hex_into(key, out)

@@ -7,7 +7,6 @@ use super::super::escape::unescape;
 use super::rows::Row;
 use super::trial::{HEAD_CELL, Trial};
 use super::{Choices, list};
-use esker_cluster::ring::Token;
 
 /// The most rows above a header.
 const MOST_TITLES: usize = 20;
@@ -42,7 +41,7 @@ pub(super) fn find(trial: &Trial, choices: &Choices) -> Result<Header, Malformed
     if trial.has_form_of_export() && !choices.has_columns() {
         let is_usual = first.cells().eq([&b"key"[..], b"value"]);
         let is_named = are_words && first.cell(0).is_some_and(is_known_name);
-        match order(rows) {
+        match order(rows, choices) {
             Order::Ascending if is_usual && rows.len() > 1 => return ask(first),
             // In a short file, such an order may be chance.
             Order::Other if is_named => return ask(first),
@@ -93,15 +92,14 @@ enum Order {
     None,
 }
 
-fn order(rows: &[Row]) -> Order {
+fn order(rows: &[Row], choices: &Choices) -> Order {
     let whole_keys = rows.iter().filter_map(|row| row.cell(0)).filter(|key| key.len() < HEAD_CELL);
     let keys: Vec<_> = whole_keys.map(|key| unescape(key).unwrap_or(key.into())).collect();
-    let tokens = || keys.iter().map(|key| Token::of_key(key));
+    let tokens: Option<Vec<u64>> = choices.token.map(|token| keys.iter().map(|key| token(key)).collect());
+    let is_by_token = tokens.is_some_and(|tokens| tokens.is_sorted() || tokens.iter().rev().is_sorted());
     match () {
         () if keys.is_sorted() => Order::Ascending,
-        () if keys.iter().rev().is_sorted() || tokens().is_sorted() || tokens().rev().is_sorted() => {
-            Order::Other
-        }
+        () if keys.iter().rev().is_sorted() || is_by_token => Order::Other,
         () => Order::None,
     }
 }

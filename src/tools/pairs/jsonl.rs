@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 /// Returns the JSON name and value for a field. If `bytes` is not UTF-8, the name gets the suffix `_b64` and the value is base64.
-pub(crate) fn member(name: &str, bytes: &[u8]) -> (String, serde_json::Value) {
+pub fn member(name: &str, bytes: &[u8]) -> (String, serde_json::Value) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (name.to_owned(), text.into()),
         Err(_) => (format!("{name}_b64"), STANDARD.encode(bytes).into()),
@@ -18,7 +18,7 @@ fn write_field(name: &str, bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Appends a pair to `out` as one JSON line.
-pub(crate) fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
+pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     out.push(b'{');
     write_field("key", key, out);
     out.push(b',');

@@ -1,8 +1,9 @@
 //! Tests of what the reader makes of whole files.
 
-use super::super::PairFormat;
 use super::super::escape::escape_into;
+use super::super::tsv;
 use super::*;
+use crate::bench::choice::{Random, mix};
 use std::cell::Cell;
 
 type Pair = (Vec<u8>, Vec<u8>);
@@ -223,7 +224,8 @@ fn exports_have_no_header_and_no_quotes() {
         "id", "key", "value", "name", "a,b", "x;y", "1", "u|2", "\"open", "shut\"", "\"a b\"", "t\tn\n", "",
         "# c", "{a}",
     ];
-    let mut random = esker_cluster::Random::new(37);
+    let token = |key: &[u8]| key.iter().fold(0, |hash, byte| mix(hash ^ u64::from(*byte)));
+    let mut random = Random::new(37);
     let mut word = || words[random.below(words.len() as u64) as usize].as_bytes().to_vec();
     for round in 0..600 {
         let pairs: std::collections::BTreeMap<_, _> = (0..1 + round % 7).map(|_| (word(), word())).collect();
@@ -231,11 +233,11 @@ fn exports_have_no_header_and_no_quotes() {
         match round % 3 {
             0 => {}
             1 => pairs.reverse(),
-            _ => pairs.sort_by_key(|(key, _)| esker_cluster::ring::Token::of_key(key)),
+            _ => pairs.sort_by_key(|(key, _)| token(key)),
         }
         let (mut first, mut now) = (Vec::new(), Vec::new());
         for (key, value) in &pairs {
-            PairFormat::Tsv.write(key, value, &mut now);
+            tsv::write(key, value, &mut now);
             for (field, end) in [(key, b'\t'), (value, b'\n')] {
                 escape_into(field, &mut first);
                 first.push(end);
@@ -243,7 +245,7 @@ fn exports_have_no_header_and_no_quotes() {
         }
         let are_all_quoted = pairs.iter().all(|(key, value)| key == b"\"a b\"" && value == key);
         for text in [&now, &first].into_iter().take(if are_all_quoted { 1 } else { 2 }) {
-            let mut choices = Choices::default();
+            let mut choices = Choices { token: Some(token), ..Choices::default() };
             let reading = Reading::of_file(|| Ok(&text[..]), &choices).unwrap_or_else(|question| {
                 assert!(header::is_known_name(&pairs[0].0) && pairs.len() > 1, "{question:?}");
                 assert!(round % 3 > 0 || text.starts_with(b"key\tvalue\n"), "{question:?}");

@@ -3,48 +3,16 @@
 //! `tsv` separates key and value by the first tab and escapes with backslashes. `jsonl` has one object per line. `resp` has
 //! commands for a server. [`read`] accepts many more formats.
 
-pub(crate) mod escape;
-pub(crate) mod jsonl;
-pub(crate) mod plain_text;
-pub(crate) mod read;
-pub(crate) mod size;
-pub(crate) mod tsv;
+pub mod escape;
+pub mod jsonl;
+mod plain_text;
+pub mod read;
+pub mod tsv;
 
-use crate::database::List;
 use std::fmt;
 
-/// A format in which pairs are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, clap::ValueEnum)]
-pub(crate) enum PairFormat {
-    /// Key, tab, value; `\t \n \r \\ \xNN` escape.
-    #[default]
-    Tsv,
-    /// One object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
-    #[value(alias = "json", alias = "ndjson")]
-    Jsonl,
-    /// `SET` commands for `redis-cli --pipe`; `DEL` and `RPUSH` for a list.
-    Resp,
-}
-
-impl PairFormat {
-    /// Appends a pair, as a line or as a command.
-    pub(crate) fn write(self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        match self {
-            PairFormat::Tsv => tsv::write(key, value, out),
-            PairFormat::Jsonl => jsonl::write(key, value, out),
-            PairFormat::Resp => match List::of(value) {
-                None => write_command(&[b"SET", key, value], out),
-                // A server rejects `SET` with a value in the list encoding, so recreate the list with `DEL` and `RPUSH`.
-                Some(list) => {
-                    write_command(&[b"DEL", key], out);
-                    write_command(&[b"RPUSH", key].into_iter().chain(list.elements).collect::<Vec<_>>(), out);
-                }
-            },
-        }
-    }
-}
-
-fn write_command(parts: &[&[u8]], out: &mut Vec<u8>) {
+/// Appends a command in the protocol of Redis.
+pub fn write_command(parts: &[&[u8]], out: &mut Vec<u8>) {
     out.extend_from_slice(format!("*{}\r\n", parts.len()).as_bytes());
     for part in parts {
         out.extend_from_slice(format!("${}\r\n", part.len()).as_bytes());
@@ -55,7 +23,7 @@ fn write_command(parts: &[&[u8]], out: &mut Vec<u8>) {
 
 /// A parse error. The message is a sentence fragment, written to follow a prefix such as "line 7: ".
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Malformed(pub(crate) String);
+pub struct Malformed(pub(crate) String);
 
 impl Malformed {
     pub(crate) fn new(what: impl Into<String>) -> Malformed {
@@ -136,7 +104,7 @@ mod tests {
     fn a_key_that_looks_like_a_separator_line_reads_back() {
         for key in [&b"sep="[..], b"SEP="] {
             let mut line = Vec::new();
-            PairFormat::Tsv.write(key, b"", &mut line);
+            tsv::write(key, b"", &mut line);
             assert_eq!(read(&line, true), [(key.to_vec(), Vec::new())]);
         }
     }
@@ -144,14 +112,16 @@ mod tests {
     #[test]
     fn written_pairs_read_back_unchanged() {
         let samples = samples();
-        for format in [PairFormat::Tsv, PairFormat::Jsonl] {
+        for (format, write) in
+            [("tsv", tsv::write as fn(&[u8], &[u8], &mut Vec<u8>)), ("jsonl", jsonl::write)]
+        {
             let mut all = (Vec::new(), Vec::new());
             for (i, k) in samples.iter().enumerate() {
                 let v = &samples[(i * 7 + 3) % samples.len()];
                 let mut line = Vec::new();
-                format.write(k, v, &mut line);
-                assert_eq!(line.iter().filter(|b| **b == b'\n').count(), 1, "{format:?} {k:?} {v:?}");
-                assert!(std::str::from_utf8(&line).is_ok(), "{format:?} {k:?} {v:?}");
+                write(k, v, &mut line);
+                assert_eq!(line.iter().filter(|b| **b == b'\n').count(), 1, "{format} {k:?} {v:?}");
+                assert!(std::str::from_utf8(&line).is_ok(), "{format} {k:?} {v:?}");
                 // Read each line alone, which gives format detection the fewest hints. Afterwards, read all lines together.
                 let pair = (k.clone(), v.clone());
                 assert_eq!(read(&line, i % 2 == 0), std::slice::from_ref(&pair), "{}", line.escape_ascii());

@@ -1,0 +1,5 @@
+//! The workloads of benchmarks.
+
+pub mod choice;
+pub mod process;
+pub mod record;
