@@ -5,9 +5,11 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 mod backup;
 pub mod bench;
 mod cli;
+mod clients;
 mod config;
 mod database;
 mod demo;

@@ -1,12 +1,12 @@
 //! [`Server`]: the state that all connections share.
 
+use crate::access::Access;
+use crate::clients::{ClientMemory, Clients};
 use crate::config::Config;
-use crate::database::{Databases, Effects, Lookups, OpenError};
+use crate::database::{Databases, Effects, Lookups, OpenError, sweep};
 use crate::metrics::{Counter, Metrics};
 use crate::node::NodeHandle;
-use crate::resp::{
-    Access, COMMANDS, ClientMemory, Clients, Limits, MAX_NODE_REQUESTS, PipelinePool, Scripts,
-};
+use crate::resp::{Limits, MAX_NODE_REQUESTS, PipelinePool, Scripts};
 use crate::warnings;
 use esker::Db;
 use std::net::SocketAddr;
@@ -89,8 +89,17 @@ impl Server {
         u8::try_from(self.config.replicas).unwrap_or(u8::MAX).max(of_cluster)
     }
 
-    /// Opens the databases of a node, and creates the state that the connections share.
     pub(crate) fn new(config: Config, node: NodeHandle, cache: Option<Db>) -> Result<Server, OpenError> {
+        Server::open(config, node, cache, crate::resp::command_names())
+    }
+
+    /// Opens the databases of a node, and creates the state that the connections share. Each of `commands` gets a counter.
+    pub(crate) fn open(
+        config: Config,
+        node: NodeHandle,
+        cache: Option<Db>,
+        commands: impl Iterator<Item = &'static str>,
+    ) -> Result<Server, OpenError> {
         let db = node.store().db().clone();
         node.store().set_keyspace_options(config.keyspaces.clone())?;
         let databases = Databases::open(
@@ -108,7 +117,7 @@ impl Server {
             clients: Clients::default(),
             client_memory: Arc::new(ClientMemory::new(config.client_memory, config.max_request_bytes)),
             limits,
-            metrics: Metrics::new(COMMANDS.iter().map(|command| command.name)),
+            metrics: Metrics::new(commands),
             lookups: Arc::default(),
             pipelines: PipelinePool::default(),
             scripts: Scripts::default(),
@@ -130,6 +139,11 @@ impl Server {
     /// Returns the store that serves clients' commands: the in-memory cache if there is one, otherwise the node's store.
     pub(crate) fn served_db(&self) -> &Db {
         self.cache.as_ref().unwrap_or(&self.db)
+    }
+
+    /// Removes expired keys until the future is dropped.
+    pub(crate) async fn remove_expired_keys(self: Arc<Self>) {
+        sweep(&self.databases, |expired| self.metrics.expired.add(expired)).await;
     }
 
     /// Returns how many keys have expired or been evicted since the server started, or since the last `CONFIG RESETSTAT`.

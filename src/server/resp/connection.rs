@@ -6,7 +6,7 @@
 //!   chunk of replies, the reply that overflowed the chunk, and the node's responses to one pipeline. The server closes the
 //!   connection and logs the reason if the output exceeds one chunk plus `client-output-limit`, or if the client reads nothing
 //!   for `client-write-timeout`.
-//! - *Memory*: there is a limit for all clients together; see [`ClientMemory`](super::client_memory::ClientMemory).
+//! - *Memory*: there is a limit for all clients together; see [`ClientMemory`](crate::clients::ClientMemory).
 //! - *Idle connections* have a task and a socket, but no buffers. Bytes are received into a buffer of the thread. A
 //!   [`Pipeline`](super::pipeline::Pipeline) is taken from the pool only when bytes have arrived.
 //! - *Stopping*: the requests that were received are answered. [`runtime`](crate::runtime) limits how long that may take.
@@ -14,7 +14,6 @@
 //! - *Many connections*: connections that are ready at the same time all run their requests before any of them waits for
 //!   durability or sends.
 
-use super::clients::Client;
 use super::context::Resume;
 use super::error_reply::ErrorReply;
 use super::parse::ProtocolError;
@@ -22,6 +21,7 @@ use super::pipeline::{OUTPUT_CHUNK, Pause, Pipeline};
 use super::reply::Reply;
 use super::session::Session;
 use super::writes::{WritesStatus, wait_durable};
+use crate::clients::Client;
 use crate::server::Server;
 use crate::tls::Stream;
 use std::cell::RefCell;

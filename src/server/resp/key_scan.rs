@@ -11,7 +11,7 @@ use crate::database::{
 use esker::Slice;
 use esker_cluster::request::{Level, Operation, Rejection, Response};
 use esker_cluster::ring::Token;
-use esker_cluster::store::{Change, Keys, KeyspaceId, Store, StoreFailure, Swept};
+use esker_cluster::store::{Change, Keys, KeyspaceId, Store, StoreFailure};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -247,18 +247,6 @@ impl KeyScan {
 /// The lowest token of a slot of Redis Cluster. A slot is the highest 14 bits of a token.
 pub(super) fn first_of_slot(slot: u16) -> Token {
     Token(u64::from(slot) << (u64::BITS - 14))
-}
-
-/// How many records one call of `sweep` examines.
-const SWEEP_RECORDS: usize = 2000;
-
-/// Removes expired keys and unneeded tombstones from a replicated keyspace with a single copy.
-pub(super) async fn sweep(keyspace: &ReplicatedKeyspace, from: Vec<u8>) -> Swept {
-    let Some(id) = keyspace.single_copy() else { return Swept::default() };
-    let store = keyspace.node.store().clone();
-    let swept = tokio::task::spawn_blocking(move || store.sweep(id, &from, SWEEP_RECORDS, now_ms())).await;
-    // An error is ignored. If the store refuses writes, the next client that writes gets the reason.
-    swept.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 fn cursor_bits_of(key: &[u8]) -> u64 {

@@ -1,7 +1,6 @@
-//! Accepts connections, and removes expired keys in the background.
+//! Accepts connections.
 
 use super::connection::serve;
-use crate::database::ServedKeyspace;
 use crate::server::Server;
 use crate::tls::{Port, Stream};
 use rustix::net::sockopt;
@@ -10,7 +9,6 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 
 /// How long to wait after an error of `accept`, for example because the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -74,37 +72,4 @@ async fn refuse(mut stream: Stream, why: &'static [u8]) {
         stream.flush().await
     };
     let _ = tokio::time::timeout(REFUSAL_TIMEOUT, told).await;
-}
-
-/// How often the expired keys of replicated keyspaces are removed.
-const SWEEP_EVERY: Duration = Duration::from_millis(200);
-
-/// After a step that has removed this many records, the next follows at once. Scans read dead records until they are removed.
-const SWEEP_ON_FROM: usize = 500;
-
-/// Removes expired keys until the future is dropped.
-pub(crate) async fn sweep(server: Arc<Server>) {
-    // These tasks end when the set is dropped.
-    let mut of_plain = JoinSet::new();
-    for database in server.databases.iter() {
-        if let ServedKeyspace::Plain(keyspace) = database.keyspace() {
-            of_plain.spawn(keyspace.clone().remove_expired_keys());
-        }
-    }
-    let mut positions: Vec<Vec<u8>> = vec![Vec::new(); server.databases.count()];
-    loop {
-        tokio::time::sleep(SWEEP_EVERY).await;
-        for (number, position) in positions.iter_mut().enumerate() {
-            let Some(database) = server.databases.get(number) else { continue };
-            let ServedKeyspace::Replicated(keyspace) = database.keyspace() else { continue };
-            loop {
-                let swept = super::key_scan::sweep(keyspace, std::mem::take(position)).await;
-                server.metrics.expired.add(swept.expired as u64);
-                *position = swept.next.unwrap_or_default();
-                if position.is_empty() || swept.removed < SWEEP_ON_FROM {
-                    break;
-                }
-            }
-        }
-    }
 }

@@ -3,10 +3,7 @@
 //! [`connection`] receives bytes, [`parse`] splits them into requests, [`command`] runs these, and [`reply`] encodes the replies.
 //! Each connection is a task. [`pipeline`] has the buffers of a connection that is being served; idle connections have none.
 
-mod access;
 mod blocking;
-mod client_memory;
-mod clients;
 mod command;
 mod connection;
 mod context;
@@ -30,13 +27,19 @@ mod session;
 mod transaction;
 mod writes;
 
-pub(crate) use access::{Access, NotAllowed, check_basic, check_metadata};
-pub(crate) use client_memory::ClientMemory;
-pub(crate) use clients::Clients;
-pub(crate) use command::COMMANDS;
+pub(crate) use crate::access::{Access, NotAllowed, check_basic, check_metadata};
 pub use fuzz::fuzz_requests;
-pub(crate) use listener::{accept, sweep};
+pub(crate) use listener::accept;
 pub(crate) use node_requests::MAX_NODE_REQUESTS;
 pub(crate) use parse::Limits;
 pub(crate) use pipeline::PipelinePool;
 pub(crate) use scripts::Scripts;
+
+/// The names of all commands, in the order of their counters.
+pub(crate) fn command_names() -> impl Iterator<Item = &'static str> {
+    command::COMMANDS.iter().map(|command| command.name)
+}
+
+pub(crate) async fn sweep(server: std::sync::Arc<crate::server::Server>) {
+    server.remove_expired_keys().await;
+}

@@ -1,11 +1,11 @@
 //! [`Session`]: the state of a connection between commands.
 
-use super::access::{Access, User};
 use super::blocking::Blocking;
-use super::clients::Client;
 use super::context::Resume;
 use super::parse::Limits;
 use super::transaction::Transaction;
+use crate::access::{Access, User};
+use crate::clients::Client;
 use crate::database::{Levels, Lookups};
 use crate::server::Server;
 use std::sync::Arc;

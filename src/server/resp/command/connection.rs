@@ -1,7 +1,7 @@
 //! Commands about the connection itself: authentication, protocol version, database.
 
 use super::arguments::{integer, is, parse_integer};
-use crate::resp::access::DEFAULT_USER;
+use crate::access::DEFAULT_USER;
 use crate::resp::context::{CommandContext, CommandResult, Completion};
 use crate::resp::error_reply::ErrorReply;
 use crate::resp::parse::Args;

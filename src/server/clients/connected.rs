@@ -24,7 +24,7 @@ pub(crate) struct Client {
     pub(crate) commands: AtomicU64,
     pub(crate) protocol: AtomicU8,
     /// Bytes of requests and replies that the connection buffers while it waits for the client.
-    pub(super) held: AtomicU64,
+    pub(crate) held: AtomicU64,
     killed: AtomicBool,
     /// The reason, if the server disconnected the client on its own initiative. `CLIENT KILL` sets none.
     why: OnceLock<String>,
@@ -48,18 +48,18 @@ impl Client {
     }
 
     /// Disconnects the client. `why` is logged and sent to the client.
-    pub(super) fn disconnect(&self, why: String) {
+    pub(crate) fn disconnect(&self, why: String) {
         let _ = self.why.set(why);
         self.kill();
     }
 
     /// Whether any memory of this client counts against the limit for all clients.
-    pub(super) fn holds_memory(&self) -> bool {
+    pub(crate) fn holds_memory(&self) -> bool {
         self.held.load(Ordering::Relaxed) != 0
     }
 
     /// Returns the reason that was passed to `disconnect`, if any.
-    pub(super) fn disconnect_reason(&self) -> Option<&str> {
+    pub(crate) fn disconnect_reason(&self) -> Option<&str> {
         self.why.get().map(String::as_str)
     }
 
@@ -140,7 +140,7 @@ impl Clients {
     }
 
     /// The client that holds the most memory.
-    pub(super) fn largest(&self) -> Option<Arc<Client>> {
+    pub(crate) fn largest(&self) -> Option<Arc<Client>> {
         let held = |client: &Arc<Client>| client.held.load(Ordering::Relaxed);
         let connected = self.connected();
         connected.values().filter(|client| held(client) > 0).max_by_key(|client| held(client)).cloned()

@@ -5,7 +5,7 @@
 //! over the limit, no connection starts new requests. If the total stays over the limit, the client that holds the most is
 //! disconnected, as in Redis. Requests that are answered without a wait are not counted, except for long replies.
 
-use super::clients::{Client, Clients};
+use super::connected::{Client, Clients};
 use crate::rpc::Memory;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl ClientMemory {
     }
 
     /// Whether connections should free buffers that they do not need.
-    pub(super) fn is_tight(&self) -> bool {
+    pub(crate) fn is_tight(&self) -> bool {
         self.held() >= self.limit / 4
     }
 
@@ -59,7 +59,7 @@ impl ClientMemory {
     }
 
     /// Records how much a client holds now.
-    pub(super) fn set_held(&self, client: &Client, bytes: usize) {
+    pub(crate) fn set_held(&self, client: &Client, bytes: usize) {
         let now = bytes as u64;
         let before = client.held.swap(now, Ordering::Relaxed);
         if now > before {
@@ -82,7 +82,7 @@ impl ClientMemory {
 
     /// Waits until there is memory for new requests of this client, or until the client is killed.
     #[inline]
-    pub(super) async fn wait_for_room(&self, clients: &Clients, client: &Client) {
+    pub(crate) async fn wait_for_room(&self, clients: &Clients, client: &Client) {
         if self.is_full() {
             self.wait_for_room_slow(clients, client).await;
         }
