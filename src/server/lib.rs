@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod addresses;
 mod backup;
 pub mod bench;
 mod cli;
@@ -16,15 +17,18 @@ mod demo;
 mod health;
 mod http;
 mod limited_listener;
+mod log;
 mod metrics;
 pub mod node;
 mod pairs {
     pub(crate) use esker_tools::size;
 }
+mod proto;
 mod resp;
 pub mod rpc;
 mod runtime;
 mod server;
+mod tasks;
 mod tls;
 mod warnings;
 

@@ -1,14 +1,9 @@
 //! [`warnings`]: warns about settings that are probably mistakes, such as a node that anybody can reach.
 
+use crate::addresses::Addresses;
+pub(crate) use crate::addresses::is_local;
 use crate::config::Config;
-use crate::server::Addresses;
 use crate::tls::Port;
-use std::net::IpAddr;
-
-/// Whether an address can be reached only from this machine.
-pub(crate) fn is_local(address: IpAddr) -> bool {
-    address.to_canonical().is_loopback()
-}
 
 /// Returns one warning for each risky setting. The server logs the warnings at startup and shows them in `/status`.
 pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {

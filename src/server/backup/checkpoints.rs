@@ -6,6 +6,7 @@
 
 use super::ensure_directory;
 use crate::database::now_ms;
+use crate::tasks;
 use esker::Db;
 use std::collections::BTreeMap;
 use std::io;
@@ -88,7 +89,7 @@ impl Checkpoints {
     pub(crate) async fn keep_sweeping(self: Arc<Self>) {
         loop {
             let checkpoints = self.clone();
-            let _ = tokio::task::spawn_blocking(move || checkpoints.sweep(Instant::now())).await;
+            let _ = tasks::blocking(move || checkpoints.sweep(Instant::now())).await;
             tokio::time::sleep(SWEEP_EVERY).await;
         }
     }

@@ -6,8 +6,10 @@ mod checkpoint;
 mod client;
 mod command;
 mod drain;
+mod exposition;
 mod forget;
 mod keyspace;
+mod machine;
 mod operator;
 mod plan;
 mod repair;
@@ -16,11 +18,11 @@ mod status;
 
 pub(crate) use checkpoint::is_plain_name;
 pub(crate) use client::{HttpResponse, request, transfer};
+pub(crate) use exposition::{CONTENT_TYPE, while_opening};
 
 use crate::backup::Checkpoints;
 use crate::health::Health;
 use crate::limited_listener::{IdleTimeout, LimitedListener};
-use crate::metrics;
 use crate::server::Server;
 use crate::tls::Port;
 use axum::Router;
@@ -107,8 +109,8 @@ async fn safe_to_stop(State(server): State<Arc<Server>>) -> Response {
 }
 
 async fn exposition(State(server): State<Arc<Server>>) -> Response {
-    let kind = [(header::CONTENT_TYPE, metrics::CONTENT_TYPE)];
-    (kind, metrics::render(&server, &Health::of(&server).await)).into_response()
+    let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
+    (kind, exposition::render(&server, &Health::of(&server).await)).into_response()
 }
 
 async fn status(State(server): State<Arc<Server>>) -> Response {

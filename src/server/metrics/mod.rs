@@ -1,14 +1,8 @@
-//! The counters of the server, and their output as text.
-//!
-//! Commands update the counters without a lookup, a lock or an allocation. The text is created on request. Its format is small
-//! and fixed, so no metrics library is used.
+//! The counters of the server. Commands update them without a lookup, a lock or an allocation.
 
 mod histogram;
-mod machine;
-mod text;
 
 pub(crate) use histogram::Histogram;
-pub(crate) use text::{CONTENT_TYPE, render, while_opening};
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

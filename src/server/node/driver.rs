@@ -19,6 +19,7 @@ use super::responders::{PendingRequest, Responder, STOPPED, interrupted, is_writ
 use super::traffic::Traffic;
 use super::transport::Transport;
 use super::view::View;
+use crate::tasks;
 use crate::tls::Tls;
 use esker::Durability;
 use esker_cluster::causality::Sibling;
@@ -142,7 +143,7 @@ pub(crate) fn start_with(
         stopping: None,
     };
     driver.publish();
-    tokio::spawn(supervise(tokio::spawn(driver.run()), shared.clone(), fatal_sender));
+    tasks::spawn(supervise(tokio::spawn(driver.run()), shared.clone(), fatal_sender));
     Ok(Started { handle: NodeHandle { shared, view }, fatal })
 }
 

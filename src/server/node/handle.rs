@@ -5,6 +5,7 @@ use super::inbox::{Inbox, InboxItem};
 use super::responders::{BatchResponder, ResponseCallback, ResponseSink, STOPPED, interrupted, is_write};
 use super::traffic::{Traffic, count};
 use super::view::View;
+use crate::tasks;
 use crate::tls::Tls;
 use bytes::Bytes;
 use esker::Slice;
@@ -240,7 +241,7 @@ impl NodeHandle {
     /// If the visible writes cannot be made durable. Then the node continues to refuse writes.
     pub(crate) async fn recover(&self) -> esker::Result<()> {
         let db = self.store().db().clone();
-        let settled = tokio::task::spawn_blocking(move || db.barrier(esker::Durability::Synced)?.wait());
+        let settled = tasks::blocking(move || db.barrier(esker::Durability::Synced)?.wait());
         settled.await.unwrap_or(Err(esker::Error::Closed))?;
         self.shared.inbox.tell(Event::Recovered);
         Ok(())

@@ -13,8 +13,9 @@
 
 use super::handle::Shared;
 use super::traffic::count;
-use crate::rpc::proto::Frames;
-use crate::rpc::proto::peer_client::PeerClient;
+use crate::proto::v1::Frames;
+use crate::proto::v1::peer_client::PeerClient;
+use crate::tasks::Boxed;
 use crate::tls::{NodeConnector, Tls, warn_once};
 use bytes::Bytes;
 use esker_cluster::message::Envelope;
@@ -141,7 +142,12 @@ impl PeerConnection {
     fn new(to: &Address, runtime: &tokio::runtime::Handle, shared: &Arc<Shared>) -> PeerConnection {
         let queue = Arc::new(Queue::default());
         let peer = Peer { address: to.clone(), queue: queue.clone(), shared: shared.clone() };
-        PeerConnection { queue, task: runtime.spawn(peer.run()), bytes: Vec::new(), ends: Vec::new() }
+        PeerConnection {
+            queue,
+            task: runtime.spawn::<Boxed<()>>(Box::pin(peer.run())),
+            bytes: Vec::new(),
+            ends: Vec::new(),
+        }
     }
 }
 

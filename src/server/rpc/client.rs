@@ -9,6 +9,7 @@ use super::proto;
 use super::proto::esker_server::Esker;
 use crate::limited_listener::Caller;
 use crate::node::NodeHandle;
+use crate::tasks;
 use bytes::Bytes;
 use esker::Durability;
 use esker_cluster::causality::ContextKey;
@@ -177,7 +178,7 @@ impl Esker for Clients {
         let first = Operation::Scan { from: from.to_vec(), limit: PIECE, values };
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         match self.request(&keyspace, options.as_ref(), |_| Ok(first)) {
-            Ok(request) => drop(tokio::spawn(scan(self.node.clone(), request, limit, sender))),
+            Ok(request) => drop(tasks::spawn(scan(self.node.clone(), request, limit, sender))),
             Err(rejection) => drop(sender.send(convert::scan_rejected(rejection)).await),
         }
         Ok(Answer::new(Pieces(pieces)))

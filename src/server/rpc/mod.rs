@@ -12,14 +12,9 @@ mod convert;
 mod limits;
 mod peer;
 
+pub use crate::proto::v1 as proto;
 pub use client::{Check, ClientDefaults};
 pub use limits::Memory;
-
-/// The types of `proto/esker.proto`.
-#[allow(missing_docs, clippy::all, reason = "generated; documented in the specification")]
-pub mod proto {
-    include!("../proto/esker.v1.rs");
-}
 
 use crate::limited_listener::{IdleTimeout, LimitedListener, LimitedStream};
 use crate::node::NodeHandle;

@@ -34,8 +34,8 @@ pub(super) fn warn_if_fewer(possible: usize, wanted: usize) {
     }
 }
 
-/// Returns how many of `wanted` connections fit within a limit of `descriptors`. The reserve for the store takes at most half of
-/// the limit.
+/// Returns how many of `wanted` connections are possible if the process may open `descriptors` files. Connections get what
+/// [`RESERVE`] leaves. Under a low limit that would be nothing, so they always get at least half.
 fn connections_within(descriptors: u64, wanted: usize) -> usize {
     let possible = descriptors - RESERVE.min(descriptors / 2);
     usize::try_from(possible).unwrap_or(usize::MAX).min(wanted)

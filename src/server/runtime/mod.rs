@@ -9,22 +9,23 @@
 mod cache;
 mod descriptors;
 mod listener;
-mod log;
 mod opening;
 mod signals;
 mod store_watch;
 mod users_watch;
 
-pub(crate) use log::lost_lines;
-
+use crate::addresses::Addresses;
+use crate::backup::unfinished_restore;
 use crate::config::{Config, Sources};
 use crate::database::OpenError;
 use crate::health;
 use crate::http;
+use crate::log;
 use crate::node;
 use crate::resp;
 use crate::rpc;
-use crate::server::{Addresses, Server};
+use crate::server::Server;
+use crate::tasks;
 use crate::tls::Tls;
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{StoreConfig, StoreFailure};
@@ -122,7 +123,8 @@ fn runtime(threads: usize) -> io::Result<Runtime> {
             .build()?;
         // Start the first blocking thread now: a later blocking call would panic if there were no such thread and none could be
         // spawned. Once one exists, a failure to spawn more is harmless.
-        runtime.spawn_blocking(|| ());
+        let entered = runtime.enter();
+        drop((tasks::blocking(|| ()), entered));
         Ok(runtime)
     };
     // The runtime panics if it cannot spawn a thread. The empty hook hides the message of the panic.
@@ -147,7 +149,7 @@ async fn serve(
     let tls = load_tls(&config, addresses)?;
     let (http_listener, health) = split_listener(http.listen()?).map_err(ServeError::System)?;
     let opening = Opening::begin(&config.data, addresses, tls.clone());
-    let opened = tokio::task::spawn_blocking(move || open(config, addresses, peer, tls));
+    let opened = tasks::blocking(move || open(config, addresses, peer, tls));
     let (server, peer_listener, mut fatal) = tokio::select! {
         opened = opened => opened.map_err(|panic| ServeError::Node(panic.to_string()))??,
         ended = opening.serve(health) => return ended.map(|()| ExitCode::SUCCESS),
@@ -157,25 +159,25 @@ async fn serve(
         }
     };
     let node = server.node.clone();
-    let answering = tokio::spawn(http::serve(server.clone(), http_listener));
+    let answering = tasks::spawn(http::serve(server.clone(), http_listener));
     descriptors::warn_if_fewer(server.config.max_clients, wanted_clients);
-    let sweeping = tokio::spawn(resp::sweep(server.clone()));
+    let sweeping = tasks::spawn(resp::sweep(server.clone()));
     let (end_peers, peers_end) = oneshot::channel::<()>();
-    let peering = tokio::spawn(serve_peers(server.clone(), peer_listener, peers_end));
-    let defining = tokio::spawn(define_databases(server.clone()));
-    let watching = tokio::spawn(users_watch::watch_users(server.clone(), sources));
-    let announcing = tokio::spawn(health::watch(server.clone()));
+    let peering = tasks::spawn(serve_peers(server.clone(), peer_listener, peers_end));
+    let defining = tasks::spawn(define_databases(server.clone()));
+    let watching = tasks::spawn(users_watch::watch_users(server.clone(), sources));
+    let announcing = tasks::spawn(health::watch(server.clone()));
     if server.config.join.is_empty() {
         wait_until_formed(&server).await;
     }
     // A client that gets an answer to PING expects its next command to work.
-    let accepting = tokio::spawn(resp::accept(server.clone(), resp.listen()?));
+    let accepting = tasks::spawn(resp::accept(server.clone(), resp.listen()?));
     server.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     // The server must be ready before the addresses are printed.
     server.set_ready(true);
     let lines = lines(addresses, &server.config);
     // Announce on another thread, because the reader of the output may be slow, or may not read at all.
-    tokio::task::spawn_blocking(move || announce(&lines));
+    drop(tasks::blocking(move || announce(&lines)));
     let why = tokio::select! {
         () = signals.stop() => None,
         Ok(why) = &mut fatal => Some(why),
@@ -235,7 +237,7 @@ fn load_tls(config: &Config, bound: Addresses) -> Result<Option<Arc<Tls>>, Serve
     let advertised = advertised_address(&config.advertise_peer, bound.peer);
     let (tls, watch) =
         Tls::load(files, config.tls_optional.clone(), &advertised).map_err(ServeError::Node)?;
-    tokio::spawn(watch.run());
+    tasks::spawn(watch.run());
     Ok(Some(tls))
 }
 
@@ -258,6 +260,7 @@ fn open(
         .map_err(|e| ServeError::Node(e.to_string()))?;
     let server = Server::new(config, started.handle, cache).map_err(ServeError::Databases)?;
     let _ = server.addresses.set(addresses);
+    server.is_restoring.store(unfinished_restore(&server.config.data).is_some(), Ordering::Relaxed);
     Ok((Arc::new(server), peer_listener, started.fatal))
 }
 

@@ -2,9 +2,9 @@
 //!
 //! Each response closes its connection, so that a check after the store has opened reaches the regular HTTP routes.
 use super::ServeError;
+use crate::addresses::Addresses;
 use crate::http;
 use crate::limited_listener::{IdleTimeout, LimitedListener};
-use crate::server::Addresses;
 use crate::tls::{Port, Tls};
 use axum::Router;
 use axum::http::{StatusCode, Uri, header};
@@ -65,9 +65,7 @@ impl Opening {
                 });
                 (StatusCode::OK, "application/json", format!("{document}\n"))
             }
-            "/metrics" => {
-                (StatusCode::OK, crate::metrics::CONTENT_TYPE, crate::metrics::while_opening(uptime))
-            }
+            "/metrics" => (StatusCode::OK, http::CONTENT_TYPE, http::while_opening(uptime)),
             _ => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "text/plain; charset=utf-8",

@@ -2,6 +2,7 @@
 
 use crate::config::Sources;
 use crate::server::Server;
+use crate::tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
     let (mut handled, mut seen) = (None, None);
     loop {
         let read = sources.clone();
-        let Ok(found) = tokio::task::spawn_blocking(move || read.load()).await else { return };
+        let Ok(found) = tasks::blocking(move || read.load()).await else { return };
         let users = found.as_ref().map(|config| (config.password.clone(), config.users.clone()));
         let users = Some(users.map_err(ToString::to_string));
         if users == handled {

@@ -3,6 +3,7 @@
 use super::Tls;
 use super::credentials::Credentials;
 use super::files::Contents;
+use crate::tasks;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -36,7 +37,7 @@ impl FileWatch {
     pub(crate) async fn run(mut self) {
         loop {
             // Reading the files may block. The blocking task fails only if the process is about to end.
-            let looked = tokio::task::spawn_blocking(move || {
+            let looked = tasks::blocking(move || {
                 self.look();
                 self
             });

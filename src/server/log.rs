@@ -36,7 +36,7 @@ pub(crate) fn lost_lines() -> u64 {
 
 /// A guard for the log thread. Dropping it waits up to `FLUSH_WAIT` for the last lines to be written.
 #[derive(Debug)]
-pub(super) struct Log(Queue);
+pub(crate) struct Log(Queue);
 
 impl Drop for Log {
     fn drop(&mut self) {
@@ -48,7 +48,7 @@ impl Drop for Log {
 ///
 /// # Errors
 /// If the thread cannot be spawned.
-pub(super) fn start(level: Level) -> io::Result<Log> {
+pub(crate) fn start(level: Level) -> io::Result<Log> {
     let queue = Queue::default();
     // The standard library's handle is not used, because its lock would be held while a write blocks.
     if let Ok(owned) = io::stderr().as_fd().try_clone_to_owned() {

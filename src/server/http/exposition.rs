@@ -1,4 +1,5 @@
-//! The metrics in the text format of Prometheus.
+//! The metrics in the text format of Prometheus. The text is created on request. Its format is small and fixed, so no
+//! metrics library is used.
 
 use super::machine::{self, FileSystem};
 use crate::health::{Health, severity_name};
@@ -116,7 +117,7 @@ fn connections(page: &mut Exposition, server: &Server) {
     page.counter(
         "esker_log_lost_lines_total",
         "Lines of the log that were dropped because they could not be written.",
-        crate::runtime::lost_lines(),
+        crate::log::lost_lines(),
     );
     page.counter("esker_connections_total", "Connections that were accepted.", m.connections_opened.get());
     page.counter(
