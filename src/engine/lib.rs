@@ -23,13 +23,16 @@
 
 #![deny(unsafe_code)]
 
+mod api;
+mod background;
+mod changes;
 mod compaction;
-mod db;
 mod error;
 mod event;
 mod expiry;
 mod fs;
 mod hooks;
+mod in_memory;
 mod manifest;
 mod memtable;
 mod metrics;
@@ -38,8 +41,13 @@ mod options;
 mod pin;
 mod read;
 mod record;
+mod remains;
+mod retention;
+mod store;
 mod sync;
 mod tables;
+mod tools;
+mod transaction;
 mod wal;
 mod write;
 
@@ -54,18 +62,23 @@ pub use hooks::{
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use db::{
-    BackupCheck, BackupReport, BackupSource, Backups, Builder, Change, ChangeBatch, ChangeKind, Changes,
-    ClusterBackup, DEFAULT_KEYSPACE_NAME, DamagedLog, DamagedTable, Db, Eviction, Generation, IngestWriter,
-    InspectOptions, Inspected, Keyspace, KeyspaceStats, LevelStats, MIN_MEMORY_BUDGET, MemoryUsage,
-    RecoveryReport, RepairOptions, RepairReport, Snapshot, Stats, Subscription, TableInfo, TornLog,
-    Transaction, TransactionOptions, TransactionRange, Unflushed, UnflushedEntry, UnreadableTable,
-    VerifyReport, View, inspect, repair,
+pub use api::{
+    Builder, Db, IngestWriter, Keyspace, KeyspaceStats, LevelStats, Snapshot, Stats, TableInfo, Unflushed,
+    UnflushedEntry, UnreadableTable, View,
 };
+pub use changes::{Change, ChangeBatch, ChangeKind, Changes, Subscription};
 pub use event::{Event, EventListener};
 pub use expiry::Expiry;
+pub use in_memory::{Eviction, MemoryUsage};
 pub use options::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, Recovery, TableIo};
 pub use read::{Cursor, KeyRange, Range, ReadOptions};
+pub use remains::DamagedTable;
+pub use store::{DEFAULT_KEYSPACE_NAME, MIN_MEMORY_BUDGET, RecoveryReport, TornLog};
+pub use tools::{
+    BackupCheck, BackupReport, BackupSource, Backups, ClusterBackup, DamagedLog, Generation, InspectOptions,
+    Inspected, RepairOptions, RepairReport, VerifyReport, inspect, repair,
+};
+pub use transaction::{Transaction, TransactionOptions, TransactionRange};
 pub use write::{Commit, CommitFuture, WriteBatch, WriteOptions};
 
 /// Makes the example in the repository's README a test.

@@ -3,7 +3,7 @@
 #[cfg(target_os = "linux")]
 use super::mapped_log::MappedLog;
 use super::positioned::Positioned;
-use super::{DirLock, Env, LockMode, WritableFile, lock, memory, mmap};
+use super::{DirLock, Env, LockMode, WritableFile, cgroup, lock, mmap};
 use esker_table::ByteSource;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -135,7 +135,7 @@ impl Env for LocalEnv {
     }
 
     fn memory_limit(&self) -> Option<u64> {
-        memory::limit()
+        cgroup::limit()
     }
 
     #[cfg(target_os = "linux")]

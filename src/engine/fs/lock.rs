@@ -14,7 +14,7 @@
 
 #[cfg(target_os = "linux")]
 use super::system::lock_records;
-use super::{DirLock, LockMode, LockState, holder};
+use super::{DirLock, LockMode, LockState, lock_owner};
 use crate::sync::std_lock;
 use std::fs::{File, Metadata, TryLockError};
 use std::io;
@@ -125,7 +125,7 @@ fn try_flock(file: &File, mode: LockMode) -> Result<(), TryLockError> {
 }
 
 fn refusal(file: &File) -> io::Error {
-    let by = holder::of(file).unwrap_or_else(|| "another process".to_owned());
+    let by = lock_owner::of(file).unwrap_or_else(|| "another process".to_owned());
     io::Error::new(io::ErrorKind::WouldBlock, by)
 }
 

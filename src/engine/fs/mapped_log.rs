@@ -49,6 +49,7 @@ const STEP: usize = 64 << 10;
 const SELDOM: u64 = STEP as u64;
 
 /// Records of at least this length are written by a system call. Writing zeros first and then the record would cost more.
+/// For records of 10 KiB, the map is still about a tenth faster.
 const LONG: usize = 16 << 10;
 
 /// Windows begin at multiples of this, the page size of most machines.

@@ -4,17 +4,17 @@
 //! `SimEnv` (feature `testing`) keeps a whole file system in memory and knows what has been synced. It numbers all calls,
 //! and tests choose the call at which the device fails or the power is lost.
 
+mod cgroup;
 pub(crate) mod filename;
 pub(crate) mod foreign;
 #[cfg(target_os = "linux")]
 mod held;
-mod holder;
 pub(crate) mod in_memory;
 mod local;
 mod lock;
+mod lock_owner;
 #[cfg(target_os = "linux")]
 mod mapped_log;
-mod memory;
 mod mmap;
 #[cfg(target_os = "linux")]
 mod polling;

@@ -1,0 +1,274 @@
+//! [`Builder`]: the options for opening a store.
+
+use super::Db;
+use crate::error::Result;
+use crate::event::EventListener;
+use crate::fs::Env;
+use crate::options::{Durability, KeyspaceOptions, Recovery, TableIo};
+use crate::store::Settings;
+use esker_table::TableFormat;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The options for opening a store. The defaults suit most stores.
+///
+/// Most of these options, such as durability, memory budget and threads, apply only until the store is closed. Keyspace options
+/// are recorded in the store; see [`KeyspaceOptions`].
+///
+/// ```
+/// # let dir = tempfile::tempdir()?;
+/// let db = esker::Db::builder().memory_budget(64 << 20).open(dir.path())?;
+/// db.put("user/1", "ada")?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Default)]
+#[must_use = "a builder does nothing until `open`"]
+pub struct Builder {
+    pub(crate) settings: Settings,
+}
+
+impl Builder {
+    /// The defaults; the same as [`Db::builder`].
+    pub fn new() -> Builder {
+        Builder::default()
+    }
+
+    /// Whether to create a store if there is none. Default true.
+    pub fn create_if_missing(mut self, yes: bool) -> Self {
+        self.settings.create_if_missing = yes;
+        self
+    }
+
+    /// Whether it is an error if the store exists. Default false.
+    pub fn error_if_exists(mut self, yes: bool) -> Self {
+        self.settings.error_if_exists = yes;
+        self
+    }
+
+    /// Opens the store for reading only. The log is replayed in memory, and nothing on disk changes. Several readers may
+    /// have a store open at once, but not while a writer has it open. Default false.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # esker::Db::open(dir.path())?.put("k", "v")?;
+    /// let db = esker::Db::builder().read_only(true).open(dir.path())?;
+    /// assert_eq!(db.get("k")?.unwrap(), "v");
+    /// assert!(db.put("k", "w").is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn read_only(mut self, yes: bool) -> Self {
+        self.settings.read_only = yes;
+        self
+    }
+
+    /// The memory budget in bytes. Memtables get at most half of it. The block cache gets a quarter, plus the unused part of
+    /// the memtables' half. Compaction and open tables get the rest. Memory maps of files belong to the operating system and do
+    /// not count. A batch may take up to half of the budget, and at most 2 GiB. Default 256 MiB, at least
+    /// [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
+    pub fn memory_budget(mut self, bytes: usize) -> Self {
+        self.settings.memory_budget = bytes;
+        self
+    }
+
+    /// The durability of [`put`](crate::Keyspace::put) and other writes that do not specify one. Default
+    /// [`Durability::Buffered`], which keyspaces without a log always use.
+    pub fn durability(mut self, durability: Durability) -> Self {
+        self.settings.durability = durability;
+        self
+    }
+
+    /// How tables are read and the log is written. Default [`TableIo::Mmap`].
+    pub fn table_io(mut self, table_io: TableIo) -> Self {
+        self.settings.table_io = table_io;
+        self
+    }
+
+    /// Whether reads of single blocks poll the device instead of sleeping until it answers (Linux only). On virtual
+    /// machines with a fast disk, this makes lookups in a store larger than memory up to a third faster, for twice the
+    /// processor time. At most half of the processors poll, and no read polls for longer than 0.2 ms. Default false.
+    pub fn poll_reads(mut self, yes: bool) -> Self {
+        self.settings.poll_reads = yes;
+        self
+    }
+
+    /// What to do if the end of the log is damaged. Default [`Recovery::TolerateTornTail`].
+    pub fn recovery(mut self, recovery: Recovery) -> Self {
+        self.settings.recovery = recovery;
+        self
+    }
+
+    /// Adds a table format to the built-in ones. Tables of this format can then be read, and [`KeyspaceOptions::format`]
+    /// can name it. A store does not open if it has a table of an unknown format.
+    pub fn table_format(mut self, format: Arc<dyn TableFormat>) -> Self {
+        self.settings.formats.push(format);
+        self
+    }
+
+    /// Adds a listener for the engine's events.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, Event};
+    /// use std::sync::Arc;
+    /// let listener = |event: &Event| {
+    ///     if let Event::ReadOnly { reason } = event {
+    ///         eprintln!("no more writes: {reason}");
+    ///     }
+    /// };
+    /// let db = Db::builder().listener(Arc::new(listener)).open(dir.path())?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn listener(mut self, listener: Arc<dyn EventListener>) -> Self {
+        self.settings.listeners.push(listener);
+        self
+    }
+
+    /// The length at which a segment of the log is closed, in bytes: from 4 KiB to 1 GiB. Default a quarter of the memory
+    /// budget, but at least 1 MiB and at most 64 MiB.
+    pub fn segment_bytes(mut self, bytes: u64) -> Self {
+        self.settings.segment_bytes = Some(bytes);
+        self
+    }
+
+    /// The number of threads for flushes and compactions, from 1 to 64. With several threads, one only flushes and the others
+    /// merge. If the system supports it, all of them then run at a lower priority than the program's own threads, and the
+    /// merging threads at the lowest. Default 2, which suits two cores.
+    pub fn background_threads(mut self, threads: usize) -> Self {
+        self.settings.background_threads = threads;
+        self
+    }
+
+    /// Sets the default options for all keyspaces, including those that are created while the store is open.
+    /// The defaults do not apply to a keyspace that gets [its own options](Builder::keyspace_options) from this builder. An
+    /// option that was ever set explicitly for a keyspace overrides its default. The store records the defaults. They stay in
+    /// effect until the store is opened with other defaults, or with options for that keyspace. A keyspace takes no default that
+    /// conflicts with its own options, such as a time to live if it has a fold.
+    ///
+    /// A time to live or a FIFO limit that the store already has as a default does not spread to a keyspace that was created
+    /// without it, for example by another program. [`set_options`](crate::Keyspace::set_options) gives it to that keyspace. The
+    /// store records defaults only in the keyspaces that took them. If none has, they count as new, and spread.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{ByLevel, Db, KeyspaceOptions};
+    /// let plain = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
+    /// Db::builder().keyspace_defaults(plain).open(dir.path())?.close()?;
+    /// assert_eq!(Db::open(dir.path())?.options().to_string(), "format plain");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keyspace_defaults(mut self, options: KeyspaceOptions) -> Self {
+        self.settings.keyspace_defaults = options;
+        self
+    }
+
+    /// Sets options for the keyspace `name`. Pass its hooks, which the store cannot record, and any options that you
+    /// want to change. Other options that were set for this keyspace keep their values. Its recorded
+    /// [defaults](Builder::keyspace_defaults) are dropped. This does not create the keyspace, but applies if it is
+    /// created later; see [`Db::keyspace_or_create`].
+    ///
+    /// If the program then gives an option another value, with [`Db::create_keyspace`] or
+    /// [`set_options`](crate::Keyspace::set_options), that value wins. It also wins at later openings, until the builder's value
+    /// for that option changes.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{ByLevel, Compression, Db, KeyspaceOptions};
+    /// let options = || KeyspaceOptions::new().compression(ByLevel::all(Compression::None));
+    /// let db = Db::open(dir.path())?;
+    /// db.create_keyspace("plain", options())?;
+    /// db.close()?;
+    /// let db = Db::builder().keyspace_options("plain", options()).open(dir.path())?;
+    /// db.keyspace("plain")?.put("k", "v")?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keyspace_options(mut self, name: impl Into<String>, options: KeyspaceOptions) -> Self {
+        self.settings.keyspace_options.insert(name.into(), options);
+        self
+    }
+
+    /// Chooses the options of keyspaces by name, for keyspaces without
+    /// [`keyspace_options`](Builder::keyspace_options). If `choose` returns `None`, the
+    /// [defaults](Builder::keyspace_defaults) apply. This is meant for layers that create keyspaces by a naming scheme
+    /// and do not know which exist before the store is open. Options with a [kind](KeyspaceOptions::kind) apply only to
+    /// keyspaces of that kind.
+    ///
+    /// `choose` is called while the store is opened, and when a keyspace is created. It must not use the store.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, Fold, Folded, KeyspaceOptions, Shadow};
+    /// use std::sync::Arc;
+    ///
+    /// /// Keeps the value that a key had first.
+    /// struct First;
+    ///
+    /// impl Fold for First {
+    ///     fn name(&self) -> &str {
+    ///         "first"
+    ///     }
+    ///
+    ///     fn fold(&self, shadow: &Shadow<'_>) -> Folded {
+    ///         shadow.older.map_or(Folded::Newer, |older| Folded::Value(older.to_vec()))
+    ///     }
+    /// }
+    ///
+    /// let options = |name: &str| {
+    ///     name.ends_with(".first").then(|| KeyspaceOptions::new().fold(Arc::new(First)).kind("first"))
+    /// };
+    /// let db = Db::open(dir.path())?;
+    /// db.create_keyspace("seen.first", options("seen.first").unwrap())?;
+    /// db.close()?;
+    /// let db = Db::builder().keyspace_options_by(options).open(dir.path())?;
+    /// db.keyspace("seen.first")?.put("k", "v")?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keyspace_options_by(
+        mut self,
+        choose: impl Fn(&str) -> Option<KeyspaceOptions> + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.keyspace_options_by = Some(Arc::new(choose));
+        self
+    }
+
+    /// The environment: files, clock and background work. Default [`LocalEnv`](crate::LocalEnv).
+    pub fn env(mut self, env: Arc<dyn Env>) -> Self {
+        self.settings.env = env;
+        self
+    }
+
+    /// Opens the store in this directory.
+    ///
+    /// # Errors
+    /// `Locked` if the store is already open, in this process or another. `NoStore` if there is none and it may not be
+    /// created. `NotEmpty` if the path is a file, if the directory holds something else, or if it holds a store although
+    /// [`error_if_exists`](Builder::error_if_exists) is set. `Corruption` or `MissingFile` if the store is damaged.
+    /// `Unsupported` if it needs a newer version or an unknown table format. `Invalid` if an option is not valid, or if the
+    /// options lack the fold or collector that a keyspace was written with. `Io` if the operating system fails.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, Error};
+    /// let missing = dir.path().join("missing");
+    /// let refused = Db::builder().create_if_missing(false).open(&missing);
+    /// assert!(matches!(refused, Err(Error::NoStore { .. })));
+    /// let db = Db::builder().memory_budget(64 << 20).open(&missing)?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn open(self, path: impl AsRef<Path>) -> Result<Db> {
+        Db::open_with(self.settings, path.as_ref(), None)
+    }
+}
+
+impl std::fmt::Debug for Builder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Builder")
+            .field("env", &self.settings.env)
+            .field("read_only", &self.settings.read_only)
+            .field("memory_budget", &self.settings.memory_budget)
+            .field("durability", &self.settings.durability)
+            .field("table_io", &self.settings.table_io)
+            .field("poll_reads", &self.settings.poll_reads)
+            .field("recovery", &self.settings.recovery)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,371 @@
+//! [`Db`]: the handle of a whole store.
+
+use super::handle::Handle;
+use super::{Builder, Keyspace, Snapshot, Stats, stats};
+use crate::background;
+use crate::error::Result;
+use crate::in_memory::Limit;
+use crate::options::Durability;
+use crate::store::{DEFAULT_KEYSPACE_NAME, RecoveryReport, Settings, directory};
+use crate::write::committer::Until;
+use crate::write::{Commit, WriteBatch, WriteOptions};
+use std::ops::Deref;
+use std::path::Path;
+use std::sync::Arc;
+
+/// An embedded, ordered, durable key-value store in one directory.
+///
+/// Handles are cheap to clone and share the store. The store is closed by [`close`](Db::close), which reports errors, or
+/// when the last handle is dropped; a [`Keyspace`] and a [`Snapshot`] are handles too. All methods may be called from any
+/// thread. A forked child process must not use the store, which belongs to its parent.
+///
+/// A store has one or more keyspaces. The methods of [`Keyspace`] can also be called on a `Db`, and then use the keyspace
+/// [`DEFAULT_KEYSPACE_NAME`], which always exists. The exception is [`Db::flush`], which flushes all keyspaces.
+///
+/// ```
+/// # let dir = tempfile::tempdir()?;
+/// use esker::{Db, Durability, WriteBatch};
+///
+/// let db = Db::open(dir.path())?;
+/// db.put("user/1", "ada")?;
+/// assert_eq!(db.get("user/1")?.as_deref(), Some(b"ada".as_slice()));
+///
+/// let mut batch = WriteBatch::new();
+/// batch.put("user/2", "alan").delete("user/1");
+/// db.write(batch, Durability::Synced)?;
+///
+/// for entry in db.range("user/1"..="user/9").rev() {
+///     let (key, value) = entry?;
+///     println!("{key:?} {value:?}");
+/// }
+/// # Ok::<(), esker::Error>(())
+/// # .map_err(Into::<Box<dyn std::error::Error>>::into)?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Db {
+    pub(crate) default: Keyspace,
+}
+
+impl Deref for Db {
+    type Target = Keyspace;
+
+    fn deref(&self) -> &Keyspace {
+        &self.default
+    }
+}
+
+impl Db {
+    /// Opens the store in this directory with the default options. Creates it if there is none.
+    ///
+    /// # Errors
+    /// See [`Builder::open`].
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::open(dir.path())?;
+    /// assert!(db.get("nothing yet")?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn open(path: impl AsRef<Path>) -> Result<Db> {
+        Builder::new().open(path)
+    }
+
+    /// Options for opening a store.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::builder().memory_budget(32 << 20).open(dir.path())?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn builder() -> Builder {
+        Builder::new()
+    }
+
+    /// Removes a store and all of its files.
+    ///
+    /// # Errors
+    /// `NoStore` if there is none. `Locked` if it is in use. `NotEmpty` if the directory also holds other files; nothing
+    /// is removed then. `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let path = dir.path().join("store");
+    /// esker::Db::open(&path)?.close()?;
+    /// esker::Db::destroy(&path)?;
+    /// assert!(!path.exists());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn destroy(path: impl AsRef<Path>) -> Result<()> {
+        directory::destroy(&(Arc::new(crate::LocalEnv) as _), path.as_ref())
+    }
+
+    pub(super) fn open_with(settings: Settings, dir: &Path, limit: Option<Box<Limit>>) -> Result<Db> {
+        let handle = Handle::open(settings, dir, limit)?;
+        let default = handle.core.keyspace(DEFAULT_KEYSPACE_NAME)?;
+        Ok(Db { default: Keyspace::new(handle, default) })
+    }
+
+    /// The directory in which the store was opened.
+    pub fn path(&self) -> &Path {
+        &self.core().store.dir
+    }
+
+    /// A report of what was found and done when the store was opened.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::open(dir.path())?;
+    /// assert!(db.recovery().torn.is_empty(), "a crash left a torn log");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn recovery(&self) -> &RecoveryReport {
+        &self.core().recovery
+    }
+
+    /// Writes a batch atomically: after a crash, either all of it or none of it exists. Returns when the batch is visible and
+    /// has the requested durability.
+    ///
+    /// # Errors
+    /// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Invalid`: nothing was written. `Corruption`: the
+    /// write had to wait for a compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`: the
+    /// batch may or may not exist after the store is opened again. `Closed`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Durability, WriteBatch};
+    /// db.put("from", "100")?;
+    /// let mut batch = WriteBatch::new();
+    /// batch.delete("from").put("to", "100");
+    /// db.write(batch, Durability::Synced)?;
+    /// assert_eq!(db.range(..).count(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
+        self.write_with(&batch, WriteOptions::new(durability))
+    }
+
+    /// Like [`write`](Db::write), with options. The batch can be used again.
+    ///
+    /// # Errors
+    /// Those of [`write`](Db::write). `Busy` if the write would have to wait and `no_stall` is set.
+    pub fn write_with(&self, batch: &WriteBatch, options: WriteOptions) -> Result<()> {
+        let core = self.core();
+        if batch.is_empty() && batch.checked(core.id).is_ok() {
+            return core.store.health.check_writable();
+        }
+        self.run_write(None, &batch.checked(core.id)?, options, Until::Durable).map(|_| ())
+    }
+
+    /// The largest [`byte_len`](WriteBatch::byte_len) of a batch with several operations: half the memory budget, at most
+    /// 2 GiB. A single operation only has to respect the limits of keys and values.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, Durability, Error, WriteBatch};
+    /// let db = Db::builder().memory_budget(1 << 20).open(dir.path())?;
+    /// let mut batch = WriteBatch::new();
+    /// batch.put("large", vec![0; db.max_batch_bytes()]);
+    /// db.write_with(&batch, Default::default())?;
+    /// batch.put("and", "more");
+    /// let refused = db.write(batch, Durability::Buffered);
+    /// assert!(matches!(refused, Err(Error::BatchTooLarge { .. })));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn max_batch_bytes(&self) -> usize {
+        self.core().committer.limits.batch_bytes
+    }
+
+    /// Writes a batch without waiting for its durability. The batch is visible when this returns. The returned handle tells
+    /// when it is as durable as requested, so an event loop never has to block on an fsync. The call may still be slowed or
+    /// have to wait if flushes or compactions are behind, and it waits while an ingest, a checkpoint or the drop of a
+    /// keyspace pauses writers. With `no_stall` it is never slowed, and fails with `Busy` instead of waiting. Use
+    /// [`deferred`](WriteOptions::deferred) to submit many batches at once.
+    ///
+    /// # Errors
+    /// Those of [`write_with`](Db::write_with), except for errors of making the batch durable.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, Durability, WriteBatch, WriteOptions};
+    /// let db = Db::open(dir.path())?;
+    /// let mut batch = WriteBatch::new();
+    /// batch.put("k", "v");
+    /// let commit = db.submit(&batch, WriteOptions::new(Durability::Synced))?;
+    /// assert!(db.contains_key("k")?);
+    /// commit.wait()?;
+    /// assert!(matches!(commit.poll(), Some(Ok(()))));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn submit(&self, batch: &WriteBatch, options: WriteOptions) -> Result<Commit> {
+        let core = self.core();
+        let ops = batch.checked(core.id)?;
+        let committed = match batch.is_empty() {
+            true => core.store.health.check_writable().map(|()| None)?,
+            false => Some(self.run_write(None, &ops, options, Until::Visible)?),
+        };
+        Ok(Commit::submitted(&core.committer, committed, options))
+    }
+
+    /// Whether a write would have to wait or be slowed because flushes or compactions are behind. A thread that must not
+    /// block can check this before it writes, and leave the waiting to another thread; see [`keep_step`](Db::keep_step).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// assert!(!db.is_stalled());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn is_stalled(&self) -> bool {
+        self.core().committer.backpressure.is_stalling()
+    }
+
+    /// Sleeps for the delay that a write of `bytes` bytes would get while flushes or compactions are behind: at most 10
+    /// milliseconds. Returns at once if writes are stopped completely instead of slowed. Writes with [`WriteOptions::no_stall`]
+    /// are never slowed, so their callers should call this to let background work keep up.
+    ///
+    /// # Errors
+    /// None, unless the environment leaves background work to the caller ([`crate::Background::Stepped`]). Then this call does
+    /// a piece of that work instead of waiting, and returns its errors.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// if db.is_stalled() {
+    ///     db.keep_step(100)?;
+    /// }
+    /// db.put_with("k", "v", esker::WriteOptions::new(esker::Durability::Buffered).no_stall(true))?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keep_step(&self, bytes: usize) -> Result<()> {
+        let core = self.core();
+        core.committer.backpressure.wait_if_slowed(bytes, &|| background::step(core))
+    }
+
+    /// Returns a handle that reports when all earlier writes have reached `durability`, whichever thread made them and whatever
+    /// durability they asked for. Writes nothing and does not wait. Use it before you answer a request with data that another
+    /// thread may have written. It does not cover keyspaces without a log.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::Durability;
+    /// db.put("k", "buffered")?;
+    /// let value = db.get("k")?;
+    /// db.barrier(Durability::Synced)?.wait()?;
+    /// println!("{value:?} survives a power loss");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn barrier(&self, durability: Durability) -> Result<Commit> {
+        self.core().store.health.check_writable()?;
+        Ok(Commit::barrier(&self.core().committer, durability))
+    }
+
+    /// A snapshot of the whole store at this moment.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::open(dir.path())?;
+    /// db.put("k", "old")?;
+    /// let snapshot = db.snapshot();
+    /// db.put("k", "new")?;
+    /// assert_eq!(snapshot.get("k")?.as_deref(), Some(b"old".as_slice()));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn snapshot(&self) -> Snapshot {
+        Snapshot::new(self)
+    }
+
+    /// Flushes all memtables of all keyspaces to tables.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`, `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("k", "v")?;
+    /// db.flush()?;
+    /// assert_eq!(db.stats().memtable_bytes, 0);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn flush(&self) -> Result<()> {
+        let core = self.core();
+        core.store.health.check_writable()?;
+        core.all_keyspaces().iter().try_for_each(|keyspace| background::flush_keyspace(core, keyspace))
+    }
+
+    /// Makes everything written so far survive a power loss, whatever durability the writes asked for. Does not cover
+    /// keyspaces without a log, which need [`flush`](Db::flush).
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`, `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::open(dir.path())?;
+    /// for i in 0..100u32 {
+    ///     db.put(i.to_be_bytes(), "buffered")?;
+    /// }
+    /// db.sync()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn sync(&self) -> Result<()> {
+        let core = self.core();
+        core.store.health.check_writable()?;
+        let synced = core.committer.sync_to_device(core.committer.log_end().0);
+        // Run pending callbacks. Another thread may have synced the log already without being able to run them.
+        core.committer.notify_done();
+        synced
+    }
+
+    /// Closes the store. Stops background work, even in the middle of a compaction, makes everything durable and releases
+    /// the directory. Other handles then return `Error::Closed`. Only the memtables of keyspaces without a log are
+    /// flushed, because the log has the entries of all others.
+    ///
+    /// # Errors
+    /// `Io` if the log could not be synced, a table could not be written, or the disk is still full. `ReadOnly` if an earlier
+    /// failure made the store read-only. After an error the store is closed too, and writes that were not durable may be lost.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("k", "v")?;
+    /// db.clone().close()?;
+    /// assert!(matches!(db.get("k"), Err(esker::Error::Closed)));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn close(self) -> Result<()> {
+        self.handle.close()
+    }
+
+    /// Statistics about the contents and the work of the store.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("k", "v")?;
+    /// db.get("k")?;
+    /// let stats = db.stats();
+    /// assert_eq!((stats.writes, stats.gets, stats.hits), (1, 1, 1));
+    /// println!("{stats}");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn stats(&self) -> Stats {
+        stats::stats(self.core())
+    }
+
+    /// Does one piece of background work. Only needed if the environment leaves that work to the caller
+    /// ([`crate::Background::Stepped`]). Returns whether there was any.
+    ///
+    /// # Errors
+    /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is then read-only,
+    /// unless only a table did not fit on the disk.
+    pub fn step_background(&self) -> Result<bool> {
+        background::step(self.core())
+    }
+}

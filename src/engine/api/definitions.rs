@@ -1,0 +1,293 @@
+//! Creates and drops keyspaces, and changes their options.
+
+use super::{Db, Keyspace};
+use crate::error::{Error, Result};
+use crate::in_memory::Limit;
+use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, VersionEdit};
+use crate::memtable::Memtable;
+use crate::options::{CompactionStrategy, KeyspaceOptions};
+use crate::retention::Marked;
+use crate::store::{Core, recorded, ttl};
+use crate::sync::std_lock;
+use crate::write::batch::DEFAULT_KEYSPACE;
+use crate::write::keyspace_state::KeyspaceState;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Db {
+    /// Opens the keyspace of this name.
+    ///
+    /// # Errors
+    /// `NoSuchKeyspace`, `Closed`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::Error;
+    /// assert!(matches!(db.keyspace("users"), Err(Error::NoSuchKeyspace { .. })));
+    /// db.create_keyspace("users", Default::default())?;
+    /// db.keyspace("users")?.put("ada", "Lovelace")?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keyspace(&self, name: &str) -> Result<Keyspace> {
+        self.core().store.health.check_open()?;
+        Ok(Keyspace::new(self.default.handle.clone(), self.core().keyspace(name)?))
+    }
+
+    /// The names of all keyspaces, ascending.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.create_keyspace("users", Default::default())?;
+    /// assert_eq!(db.keyspaces(), ["default", "users"]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keyspaces(&self) -> Vec<String> {
+        self.core().all_keyspaces().iter().map(|keyspace| keyspace.name().to_owned()).collect()
+    }
+
+    /// Creates a keyspace and makes it durable. What `options` does not set comes from the store's builder, as it will at the next
+    /// opening: from its [options for this name](crate::Builder::keyspace_options), or else from its
+    /// [defaults](crate::Builder::keyspace_defaults). This includes hooks.
+    ///
+    /// # Errors
+    /// `KeyspaceExists`; `Invalid` if the name or an option is not acceptable; `ReadOnly`; `Closed`; `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, KeyspaceOptions, WriteBatch, Durability};
+    /// let db = Db::open(dir.path())?;
+    /// let users = db.create_keyspace("users", KeyspaceOptions::new())?;
+    /// let mut batch = WriteBatch::new();
+    /// users.put_to(&mut batch, "1", "ada").put("audit/1", "created");
+    /// db.write(batch, Durability::Buffered)?;
+    /// assert!(users.contains_key("1")? && db.contains_key("audit/1")?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn create_keyspace(&self, name: &str, options: KeyspaceOptions) -> Result<Keyspace> {
+        let core = self.core();
+        core.store.health.check_writable()?;
+        check_name(name)?;
+        options.check()?;
+        recorded::check_formats(&core.formats, &options)?;
+        let is_new =
+            || core.keyspace(name).map_or(Ok(()), |_| Err(Error::KeyspaceExists { name: name.to_owned() }));
+        is_new()?;
+        // This may call the program's `keyspace_options_by`, so it comes before the lock.
+        let create =
+            |options: &KeyspaceOptions| recorded::create(&core.settings, &core.formats, name, options);
+        let (mut record, mut in_force) = create(&options)?;
+        if let Some(limit) = &self.handle.limit {
+            Limit::check(&in_force)?;
+            if in_force.compaction == CompactionStrategy::default() {
+                (record, in_force) = create(&limit.fit(options))?;
+            }
+        }
+        let _ddl = std_lock(&core.locks.ddl);
+        core.store.health.check_writable()?;
+        is_new()?;
+        let id = core.store.versions.new_keyspace_id();
+        let edit = VersionEdit {
+            next_keyspace: Some(id + 1),
+            keyspaces: vec![KeyspaceEdit { id, record: Some(record.clone()), ..KeyspaceEdit::default() }],
+            ..VersionEdit::default()
+        };
+        core.log_and_apply(edit, |_| ())?;
+        let mem = Arc::new(Memtable::new(core.committer.limits.memtable_capacity(0)));
+        let version = core.store.versions.version(id)?;
+        let tables = core.caches.tables.clone();
+        let keyspace = KeyspaceState::new(id, record, in_force, tables, mem, version, Ages::default());
+        let keyspace = Arc::new(keyspace);
+        core.committer.add_keyspace(keyspace.clone(), None);
+        core.keyspaces.insert(keyspace.clone());
+        Ok(Keyspace::new(self.default.handle.clone(), keyspace))
+    }
+
+    /// Opens the keyspace of this name, or creates it if there is none. If it exists, changes the given options like
+    /// [`set_options`](Keyspace::set_options). So a program can state its options in one place.
+    ///
+    /// # Errors
+    /// Those of [`create_keyspace`](Db::create_keyspace), apart from `KeyspaceExists`, and of
+    /// [`set_options`](Keyspace::set_options).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{Db, KeyspaceOptions};
+    /// use std::time::Duration;
+    /// for _ in 0..2 {
+    ///     let db = Db::open(dir.path())?;
+    ///     let hour = KeyspaceOptions::new().ttl(Duration::from_secs(3600));
+    ///     let sessions = db.keyspace_or_create("sessions", hour)?;
+    ///     sessions.put("token", "ada")?;
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn keyspace_or_create(&self, name: &str, options: KeyspaceOptions) -> Result<Keyspace> {
+        loop {
+            match self.keyspace(name) {
+                Err(Error::NoSuchKeyspace { .. }) => {}
+                Err(error) => return Err(error),
+                Ok(keyspace) => match keyspace.set_options(options.clone()) {
+                    // Another thread dropped it in the meantime.
+                    Err(Error::NoSuchKeyspace { .. }) => {}
+                    changed => return changed.map(|()| keyspace),
+                },
+            }
+            match self.create_keyspace(name, options.clone()) {
+                // Another thread created it in the meantime.
+                Err(Error::KeyspaceExists { .. }) => {}
+                created => return created,
+            }
+        }
+    }
+
+    /// Drops a keyspace and everything in it. This takes the same time for any size. Reads in progress continue, and new
+    /// ones fail with `NoSuchKeyspace`.
+    ///
+    /// # Errors
+    /// `NoSuchKeyspace`; `Invalid` for the default keyspace; `ReadOnly`; `Closed`; `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// let old = db.create_keyspace("old", Default::default())?;
+    /// old.put("k", "v")?;
+    /// db.drop_keyspace("old")?;
+    /// assert_eq!(db.keyspaces(), ["default"]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn drop_keyspace(&self, name: &str) -> Result<()> {
+        match &self.handle.limit {
+            None => self.remove_keyspace(name).map(drop),
+            Some(limit) => limit.drop_keyspace(|| self.remove_keyspace(name)),
+        }
+    }
+
+    fn remove_keyspace(&self, name: &str) -> Result<KeyspaceId> {
+        let core = self.core();
+        core.store.health.check_writable()?;
+        let _ddl = std_lock(&core.locks.ddl);
+        core.store.health.check_writable()?;
+        let keyspace = core.keyspace(name)?;
+        if keyspace.id == DEFAULT_KEYSPACE {
+            return Err(Error::invalid(
+                "keyspace",
+                "the default keyspace cannot be dropped; delete its range `..`",
+            ));
+        }
+        let end = |is_ending: bool| {
+            keyspace.dropped.store(is_ending, Ordering::Release);
+            keyspace.stop.store(is_ending, Ordering::Release);
+        };
+        end(true);
+        // Compactions of this keyspace now end early. Wait for them and for flushes, because no tables may be installed after
+        // the drop.
+        let (_compacting, _flushing) = (std_lock(&keyspace.compacting), std_lock(&keyspace.flushing));
+        let pause = core.committer.pause();
+        // Earlier writes may have copied this keyspace's data to another keyspace, so they must become durable before the drop
+        // does.
+        core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))
+            .and_then(|()| record_drop(core, &keyspace))
+            // The keyspace is unchanged. If only the disk was full, writing to it can continue later.
+            .inspect_err(|_| end(false))?;
+        // Remove it from the committer first. After that, none of its memtables can be sealed any more.
+        core.committer.remove_keyspace(keyspace.id);
+        let sealed: usize = keyspace.sealed().iter().map(|s| s.bytes).sum();
+        core.committer.backpressure.remove_sealed_bytes(sealed);
+        drop(pause);
+        core.keyspaces.remove(name);
+        keyspace.forget_contents();
+        // Writers that waited because of this keyspace now find that it is gone. Other writers may have space again.
+        core.committer.backpressure.progress.signal();
+        core.committer.workers.wake();
+        Ok(keyspace.id)
+    }
+}
+
+impl Keyspace {
+    /// The current options: the recorded ones, and the hooks that this program gave. `to_string` shows only the options that
+    /// were set. The handle keeps all options that it has returned until it is dropped. So a program that changes and reads them
+    /// all the time should read them through a clone.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// let cache = db.create_keyspace("cache", esker::KeyspaceOptions::new().log(false))?;
+    /// assert!(!cache.options().log);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn options(&self) -> &KeyspaceOptions {
+        self.lent_options.lend(self.state.options())
+    }
+
+    /// Changes the given options and keeps all others. The new options are recorded, and every later flush and compaction
+    /// uses them. Existing tables are rewritten only when a compaction merges them.
+    ///
+    /// The log option and the kind cannot change after creation. The fold and the collector cannot change while the store
+    /// is open. A merge operator can be added, but not replaced. A change of the time to live syncs the log.
+    ///
+    /// # Errors
+    /// `Invalid` if an option is not valid or cannot change. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`. After an error
+    /// nothing has changed, except that after `Io` only the next opening shows which options were recorded.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{ByLevel, KeyspaceOptions};
+    /// use std::time::Duration;
+    /// let cache = db.create_keyspace("cache", KeyspaceOptions::new().ttl(Duration::from_secs(60)))?;
+    /// cache.set_options(KeyspaceOptions::new().format(ByLevel::all("plain".to_owned())))?;
+    /// assert_eq!(cache.options().to_string(), "format plain, ttl 60s");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn set_options(&self, options: KeyspaceOptions) -> Result<()> {
+        self.check_open()?;
+        options.check()?;
+        let core = self.core();
+        let _ddl = std_lock(&core.locks.ddl);
+        self.check_open()?;
+        let (before, current) = self.state.record_and_options();
+        let (record, in_force) = recorded::change(&core.formats, &before, &current, &options)?;
+        if record != *before {
+            core.store.health.check_writable()?;
+            let edit =
+                KeyspaceEdit { id: self.state.id, record: Some(record.clone()), ..KeyspaceEdit::default() };
+            if in_force.ttl == current.ttl {
+                core.log_and_apply(VersionEdit { keyspaces: vec![edit], ..VersionEdit::default() }, |_| ())?;
+            } else {
+                ttl::change_ttl(core, &self.state, in_force.ttl_millis(), edit)?;
+            }
+        } else if in_force.has_same_unrecorded(&current) {
+            return Ok(());
+        }
+        self.state.change_options(record, in_force);
+        core.committer.workers.wake();
+        Ok(())
+    }
+}
+
+/// Records in the MANIFEST that a keyspace is dropped. The drop gets a sequence number, which is its position in the change
+/// feed. Writers must be paused.
+fn record_drop(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
+    let (seqno, ticket) = core.committer.allocate_seqno();
+    let edit = VersionEdit {
+        last_seqno: Some(seqno),
+        keyspaces: vec![KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() }],
+        ..VersionEdit::default()
+    };
+    let recorded =
+        std_lock(&core.retention)
+            .mark_change(&core.committer, Marked::Drop, keyspace, seqno, || core.log_and_apply(edit, |_| ()));
+    // Publish the sequence number even after a failure, because later writes wait for it.
+    core.committer.publish.publish(ticket);
+    recorded
+}
+
+fn check_name(name: &str) -> Result<()> {
+    if name.is_empty() || name.len() > 255 || name.chars().any(char::is_control) {
+        let what = "a keyspace's name has 1 to 255 bytes and no control characters";
+        return Err(Error::invalid("keyspace", what));
+    }
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! [`Handle`]: owns an open store, its threads and its size limit, from the opening to the close.
+
+use crate::background::{self, Threads};
+use crate::error::Result;
+use crate::in_memory::Limit;
+use crate::manifest::VersionEdit;
+use crate::store::{self, Core, Settings, directory, ttl};
+use crate::sync::std_lock;
+use crate::write::WriteOptions;
+use crate::write::batch::Ops;
+use crate::write::committer::{Committed, Until};
+use crate::write::keyspace_state::KeyspaceState;
+use crate::write::read_set::ReadSet;
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// If more segments than this were replayed, their entries are flushed. Otherwise a store that is opened often and seldom
+/// written would keep one more segment for each opening.
+const REPLAYED_SEGMENTS: usize = 8;
+
+/// What all `Db`, `Keyspace` and `Snapshot` handles of an open store share. Dropping the last handle closes the store.
+pub(crate) struct Handle {
+    pub(super) core: Arc<Core>,
+    threads: Threads,
+    /// Set if the store is in memory and has a size limit.
+    pub(super) limit: Option<Box<Limit>>,
+}
+
+impl Handle {
+    pub(super) fn open(settings: Settings, dir: &Path, limit: Option<Box<Limit>>) -> Result<Arc<Handle>> {
+        let (core, replayed) = store::open(settings, dir)?;
+        let core = Arc::new(core);
+        if !core.read_only {
+            shorten_log(&core, replayed);
+        }
+        let threads = Threads::start(&core)?;
+        if !core.read_only {
+            core.committer.workers.wake();
+        }
+        let handle = Arc::new(Handle { core, threads, limit });
+        directory::remember(
+            &*handle.core.store.env,
+            dir,
+            Arc::<Handle>::downgrade(&handle),
+            &handle.core.snapshots,
+        );
+        Ok(handle)
+    }
+
+    /// Sends operations through the [write path](crate::write::committer::Committer::write), within the limit if there is one.
+    #[inline]
+    pub(crate) fn write(
+        &self,
+        keyspace: Option<&KeyspaceState>,
+        ops: &Ops<'_>,
+        reads: Option<&mut ReadSet>,
+        options: WriteOptions,
+        until: Until,
+    ) -> Result<Committed> {
+        let core = &*self.core;
+        match &self.limit {
+            None => core.committer.write(keyspace, ops, reads, options, until, &|| background::step(core)),
+            Some(limit) => limit.write(core, keyspace, ops, reads, options, until),
+        }
+    }
+
+    /// Tells the limit, if there is one, that a key is looked up.
+    #[inline]
+    pub(crate) fn note_lookup(&self, keyspace: &KeyspaceState, key: &[u8]) {
+        if let Some(limit) = &self.limit {
+            limit.touch(keyspace.id, key);
+        }
+    }
+
+    /// Ends background work, makes everything durable, and releases the directory. Later calls do nothing.
+    pub(super) fn close(&self) -> Result<()> {
+        let core = &*self.core;
+        let (committer, health) = (&core.committer, &core.store.health);
+        if core.directory.is_inherited() {
+            return if health.close() { committer.sync_inherited() } else { Ok(()) };
+        }
+        // If the disk was full, it may have space again.
+        let mut result = match committer.resume() {
+            // Most unlogged entries are flushed now, before writers have to wait.
+            Ok(()) => background::flush_unlogged(core),
+            // Nothing was written, or the store is closed already.
+            Err(_) if core.read_only || health.check_open().is_err() => Ok(()),
+            // The disk is still full, or an earlier write or sync failed. Data that is only in memory is lost.
+            Err(error) => Err(error),
+        };
+        committer.workers.stop();
+        for keyspace in core.all_keyspaces() {
+            keyspace.stop.store(true, Ordering::Release);
+        }
+        committer.requests.stop();
+        self.threads.join();
+        let _one = std_lock(&core.locks.closing);
+        if health.check_open().is_err() {
+            return Ok(());
+        }
+        // Writers in progress finish first. Later ones find the store closed. Nobody writes to the log after the
+        // directory is released.
+        let pause = committer.pause();
+        if health.check_writable().is_ok() {
+            // Unlogged entries written since the first flush must be in tables too.
+            result = result.and(background::flush_unlogged(core));
+        }
+        if health.check_writable().is_ok() {
+            result = result.and(close_log(core));
+        }
+        if !core.read_only && health.check_writable().is_ok() {
+            core.remove_obsolete();
+        }
+        {
+            // Flushes and compactions on other threads also finish. Later ones find the store closed.
+            let keyspaces = core.all_keyspaces();
+            // A compaction may run a flush of another keyspace, so compactions end first.
+            let _compacting: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.compacting)).collect();
+            let _flushing: Vec<_> = keyspaces.iter().map(|one| std_lock(&one.flushing)).collect();
+            // Also wait for a running change of the subscriptions.
+            let _retention = std_lock(&core.retention);
+            if !core.read_only {
+                core.store.versions.close();
+            }
+            health.close();
+        }
+        committer.publish.wake();
+        core.leave_tables_to_readers();
+        core.directory.unlock();
+        drop(pause);
+        committer.backpressure.progress.signal();
+        // No lock is held here, because a callback may do anything.
+        committer.notify_done();
+        result
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        // An error cannot be returned here. Call `Db::close` to get it.
+        let _ = self.close();
+    }
+}
+
+impl fmt::Debug for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handle").field("core", &self.core).finish()
+    }
+}
+
+/// Removes log segments that are not needed. Flushes the recovered entries if there were too many segments.
+fn shorten_log(core: &Core, replayed: usize) {
+    core.remove_old_segments();
+    if replayed > REPLAYED_SEGMENTS {
+        // The store opens even if this fails. It can be read, and reports why it cannot be written.
+        let _ =
+            core.all_keyspaces().iter().try_for_each(|keyspace| background::flush_keyspace(core, keyspace));
+    }
+}
+
+/// Closes the log and records its end in the MANIFEST. If a part of the log is lost later, the next opening notices.
+/// Also records what has expired, so that it stays expired if the next opening gives a longer time to live.
+fn close_log(core: &Core) -> Result<()> {
+    let closed_wal = Some(core.committer.close_log()?);
+    core.store.versions.log_and_apply(VersionEdit { closed_wal, ..ttl::all_ages(core) }, |_| ())
+}

@@ -1,0 +1,432 @@
+//! [`Keyspace`]: a named, ordered map of keys to values, with its own options.
+
+use super::handle::Handle;
+use super::{IngestWriter, View};
+use crate::background;
+use crate::error::Result;
+use crate::expiry;
+use crate::options::{KeyspaceOptions, Lent};
+use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value};
+use crate::store::Core;
+use crate::write::keyspace_state::KeyspaceState;
+use crate::{Error, Slice};
+use esker_table::LookupKey;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+/// A named, ordered map of keys to values, with its own options. Handles are cheap to clone and keep the store open.
+///
+/// Keys are byte strings of up to [`crate::MAX_KEY_LEN`] bytes, ordered bytewise. Values have up to [`crate::MAX_VALUE_LEN`] bytes.
+///
+/// ```
+/// # let dir = tempfile::tempdir()?;
+/// let db = esker::Db::open(dir.path())?;
+/// let names = db.create_keyspace("names", esker::KeyspaceOptions::new())?;
+/// names.put("de", "Deutschland")?;
+/// names.put("dk", "Danmark")?;
+/// let d: Vec<_> = names.prefix("d").collect::<Result<_, _>>()?;
+/// assert_eq!(d.len(), 2);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Keyspace {
+    pub(crate) handle: Arc<Handle>,
+    pub(crate) state: Arc<KeyspaceState>,
+    pub(super) lent_options: Lent<KeyspaceOptions>,
+}
+
+impl Keyspace {
+    pub(crate) fn new(handle: Arc<Handle>, state: Arc<KeyspaceState>) -> Keyspace {
+        Keyspace { handle, state, lent_options: Lent::default() }
+    }
+
+    pub(crate) fn core(&self) -> &Arc<Core> {
+        &self.handle.core
+    }
+
+    /// The name.
+    pub fn name(&self) -> &str {
+        self.state.name()
+    }
+
+    /// Returns the *kind*, a label that the keyspace got when it was created; see
+    /// [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if there is none.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.create_keyspace("orders", esker::KeyspaceOptions::new().kind("ledger"))?;
+    /// assert_eq!(db.keyspace("orders")?.kind(), "ledger");
+    /// assert_eq!(db.kind(), "");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn kind(&self) -> &str {
+        &self.state.options.kind
+    }
+
+    pub(crate) fn check_open(&self) -> Result<()> {
+        self.core().store.health.check_open()?;
+        if self.state.is_dropped() {
+            return Err(Error::NoSuchKeyspace { name: self.name().to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Returns the snapshot in `options`, if there is one. Fails if the keyspace cannot be read with them.
+    #[inline]
+    fn snapshot_in<'a>(&self, options: &'a ReadOptions) -> Result<Option<&'a SnapshotGuard>> {
+        self.check_open()?;
+        match options.snapshot.as_deref() {
+            Some(snapshot) if !snapshot.is_of(&self.core().snapshots) => {
+                Err(Error::invalid("snapshot", "it belongs to another store"))
+            }
+            snapshot => Ok(snapshot),
+        }
+    }
+
+    /// Returns the memtables and tables for a read with these options, and the point at which it sees them.
+    pub(crate) fn cursor_parts(&self, options: &ReadOptions) -> Result<(Arc<ReadState>, ReadPoint)> {
+        Ok(self.state.begin_read(self.snapshot_in(options)?, || self.core().committer.visible()))
+    }
+
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// `Corruption`, `MissingFile` or `Io` if a table cannot be read. `Unsupported` if a table needs a newer version.
+    /// `Unmergeable`. `NoSuchKeyspace` if the keyspace was dropped. `Closed`. The same holds for all other reads.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("k", "v")?;
+    /// assert_eq!(db.get("k")?.as_deref(), Some(b"v".as_slice()));
+    /// assert_eq!(db.get("other")?, None);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
+        self.get_with(key, &ReadOptions::default())
+    }
+
+    /// Like [`get`](Keyspace::get), with options.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get); `Invalid` if the snapshot belongs to another store.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::ReadOptions;
+    /// db.put("k", "then")?;
+    /// let snapshot = db.snapshot();
+    /// db.put("k", "now")?;
+    /// assert_eq!(db.get_with("k", &ReadOptions::new().snapshot(&snapshot))?.unwrap(), "then");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn get_with(&self, key: impl AsRef<[u8]>, options: &ReadOptions) -> Result<Option<Slice>> {
+        let key = key.as_ref();
+        if self.state.may_expire() {
+            return Ok(self.get_value(key, options)?.map(|value| value.bytes));
+        }
+        let fixed = self.snapshot_in(options)?.map(SnapshotGuard::seqno);
+        self.handle.note_lookup(&self.state, key);
+        // The state comes before the sequence number, as in `begin_read`.
+        let state = self.state.read_state();
+        let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
+        state.get(&LookupKey::new(key, seqno), &options.tables)
+    }
+
+    /// Returns the value of a key and its expiry time, if it has one. For scans, see
+    /// [`Cursor::expires_at`](crate::Cursor::expires_at).
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    pub fn get_expiring(&self, key: impl AsRef<[u8]>) -> Result<Option<(Slice, Option<SystemTime>)>> {
+        self.get_expiring_with(key, &ReadOptions::default())
+    }
+
+    /// Like [`get_expiring`](Keyspace::get_expiring), with options.
+    ///
+    /// # Errors
+    /// Those of [`get_with`](Keyspace::get_with).
+    pub fn get_expiring_with(
+        &self,
+        key: impl AsRef<[u8]>,
+        options: &ReadOptions,
+    ) -> Result<Option<(Slice, Option<SystemTime>)>> {
+        let value = self.get_value(key.as_ref(), options)?;
+        Ok(value.map(|value| (value.bytes, value.lapse.expires_at().map(expiry::system_time))))
+    }
+
+    /// Like [`get_with`](Keyspace::get_with), with the expiry.
+    #[inline(never)]
+    pub(crate) fn get_value(&self, key: &[u8], options: &ReadOptions) -> Result<Option<Value>> {
+        let (state, point) = self.cursor_parts(options)?;
+        self.handle.note_lookup(&self.state, key);
+        state.value_at(key, &point, &options.tables)
+    }
+
+    /// The values of several keys, in the order of the keys, all from the same moment. Cheaper than single lookups.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("b", "2")?;
+    /// let values = db.multi_get(["a", "b"]);
+    /// assert!(values[0].as_ref().unwrap().is_none());
+    /// assert_eq!(values[1].as_ref().unwrap().as_deref(), Some(b"2".as_slice()));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn multi_get<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Vec<Result<Option<Slice>>> {
+        self.multi_get_with(keys, &ReadOptions::default())
+    }
+
+    /// Like [`multi_get`](Keyspace::multi_get), with options.
+    pub fn multi_get_with<K: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+        options: &ReadOptions,
+    ) -> Vec<Result<Option<Slice>>> {
+        let keys: Vec<K> = keys.into_iter().collect();
+        let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
+        match self.cursor_parts(options) {
+            Ok((state, point)) => {
+                keys.iter().for_each(|key| self.handle.note_lookup(&self.state, key));
+                state.multi_get(&keys, &point, &options.tables)
+            }
+            Err(error) => keys.iter().map(|_| Err(error.clone())).collect(),
+        }
+    }
+
+    /// Whether the key has a value.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("k", "")?;
+    /// assert!(db.contains_key("k")? && !db.contains_key("l")?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+        Ok(self.get(key)?.is_some())
+    }
+
+    /// The first key and its value.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("b", "2")?;
+    /// db.put("a", "1")?;
+    /// assert_eq!(db.first()?.unwrap().0, "a");
+    /// assert_eq!(db.last()?.unwrap().0, "b");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn first(&self) -> Result<Option<(Slice, Slice)>> {
+        self.range(..).next().transpose()
+    }
+
+    /// The last key and its value.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// for year in ["1969", "1971", "1973"] {
+    ///     db.put(year, "")?;
+    /// }
+    /// assert_eq!(db.last()?.unwrap().0, "1973");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn last(&self) -> Result<Option<(Slice, Slice)>> {
+        self.range(..).next_back().transpose()
+    }
+
+    /// The entries of a key range: `a..b`, `a..=b`, `a..`, `..b`, `..=b` or `..`. All of them come from the same moment.
+    /// Can be iterated from both ends.
+    ///
+    /// If a read fails, the iterator yields the error and ends.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// for key in ["a", "b", "c"] {
+    ///     db.put(key, "")?;
+    /// }
+    /// assert_eq!(db.range("b"..).count(), 2);
+    /// assert_eq!(db.range(..).next_back().unwrap()?.0, "c");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn range(&self, range: impl KeyRange) -> Range {
+        self.range_with(range, &ReadOptions::default())
+    }
+
+    /// Like [`range`](Keyspace::range), with options.
+    pub fn range_with(&self, range: impl KeyRange, options: &ReadOptions) -> Range {
+        self.range_within(range.bounds(), options)
+    }
+
+    fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
+        match self.cursor_parts(options) {
+            Ok((state, point)) => Range::new(state, point, bounds, options, options.snapshot.clone()),
+            Err(error) => Range::new(self.state.read_state(), ReadPoint::timeless(0), bounds, options, None)
+                .failing(error),
+        }
+    }
+
+    /// The entries whose keys begin with `prefix`, all from the same moment. Can be iterated from both ends.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// for key in ["user/1", "user/2", "venue/1"] {
+    ///     db.put(key, "")?;
+    /// }
+    /// assert_eq!(db.prefix("user/").count(), 2);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Range {
+        self.prefix_with(prefix, &ReadOptions::default())
+    }
+
+    /// Like [`prefix`](Keyspace::prefix), with options.
+    pub fn prefix_with(&self, prefix: impl AsRef<[u8]>, options: &ReadOptions) -> Range {
+        self.range_within(Bounds::prefix(prefix.as_ref()), options)
+    }
+
+    /// A cursor over all entries, all from the same moment. It is not positioned yet.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("a", "1")?;
+    /// db.put("c", "3")?;
+    /// let mut cursor = db.cursor()?;
+    /// assert!(cursor.seek("b")?);
+    /// assert_eq!((cursor.key(), cursor.value()), (b"c".as_slice(), b"3".as_slice()));
+    /// assert!(cursor.prev()?);
+    /// assert_eq!(cursor.key(), b"a");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn cursor(&self) -> Result<Cursor> {
+        self.cursor_with(&ReadOptions::default())
+    }
+
+    /// Like [`cursor`](Keyspace::cursor), with options.
+    ///
+    /// # Errors
+    /// Those of [`get_with`](Keyspace::get_with).
+    pub fn cursor_with(&self, options: &ReadOptions) -> Result<Cursor> {
+        let (state, point) = self.cursor_parts(options)?;
+        Ok(Cursor::at(state, point, Bounds::all(), options, options.snapshot.clone()))
+    }
+
+    /// Flushes the memtables of this keyspace to tables.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("k", "v")?;
+    /// db.flush()?;
+    /// assert_eq!(db.stats().keyspaces[0].entries, 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn flush(&self) -> Result<()> {
+        self.check_open()?;
+        background::flush_keyspace(self.core(), &self.state)
+    }
+
+    /// Flushes the memtables, then merges the tables of a range down to the bottom level. Deleted and overwritten entries in
+    /// the range then take no more space, unless a snapshot needs them. Returns when all of this is done, and the
+    /// replaced tables are removed. A range, a cursor or a copy of the store that still reads them keeps them. Tables of a
+    /// keyspace with [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo) are never merged.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Corruption`, `MissingFile` or `Unsupported` if a table cannot be read.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("a", "1")?;
+    /// db.delete("a")?;
+    /// db.compact(..)?;
+    /// assert_eq!(db.approximate_size(..)?, 0);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn compact(&self, range: impl KeyRange) -> Result<()> {
+        self.check_open()?;
+        background::flush_keyspace(self.core(), &self.state)?;
+        background::compact_range(self.core(), &self.state, &range.bounds())
+    }
+
+    /// The approximate size of a range on disk, in bytes. Memtables count only for `..`, the range of the whole keyspace.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// for i in 0..10_000u32 {
+    ///     db.put(i.to_be_bytes(), [7; 100])?;
+    /// }
+    /// db.flush()?;
+    /// let (part, whole) = (db.approximate_size(..1000u32.to_be_bytes())?, db.approximate_size(..)?);
+    /// assert!(part < whole / 5);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn approximate_size(&self, range: impl KeyRange) -> Result<u64> {
+        self.check_open()?;
+        self.state.read_state().approximate_size(&range.bounds())
+    }
+
+    /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put and delete that is
+    /// in no table yet.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    pub fn view(&self) -> Result<View> {
+        self.check_open()?;
+        loop {
+            let state = self.state.read_state();
+            let seqno = self.core().committer.visible();
+            // If the memtable was replaced in between, writes up to `seqno` may be only in the new one.
+            if Arc::ptr_eq(&state, &self.state.read_state()) {
+                return View::new(state, seqno, self.state.record_and_options().0.collector.as_deref());
+            }
+        }
+    }
+
+    /// Builds tables from the sorted entries that `fill` writes, without the log and the memtable, and adds them
+    /// atomically. When this returns, all of them are visible and durable, or none exist. Returns the number of entries.
+    ///
+    /// # Errors
+    /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a [`crate::Fold`],
+    /// because the fold would not see these entries. After an error nothing was added. There is one exception: if the
+    /// MANIFEST could not be written, only the next opening shows whether the entries were added.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.ingest(|writer| (0..1000u32).try_for_each(|i| writer.put(i.to_be_bytes(), "value")))?;
+    /// assert_eq!(db.range(..).count(), 1000);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn ingest(&self, fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>) -> Result<u64> {
+        self.check_open()?;
+        super::ingest::ingest(&self.handle, &self.state, fill)
+    }
+}

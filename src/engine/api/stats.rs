@@ -1,0 +1,258 @@
+//! [`Stats`]: numbers about the contents and the work of a store.
+
+use crate::store::Core;
+use std::fmt;
+use std::sync::atomic::Ordering;
+
+/// Numbers about the contents of a store, and about its work since it was opened. Counters may be slightly behind.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Stats {
+    /// Each keyspace, by name.
+    pub keyspaces: Vec<KeyspaceStats>,
+    /// Operations written.
+    pub writes: u64,
+    /// Bytes of keys and values written by users, in the encoding of the log. Ingested entries count with the size of their
+    /// tables.
+    pub user_bytes: u64,
+    /// Bytes written to the log.
+    pub wal_bytes: u64,
+    /// How many times the log's buffer was written to the operating system. Commits in a group share one write.
+    pub wal_writes: u64,
+    /// Bytes written to tables by flushes and ingests.
+    pub flush_bytes: u64,
+    /// Bytes written to tables by compactions.
+    pub compaction_bytes: u64,
+    /// Bytes of tables read by compactions.
+    pub compaction_read_bytes: u64,
+    /// Flushes done.
+    pub flushes: u64,
+    /// Compactions done, including those that only moved or dropped tables.
+    pub compactions: u64,
+    /// [Expired entries](crate::Keyspace::put_expiring) that flushes and compactions have removed.
+    pub expired: u64,
+    /// The approximate number of file and directory syncs.
+    pub fsyncs: u64,
+    /// Bytes written to disk for each byte written by users; 0 before anything was written.
+    pub write_amplification: f64,
+    /// The size of all tables, divided by the size of those in the last level of their keyspace. 0 without tables.
+    pub space_amplification: f64,
+    /// The average number of tables that a point lookup searches, including those that their filters excluded. 0 before
+    /// the first lookup.
+    pub read_amplification: f64,
+    /// How many times a write was stopped until background work made progress.
+    pub stalls: u64,
+    /// How long stopped and slowed writes waited, in microseconds.
+    pub stalled_micros: u64,
+    /// How many times a write was slowed down.
+    pub slowed: u64,
+    /// Point lookups.
+    pub gets: u64,
+    /// Point lookups that found a value.
+    pub hits: u64,
+    /// How many tables were searched by point lookups, including those that their filters excluded.
+    pub table_probes: u64,
+    /// How many of these tables were excluded by their filters.
+    pub filter_negatives: u64,
+    /// The number of deleted entries that scans (cursors and ranges) stepped over one by one.
+    pub deletes_passed: u64,
+    /// Blocks found in the block cache.
+    pub cache_hits: u64,
+    /// Blocks that were not in the block cache.
+    pub cache_misses: u64,
+    /// Bytes that the block cache holds.
+    pub cache_bytes: u64,
+    /// The capacity of the block cache in bytes.
+    pub cache_capacity: u64,
+    /// Tables that are open.
+    pub open_tables: u64,
+    /// Heap memory of open tables in bytes.
+    pub open_table_bytes: u64,
+    /// Bytes in active memtables.
+    pub memtable_bytes: u64,
+    /// Bytes in memtables that wait to be flushed.
+    pub sealed_bytes: u64,
+    /// Snapshots that exist.
+    pub snapshots: u64,
+    /// Segments of the log on disk, the current one included.
+    pub wal_segments: u64,
+    /// Damaged tables that compaction leaves out; see [`Keyspace::unreadable_tables`](crate::Keyspace::unreadable_tables).
+    pub unreadable_tables: u64,
+    /// Why the store is read-only. `None` if it accepts writes or is closed.
+    pub read_only: Option<String>,
+}
+
+/// One keyspace.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct KeyspaceStats {
+    /// Its name.
+    pub name: String,
+    /// Its levels, from L0 on, without empty ones at the end.
+    pub levels: Vec<LevelStats>,
+    /// Entries in tables, including overwritten ones and deletes.
+    pub entries: u64,
+    /// Memtables that wait to be flushed.
+    pub sealed_memtables: u64,
+}
+
+/// One level.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct LevelStats {
+    /// Its number.
+    pub level: usize,
+    /// Sorted runs.
+    pub runs: u64,
+    /// Tables.
+    pub tables: u64,
+    /// Their total size in bytes.
+    pub bytes: u64,
+    /// Entries, including deletes.
+    pub entries: u64,
+    /// Deletes.
+    pub deletes: u64,
+    /// Range deletes.
+    pub range_deletes: u64,
+}
+
+fn ratio(a: u64, b: u64) -> f64 {
+    if b == 0 { 0.0 } else { a as f64 / b as f64 }
+}
+
+pub(super) fn stats(core: &Core) -> Stats {
+    let (read, write) = (&core.store.metrics.read, &core.store.metrics.write);
+    let backpressure = &core.committer.backpressure;
+    let stalls = &backpressure.counters;
+    let (mut bottom_bytes, mut unreadable_tables) = (0, 0);
+    let mut table_bytes = 0;
+    let keyspaces: Vec<KeyspaceStats> = core
+        .all_keyspaces()
+        .iter()
+        .map(|keyspace| {
+            let version = keyspace.version();
+            unreadable_tables += keyspace.unreadable.count() as u64;
+            table_bytes += version.bytes();
+            bottom_bytes += version.bottom().map_or(0, |level| version.levels[level].bytes());
+            let levels = version.levels.iter().enumerate().take(version.bottom().map_or(0, |b| b + 1));
+            let levels: Vec<LevelStats> = levels
+                .map(|(number, level)| LevelStats {
+                    level: number,
+                    runs: level.runs.len() as u64,
+                    tables: level.tables().count() as u64,
+                    bytes: level.bytes(),
+                    entries: level.tables().map(|t| t.entries).sum(),
+                    deletes: level.tables().map(|t| t.deletes).sum(),
+                    range_deletes: level.tables().map(|t| t.range_tombstones).sum(),
+                })
+                .collect();
+            KeyspaceStats {
+                name: keyspace.name().to_owned(),
+                entries: levels.iter().map(|l| l.entries).sum(),
+                levels,
+                sealed_memtables: keyspace.sealed().len() as u64,
+            }
+        })
+        .collect();
+    let (open_tables, open_table_bytes) = core.caches.tables.open_tables();
+    let written = write.wal_bytes.get() + write.flush_bytes.get() + write.compaction_bytes.get();
+    Stats {
+        keyspaces,
+        writes: write.writes.get(),
+        user_bytes: write.user_bytes.get(),
+        wal_bytes: write.wal_bytes.get(),
+        wal_writes: write.wal_writes.get(),
+        flush_bytes: write.flush_bytes.get(),
+        compaction_bytes: write.compaction_bytes.get(),
+        compaction_read_bytes: write.compaction_read_bytes.get(),
+        flushes: write.flushes.get(),
+        expired: write.expired.get(),
+        compactions: write.compactions.get(),
+        fsyncs: write.fsyncs.get(),
+        write_amplification: ratio(written, write.user_bytes.get()),
+        space_amplification: ratio(table_bytes, bottom_bytes),
+        read_amplification: ratio(read.table_probes.get(), read.gets.get()),
+        stalls: stalls.stalls.load(Ordering::Relaxed),
+        stalled_micros: stalls.stalled_micros.load(Ordering::Relaxed),
+        slowed: stalls.slowed.load(Ordering::Relaxed),
+        gets: read.gets.get(),
+        hits: read.hits.get(),
+        table_probes: read.table_probes.get(),
+        filter_negatives: read.filter_negatives.get(),
+        deletes_passed: read.deletes_passed.get(),
+        cache_hits: read.cache_hits.get(),
+        cache_misses: read.cache_misses.get(),
+        cache_bytes: core.caches.blocks.bytes_used(),
+        cache_capacity: core.caches.blocks.capacity(),
+        open_tables: open_tables as u64,
+        open_table_bytes: open_table_bytes as u64,
+        memtable_bytes: core.committer.active_bytes() as u64,
+        sealed_bytes: backpressure.sealed_bytes() as u64,
+        snapshots: core.snapshots.count() as u64,
+        wal_segments: core.committer.log.closed_segments().len() as u64 + u64::from(!core.read_only),
+        unreadable_tables,
+        read_only: core.store.health.reason(),
+    }
+}
+
+impl fmt::Display for Stats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for keyspace in &self.keyspaces {
+            writeln!(f, "keyspace {}: {} entries in tables", keyspace.name, keyspace.entries)?;
+            if !keyspace.levels.is_empty() {
+                writeln!(
+                    f,
+                    "  level  runs  tables         bytes       entries       deletes  range deletes"
+                )?;
+            }
+            for l in &keyspace.levels {
+                writeln!(
+                    f,
+                    "  {:>5} {:>5} {:>7} {:>13} {:>13} {:>13} {:>14}",
+                    l.level, l.runs, l.tables, l.bytes, l.entries, l.deletes, l.range_deletes
+                )?;
+            }
+        }
+        writeln!(
+            f,
+            "amplification: write {:.2}, read {:.2}, space {:.2}",
+            self.write_amplification, self.read_amplification, self.space_amplification
+        )?;
+        writeln!(
+            f,
+            "written: {} operations, {} bytes; log {} bytes in {} calls, flush {} bytes, compaction {} bytes; {} syncs",
+            self.writes,
+            self.user_bytes,
+            self.wal_bytes,
+            self.wal_writes,
+            self.flush_bytes,
+            self.compaction_bytes,
+            self.fsyncs
+        )?;
+        writeln!(f, "stalls: {} ({} µs), {} writes slowed", self.stalls, self.stalled_micros, self.slowed)?;
+        writeln!(
+            f,
+            "reads: {} lookups, {} found; {} tables asked, {} answered by filters; {} deleted entries passed by scans",
+            self.gets, self.hits, self.table_probes, self.filter_negatives, self.deletes_passed
+        )?;
+        writeln!(
+            f,
+            "block cache: {} of {} bytes, {} hits, {} misses; {} tables open ({} bytes)",
+            self.cache_bytes,
+            self.cache_capacity,
+            self.cache_hits,
+            self.cache_misses,
+            self.open_tables,
+            self.open_table_bytes
+        )?;
+        write!(
+            f,
+            "memtables: {} bytes active, {} bytes sealed; {} log segments; {} snapshots",
+            self.memtable_bytes, self.sealed_bytes, self.wal_segments, self.snapshots
+        )?;
+        if let Some(reason) = &self.read_only {
+            write!(f, "\nread-only: {reason}")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,414 @@
+//! The puts, deletes and merges of a [`Keyspace`], alone or in a batch. Each one enters the write path in `Keyspace::run_write`.
+
+use super::Keyspace;
+use crate::error::Result;
+use crate::expiry::{self, Expiry};
+use crate::options::Durability;
+use crate::read::{Bounds, KeyRange};
+use crate::write::batch::{Op, Ops};
+use crate::write::committer::{Committed, Until};
+use crate::write::keyspace_state::KeyspaceState;
+use crate::write::{WriteBatch, WriteOptions};
+use crate::{Error, MAX_KEY_LEN, MAX_VALUE_LEN};
+use esker_table::Kind;
+
+impl Keyspace {
+    /// Sets a key to a value, with the store's default durability.
+    ///
+    /// # Errors
+    /// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Full`: nothing was written. `Corruption`: the write had to wait for a
+    /// compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`: the write may or may not exist
+    /// after the store is opened again. `Closed`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("key", "value")?;
+    /// db.put([0xff, 0], vec![1, 2, 3])?;
+    /// assert_eq!(db.get("key")?.unwrap(), "value");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        self.put_with(key, value, self.default_write())
+    }
+
+    /// Like [`put`](Keyspace::put), with options.
+    ///
+    /// # Errors
+    /// Those of [`put`](Keyspace::put). `Busy` if the write would have to wait and `no_stall` is set. `Invalid` for a
+    /// `Synced` write to a keyspace without a log.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Durability, WriteOptions};
+    /// // Returns once the pair is on the device.
+    /// db.put_with("key", "value", WriteOptions::new(Durability::Synced))?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn put_with(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        options: WriteOptions,
+    ) -> Result<()> {
+        self.write_one(Kind::Put, key.as_ref(), value.as_ref(), options)
+    }
+
+    /// Deletes a key, with the store's default durability. Deleting a missing key is not an error.
+    ///
+    /// # Errors
+    /// Those of [`put`](Keyspace::put).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("key", "value")?;
+    /// db.delete("key")?;
+    /// assert_eq!(db.get("key")?, None);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<()> {
+        self.delete_with(key, self.default_write())
+    }
+
+    /// Like [`delete`](Keyspace::delete), with options.
+    ///
+    /// # Errors
+    /// Those of [`put_with`](Keyspace::put_with).
+    pub fn delete_with(&self, key: impl AsRef<[u8]>, options: WriteOptions) -> Result<()> {
+        self.write_one(Kind::Delete, key.as_ref(), &[], options)
+    }
+
+    /// Deletes every key in a range. This writes at most two entries, however many keys the range has. Scans skip deleted
+    /// ranges, with two exceptions:
+    /// - Deleted entries that a snapshot still needed at their flush, if that flush also wrote the range delete and newer
+    ///   entries. Scans step over the deleted entries until the snapshot is dropped and a compaction runs.
+    /// - Deleted entries in the same memtable as a small range delete, which covers at most 16,384 of them. Scans may step over
+    ///   them until the memtable is flushed.
+    ///
+    /// A range without an end is stored, and shown to [feeds](crate::Changes), with an end that lies after all keys of the
+    /// keyspace: a series of 0xff bytes.
+    ///
+    /// # Errors
+    /// Those of [`put`](Keyspace::put). `Invalid` on a keyspace with a [`crate::Fold`], because the fold would not see
+    /// the deleted entries.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// for i in 0..1000u32 {
+    ///     db.put(i.to_be_bytes(), "")?;
+    /// }
+    /// db.delete_range(10u32.to_be_bytes()..)?;
+    /// assert_eq!(db.range(..).count(), 10);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn delete_range(&self, range: impl KeyRange) -> Result<()> {
+        self.delete_range_with(range, self.default_write())
+    }
+
+    /// Like [`delete_range`](Keyspace::delete_range), with options.
+    ///
+    /// # Errors
+    /// Those of [`delete_range`](Keyspace::delete_range) and of [`put_with`](Keyspace::put_with).
+    pub fn delete_range_with(&self, range: impl KeyRange, options: WriteOptions) -> Result<()> {
+        self.check_range_deletes()?;
+        let mut batch = WriteBatch::new();
+        self.delete_range_to(&mut batch, range);
+        self.check_open()?;
+        if batch.is_empty() {
+            return batch.checked(self.core().id).and_then(|_| self.core().store.health.check_writable());
+        }
+        let ops = batch.checked(self.core().id)?;
+        self.run_write(Some(&self.state), &ops, options, Until::Durable).map(|_| ())
+    }
+
+    pub(crate) fn check_range_deletes(&self) -> Result<()> {
+        if self.state.options.fold.is_some() {
+            let what = format!("keyspace `{}` has a fold, which a range delete would pass by", self.name());
+            return Err(Error::invalid("delete_range", what));
+        }
+        Ok(())
+    }
+
+    /// Adds a put to a batch.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Durability, WriteBatch};
+    /// let index = db.create_keyspace("by-name", Default::default())?;
+    /// let mut batch = WriteBatch::new();
+    /// batch.put("user/1", "Ada");
+    /// index.put_to(&mut batch, "Ada", "user/1");
+    /// db.write(batch, Durability::Buffered)?;
+    /// assert_eq!(index.get("Ada")?.unwrap(), "user/1");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn put_to<'b>(
+        &self,
+        batch: &'b mut WriteBatch,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> &'b mut WriteBatch {
+        batch.add_in(self.core().id, self.op(Kind::Put, key.as_ref(), value.as_ref()))
+    }
+
+    /// Adds a delete to a batch.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Durability, WriteBatch};
+    /// let queue = db.create_keyspace("queue", Default::default())?;
+    /// queue.put("job", "work")?;
+    /// let mut batch = WriteBatch::new();
+    /// queue.delete_to(&mut batch, "job");
+    /// batch.put("done/job", "");
+    /// db.write(batch, Durability::Buffered)?;
+    /// assert!(!queue.contains_key("job")?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn delete_to<'b>(&self, batch: &'b mut WriteBatch, key: impl AsRef<[u8]>) -> &'b mut WriteBatch {
+        batch.add_in(self.core().id, self.op(Kind::Delete, key.as_ref(), &[]))
+    }
+
+    /// Adds a range delete to a batch.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Durability, WriteBatch};
+    /// let log = db.create_keyspace("log", Default::default())?;
+    /// log.put("1", "")?;
+    /// log.put("2", "")?;
+    /// let mut batch = WriteBatch::new();
+    /// log.delete_range_to(&mut batch, .."2");
+    /// batch.put("purged", "1");
+    /// db.write(batch, Durability::Buffered)?;
+    /// assert_eq!(log.range(..).count(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn delete_range_to<'b>(&self, batch: &'b mut WriteBatch, range: impl KeyRange) -> &'b mut WriteBatch {
+        let store = self.core().id;
+        let bounds = range.bounds();
+        let start = bounds.lower().unwrap_or_default();
+        // No key is longer than `MAX_KEY_LEN`. So if the start is longer, the range begins after all keys that begin with the
+        // first `MAX_KEY_LEN` bytes of the start.
+        let above = (start.len() > MAX_KEY_LEN).then(|| Bounds::prefix(&start[..MAX_KEY_LEN]));
+        let start = match &above {
+            None => start,
+            Some(above) => match above.upper() {
+                Some(next) => next,
+                None => return batch,
+            },
+        };
+        // The end of a range delete is exclusive and has at most `MAX_KEY_LEN` bytes. If the range also includes the key that
+        // equals this end, that key needs a delete of its own.
+        let (end, and_last) = match bounds.upper() {
+            Some(end) if end.len() <= MAX_KEY_LEN => (end, None),
+            Some(end) => (&end[..MAX_KEY_LEN], Some(&end[..MAX_KEY_LEN])),
+            // The commit chooses the end.
+            None => return batch.add_in(store, self.op(Kind::RangeDelete, start, &[])),
+        };
+        if start < end {
+            batch.add_in(store, self.op(Kind::RangeDelete, start, end));
+        }
+        if let Some(last) = and_last.filter(|last| *last >= start) {
+            batch.add_in(store, self.op(Kind::Delete, last, &[]));
+        }
+        batch
+    }
+
+    /// Changes the value of a key without reading it, with the store's default durability. It costs as much as a put.
+    /// Concurrent merges lose no change. The keyspace's [operator](crate::operator) applies the operand later,
+    /// but every read shows the result.
+    ///
+    /// Each operand is an entry. With a [time to live](crate::KeyspaceOptions::ttl), each expires by itself, so a counter holds
+    /// the sum of that last span of time. With [`Fifo`](crate::CompactionStrategy::Fifo), old operands may vanish too. A
+    /// [compaction filter](crate::CompactionFilter) sees only values. It may remove or replace a value, and newer operands then
+    /// apply to the result.
+    ///
+    /// A flush replaces a long chain of operands by its result. It cannot while the keyspace has living entries that expire by its
+    /// time to live before these operands do. The first read after each flush or compaction then applies the whole chain.
+    ///
+    /// Nothing stops a value from growing beyond [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN). Such a value can still be read, but
+    /// not written with `put`. Flushes and compactions keep the operands of such a value instead of applying them.
+    ///
+    /// # Errors
+    /// Those of [`put`](Keyspace::put). `Invalid` if the keyspace has no operator, or if the operator refuses the operand.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{KeyspaceOptions, operator::Counter};
+    /// use std::sync::Arc;
+    /// let visits = db.keyspace_or_create("visits", KeyspaceOptions::new().merge_operator(Arc::new(Counter)))?;
+    /// visits.merge("/home", Counter::encode(1))?;
+    /// visits.merge("/home", Counter::encode(1))?;
+    /// assert_eq!(visits.get("/home")?.and_then(Counter::decode), Some(2));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn merge(&self, key: impl AsRef<[u8]>, operand: impl AsRef<[u8]>) -> Result<()> {
+        self.merge_with(key, operand, self.default_write())
+    }
+
+    /// Like [`merge`](Keyspace::merge), with options.
+    ///
+    /// # Errors
+    /// Those of [`merge`](Keyspace::merge) and of [`put_with`](Keyspace::put_with).
+    pub fn merge_with(
+        &self,
+        key: impl AsRef<[u8]>,
+        operand: impl AsRef<[u8]>,
+        options: WriteOptions,
+    ) -> Result<()> {
+        self.check_operand(operand.as_ref())?;
+        self.write_one(Kind::Merge, key.as_ref(), operand.as_ref(), options)
+    }
+
+    /// Adds a [`merge`](Keyspace::merge) to a batch. If the operand is refused, the write of the batch fails.
+    pub fn merge_to<'b>(
+        &self,
+        batch: &'b mut WriteBatch,
+        key: impl AsRef<[u8]>,
+        operand: impl AsRef<[u8]>,
+    ) -> &'b mut WriteBatch {
+        match self.check_operand(operand.as_ref()) {
+            Ok(()) => batch.add_in(self.core().id, self.op(Kind::Merge, key.as_ref(), operand.as_ref())),
+            Err(error) => batch.refuse(error),
+        }
+    }
+
+    fn check_operand(&self, operand: &[u8]) -> Result<()> {
+        if let Some(operator) = self.state.operator.get() {
+            return operator.check(operand).map_err(|what| Error::invalid("operand", what));
+        }
+        let lacks = match &self.state.record_and_options().0.merge_operator {
+            Some(recorded) => format!("needs the merge operator `{recorded}`; give it"),
+            None => "has no merge operator; give one".to_owned(),
+        };
+        let what = format!("keyspace `{}` {lacks} to `KeyspaceOptions::merge_operator`", self.name());
+        Err(Error::invalid("merge", what))
+    }
+
+    /// Sets a key to a value that expires after a [`Duration`](std::time::Duration) or at a [`SystemTime`](std::time::SystemTime), with the store's
+    /// default durability. A later put replaces the expiry together with the value.
+    ///
+    /// From that millisecond on, the key has no value, and no older value comes back. A snapshot, transaction, range or cursor
+    /// judges by the time at which it began. The next flush or compaction that reads the entry removes it, unless a snapshot
+    /// sees it. Background work also rewrites tables of which much has expired, with any strategy. The system clock decides, also while the store is closed. If the clock goes
+    /// back, an entry that was not removed yet may be seen again.
+    ///
+    /// # Errors
+    /// Those of [`put`](Keyspace::put). `Invalid` if the value is not at least 8 bytes shorter than [`MAX_VALUE_LEN`], or if the
+    /// keyspace has a fold or a merge operator.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use std::time::{Duration, SystemTime};
+    /// db.put_expiring("session", "ada", Duration::from_secs(3600))?;
+    /// db.put_expiring("offer", "half price", SystemTime::now() - Duration::from_secs(1))?;
+    /// let (user, until) = db.get_expiring("session")?.unwrap();
+    /// assert!(user == "ada" && until > Some(SystemTime::now()));
+    /// assert_eq!(db.get("offer")?, None);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn put_expiring(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        expiry: impl Into<Expiry>,
+    ) -> Result<()> {
+        self.put_expiring_with(key, value, expiry, self.default_write())
+    }
+
+    /// Like [`put_expiring`](Keyspace::put_expiring), with options.
+    ///
+    /// # Errors
+    /// Those of [`put_expiring`](Keyspace::put_expiring) and of [`put_with`](Keyspace::put_with).
+    pub fn put_expiring_with(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        expiry: impl Into<Expiry>,
+        options: WriteOptions,
+    ) -> Result<()> {
+        let stored = self.expiring_value(value.as_ref(), expiry.into())?;
+        self.write_one(Kind::PutExpiry, key.as_ref(), &stored, options)
+    }
+
+    /// Adds a [`put_expiring`](Keyspace::put_expiring) to a batch. A duration counts from now, not from the write of the batch. If
+    /// the entry is refused, the write of the batch fails.
+    pub fn put_expiring_to<'b>(
+        &self,
+        batch: &'b mut WriteBatch,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        expiry: impl Into<Expiry>,
+    ) -> &'b mut WriteBatch {
+        match self.expiring_value(value.as_ref(), expiry.into()) {
+            Ok(stored) => batch.add_in(self.core().id, self.op(Kind::PutExpiry, key.as_ref(), &stored)),
+            Err(error) => batch.refuse(error),
+        }
+    }
+
+    /// Encodes the value with its expiry. Fails if the keyspace rejects such a value.
+    fn expiring_value(&self, value: &[u8], expiry: Expiry) -> Result<Vec<u8>> {
+        let refused = |why: &str| {
+            Err(Error::invalid("expiry", format!("keyspace `{}` {why}; use another keyspace", self.name())))
+        };
+        if self.state.options.fold.is_some() {
+            return refused("has a fold, which would not see the entry expire");
+        }
+        if self.state.options.had_operator || self.state.operator.get().is_some() {
+            return refused("has a merge operator, whose operands would outlive the value");
+        }
+        let (len, most) = (value.len(), MAX_VALUE_LEN - expiry::TIME_LEN);
+        if len > most {
+            return Err(Error::invalid(
+                "expiry",
+                format!("a value that expires may have {most} bytes, not {len}"),
+            ));
+        }
+        Ok(expiry::join(value, expiry.millis(|| self.core().store.env.now_millis())))
+    }
+
+    pub(crate) fn op<'a>(&self, kind: Kind, key: &'a [u8], value: &'a [u8]) -> Op<'a> {
+        Op { kind, keyspace: self.state.id, key, value }
+    }
+
+    pub(crate) fn default_write(&self) -> WriteOptions {
+        let durability = if self.state.options.log { self.core().durability } else { Durability::Buffered };
+        WriteOptions::new(durability)
+    }
+
+    pub(crate) fn write_one(
+        &self,
+        kind: Kind,
+        key: &[u8],
+        value: &[u8],
+        options: WriteOptions,
+    ) -> Result<()> {
+        let op = self.op(kind, key, value);
+        op.check()?;
+        if self.state.is_dropped() {
+            return Err(Error::NoSuchKeyspace { name: self.name().to_owned() });
+        }
+        self.run_write(Some(&self.state), &Ops::Single(op), options, Until::Durable).map(|_| ())
+    }
+
+    /// Sends the operations through the write path. `keyspace` is the only keyspace that they name, if that is known.
+    #[inline]
+    pub(crate) fn run_write(
+        &self,
+        keyspace: Option<&KeyspaceState>,
+        ops: &Ops<'_>,
+        options: WriteOptions,
+        until: Until,
+    ) -> Result<Committed> {
+        self.handle.write(keyspace, ops, None, options, until)
+    }
+}

@@ -1,0 +1,287 @@
+//! Flushes: which sealed memtables are written to tables together, and how these tables become part of the store.
+//!
+//! Each flush syncs its tables, the directory, the MANIFEST and often the log. If hundreds of keyspaces share the memory,
+//! their memtables are small, and these syncs would take most of the time. So small memtables are flushed together. In this
+//! example, k7 is the memtable of keyspace 7:
+//!
+//! ```text
+//!   sealed because memory is short    k7                   the largest memtable
+//!   sealed with it                    k2 k3 k5 k9 ...      the next largest, until they are worth a flush
+//!   one table for each keyspace       ▪  ▪  ▪  ▪  ▪        synced in parallel, which a file system can combine
+//!   one sync of the directory, one of the log, one edit of the MANIFEST
+//! ```
+
+use super::new_tables::{discard, job_context};
+use crate::compaction::{self, UnsyncedTable};
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::fs::Background;
+use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
+use crate::store::{Core, ttl};
+use crate::sync::{std_lock, std_try_lock};
+use crate::write::keyspace_state::{KeyspaceState, Sealed};
+use crate::write::workers::Duty;
+use std::collections::BTreeMap;
+use std::panic::resume_unwind;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard};
+use std::thread;
+use std::time::Duration;
+
+/// The maximum number of keyspaces in one flush. Their memory is released only when all are flushed, and writers may be waiting
+/// for it.
+const MOST_TOGETHER: usize = 256;
+
+/// The maximum number of tables that are synced at the same time. Their files stay open until they are synced.
+const SYNCS_AT_ONCE: usize = 16;
+
+/// The part of a flush that concerns one keyspace.
+struct KeyspaceFlush<'a> {
+    keyspace: &'a Arc<KeyspaceState>,
+    sealed: Vec<Sealed>,
+    added: Vec<AddedFile>,
+    /// Dropped last. So whoever has waited for the flush knows that it keeps no table on disk any more.
+    _flushing: MutexGuard<'a, ()>,
+}
+
+impl KeyspaceFlush<'_> {
+    /// The estimated memory of the sealed memtables, as it was counted while they were active.
+    fn memory(&self) -> usize {
+        self.sealed.iter().map(|s| s.bytes).sum()
+    }
+
+    /// The size of the new tables in bytes.
+    fn bytes(&self) -> u64 {
+        self.added.iter().map(|file| file.meta.size).sum()
+    }
+}
+
+/// Flushes the sealed memtables of one keyspace, or of several if they are small. Returns whether there were any.
+pub(super) fn flush_pending(core: &Core) -> Result<bool> {
+    let mut waiting = waiting_keyspaces(core);
+    if waiting.is_empty() {
+        return Ok(false);
+    }
+    if core.store.health.table_space.is_short() {
+        // Seal the active memtables too, so that the flush leaves out entries that were deleted in the meantime.
+        waiting.iter().for_each(|keyspace| core.committer.seal(keyspace.id));
+    } else if seal_small(core) {
+        waiting = waiting_keyspaces(core);
+    }
+    let enough = core.committer.limits.memtable_bytes / 2;
+    let mut bytes = 0;
+    let together = waiting.iter().take(MOST_TOGETHER).take_while(|keyspace| {
+        let before = bytes;
+        bytes += keyspace.sealed().iter().map(|s| s.bytes).sum::<usize>();
+        before == 0 || bytes <= enough
+    });
+    let together = together.count();
+    flush_together(core, &waiting[..together])
+}
+
+fn waiting_keyspaces(core: &Core) -> Vec<Arc<KeyspaceState>> {
+    core.all_keyspaces().into_iter().filter(|keyspace| keyspace.has_sealed()).collect()
+}
+
+/// If the sealed memtables are small and the active ones have nearly reached their limit, seals the largest active ones
+/// too. Returns whether both conditions held.
+fn seal_small(core: &Core) -> bool {
+    let (backpressure, limit) = (&core.committer.backpressure, core.committer.limits.memtable_bytes);
+    if backpressure.sealed_bytes() > limit / 8 || backpressure.active_bytes() < limit / 8 * 7 {
+        return false;
+    }
+    let keyspaces = core.all_keyspaces();
+    let mut sizes: Vec<_> = keyspaces.iter().map(|one| (one.memtable().bytes_used(), one.id)).collect();
+    sizes.sort_unstable_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+    for (_, id) in sizes.into_iter().take_while(|(bytes, _)| *bytes > 0) {
+        if backpressure.sealed_bytes() >= limit / 2 {
+            break;
+        }
+        core.committer.seal(id);
+    }
+    true
+}
+
+/// Seals and flushes a keyspace, so that everything written before is in tables.
+pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<()> {
+    core.store.health.check_writable()?;
+    core.committer.seal(keyspace.id);
+    while flush_together(core, std::slice::from_ref(keyspace))? {}
+    Ok(())
+}
+
+/// Flushes the keyspaces without a log.
+pub(crate) fn flush_unlogged(core: &Core) -> Result<()> {
+    let keyspaces = core.all_keyspaces();
+    keyspaces.iter().filter(|one| !one.options.log).try_for_each(|one| flush_keyspace(core, one))
+}
+
+/// Flushes the sealed memtables of these keyspaces. If another thread is flushing a keyspace, skips it, or waits for
+/// that thread if there is nothing else to flush yet. Returns whether there were any sealed memtables.
+fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool> {
+    let mut flushes = Vec::with_capacity(keyspaces.len());
+    for keyspace in keyspaces {
+        let flushing = match std_try_lock(&keyspace.flushing) {
+            Some(flushing) => flushing,
+            None if !flushes.is_empty() => continue,
+            None => std_lock(&keyspace.flushing),
+        };
+        let sealed = keyspace.sealed();
+        if !sealed.is_empty() && !keyspace.is_dropped() {
+            flushes.push(KeyspaceFlush { keyspace, _flushing: flushing, sealed, added: Vec::new() });
+        }
+    }
+    core.store.health.check_open()?;
+    core.share_memory(false);
+    if flushes.is_empty() {
+        return Ok(false);
+    }
+    let began = core.store.env.monotonic();
+    let written = flushes.chunks_mut(SYNCS_AT_ONCE).try_for_each(|some| write_tables(core, some));
+    let ready = written.and_then(|()| sync_names(core, &flushes)).and_then(|()| ready_log(core, &flushes));
+    let oldest = ready.inspect_err(|_| discard(core, flushes.iter().flat_map(|flush| &flush.added)))?;
+    put_in_force(core, &flushes, oldest)?;
+    let took = core.store.env.monotonic().saturating_sub(began);
+    tell_flushed(core, &flushes, took);
+    Ok(true)
+}
+
+/// Writes and syncs the tables of some keyspaces. `sync_names` syncs the directory later.
+fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
+    let mut unsynced = Vec::with_capacity(flushes.len());
+    for flush in &mut *flushes {
+        let newest = flush.sealed.last().map_or(0, |last| last.seqno);
+        core.committer.wait_visible(newest);
+        core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
+        let mems: Vec<_> = flush.sealed.iter().map(|s| s.mem.clone()).collect();
+        let context = job_context(core, flush.keyspace, None);
+        let (added, tables) = core.note_failure(compaction::flush(&context, &mems))?;
+        flush.added = added;
+        unsynced.extend(tables);
+    }
+    let synced = sync_tables(core, &unsynced);
+    if synced.is_err() {
+        // Remove the tables before calling `note_failure`. On a full disk, that call records the current free space, and
+        // flushes pause until more is free.
+        drop(unsynced);
+        for flush in flushes {
+            discard(core, std::mem::take(&mut flush.added).iter());
+        }
+    }
+    core.note_failure(synced)
+}
+
+/// Syncs tables in parallel, each on its own thread. A file system can then make them durable in one step instead of one
+/// step for each.
+fn sync_tables(core: &Core, tables: &[UnsyncedTable]) -> Result<()> {
+    let Some((last, others)) = tables.split_last() else { return Ok(()) };
+    if others.is_empty() || core.store.env.background() == Background::Stepped {
+        return tables.iter().try_for_each(UnsyncedTable::sync);
+    }
+    thread::scope(|scope| {
+        let sync_apart = |table| {
+            let thread = thread::Builder::new().name("esker-sync".to_owned());
+            thread.spawn_scoped(scope, move || UnsyncedTable::sync(table))
+        };
+        let syncs: Vec<_> = others.iter().map(|table| (table, sync_apart(table))).collect();
+        let mut result = last.sync();
+        for (table, thread) in syncs {
+            let synced = match thread {
+                Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+                // The thread could not be started.
+                Err(_) => table.sync(),
+            };
+            result = match (result, synced) {
+                // A full disk must not hide a failure that makes the store read-only.
+                (Err(full), Err(error)) if full.is_out_of_space() => Err(error),
+                (result, synced) => result.and(synced),
+            };
+        }
+        result
+    })
+}
+
+fn sync_names(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<()> {
+    if flushes.iter().all(|flush| flush.added.is_empty()) {
+        return Ok(());
+    }
+    let synced = core.store.env.sync_dir(&core.store.dir);
+    core.note_failure(synced.map_err(|error| Error::io(&core.store.dir, "sync", error)))
+}
+
+/// Prepares the log for the new tables: syncs it if necessary, and begins a new segment if no active memtable has entries
+/// in the current one. Returns the oldest segment that is needed after the flush.
+fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
+    // A table makes its entries durable. So all earlier writes must be made durable first. Otherwise a power loss could
+    // lose an earlier write, or a part of a batch, and keep a later one. If only one keyspace has unflushed entries,
+    // the tables have all earlier writes and no sync is needed.
+    if flushes.len() > 1 || flushes.iter().any(|flush| core.committer.others_unflushed(flush.keyspace.id)) {
+        let last = flushes.iter().filter_map(|flush| flush.sealed.last());
+        let lsn = last.map(|sealed| sealed.lsn).max().unwrap_or(0);
+        core.note_failure(core.committer.sync_under_locks(lsn))?;
+    }
+    core.note_failure(core.committer.leave_idle_segment())?;
+    let flushed: BTreeMap<KeyspaceId, usize> =
+        flushes.iter().map(|flush| (flush.keyspace.id, flush.sealed.len())).collect();
+    // The MANIFEST may only name segments that exist. The segment that records are appended to may have no file yet.
+    let oldest = core.committer.oldest_needed_segment(&flushed).min(core.store.versions.newest_wal());
+    if core.committer.log.keeps_changes.load(Ordering::SeqCst) {
+        // A subscription reads the log. So a power loss must not leave entries in tables that the log has lost.
+        core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))?;
+    }
+    Ok(oldest)
+}
+
+/// Records the tables in the MANIFEST, shows them to readers, and releases the memtables.
+fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Result<()> {
+    let keyspaces = flushes.iter().map(|flush| {
+        let seqno = flush.sealed.last().map_or(0, |last| last.seqno);
+        KeyspaceEdit {
+            id: flush.keyspace.id,
+            flushed_seqno: Some(seqno),
+            added: flush.added.clone(),
+            ages: ttl::ages_up_to(core, flush.keyspace, seqno),
+            ..KeyspaceEdit::default()
+        }
+    });
+    let edit = VersionEdit {
+        oldest_wal: Some(oldest),
+        last_seqno: flushes.iter().filter_map(|flush| flush.sealed.last()).map(|last| last.seqno).max(),
+        keyspaces: keyspaces.collect(),
+        ..VersionEdit::default()
+    };
+    let installed = core.store.versions.log_and_apply(edit, |versions| {
+        for (flush, (_, version)) in flushes.iter().zip(versions) {
+            flush.keyspace.install(version.clone(), flush.sealed.len());
+        }
+    });
+    if let Err(Error::ReadOnly { .. }) = installed {
+        // The edit was refused before anything was written, so nothing will ever need the new tables.
+        discard(core, flushes.iter().flat_map(|flush| &flush.added));
+    }
+    core.note_failure(installed)?;
+    core.store.health.table_space.recover();
+    core.choose_read_mode();
+    let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();
+    // One sync for each table, one for their directory and one for the MANIFEST.
+    core.store.metrics.write.fsyncs.add(tables + u64::from(tables > 0) + 1);
+    core.committer.backpressure.remove_sealed_bytes(flushes.iter().map(KeyspaceFlush::memory).sum());
+    core.remove_old_segments();
+    core.committer.backpressure.progress.signal();
+    core.committer.workers.wake_for(Duty::Compaction);
+    Ok(())
+}
+
+fn tell_flushed(core: &Core, flushes: &[KeyspaceFlush<'_>], took: Duration) {
+    let memory: usize = flushes.iter().map(KeyspaceFlush::memory).sum();
+    let all: u64 = flushes.iter().map(KeyspaceFlush::bytes).sum();
+    for flush in flushes {
+        let bytes = flush.bytes();
+        // The memory of all these keyspaces is released together, so they share one rate.
+        flush.keyspace.backlog.note_flush(memory as u64, all, took);
+        core.store.metrics.write.flushes.add(1);
+        core.store.metrics.write.flush_bytes.add(bytes);
+        let keyspace = flush.keyspace.name().to_owned();
+        core.store.events.emit(&Event::FlushEnd { keyspace, tables: flush.added.len(), bytes, took });
+    }
+}

@@ -1,0 +1,20 @@
+//! Background work: flushes, compactions, and what else frees memory and disk space. No other module starts threads.
+//!
+//! [`steps`] says in which order the work is done, and [`threads`] who does it.
+
+mod flush;
+mod given_up;
+mod new_tables;
+mod outdated;
+mod run;
+mod scheduler;
+mod space;
+mod steps;
+mod threads;
+
+pub(crate) use flush::{flush_keyspace, flush_unlogged};
+pub(crate) use new_tables::{discard, job_context};
+pub(crate) use scheduler::{compact_once, compact_range, is_compaction_due};
+pub(crate) use space::{deletes_much, is_fifo};
+pub(crate) use steps::step;
+pub(crate) use threads::Threads;

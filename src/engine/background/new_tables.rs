@@ -1,0 +1,84 @@
+//! What flushes, compactions and ingests share: the context in which they write tables, and the installation of these tables.
+
+use crate::compaction::{JobContext, Panics};
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::fs::filename::FileName;
+use crate::manifest::{AddedFile, KeyspaceEdit, VersionEdit};
+use crate::read::ReadPoint;
+use crate::store::{Core, ttl};
+use crate::write::keyspace_state::KeyspaceState;
+use esker_table::ReadOptions;
+use std::sync::Arc;
+
+/// Creates the context for a flush or compaction of `keyspace`. Long jobs call `between` from time to time.
+pub(crate) fn job_context<'a>(
+    core: &'a Core,
+    keyspace: &'a KeyspaceState,
+    between: Option<&'a dyn Fn() -> Result<()>>,
+) -> JobContext<'a> {
+    // Read `visible` before the list of snapshots: a snapshot that is not in the list yet then sees everything up to
+    // `visible`.
+    let visible = core.committer.visible();
+    let snapshots = core.snapshots.all();
+    let (record, options) = keyspace.record_and_options();
+    let lookup = |key: &[u8], point: &ReadPoint| {
+        keyspace.read_state().merged(key, point, &ReadOptions::default().with_fill_cache(false)).ok()?
+    };
+    JobContext {
+        lookup: Box::new(lookup),
+        panics: panics(core, keyspace),
+        env: &core.store.env,
+        dir: &core.store.dir,
+        registry: &core.formats,
+        tables: &core.caches.tables,
+        set: &core.store.versions,
+        keyspace: keyspace.id,
+        record,
+        options,
+        snapshots,
+        visible,
+        now_millis: core.store.env.now_millis(),
+        expired: ttl::expired(core, keyspace),
+        stop: &keyspace.stop,
+        between,
+    }
+}
+
+/// Returns a guard for calls of the keyspace's hooks, which tells the listeners of a panic.
+pub(super) fn panics(core: &Core, keyspace: &KeyspaceState) -> Arc<Panics> {
+    let (store, name) = (core.store.clone(), keyspace.name().to_owned());
+    Arc::new(Panics::new(move |what| {
+        store.events.emit(&Event::BackgroundError { what: format!("keyspace `{name}`: {what}") });
+    }))
+}
+
+/// Records in the MANIFEST that new tables replace others, and shows the new ones to readers.
+pub(super) fn replace_tables(core: &Core, keyspace: &KeyspaceState, edit: KeyspaceEdit) -> Result<()> {
+    let (added, removed) = (edit.added.clone(), edit.removed.clone());
+    let edit = VersionEdit { keyspaces: vec![edit], ..VersionEdit::default() };
+    let installed = core.store.versions.log_and_apply(edit, |versions| {
+        for (_, version) in versions {
+            keyspace.install(version.clone(), 0);
+        }
+    });
+    if let Err(Error::ReadOnly { .. }) = installed {
+        // The edit was refused before anything was written, so nothing will ever need the new tables.
+        discard(core, added.iter());
+    }
+    core.note_failure(installed)?;
+    let is_moved = |number| added.iter().any(|file| file.meta.number == number);
+    for (_, number) in removed.into_iter().filter(|(_, number)| !is_moved(*number)) {
+        keyspace.unreadable.remove(number);
+    }
+    Ok(())
+}
+
+/// Removes the files of tables that the MANIFEST will not name. Recovery would remove them too, but the disk may be full
+/// now.
+pub(crate) fn discard<'a>(core: &Core, added: impl Iterator<Item = &'a AddedFile>) {
+    for file in added {
+        // A file that cannot be removed now is removed at the next opening.
+        let _ = core.store.env.remove_file(&FileName::TableTmp(file.meta.number).path(&core.store.dir));
+    }
+}

@@ -1,0 +1,90 @@
+//! Rewrites *old* tables, which existed when the store was opened, if the keyspace's collector asks for it. Rewrites one
+//! table at a time, and only if no other compaction is needed.
+
+use super::new_tables::panics;
+use super::run::run_pick;
+use super::space::is_fifo;
+use crate::compaction::{Choice, Pick, Reason};
+use crate::error::{Error, Result};
+use crate::manifest::FileMeta;
+use crate::store::Core;
+use crate::sync::std_try_lock;
+use crate::write::keyspace_state::KeyspaceState;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause after a table was rewritten, as a multiple of the time that the rewrite took. So a large store is rewritten
+/// slowly, and readers and writers have most of the device.
+const PAUSE: u32 = 3;
+
+/// A table is rewritten only if the free space on the disk has room for this many copies of it.
+const ROOM: u64 = 8;
+
+/// How long to wait before retrying a rewrite that was skipped for lack of disk space.
+const NO_ROOM_PAUSE: Duration = Duration::from_secs(60);
+
+/// Rewrites the next old table that is [outdated](crate::CollectorFactory::is_outdated). Returns whether there was one.
+pub(super) fn rewrite_outdated(core: &Core) -> Result<bool> {
+    let (keyspaces, now) = (core.all_keyspaces(), core.store.env.monotonic());
+    if keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)) {
+        return Ok(false);
+    }
+    let mut without_room = None;
+    for keyspace in keyspaces.iter().filter(|keyspace| !is_fifo(keyspace)) {
+        let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
+        if keyspace.is_dropped() {
+            continue;
+        }
+        for table in keyspace.old_tables.unchecked(&keyspace.version()) {
+            let is_outdated = is_outdated(core, keyspace, &table);
+            if is_outdated && !has_room_for(core, &table) {
+                without_room = Some(keyspace);
+                continue;
+            }
+            // Check each table only once while the store is open. A failed rewrite leaves the old table usable.
+            keyspace.old_tables.note_checked(table.number);
+            if is_outdated {
+                return rewrite(core, keyspace, &table).map(|()| true);
+            }
+        }
+    }
+    if let Some(keyspace) = without_room {
+        keyspace.old_tables.pause_until(now + NO_ROOM_PAUSE);
+    }
+    Ok(false)
+}
+
+fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> bool {
+    let Some(collector) = &keyspace.options.collector else { return false };
+    // Skip a table that cannot be read: reads that need its entries report the error. Also skip a table that only a newer
+    // version of the engine can rewrite.
+    let slot = core.caches.tables.slot(table);
+    !keyspace.unreadable.has(table.number)
+        && slot.table().is_ok_and(|table| {
+            let is_outdated = || collector.is_outdated(table.collected(collector.name()));
+            !table.properties().read_only
+                && panics(core, keyspace).call("the collector", None, is_outdated) == Some(true)
+        })
+}
+
+/// Returns whether the disk has ample space for a copy of `table`. A rewrite is never urgent, so it must not risk filling
+/// the disk.
+fn has_room_for(core: &Core, table: &FileMeta) -> bool {
+    let free = core.store.env.free_space(&core.store.dir);
+    !core.store.health.table_space.is_short() && free.is_none_or(|free| free / ROOM >= table.size)
+}
+
+fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, table: &FileMeta) -> Result<()> {
+    let Some(choice) = Choice::rewrite(&keyspace.version(), table.number) else { return Ok(()) };
+    let began = core.store.env.monotonic();
+    let done = run_pick(core, keyspace, &Pick { choice, reason: Reason::Outdated, score: 0.0 });
+    let now = core.store.env.monotonic();
+    keyspace.old_tables.pause_until(now + now.saturating_sub(began) * PAUSE);
+    match done {
+        // The keyspace was dropped, or the store is closing.
+        Err(Error::Closed) => Ok(()),
+        // A damaged table is left out of compactions from now on.
+        Err(_) if keyspace.unreadable.has(table.number) => Ok(()),
+        done => done,
+    }
+}

@@ -1,0 +1,108 @@
+//! Runs one compaction, from the picked tables to the new version.
+
+use super::flush::flush_pending;
+use super::new_tables::{job_context, replace_tables};
+use super::space::droppable_in;
+use crate::compaction::{self, Choice, Pick, Reason};
+use crate::error::{Error, READ_TABLE, Result};
+use crate::event::Event;
+use crate::fs::filename::FileName;
+use crate::manifest::FileMeta;
+use crate::store::Core;
+use crate::write::keyspace_state::KeyspaceState;
+use esker_table::SeqNo;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Runs a compaction and installs its result.
+pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) -> Result<()> {
+    let began = core.store.env.monotonic();
+    let name = keyspace.name();
+    core.store.events.emit(&Event::CompactionBegin {
+        keyspace: name.to_owned(),
+        output_level: pick.choice.output_level(),
+        tables: pick.choice.tables().count(),
+        bytes: pick.choice.tables().map(|t| t.size).sum(),
+        reason: pick.reason.words(),
+    });
+    let between = || -> Result<()> {
+        if core.committer.log.wants_rotation.load(Ordering::Relaxed) {
+            core.committer.rotate_early()?;
+        }
+        if !core.committer.workers.flushes_are_apart() && core.committer.backpressure.sealed_bytes() > 0 {
+            flush_pending(core)?;
+        }
+        Ok(())
+    };
+    let context = job_context(core, keyspace, Some(&between));
+    let ended = || pick.choice.tables().map(|table| keyspace.droppable.ended(table)).sum::<u64>();
+    let ended_before = ended();
+    let done = match compaction::run(&context, &pick.choice) {
+        Err(error) if leave_out_unreadable(core, keyspace, &pick.choice, &error) => return Err(error),
+        done => core.note_failure(done)?,
+    };
+    if let Some(what) = done.warning {
+        core.store.events.emit(&Event::BackgroundError { what });
+    }
+    let (tables, report) = (done.edit.added.len(), done.report);
+    let is_held_back = |&oldest: &SeqNo| pick.choice.tables().any(|table| table.max_seqno > oldest);
+    // *Ended* entries are those that the fold drops at the bottom. The merge could drop all of them if no snapshot needed
+    // one and no more entries ended during the merge.
+    let could_drop_ended = context.snapshots.is_empty() && ended() == ended_before;
+    let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
+    replace_tables(core, keyspace, done.edit)?;
+    if let (Reason::Quiet, Choice::Merge(merge)) = (pick.reason, &pick.choice)
+        && !context.snapshots.first().is_some_and(is_held_back)
+    {
+        // Do not schedule another merge for the droppable entries that remain. This merge kept them although no snapshot
+        // needed them, so another merge would keep them too.
+        let at_bottom = could_drop_ended && merge.below.is_empty();
+        for table in added {
+            let droppable = droppable_in(core, keyspace, &table).after_merge(at_bottom);
+            keyspace.droppable.note(&table, droppable);
+        }
+    }
+    core.store.health.table_space.recover();
+    core.choose_read_mode();
+    let took = core.store.env.monotonic().saturating_sub(began);
+    let metrics = &core.store.metrics.write;
+    metrics.compactions.add(1);
+    metrics.expired.add(report.fate.expired);
+    metrics.compaction_bytes.add(report.bytes_written);
+    metrics.compaction_read_bytes.add(report.bytes_read);
+    // One sync for each new table, one for their directory and one for the MANIFEST.
+    let written = if matches!(pick.choice, Choice::Merge(_)) { tables as u64 } else { 0 };
+    metrics.fsyncs.add(written + u64::from(written > 0) + 1);
+    if report.bytes_read > 0 && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::Lapsed) {
+        keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took);
+    }
+    core.remove_obsolete();
+    core.committer.backpressure.progress.signal();
+    core.store.events.emit(&Event::CompactionEnd {
+        keyspace: name.to_owned(),
+        output_level: pick.choice.output_level(),
+        tables,
+        bytes: report.bytes_written,
+        blocks_copied: report.blocks_copied,
+        entries_read: report.fate.read,
+        took,
+    });
+    Ok(())
+}
+
+/// If a merge failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of
+/// further merges. Returns whether it left a table out.
+fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, error: &Error) -> bool {
+    let path = match error {
+        Error::Corruption { path, .. } => path,
+        // A sector that cannot be read.
+        Error::Io { path, action: READ_TABLE, .. } => path,
+        _ => return false,
+    };
+    let is_damaged = |number| FileName::Table(number).path(&core.store.dir) == *path;
+    let damaged = choice.tables().find(|table| is_damaged(table.number));
+    let Some(table) = damaged.filter(|_| keyspace.options().keep_unreadable) else { return false };
+    keyspace.unreadable.add(table.number, error);
+    core.store.events.emit(&Event::BackgroundError { what: error.to_string() });
+    true
+}

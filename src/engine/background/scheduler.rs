@@ -1,0 +1,128 @@
+//! Chooses the next compaction: the most urgent one among all keyspaces, or the next one of a range that the program compacts.
+
+use super::given_up::replace_given_up;
+use super::run::run_pick;
+use super::space::is_quiet;
+use crate::compaction::{self, ManualPlan, PickContext};
+use crate::error::{Error, Result};
+use crate::manifest::FileMeta;
+use crate::read::Bounds;
+use crate::store::{Core, ttl};
+use crate::sync::{std_lock, std_try_lock};
+use crate::write::keyspace_state::KeyspaceState;
+use esker_table::Fragments;
+use std::sync::Arc;
+
+/// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then does it rank all
+/// keyspaces by urgency again.
+const SMALL_JOBS: u64 = 1 << 20;
+
+/// Calls `pick` with the context of this keyspace.
+fn with_pick_context<T>(
+    core: &Core,
+    keyspace: &KeyspaceState,
+    pick: impl FnOnce(&PickContext<'_>) -> T,
+) -> T {
+    let snapshots = core.snapshots.all();
+    let tombstones = |meta: &Arc<FileMeta>| -> Option<Arc<Fragments>> {
+        core.caches.tables.slot(meta).table().ok()?.fragments().ok()?.cloned()
+    };
+    pick(&PickContext {
+        options: &keyspace.options(),
+        is_disk_full: core.store.health.table_space.is_short(),
+        is_filling: keyspace.is_filling(core.store.env.monotonic()),
+        is_quiet: is_quiet(core, keyspace),
+        expired: ttl::expired(core, keyspace),
+        snapshots: &snapshots,
+        tombstones: &tombstones,
+        shadowed: &|meta| keyspace.droppable.shadowed(meta),
+        ended: &|meta| keyspace.droppable.ended(meta),
+        is_unreadable: &|meta| keyspace.unreadable.has(meta.number),
+    })
+}
+
+/// Returns whether any keyspace needs a compaction. A compaction that is still running counts as needed.
+pub(crate) fn is_compaction_due(core: &Core) -> bool {
+    core.all_keyspaces().iter().any(|keyspace| {
+        with_pick_context(core, keyspace, |context| compaction::pick(&keyspace.version(), context)).is_some()
+    })
+}
+
+/// Replaces one damaged table that the program passed to `give_up_unreadable`, or else runs the most urgent compaction.
+/// After a small compaction, also runs the next most urgent ones, because ranking all keyspaces again would take longer.
+/// Returns whether there was any work.
+pub(crate) fn compact_once(core: &Core) -> Result<bool> {
+    // While the disk is full, compactions go first, because they may free space.
+    let is_short = core.store.health.table_space.is_short();
+    if !is_short && replace_given_up(core)? {
+        return Ok(true);
+    }
+    let mut done = 0;
+    let mut wanted: Vec<(f64, Arc<KeyspaceState>)> = Vec::new();
+    for keyspace in core.all_keyspaces() {
+        let _survey = core.survey();
+        let version = keyspace.version();
+        let (pick, is_blocked) = with_pick_context(core, &keyspace, |context| {
+            let pick = compaction::pick(&version, context);
+            let without_damage =
+                PickContext { is_unreadable: &|_| false, expired: context.expired.clone(), ..*context };
+            let is_blocked = pick.is_none()
+                && keyspace.unreadable.count() > 0
+                && compaction::pick(&version, &without_damage).is_some();
+            (pick, is_blocked)
+        });
+        if keyspace.unreadable.note_blocked(is_blocked) {
+            // Wake the writers that wait for the blocked compaction, so that they return an error.
+            core.committer.backpressure.progress.signal();
+        }
+        if let Some(pick) = pick {
+            wanted.push((pick.score, keyspace));
+        }
+    }
+    wanted.sort_by(|a, b| b.0.total_cmp(&a.0));
+    for (_, keyspace) in wanted {
+        // Skip the keyspace if another thread is compacting it.
+        let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
+        if keyspace.is_dropped() {
+            continue;
+        }
+        let version = keyspace.version();
+        let Some(pick) = with_pick_context(core, &keyspace, |context| compaction::pick(&version, context))
+        else {
+            continue;
+        };
+        match run_pick(core, &keyspace, &pick) {
+            Ok(()) => done += pick.choice.tables().map(|table| table.size).sum::<u64>(),
+            // A damaged table was found. The next pick avoids it.
+            Err(_) if pick.choice.tables().any(|table| keyspace.unreadable.has(table.number)) => done += 1,
+            // The store is closing, or the keyspace was dropped.
+            Err(Error::Closed) => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        if done >= SMALL_JOBS {
+            break;
+        }
+    }
+    Ok(done > 0 || is_short && replace_given_up(core)?)
+}
+
+/// Merges the tables of a range down to the bottom level.
+pub(crate) fn compact_range(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
+    let _one = std_lock(&keyspace.compacting);
+    let owned = |key: Option<&[u8]>| key.map(<[u8]>::to_vec);
+    let mut plan =
+        ManualPlan::new(owned(bounds.lower()), owned(bounds.upper()), core.store.versions.new_file_number());
+    loop {
+        core.store.health.check_writable()?;
+        let version = keyspace.version();
+        let Some(pick) = with_pick_context(core, keyspace, |context| plan.next(&version, context)) else {
+            break;
+        };
+        run_pick(core, keyspace, &pick)?;
+        // These were the last references to the replaced tables.
+        drop((version, pick));
+        core.remove_obsolete();
+    }
+    core.remove_replaced();
+    Ok(())
+}

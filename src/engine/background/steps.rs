@@ -1,0 +1,50 @@
+//! The order of background work. Threads and waiting writers do it one step at a time.
+
+use super::flush::flush_pending;
+use super::outdated::rewrite_outdated;
+use super::scheduler::compact_once;
+use super::space::{count_droppable, seal_expired, seal_for_space};
+use crate::error::Result;
+use crate::store::Core;
+
+/// Does one piece of background work. Returns whether there was any.
+pub(crate) fn step(core: &Core) -> Result<bool> {
+    // Requests to sync the log are served even after a failure, so that everybody who waits learns of the failure.
+    if core.committer.workers.stepped && core.committer.serve_requests()? {
+        return Ok(true);
+    }
+    Ok(flush_step(core)? || compact_step(core)?)
+}
+
+/// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and flushes
+/// memtables. Returns whether there was a flush.
+pub(super) fn flush_step(core: &Core) -> Result<bool> {
+    core.directory.watch(&core.committer);
+    core.store.health.check_writable()?;
+    core.share_memory(false);
+    core.committer.rotate_early()?;
+    if core.store.health.table_space.is_paused(core.store.env.monotonic()) {
+        return Ok(false);
+    }
+    if flush_pending(core)? {
+        return Ok(true);
+    }
+    core.committer.seal_idle();
+    seal_expired(core);
+    seal_for_space(core);
+    flush_pending(core)
+}
+
+/// Runs the compactions that are needed most. If there are none, counts the entries that merges could drop, or rewrites a
+/// table that the keyspace's collector reports as outdated. Returns whether there was any work.
+pub(super) fn compact_step(core: &Core) -> Result<bool> {
+    core.store.health.check_writable()?;
+    core.committer.trim_closed_segments();
+    let is_paused = core.store.health.table_space.is_paused(core.store.env.monotonic());
+    if !is_paused && (compact_once(core)? || count_droppable(core) || rewrite_outdated(core)?) {
+        return Ok(true);
+    }
+    core.share_memory(true);
+    core.remove_obsolete();
+    Ok(false)
+}

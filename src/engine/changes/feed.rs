@@ -1,0 +1,421 @@
+//! [`Changes`]: a change feed. It turns log records into changes, and also reports sequence numbers that have no record.
+
+use super::advance::{advance, reserve_numbers};
+use super::change_batch::{Change, ChangeBatch, ChangeKind, touches};
+use super::subscriptions::{intact, lock_open};
+use crate::api::Db;
+use crate::error::{Error, Result};
+use crate::manifest::KeyspaceId;
+use crate::options::Durability;
+use crate::record::Record;
+use crate::retention::{Anchor, FeedHold, Frontier, Marked, Retention};
+use crate::store::Core;
+use crate::sync::std_lock;
+use crate::wal::Follower;
+use crate::write::batch::{Ops, decode_payload};
+use crate::write::watches::Watch;
+use esker_table::SeqNo;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, MutexGuard};
+use std::time::{Duration, Instant};
+
+/// The writes to a store, in order. See [`Db::changes`].
+///
+/// As an iterator, it waits for the next batch. Iteration ends when the store is closed or an error occurs. On a store that was
+/// opened read-only, it ends after the last change. If the store is closed before the feed has read everything, the last item
+/// is [`Error::Closed`]. If a read-only store was not closed cleanly, only a [`Buffered`](Changes::durability) feed returns the
+/// writes that were never synced.
+///
+/// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so drop a feed that you do
+/// not read. A store with a [size limit](crate::Builder::in_memory_limited) keeps only so much log, and then ends the feed with
+/// [`Error::ChangesGone`].
+pub struct Changes {
+    pub(super) core: Arc<Core>,
+    /// The id under which the store keeps the log for this feed.
+    pub(super) id: u64,
+    pub(super) log: Follower,
+    /// The feed reads the log up to this sequence number (exclusive), and later changes from its watch.
+    pub(super) log_until: SeqNo,
+    /// The oldest segment that the store keeps for `log`.
+    pub(super) held: Option<u64>,
+    pub(super) frontier: Frontier,
+    /// The first sequence number that the feed has neither returned nor skipped.
+    pub(super) next: SeqNo,
+    /// The position at which a reader can resume. It lags behind `next` after the feed skips numbers without a log record,
+    /// because the store could reuse those numbers after a crash.
+    pub(super) position: SeqNo,
+    durability: Durability,
+    /// The filter.
+    pub(super) watch: Option<Arc<Watch>>,
+    pub(super) names: BTreeMap<KeyspaceId, Arc<str>>,
+    /// Whether the feed has left a signpost at its first record.
+    has_begun: bool,
+    /// Whether the iterator has returned an error.
+    has_failed: bool,
+}
+
+impl Db {
+    /// Returns a feed of all writes from sequence number `since` on, in order, including future writes. If `since` is within a
+    /// batch, the feed begins with the whole batch. 0 and 1 both mean the first write of the store.
+    ///
+    /// The feed returns a write only when the write is visible and on the device, and syncs the log if necessary. So no crash
+    /// undoes what a reader has seen. See [`Changes::durability`].
+    ///
+    /// Without a [subscription](Db::keep_changes), the feed can reach only changes that were made since the store was opened
+    /// and are not flushed yet.
+    ///
+    /// # Errors
+    /// `ChangesGone` if the changes are not kept, or if `since` is ahead of the store. Also if a subscription has lost its
+    /// changes, and no other subscription covers `since`. `Corruption`, `MissingFile`, `Closed`, `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// use esker::{ChangeKind, Db, Durability, WriteBatch};
+    /// let db = Db::open(dir.path())?;
+    /// let mut feed = db.changes(db.keep_changes("audit")?)?;
+    /// let mut batch = WriteBatch::new();
+    /// batch.delete("from").put("to", "100");
+    /// db.write(batch, Durability::Buffered)?;
+    ///
+    /// let batch = feed.next().unwrap()?;
+    /// assert_eq!((batch.changes.len(), &*batch.changes[0].keyspace), (2, "default"));
+    /// assert!(matches!(&batch.changes[1].kind, ChangeKind::Put { value, .. } if value == "100"));
+    /// db.confirm_changes("audit", batch.next)?;
+    /// db.close()?;
+    /// assert!(feed.next().is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn changes(&self, since: u64) -> Result<Changes> {
+        let (core, since) = (self.core(), since.max(1));
+        let mut retention = lock_open(core)?;
+        // After a repair or a restore, `since` may refer to a different write than the reader expects.
+        if !retention.ledger.anchors().any(|anchor| anchor.since <= since) {
+            for (name, (anchor, standing)) in &retention.ledger.subscriptions {
+                intact(core, name, (Anchor { since, ..*anchor }, *standing))?;
+            }
+        }
+        let anchor = retention.locate(&core.committer, since)?;
+        Ok(Changes::new(core, &mut retention, anchor))
+    }
+}
+
+impl Changes {
+    pub(super) fn new(core: &Arc<Core>, retention: &mut Retention, anchor: Anchor) -> Changes {
+        Changes {
+            core: core.clone(),
+            id: retention.add_feed(anchor),
+            log: follower_at(core, anchor),
+            log_until: SeqNo::MAX,
+            held: Some(anchor.segment),
+            frontier: Frontier::default(),
+            next: anchor.since,
+            position: anchor.since,
+            durability: Durability::Synced,
+            watch: None,
+            names: BTreeMap::new(),
+            has_begun: false,
+            has_failed: false,
+        }
+    }
+
+    /// Sets how durable a write must be before the feed returns it. The default is `Synced`.
+    ///
+    /// With `Buffered`, the feed never waits for the device. But a crash may undo writes that the reader has seen, and the
+    /// store then uses their sequence numbers again. This is safe only if the crash also undoes the reader's state. So keep
+    /// that state in memory, or in logged keyspaces of the same store.
+    #[must_use]
+    pub fn durability(mut self, durability: Durability) -> Changes {
+        (self.durability, self.frontier) = (durability, Frontier::default());
+        self
+    }
+
+    /// Returns the position after the last change that the feed has returned or filtered out. Pass it to
+    /// [`Db::confirm_changes`], or to [`Db::changes`] to continue here.
+    pub fn position(&self) -> u64 {
+        self.position
+    }
+
+    /// The next batch, or `None` if the feed has returned all writes so far. Does not wait for writes, but may wait for the
+    /// device.
+    ///
+    /// # Errors
+    /// `Closed`. `Corruption` or `MissingFile` if the log is damaged. `ReadOnly` or `Io` if the next write cannot be made durable.
+    /// `Io` if the log cannot be read. The feed stays where it is, so the call can be repeated. `ChangesGone` if the feed has fallen
+    /// too far behind a store with a size limit.
+    pub fn try_next(&mut self) -> Result<Option<ChangeBatch>> {
+        self.read(self.core.committer.visible())
+    }
+
+    /// Like [`try_next`](Changes::try_next), but waits up to `timeout` for a write. A store that was opened read-only gets no
+    /// writes, so there it does not wait.
+    ///
+    /// # Errors
+    /// Those of [`try_next`](Changes::try_next).
+    pub fn next_timeout(&mut self, timeout: Duration) -> Result<Option<ChangeBatch>> {
+        self.wait(Instant::now().checked_add(timeout))
+    }
+
+    fn wait(&mut self, deadline: Option<Instant>) -> Result<Option<ChangeBatch>> {
+        loop {
+            let batch = self.try_next()?;
+            if batch.is_some()
+                || self.core.read_only
+                || deadline.is_some_and(|deadline| Instant::now() >= deadline)
+            {
+                return Ok(batch);
+            }
+            let (committer, health) = (&self.core.committer, &self.core.store.health);
+            let awaited = match self.caught_up_watch() {
+                Some(watch) => committer.wait_for_match(watch, deadline),
+                None => Some(self.next),
+            };
+            if let Some(seqno) = awaited {
+                committer.publish.wait_for(seqno, deadline, || health.check_open().is_err());
+            }
+        }
+    }
+
+    /// The feed's watch, unless the feed must read the log first.
+    fn caught_up_watch(&self) -> Option<&Arc<Watch>> {
+        self.watch.as_ref().filter(|_| self.next >= self.log_until)
+    }
+
+    /// Whether a visible write that the feed has not passed may concern it.
+    fn has_unread(&self) -> bool {
+        let committer = &self.core.committer;
+        let first = self
+            .caught_up_watch()
+            .map_or(Some(self.next), |watch| committer.wait_for_match(watch, Some(Instant::now())));
+        first.is_some_and(|first| first <= committer.visible())
+    }
+
+    /// Returns the next batch, or `None` once the feed has passed all sequence numbers up to `last`.
+    fn read(&mut self, last: SeqNo) -> Result<Option<ChangeBatch>> {
+        loop {
+            self.core.store.health.check_open()?;
+            if self.next > last {
+                return Ok(None);
+            }
+            let progress = match self.caught_up_watch().cloned() {
+                Some(watch) => self.read_watch(&watch)?,
+                None => self.read_log()?,
+            };
+            self.release_log();
+            match progress {
+                Progress::Batch(batch) => return Ok(Some(batch)),
+                Progress::Skipped => {}
+                Progress::AtFrontier => {
+                    let frontier = advance(&self.core, self.durability, self.frontier.end)?;
+                    if std::mem::replace(&mut self.frontier, frontier) == frontier {
+                        return Ok(None);
+                    }
+                }
+            }
+        }
+    }
+
+    fn read_log(&mut self) -> Result<Progress> {
+        let record = self.log.next(self.frontier.end);
+        // After the store was closed, another process may have changed the files.
+        self.core.store.health.check_open()?;
+        let batch = match record {
+            Ok(Some(record)) => self.take(&record).inspect_err(|_| self.log.put_back(&record))?,
+            Ok(None) if self.next <= self.frontier.seqno => self.pass_gap(self.frontier.seqno, false)?,
+            Ok(None) => return Ok(Progress::AtFrontier),
+            Err(error) => return self.lock_kept(&self.core).and(Err(error)),
+        };
+        Ok(batch.map_or(Progress::Skipped, Progress::Batch))
+    }
+
+    /// Locks the retention of `core`, the feed's store. Fails if the store has stopped keeping the log for this feed.
+    pub(super) fn lock_kept<'a>(&self, core: &'a Core) -> Result<MutexGuard<'a, Retention>> {
+        let retention = std_lock(&core.retention);
+        if retention.feeds.contains_key(&self.id) {
+            return Ok(retention);
+        }
+        let what = "the feed was not read, and its changes did not fit beside the store's size limit; \
+                    begin a new feed, then read the store anew";
+        Err(Error::ChangesGone { path: core.store.dir.clone(), since: self.position, what: what.to_owned() })
+    }
+
+    /// Turns a record into a batch. If there is a gap in the sequence numbers before the record, puts the record back and calls
+    /// `pass_gap` instead.
+    fn take(&mut self, record: &Record) -> Result<Option<ChangeBatch>> {
+        let Some((first, ops)) = decode_payload(&record.payload) else { return Err(self.no_batch(record)) };
+        if self.next < first {
+            self.log.put_back(record);
+            return self.pass_gap(first - 1, true);
+        }
+        let next = first + u64::from(ops.count());
+        if next <= self.next {
+            return Ok(None);
+        }
+        let changes = self.changes_of(first, &ops).ok_or_else(|| self.no_batch(record))?;
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.core.committer.leave_signpost(first, (self.log.segment(), record.offset));
+        }
+        (self.next, self.position) = (next, next);
+        Ok((!changes.is_empty()).then_some(ChangeBatch { changes, next }))
+    }
+
+    fn changes_of(&mut self, first: SeqNo, ops: &Ops<'_>) -> Option<Vec<Change>> {
+        let mut changes = Vec::new();
+        for (op, seqno) in ops.iter().zip(first..) {
+            if self
+                .watch
+                .as_ref()
+                .is_none_or(|only| op.keyspace == only.keyspace && touches(&op, &only.prefix))
+            {
+                changes.push(Change {
+                    seqno,
+                    keyspace: self.name_of(op.keyspace)?,
+                    kind: ChangeKind::of(&op)?,
+                });
+            }
+        }
+        Some(changes)
+    }
+
+    fn name_of(&mut self, id: KeyspaceId) -> Option<Arc<str>> {
+        if let Some(name) = self.names.get(&id) {
+            return Some(name.clone());
+        }
+        // The ledger records a drop before the keyspace is removed. So the MANIFEST or the ledger has the name.
+        let live = self
+            .core
+            .store
+            .versions
+            .with_state(|state| Some(state.keyspaces.get(&id)?.record.name.as_str().into()));
+        let name = live.or_else(|| {
+            let retention = std_lock(&self.core.retention);
+            retention.ledger.marks.values().find(|mark| mark.keyspace == id).map(|mark| mark.name.clone())
+        })?;
+        Some(self.names.entry(id).or_insert(name).clone())
+    }
+
+    fn no_batch(&self, record: &Record) -> Error {
+        let what = "a record's checksum is right, but it is no batch of this store";
+        match self.log.open_file(self.log.segment()) {
+            Ok((_, path)) => Error::corruption(&path, record.offset, what),
+            Err(error) => error,
+        }
+    }
+
+    /// Advances over sequence numbers up to `last`, which have no records in the log. One call covers either one mark (an ingest
+    /// or a drop), or all numbers before the next mark. `has_successor` says that a record follows `last`, so the store cannot
+    /// reuse these numbers.
+    fn pass_gap(&mut self, last: SeqNo, has_successor: bool) -> Result<Option<ChangeBatch>> {
+        let (seqno, last) = (self.next, last.min(self.log_until - 1));
+        let mark = self.lock_kept(&self.core)?.first_mark(seqno..=last);
+        let (change, next) = match mark {
+            Some((at, mark)) if at == seqno => {
+                let kind = if mark.kind == Marked::Drop {
+                    ChangeKind::KeyspaceDropped
+                } else {
+                    ChangeKind::Ingested
+                };
+                let counts = self.watch.as_ref().is_none_or(|only| only.keyspace == mark.keyspace);
+                (counts.then_some(Change { seqno, keyspace: mark.name, kind }), seqno + 1)
+            }
+            later => {
+                let next = later.map_or(last + 1, |(at, _)| at);
+                if self.watch.is_some() {
+                    self.next = next;
+                    return Ok(None);
+                }
+                if self.durability == Durability::Synced && !has_successor {
+                    reserve_numbers(&self.core, next - 1)?;
+                }
+                (
+                    Some(Change {
+                        seqno,
+                        keyspace: "".into(),
+                        kind: ChangeKind::Unlogged { count: next - seqno },
+                    }),
+                    next,
+                )
+            }
+        };
+        (self.next, self.position) = (next, next);
+        Ok(change.map(|change| ChangeBatch { changes: vec![change], next }))
+    }
+
+    /// Lets the store remove the segments that this feed has finished reading.
+    pub(super) fn release_log(&mut self) {
+        let needed = (self.next < self.log_until).then(|| self.log.segment());
+        if needed == self.held {
+            return;
+        }
+        let core = self.core.clone();
+        let Ok(mut retention) = self.lock_kept(&core) else { return };
+        self.hold(&mut retention, needed);
+        retention.prune(&core.store);
+    }
+
+    /// Makes the store keep the log from `segment` on, and the backlog of the feed's watch.
+    pub(super) fn hold(&mut self, retention: &mut Retention, segment: Option<u64>) {
+        // A mark (an ingest or a drop) from an earlier segment may still be pending, because the feed returns it just before
+        // the first record of the current segment. Keep holding the mark's segment until then.
+        let ahead =
+            retention.ledger.marks.range(self.next..).next().map_or(u64::MAX, |(_, mark)| mark.segment);
+        self.held = segment.map(|segment| segment.min(ahead));
+        let anchor = self.held.map(|segment| Anchor { since: self.next, segment });
+        retention.feeds.insert(self.id, FeedHold { anchor, watch: self.watch.clone() });
+    }
+}
+
+/// The result of one step of a feed.
+pub(super) enum Progress {
+    Batch(ChangeBatch),
+    Skipped,
+    /// Nothing is left before the feed's frontier.
+    AtFrontier,
+}
+
+/// Returns a reader that begins at `anchor`, or shortly before it.
+pub(super) fn follower_at(core: &Core, anchor: Anchor) -> Follower {
+    let mut log = Follower::new(core.store.env.clone(), &core.store.dir, anchor.segment);
+    if let Some(offset) = core.committer.signposted_offset(anchor.since, anchor.segment) {
+        log.skip_to(offset);
+    }
+    log
+}
+
+impl Iterator for Changes {
+    type Item = Result<ChangeBatch>;
+
+    fn next(&mut self) -> Option<Result<ChangeBatch>> {
+        if self.has_failed {
+            return None;
+        }
+        match self.wait(None) {
+            Err(Error::Closed) if !self.has_unread() => None,
+            read => read.inspect_err(|_| self.has_failed = true).transpose(),
+        }
+    }
+}
+
+impl Drop for Changes {
+    fn drop(&mut self) {
+        // In a forked child, the files belong to the parent.
+        if !self.core.directory.is_inherited() {
+            if self.has_begun {
+                self.core.committer.leave_signpost(self.next, self.log.place());
+            }
+            self.watch.iter().for_each(|watch| self.core.committer.unwatch(watch));
+            let mut retention = std_lock(&self.core.retention);
+            retention.feeds.remove(&self.id);
+            retention.prune(&self.core.store);
+        }
+    }
+}
+
+impl fmt::Debug for Changes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Changes")
+            .field("path", &self.core.store.dir)
+            .field("position", &self.position)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,25 @@
+//! The change feed: every write to a store in order, read from the log.
+//!
+//! ```text
+//!   kept-log/000012.wal  kept-log/000015.wal  000019.wal      000023.wal
+//!   ├── only subscriptions and feeds need these ──┤├── recovery needs these ──┤
+//!        ▲ subscription `index`          ▲ a feed                            ▲ writers
+//! ```
+//!
+//! A [feed](feed) reads the files of the log, and waits for new writes in the publish queue, where writers also wait for each
+//! other. A feed with a [filter] gets its changes from the writers instead, and reads the log only while it is far behind.
+//! [`Retention`](crate::retention::Retention) decides which segments stay.
+//!
+//! Each sequence number belongs to a record of the log, to a [mark](crate::retention::Marked) for an ingest or a drop, or to a write without
+//! a log. A feed accounts for each of them, so it cannot silently skip a write.
+#![doc = include_str!("FORMAT.md")]
+
+mod advance;
+mod change_batch;
+mod feed;
+mod filter;
+mod subscriptions;
+
+pub use change_batch::{Change, ChangeBatch, ChangeKind};
+pub use feed::Changes;
+pub use subscriptions::Subscription;

@@ -1,0 +1,177 @@
+//! [`Changes`]: computes the new size of each key that a write changes, so that the ledger can be updated.
+
+use super::ledger::{KeyId, Ledger, Pair, SMALL, Size, charge};
+use crate::error::Result;
+use crate::expiry;
+use crate::manifest::KeyspaceId;
+use crate::read::{Bounds, Cursor, ReadOptions};
+use crate::store::Core;
+use crate::sync::std_lock;
+use crate::write::batch::{Op, Ops};
+use crate::write::keyspace_state::KeyspaceState;
+use crate::write::range_map::RangeMap;
+use esker_table::{Kind, Trailer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+/// The keys that a write changes.
+#[derive(Debug, Default)]
+pub(super) struct Changes<'a> {
+    written: BTreeMap<(KeyspaceId, &'a [u8]), Written<'a>>,
+    /// The keys that it deletes and does not write afterwards.
+    pub(super) deleted: BTreeSet<KeyId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Written<'a> {
+    pair: Pair<'a>,
+    /// The position of the last operation on the key in the write.
+    position: usize,
+}
+
+impl<'a> Changes<'a> {
+    /// Computes the changes that `ops` make, in order. No other write may run until the changes are recorded in the ledger.
+    pub(super) fn of(core: &Core, ledger: &Mutex<Ledger>, ops: &Ops<'a>) -> Changes<'a> {
+        let mut changes = Changes::default();
+        let mut ranges: BTreeMap<KeyspaceId, RangeMap<()>> = BTreeMap::new();
+        for (position, op) in ops.iter().enumerate() {
+            if op.kind == Kind::RangeDelete {
+                changes.forget_written(&op);
+                ranges.entry(op.keyspace).or_default().insert(op.bounds(), ());
+            } else {
+                let is_covered = ranges.get(&op.keyspace).is_some_and(|ranges| ranges.get(op.key).is_some());
+                changes.add(&std_lock(ledger), &op, position, is_covered);
+            }
+        }
+        for (&keyspace, ranges) in &ranges {
+            ranges
+                .ranges()
+                .for_each(|bounds| changes.deleted.extend(stored_in(core, ledger, keyspace, bounds)));
+        }
+        changes.written.values().for_each(|written| _ = changes.deleted.remove(&written.pair.id));
+        changes
+    }
+
+    /// Adds an operation on one key. `is_covered` says that an earlier range delete of the write covers the key.
+    fn add(&mut self, ledger: &Ledger, op: &Op<'a>, position: usize, is_covered: bool) {
+        let (id, earlier) = (ledger.id(op.keyspace, op.key), self.written.remove(&(op.keyspace, op.key)));
+        if op.kind == Kind::Delete {
+            self.deleted.insert(id);
+            return;
+        }
+        let (value, expires_at) = expiry::split(Trailer::new(0, op.kind), op.value);
+        let mut size = Size { bytes: charge(op.key, value.len()), expires_at, guessed: 0 };
+        if op.kind == Kind::Merge {
+            let stored = || ledger.size(id).filter(|_| !is_covered && !self.deleted.contains(&id));
+            // An empty operand may change the value too.
+            let added = value.len().max(1) as u64;
+            (size.bytes, size.guessed) = match earlier.map(|earlier| earlier.pair.size).or_else(stored) {
+                Some(before) => (before.bytes + value.len() as u64, before.guessed + added),
+                None => (size.bytes, size.bytes),
+            };
+        }
+        let pair = Pair { id, keyspace: op.keyspace, key: op.key, size };
+        self.written.insert((op.keyspace, op.key), Written { pair, position });
+    }
+
+    /// Forgets the written keys that a range delete covers.
+    fn forget_written(&mut self, range: &Op<'a>) {
+        let bounds = range.bounds();
+        while let Some((&first, _)) = self.written.range((range.keyspace, range.key)..).next()
+            && first.0 == range.keyspace
+            && !bounds.is_above(first.1)
+        {
+            self.written.remove(&first);
+        }
+    }
+
+    /// Creates the changes for an ingest. `keys` pairs each key with the bytes that it counts against the limit.
+    pub(super) fn ingested(
+        ledger: &Ledger,
+        keyspace: KeyspaceId,
+        keys: &'a [(Box<[u8]>, u64)],
+    ) -> Changes<'a> {
+        let written = keys.iter().enumerate().map(|(position, (key, bytes))| {
+            let size = Size { bytes: *bytes, expires_at: None, guessed: 0 };
+            let pair = Pair { id: ledger.id(keyspace, key), keyspace, key, size };
+            ((keyspace, pair.key), Written { pair, position })
+        });
+        Changes { written: written.collect(), deleted: BTreeSet::new() }
+    }
+
+    /// Returns the sizes of the changed keys before the write.
+    pub(super) fn before(&self, ledger: &Ledger) -> impl Iterator<Item = Size> {
+        let written = self.written.values().map(|written| &written.pair.id);
+        written.chain(&self.deleted).filter_map(|&id| ledger.size(id))
+    }
+
+    /// Returns the sizes of the changed keys after the write.
+    pub(super) fn after(&self) -> impl Iterator<Item = Size> {
+        self.written.values().map(|written| written.pair.size)
+    }
+
+    /// Returns the written keys with their sizes, in write order, without the deleted keys. The write must already be visible.
+    pub(super) fn written(&self, core: &Core, ledger: &Mutex<Ledger>) -> Vec<Pair<'a>> {
+        let mut written: Vec<&Written<'a>> = self.written.values().collect();
+        written.sort_unstable_by_key(|written| written.position);
+        // The operands since the last read pay for the next one, so a merge takes constant time on average.
+        let is_due = |&Pair { size, keyspace, .. }: &Pair<'_>| {
+            size.guessed > (size.bytes - size.guessed.min(size.bytes)) / 16
+                || size.guessed > 0 && size.bytes <= SMALL && std_lock(ledger).expanding.contains(&keyspace)
+        };
+        let measure = |&Written { pair, .. }: &Written<'a>| {
+            is_due(&pair).then(|| measured(core, ledger, pair)).flatten().unwrap_or(pair)
+        };
+        written.into_iter().map(measure).collect()
+    }
+}
+
+/// Replaces the guessed size of a pair by the real one. Returns `None` if the key has no value.
+pub(super) fn measured<'a>(core: &Core, ledger: &Mutex<Ledger>, pair: Pair<'a>) -> Option<Pair<'a>> {
+    // If the value cannot be read, the guess is all there is.
+    let guess = Some(Size { guessed: 0, ..pair.size });
+    let size = stored_size(core, &*keyspace_of(core, pair.keyspace)?, pair.key).unwrap_or(guess)?;
+    if pair.size.guessed > 0 && size.bytes > pair.size.bytes {
+        std_lock(ledger).expanding.insert(pair.keyspace);
+    }
+    Some(Pair { size, ..pair })
+}
+
+/// The ids of the stored keys in a range.
+fn stored_in(core: &Core, ledger: &Mutex<Ledger>, keyspace: KeyspaceId, bounds: &Bounds) -> Vec<KeyId> {
+    let (Some(state), mut stored) = (keyspace_of(core, keyspace), Vec::new()) else { return Vec::new() };
+    let note = |key: &[u8]| stored.push(std_lock(ledger).id(keyspace, key));
+    // A delete must work even if the scan cannot read a value, so fall back to the slower search of the ledger.
+    if scan(core, &state, bounds.clone(), note).is_err() {
+        let covers = |key: &[u8]| !bounds.is_below(key) && !bounds.is_above(key);
+        return std_lock(ledger).ids_where(|entry| entry.keyspace == keyspace && covers(&entry.key));
+    }
+    stored
+}
+
+fn keyspace_of(core: &Core, id: KeyspaceId) -> Option<Arc<KeyspaceState>> {
+    core.keyspaces.read().by_id.get(&id).cloned()
+}
+
+/// Reads the size and expiry of a key from the store. Does not count as a use for eviction.
+fn stored_size(core: &Core, keyspace: &KeyspaceState, key: &[u8]) -> Result<Option<Size>> {
+    let (state, point) = keyspace.begin_read(None, || core.committer.visible());
+    let value = state.value_at(key, &point, &Default::default())?;
+    Ok(value.map(|value| Size {
+        bytes: charge(key, value.bytes.len()),
+        expires_at: value.lapse.expires_at(),
+        guessed: 0,
+    }))
+}
+
+/// Visits the keys of a range.
+fn scan(core: &Core, keyspace: &KeyspaceState, bounds: Bounds, mut visit: impl FnMut(&[u8])) -> Result<()> {
+    let (state, point) = keyspace.begin_read(None, || core.committer.visible());
+    let mut cursor = Cursor::at(state, point, bounds, &ReadOptions::new().fill_cache(false), None);
+    let mut more = cursor.seek_first()?;
+    while more {
+        visit(cursor.key());
+        more = cursor.next()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,177 @@
+//! [`Ledger`]: the subscriptions of a store, and the changes that bypass the log. `changes/FORMAT.md` specifies its file.
+
+use crate::error::{Error, Result};
+use crate::fs::Env;
+use crate::fs::filename::CHANGES;
+use crate::manifest::{KeyspaceId, StoreState};
+use crate::record::text::{TextFormat, numbers};
+use esker_table::SeqNo;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+const FORMAT: TextFormat = TextFormat {
+    name: "esker-changes",
+    version: 1,
+    advice: "`esker repair` does not mend this file: remove it, which ends all subscriptions to changes and loses no data",
+};
+
+/// A position in the change feed. The changes from sequence number `since` on are in log segment `segment` and later segments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Anchor {
+    pub(crate) since: SeqNo,
+    pub(crate) segment: u64,
+}
+
+/// Whether the store still has the changes that a subscription needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Kept,
+    Interrupted,
+    Copied,
+}
+
+impl Standing {
+    fn word(self) -> &'static str {
+        match self {
+            Standing::Kept => "keep",
+            Standing::Interrupted => "interrupted",
+            Standing::Copied => "copied",
+        }
+    }
+
+    /// Why the changes are gone, if they are.
+    pub(crate) fn loss(self) -> Option<&'static str> {
+        match self {
+            Standing::Kept => None,
+            Standing::Interrupted => Some("the store was repaired, or its files were replaced"),
+            Standing::Copied => Some("the store comes from a checkpoint or a backup"),
+        }
+    }
+}
+
+/// A kind of change that has a sequence number, but no record in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Marked {
+    Ingest,
+    Drop,
+}
+
+/// A change that has no record in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Mark {
+    pub(crate) kind: Marked,
+    /// The current segment of the log at the time of the change. Readers that begin in a later segment do not need the mark.
+    pub(crate) segment: u64,
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) name: Arc<str>,
+}
+
+/// The content of the file [`CHANGES`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Ledger {
+    repaired: u64,
+    pub(crate) subscriptions: BTreeMap<String, (Anchor, Standing)>,
+    pub(crate) marks: BTreeMap<SeqNo, Mark>,
+}
+
+impl Ledger {
+    /// Reads the file in `dir`. Without a file, the ledger is empty.
+    pub(crate) fn read(env: &dyn Env, dir: &Path) -> Result<Ledger> {
+        let mut ledger = Ledger::default();
+        FORMAT.read(env, &dir.join(CHANGES), |word, rest| ledger.take_line(word, rest))?;
+        Ok(ledger)
+    }
+
+    fn take_line(&mut self, word: &str, rest: &str) -> Option<()> {
+        match word {
+            "repaired" => self.repaired = rest.parse().ok()?,
+            "ingest" | "drop" => {
+                let ([seqno, segment, keyspace], name) = numbers(rest)?;
+                let kind = if word == "drop" { Marked::Drop } else { Marked::Ingest };
+                self.marks.insert(
+                    seqno,
+                    Mark { kind, segment, keyspace: keyspace.try_into().ok()?, name: name.into() },
+                );
+            }
+            _ => {
+                let all = [Standing::Kept, Standing::Interrupted, Standing::Copied];
+                let standing = all.into_iter().find(|standing| standing.word() == word)?;
+                let ([since, segment], name) = numbers(rest)?;
+                self.subscriptions.insert(name.to_owned(), (Anchor { since, segment }, standing));
+            }
+        }
+        Some(())
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let subscriptions = self.subscriptions.iter().map(|(name, (Anchor { since, segment }, standing))| {
+            format!("{} {since} {segment} {name}", standing.word())
+        });
+        let marks = self.marks.iter().map(|(seqno, Mark { kind, segment, keyspace, name })| {
+            format!(
+                "{} {seqno} {segment} {keyspace} {name}",
+                if *kind == Marked::Drop { "drop" } else { "ingest" }
+            )
+        });
+        [format!("repaired {}", self.repaired)].into_iter().chain(subscriptions).chain(marks).collect()
+    }
+
+    /// Encodes the file's contents. Returns `None` if there are no subscriptions, because the store then has no such file.
+    pub(crate) fn encode(&self) -> Option<String> {
+        (!self.subscriptions.is_empty()).then(|| FORMAT.encode(self.lines()))
+    }
+
+    /// Writes the file into `dir`, if there are subscriptions.
+    pub(crate) fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {
+        if self.subscriptions.is_empty() { Ok(()) } else { FORMAT.write(env, dir, CHANGES, self.lines()) }
+    }
+
+    /// Replaces the file in `dir`. Removes it if there are no subscriptions.
+    pub(crate) fn replace(&self, env: &dyn Env, dir: &Path) -> Result<()> {
+        if !self.subscriptions.is_empty() {
+            return self.write(env, dir);
+        }
+        let path = dir.join(CHANGES);
+        match env.remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(&path, "remove", error)),
+            _ => env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error)),
+        }
+    }
+
+    /// Adapts the ledger to what recovery has found. `last` is the last sequence number of the store.
+    pub(crate) fn reconcile(&mut self, state: &StoreState, last: SeqNo) {
+        // Remove marks whose change never happened, because a crash came between the mark and its edit of the MANIFEST.
+        let has_happened =
+            |mark: &Mark| mark.kind != Marked::Drop || !state.keyspaces.contains_key(&mark.keyspace);
+        self.marks.retain(|&seqno, mark| seqno <= last && has_happened(mark));
+        // A position is saved only after the writes before it are durable. So a position that is ahead of the store means that
+        // the store has reverted to an older state.
+        let is_ahead = |anchor: Anchor| anchor.since > last + 1 || anchor.segment > state.newest_wal;
+        if self.repaired != state.repaired || self.anchors().any(is_ahead) {
+            self.lose_changes(Standing::Interrupted);
+        }
+        self.repaired = state.repaired;
+    }
+
+    /// Creates or moves a subscription.
+    pub(crate) fn keep(&mut self, name: &str, anchor: Anchor) {
+        self.subscriptions.insert(name.to_owned(), (anchor, Standing::Kept));
+    }
+
+    /// Marks all intact subscriptions as having lost their changes, for the reason `lost`.
+    pub(crate) fn lose_changes(&mut self, lost: Standing) {
+        let standings = self.subscriptions.values_mut().map(|(_, standing)| standing);
+        standings.filter(|standing| **standing == Standing::Kept).for_each(|standing| *standing = lost);
+        self.marks.clear();
+    }
+
+    /// The positions of the subscriptions that have not lost their changes.
+    pub(crate) fn anchors(&self) -> impl Iterator<Item = Anchor> {
+        self.subscriptions
+            .values()
+            .filter(|(_, standing)| *standing == Standing::Kept)
+            .map(|(anchor, _)| *anchor)
+    }
+}

@@ -1,0 +1,205 @@
+//! [`Core`]: the shared state of an open store, and work that concerns more than one keyspace.
+
+use super::directory::Directory;
+use super::open::RecoveryReport;
+use super::settings::{Settings, cache_bytes};
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::fs::filename::FileName;
+use crate::manifest::{KeyspaceId, Version, VersionEdit};
+use crate::options::Durability;
+use crate::read::{ReadState, SnapshotList};
+use crate::retention::Retention;
+use crate::sync::std_lock;
+use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
+use crate::write::committer::Committer;
+use crate::write::context::StoreContext;
+use crate::write::keyspace_state::{KeyspaceState, Keyspaces};
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+
+/// An open store. Shared by every handle and by the background threads.
+pub(crate) struct Core {
+    /// Identifies this open store among all others in the process.
+    pub(crate) id: u64,
+    pub(crate) read_only: bool,
+    pub(crate) durability: Durability,
+    pub(crate) recovery: RecoveryReport,
+    pub(crate) store: Arc<StoreContext>,
+    pub(crate) committer: Arc<Committer>,
+    pub(crate) keyspaces: Arc<Keyspaces>,
+    pub(crate) snapshots: Arc<SnapshotList>,
+    pub(crate) formats: Arc<FormatRegistry>,
+    pub(crate) caches: Caches,
+    pub(crate) locks: Locks,
+    /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
+    /// the log.
+    pub(crate) retention: Mutex<Retention>,
+    pub(crate) directory: Directory,
+    /// What the store was opened with. New keyspaces take options from it.
+    pub(crate) settings: Settings,
+}
+
+/// The open tables and the cached blocks.
+pub(crate) struct Caches {
+    pub(crate) tables: TableCache,
+    pub(crate) blocks: Arc<CachedBlocks>,
+    /// The current capacity of the block cache.
+    pub(crate) block_bytes: Mutex<u64>,
+    pub(crate) memory_budget: usize,
+}
+
+/// Locks for work that concerns the whole store.
+#[derive(Debug, Default)]
+pub(crate) struct Locks {
+    /// Held while a keyspace is created or dropped, gets ingested tables, or changes its options.
+    pub(crate) ddl: Mutex<()>,
+    /// Held during a checkpoint.
+    pub(crate) copying: Mutex<()>,
+    /// Held while the store is being closed.
+    pub(crate) closing: Mutex<()>,
+    /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0, under this
+    /// lock.
+    pub(crate) log_readers: Mutex<usize>,
+    /// Shared while background work looks at the tables of keyspaces that it is not compacting, and while it removes files.
+    /// Meanwhile it may keep a replaced table on disk. Whoever holds it neither takes it again nor waits for a compaction.
+    surveying: RwLock<()>,
+}
+
+/// The assumed limit of open files if the environment does not know it.
+const FEW_FILES: u64 = 1024;
+
+impl Core {
+    pub(crate) fn keyspace(&self, name: &str) -> Result<Arc<KeyspaceState>> {
+        let found = self.keyspaces.read().by_name.get(name).cloned();
+        found.ok_or_else(|| Error::NoSuchKeyspace { name: name.to_owned() })
+    }
+
+    pub(crate) fn all_keyspaces(&self) -> Vec<Arc<KeyspaceState>> {
+        self.keyspaces.read().iter().cloned().collect()
+    }
+
+    /// Shrinks the block cache by the memory of sealed memtables. Grows it again only if `is_idle`, because a cache that
+    /// shrinks and grows with every flush would lose its history of evicted blocks.
+    pub(crate) fn share_memory(&self, is_idle: bool) {
+        let mut share = std_lock(&self.caches.block_bytes);
+        let bytes = cache_bytes(self.caches.memory_budget, self.committer.backpressure.sealed_bytes());
+        if bytes < *share || (is_idle && bytes > *share) {
+            *share = bytes;
+            self.caches.blocks.resize(bytes);
+        }
+    }
+
+    /// Chooses how tables are read. Called when the set of tables has changed.
+    pub(crate) fn choose_read_mode(&self) {
+        let _survey = self.survey();
+        let tables = self.all_keyspaces().iter().map(|keyspace| keyspace.version().bytes()).sum();
+        let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
+        mode.set_file_limit(env.file_limit().unwrap_or(FEW_FILES));
+        mode.choose(tables, self.caches.memory_budget as u64, env.memory_limit());
+    }
+
+    /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack of disk space for
+    /// a new table. Reopening the store recovers the logged writes.
+    pub(crate) fn note_failure<T>(&self, result: Result<T>) -> Result<T> {
+        result.inspect_err(|error| self.committer.background_failed(error))
+    }
+
+    /// Applies a MANIFEST edit on behalf of a user's call. If the edit is rejected before anything is written, nothing changes
+    /// and the store stays writable. Background work does not use this method: there, a rejected edit means a bug, and makes
+    /// the store read-only.
+    pub(crate) fn log_and_apply(
+        &self,
+        edit: VersionEdit,
+        install: impl FnOnce(&[(KeyspaceId, Arc<Version>)]),
+    ) -> Result<()> {
+        let installed = self.store.versions.log_and_apply(edit, install);
+        if self.store.versions.has_failed() { self.note_failure(installed) } else { installed }
+    }
+
+    /// Must be held by background work while it looks at tables that another thread may replace; see [`Locks::surveying`].
+    pub(crate) fn survey(&self) -> RwLockReadGuard<'_, ()> {
+        self.locks.surveying.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Like [`remove_obsolete`](Core::remove_obsolete), but waits for background work that still has such a table in its hands.
+    pub(crate) fn remove_replaced(&self) {
+        let wait = || drop(self.locks.surveying.write());
+        wait();
+        self.remove_obsolete();
+        // A background thread may have been first to take a table for removal.
+        wait();
+    }
+
+    /// Removes the files of obsolete tables that no reader uses any more.
+    pub(crate) fn remove_obsolete(&self) {
+        let _survey = self.survey();
+        for number in self.store.versions.reclaim() {
+            // A table that cannot be removed stays listed as obsolete. The next opening removes it.
+            if let Some(was_there) = self.remove_file(FileName::Table(number)) {
+                self.store.versions.removed(number);
+                if was_there {
+                    self.store.events.emit(&Event::TableRemoved { number });
+                }
+            }
+        }
+    }
+
+    /// Removes log segments that the MANIFEST does not need. If a subscription or a feed still needs a segment, moves it to
+    /// `kept-log/` instead.
+    pub(crate) fn remove_old_segments(&self) {
+        if self.read_only || self.store.health.check_open().is_err() {
+            return;
+        }
+        // Held to the end, so that no reader of the log starts in between and relies on a segment that is removed here.
+        let log_readers = std_lock(&self.locks.log_readers);
+        if *log_readers > 0 {
+            return;
+        }
+        let mut retention = std_lock(&self.retention);
+        for number in self.committer.forget_segments_before(self.store.versions.oldest_wal()) {
+            if !retention.retire(&self.store, number) && self.remove_file(FileName::Wal(number)) == Some(true)
+            {
+                self.store.events.emit(&Event::LogSegmentRemoved { number });
+            }
+        }
+    }
+
+    /// Removes a file of the store. Returns whether it existed, or `None` if it could not be removed, which is reported
+    /// as an event.
+    fn remove_file(&self, name: FileName) -> Option<bool> {
+        let path = name.path(&self.store.dir);
+        match self.store.env.remove_file(&path) {
+            Ok(()) => Some(true),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Some(false),
+            Err(error) => {
+                let what = Error::io(&path, "remove", error).to_string();
+                self.store.events.emit(&Event::BackgroundError { what });
+                None
+            }
+        }
+    }
+
+    /// Opens the tables that remaining readers need, because the next process that opens the store may remove their
+    /// files.
+    pub(crate) fn leave_tables_to_readers(&self) {
+        let states = self.all_keyspaces().into_iter().map(|keyspace| keyspace.read_state());
+        let idle = states.filter(|state| !state.has_readers());
+        // A table is not idle if a reader of an earlier read state still uses it.
+        let of_state = |state: Arc<ReadState>| {
+            let unused = state.slots().filter(|(_, slot)| Arc::strong_count(slot) == 1);
+            unused.map(|(_, slot)| slot.meta().number).collect::<Vec<_>>()
+        };
+        let idle = idle.flat_map(of_state);
+        self.caches.tables.close(&idle.collect());
+    }
+}
+
+impl fmt::Debug for Core {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store")
+            .field("path", &self.store.dir)
+            .field("read_only", &self.read_only)
+            .finish_non_exhaustive()
+    }
+}

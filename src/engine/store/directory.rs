@@ -1,0 +1,284 @@
+//! The directory of a store: creates, locks and destroys it, and reports who holds a lock. [`Directory`] holds the lock, and detects
+//! when the directory is moved.
+
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::fs::filename::{self, CURRENT, FileName};
+use crate::fs::{DirLock, Env, LockMode, LockState, foreign};
+use crate::read::SnapshotList;
+use crate::sync::std_lock;
+use crate::write::committer::Committer;
+use std::any::Any;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+/// The shortest time between two checks of the directory.
+const LOOK_EVERY: Duration = Duration::from_millis(400);
+
+/// The file that marks a temporary directory as an unfinished checkpoint, which may be removed. A directory without this file
+/// may belong to the user, and is removed only if it is empty.
+pub(crate) const UNFINISHED_CHECKPOINT: &str = "unfinished-checkpoint";
+
+/// The file that marks a directory during a restore.
+pub(crate) const UNFINISHED_RESTORE: &str = "unfinished-restore";
+
+/// The stores that this process has open, so that an error about a locked store can say how many handles still exist.
+static OPENED: Mutex<Vec<Opened>> = Mutex::new(Vec::new());
+
+struct Opened {
+    dir: PathBuf,
+    /// Counts the handles.
+    handle: Weak<dyn Any + Send + Sync>,
+    snapshots: Weak<SnapshotList>,
+}
+
+/// Returns an environment that looks up the store's files in this directory, even if the directory is moved. Returns
+/// `env` itself if that is not supported or not necessary.
+pub(crate) fn hold(env: &Arc<dyn Env>, dir: &Path) -> Result<Arc<dyn Env>> {
+    let held = env.hold(dir).map_err(|error| Error::io(dir, "open", error))?;
+    Ok(held.unwrap_or_else(|| env.clone()))
+}
+
+/// Locks the store in `dir`.
+///
+/// # Errors
+/// `Locked`, `Io`.
+pub(crate) fn lock(env: &dyn Env, dir: &Path, mode: LockMode) -> Result<Box<dyn DirLock>> {
+    let path = FileName::Lock.path(dir);
+    env.lock(&path, mode).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => {
+            let by = held_here(env, dir).or_else(|| error.get_ref().map(ToString::to_string));
+            Error::locked(dir, by)
+        }
+        _ => Error::io(&path, "lock", error),
+    })
+}
+
+/// Registers an open store.
+pub(crate) fn remember(
+    env: &dyn Env,
+    dir: &Path,
+    handle: Weak<dyn Any + Send + Sync>,
+    snapshots: &Arc<SnapshotList>,
+) {
+    let mut opened = std_lock(&OPENED);
+    opened.retain(|store| store.handle.strong_count() > 0);
+    let dir = env.absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    opened.push(Opened { dir, handle, snapshots: Arc::downgrade(snapshots) });
+}
+
+/// Describes the handles that this process has on the store in `dir`, if any.
+fn held_here(env: &dyn Env, dir: &Path) -> Option<String> {
+    let dir = env.absolute(dir).ok()?;
+    let opened = std_lock(&OPENED);
+    let store = opened.iter().find(|store| store.dir == dir && store.handle.strong_count() > 0)?;
+    // Count without upgrading the `Weak`. An upgraded handle could become the last one, and dropping it here would close the
+    // store.
+    let handles = store.handle.strong_count();
+    let snapshots = store.snapshots.upgrade().map_or(0, |list| list.count());
+    let handles = format!("{handles} {}", if handles == 1 { "handle" } else { "handles" });
+    let snapshots = match snapshots {
+        0 => String::new(),
+        1 => ", and 1 snapshot".to_owned(),
+        many => format!(", and {many} snapshots"),
+    };
+    Some(format!(
+        "this process itself, which has {handles} of it (`Db`, `Keyspace` or `Snapshot`){snapshots}"
+    ))
+}
+
+/// Returns whether the directory listing `names` shows an unfinished restore.
+pub(crate) fn is_half_restored(names: &[String]) -> bool {
+    names.iter().any(|name| name == UNFINISHED_RESTORE) && names.iter().all(|name| name != CURRENT)
+}
+
+/// Refuses `dir`, which holds `names`, if a restore into it is unfinished.
+pub(crate) fn refuse_half_restored(dir: &Path, names: &[String]) -> Result<()> {
+    if !is_half_restored(names) {
+        return Ok(());
+    }
+    let what = "a restore into it has not finished; run the restore again".to_owned();
+    Err(Error::NotEmpty { path: dir.to_owned(), what })
+}
+
+/// Creates a directory and its missing parents, and makes their names durable.
+pub(crate) fn create_dir(env: &dyn Env, dir: &Path) -> Result<()> {
+    let missing: Vec<&Path> =
+        dir.ancestors().take_while(|d| !d.as_os_str().is_empty() && env.read_dir(d).is_err()).collect();
+    env.create_dir_all(dir).map_err(|error| Error::io(dir, "create", error))?;
+    for created in missing {
+        let parent = created.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))?;
+    }
+    Ok(())
+}
+
+/// See [`crate::Db::destroy`].
+pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
+    let names = match env.read_dir(dir) {
+        Ok(names) => names,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Err(Error::NoStore { path: dir.to_owned() });
+        }
+        Err(error) => return Err(Error::io(dir, "list", error)),
+    };
+    foreign::refuse(env.as_ref(), dir, &names)?;
+    let ours = |name: &String| {
+        let is_mark = [UNFINISHED_CHECKPOINT, UNFINISHED_RESTORE].contains(&name.as_str());
+        FileName::parse(name).is_some() || filename::is_side_file(name) || is_mark
+    };
+    if !names.iter().any(|name| FileName::parse(name).is_some()) {
+        return Err(Error::NoStore { path: dir.to_owned() });
+    }
+    if let Some(stranger) = names.iter().find(|name| !ours(name)) {
+        let what = format!("it also holds `{stranger}`, which is not the store's; move that away first");
+        return Err(Error::NotEmpty { path: dir.to_owned(), what });
+    }
+    let env = hold(env, dir)?;
+    let _lock = lock(env.as_ref(), dir, LockMode::Exclusive)?;
+    // Remove CURRENT first. After a crash, the remaining files cannot be opened as a smaller store, but they can be
+    // destroyed again.
+    let current = FileName::Current.path(dir);
+    match env.remove_file(&current) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(Error::io(&current, "remove", error));
+        }
+        _ => {}
+    }
+    env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
+    env.remove_dir_all(dir).map_err(|error| Error::io(dir, "remove", error))
+}
+
+/// The directory of an open store.
+pub(crate) struct Directory {
+    /// Released when the store is closed.
+    lock: Mutex<Option<Box<dyn DirLock>>>,
+    /// The process that opened the store.
+    process: AtomicU32,
+    /// The time and the result of the last check of the lock.
+    last: Mutex<(Duration, LockState)>,
+}
+
+impl Directory {
+    pub(crate) fn new(lock: Box<dyn DirLock>) -> Directory {
+        Directory {
+            lock: Mutex::new(Some(lock)),
+            process: AtomicU32::new(std::process::id()),
+            last: Mutex::new((Duration::ZERO, LockState::Held)),
+        }
+    }
+
+    /// Releases the lock, so that others can open the store.
+    pub(crate) fn unlock(&self) {
+        std_lock(&self.lock).take();
+    }
+
+    /// Whether this process is a forked child that inherited the store. The child has none of the store's threads, and
+    /// the store belongs to the parent. If the child closed it normally, it would end the log that the parent still
+    /// writes.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.process.load(Ordering::Relaxed) != std::process::id()
+    }
+
+    /// Checks the free disk space, the current log file and the directory lock, at most once per `LOOK_EVERY`. Called by
+    /// background work.
+    pub(crate) fn watch(&self, committer: &Committer) {
+        let before = {
+            let watch = &mut *std_lock(&self.last);
+            let now = committer.store.env.monotonic();
+            if now.saturating_sub(watch.0) < LOOK_EVERY {
+                return;
+            }
+            watch.0 = now;
+            watch.1
+        };
+        committer.look_for_space();
+        Directory::watch_log(committer);
+        self.watch_lock(committer, before);
+    }
+
+    /// Makes the store read-only if the current log file was removed, because its records are lost when the process ends.
+    fn watch_log(committer: &Committer) {
+        let written = || committer.log.written_end().map(|(number, _)| number);
+        let Some(number) = written().filter(|_| committer.store.health.check_writable().is_ok()) else {
+            return;
+        };
+        let path = FileName::Wal(number).path(&committer.store.dir);
+        let is_gone = matches!(committer.store.env.file_len(&path), Err(error) if error.kind() == io::ErrorKind::NotFound);
+        // The file may also be gone because the log has moved to the next segment and this one was not needed.
+        if is_gone && written() == Some(number) {
+            let what = "it was removed while the store is open; entries that are in no table yet are lost when this process ends: copy them elsewhere before that";
+            committer.fail(&Error::MissingFile { path, what: what.to_owned() });
+        }
+    }
+
+    fn watch_lock(&self, committer: &Committer, before: LockState) {
+        let Some(found) = std_lock(&self.lock).as_ref().map(|lock| lock.check()) else { return };
+        let found = match found {
+            Ok(found) => found,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                // No files can be created in a removed directory. New data would be lost when its file is closed.
+                return committer.fail(&Error::io(&committer.store.dir, "find", error));
+            }
+            Err(error) => {
+                let what = Error::io(&FileName::Lock.path(&committer.store.dir), "lock", error).to_string();
+                return committer.store.events.emit(&Event::BackgroundError { what });
+            }
+        };
+        std_lock(&self.last).1 = found;
+        match found {
+            LockState::Moved if before != LockState::Moved => {
+                let what = format!(
+                    "{} leads elsewhere by now, or nowhere: the store goes on in the directory that it was opened in, wherever that is",
+                    committer.store.dir.display()
+                );
+                committer.store.events.emit(&Event::BackgroundError { what });
+            }
+            LockState::Renewed => {
+                let what = format!(
+                    "{} was removed while the store is open; it has been made and locked again. Leave it to the store",
+                    FileName::Lock.path(&committer.store.dir).display()
+                );
+                committer.store.events.emit(&Event::BackgroundError { what });
+                // Another process may have opened the store. If it did so for writing, CURRENT now names another
+                // MANIFEST.
+                if let Err(error) = committer.store.versions.verify() {
+                    committer.fail(&error);
+                }
+            }
+            LockState::Lost => {
+                let by = "another process, which was let in when the file LOCK was removed; the two have written beside each other";
+                committer.fail(&Error::locked(&committer.store.dir, Some(by.to_owned())));
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Db;
+
+    #[test]
+    fn a_child_that_closes_its_parents_store_changes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = || {
+            let names = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+            names.map(|path| (std::fs::read(&path).unwrap(), path)).collect::<Vec<_>>()
+        };
+        let db = Db::builder().background_threads(1).open(dir.path()).unwrap();
+        db.put("k", "v").unwrap();
+        let before = files();
+        // Simulate a forked child. Unlike after a real fork, the threads still exist.
+        db.core().directory.process.store(0, Ordering::Relaxed);
+        db.clone().close().unwrap();
+        assert!(files() == before, "the log goes on in the parent");
+        assert!(matches!(db.put("k", "w"), Err(Error::Closed)));
+        drop(db);
+        assert!(files() == before);
+    }
+}

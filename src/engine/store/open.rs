@@ -1,0 +1,481 @@
+//! Opens or creates a store.
+//!
+//! A store is opened in these steps. No file is removed or truncated before step 4:
+//!
+//! 1. Open and lock the directory. From then on, all files are looked up relative to the open directory.
+//! 2. Read CURRENT and the MANIFEST that it names. Check that all tables and the oldest and newest log segments exist.
+//! 3. Replay the log into memtables, except for entries that tables already have.
+//! 4. Unless the store is opened read-only: cut the torn tail, write a new MANIFEST, begin a new log segment, and remove
+//!    files that are not needed.
+
+use super::core::{Caches, Core, Locks};
+use super::directory::{self, Directory, create_dir};
+use super::settings::{Settings, cache_bytes};
+use super::{DEFAULT_KEYSPACE_NAME, recorded, ttl};
+use crate::error::{Error, Result};
+use crate::event::Events;
+use crate::fs::filename::FileName;
+use crate::fs::{Env, LockMode, foreign};
+use crate::manifest::{
+    self, KeyspaceEdit, KeyspaceId, KeyspaceRecord, LoadReport, StoreState, VersionEdit, VersionSet,
+};
+use crate::memtable::{Memtable, entry_bound};
+use crate::metrics::Metrics;
+use crate::read::SnapshotList;
+use crate::record::{LogEnd, needs_mark, segment_features, with_times};
+use crate::retention::Retention;
+use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
+use crate::wal;
+use crate::write::batch::{DEFAULT_KEYSPACE, Op, decode_payload, split_time};
+use crate::write::committer::{Committer, WriteLimits};
+use crate::write::context::StoreContext;
+use crate::write::health::Health;
+use crate::write::keyspace_state::{KeyspaceState, Keyspaces, Sealed};
+use crate::write::log::Log;
+use crate::write::workers::Workers;
+use esker_table::footer::Features;
+use esker_table::{SeqNo, Trailer};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+/// The torn tail of a log after a crash: bytes that were never synced and could not be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TornLog {
+    /// The file.
+    pub path: PathBuf,
+    /// The offset of the torn tail.
+    pub offset: u64,
+    /// Its length in bytes.
+    pub bytes: u64,
+    /// Intact records in it. They were dropped because something before them was lost.
+    pub records: u64,
+}
+
+/// What was found and done when the store was opened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveryReport {
+    /// Whether the store was created.
+    pub created: bool,
+    /// Torn tails that were dropped, of the write-ahead log and of the MANIFEST.
+    pub torn: Vec<TornLog>,
+    /// How many records of the write-ahead log were replayed.
+    pub replayed_records: u64,
+    /// The size of their payloads in bytes.
+    pub replayed_bytes: u64,
+    /// How many tables still had temporary names after a crash. They got their final names, unless the store was opened
+    /// read-only.
+    pub renamed_tables: usize,
+    /// How many files were removed because nothing needs them, for example after a crash.
+    pub removed_files: usize,
+    /// Identifies the last [`repair`](crate::repair) of the store. 0 if there was none. Each repair gets a larger number
+    /// than those before it. A program that must know whether the store is still complete can save the number and compare
+    /// it at the next opening. If it is larger, entries may be lost, or deleted entries may be back.
+    pub repaired: u64,
+}
+
+/// Opens the store in `dir`. Returns it with the number of log segments that were replayed. See [`crate::Builder::open`].
+pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> {
+    settings.check()?;
+    let exists = prepare_dir(&settings, dir)?;
+    let env = directory::hold(&settings.env, dir)?;
+    settings.env = env.clone();
+    let mode = if settings.read_only { LockMode::Shared } else { LockMode::Exclusive };
+    let lock = directory::lock(env.as_ref(), dir, mode)?;
+    // Another process may have created the store between the first check and the lock.
+    let exists = exists || manifest::exists(env.as_ref(), dir)?;
+    if exists && settings.error_if_exists {
+        let what = "there already is a store; open it, or choose another directory".to_owned();
+        return Err(Error::NotEmpty { path: dir.to_owned(), what });
+    }
+    let registry = Arc::new(settings.registry()?);
+    let (set, report) = if exists {
+        let (set, report) = VersionSet::load(env.clone(), dir, settings.recovery, settings.read_only)?;
+        if set.with_state(|state| state.keyspaces.values().all(|k| k.record.name != DEFAULT_KEYSPACE_NAME)) {
+            let what = format!("it knows no keyspace `{DEFAULT_KEYSPACE_NAME}`, which every store has");
+            return Err(Error::corruption(&report.manifest, 0, what));
+        }
+        (set, Some(report))
+    } else {
+        (create(&settings, &registry, dir)?, None)
+    };
+    assemble(settings, dir, Arc::new(set), report, registry, lock)
+}
+
+/// Checks the directory. Creates it if it is missing and the builder allows creating a store. Returns whether there is a store.
+fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
+    let env = settings.env.as_ref();
+    let names = match env.read_dir(dir) {
+        Ok(names) => names,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            if settings.read_only || !settings.create_if_missing {
+                return Err(Error::NoStore { path: dir.to_owned() });
+            }
+            create_dir(env, dir)?;
+            return Ok(false);
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
+            let what = "it is a file; give the directory of a store".to_owned();
+            return Err(Error::NotEmpty { path: dir.to_owned(), what });
+        }
+        Err(error) => return Err(Error::io(dir, "list", error)),
+    };
+    directory::refuse_half_restored(dir, &names)?;
+    foreign::refuse(env, dir, &names)?;
+    if manifest::exists(env, dir)? {
+        return Ok(true);
+    }
+    if settings.read_only || !settings.create_if_missing {
+        return Err(Error::NoStore { path: dir.to_owned() });
+    }
+    // Files from a crash during creation do not prevent another attempt.
+    let stranger = names.iter().find(|name| FileName::parse(name).is_none());
+    if let Some(name) = stranger {
+        let what =
+            format!("it is no Esker store and not empty (it holds `{name}`); choose an empty directory");
+        return Err(Error::NotEmpty { path: dir.to_owned(), what });
+    }
+    Ok(false)
+}
+
+fn create(settings: &Settings, registry: &FormatRegistry, dir: &Path) -> Result<VersionSet> {
+    let record = recorded::first(settings, registry, DEFAULT_KEYSPACE_NAME)?;
+    let default = KeyspaceEdit { id: DEFAULT_KEYSPACE, record: Some(record), ..KeyspaceEdit::default() };
+    let first = VersionEdit {
+        next_keyspace: Some(DEFAULT_KEYSPACE + 1),
+        keyspaces: vec![default],
+        ..VersionEdit::default()
+    };
+    VersionSet::create(settings.env.clone(), dir, first)
+}
+
+static NEXT_STORE_ID: AtomicU64 = AtomicU64::new(1);
+
+/// Creates the state of an open store: replays the log and, unless the store is opened read-only, prepares it for writing.
+fn assemble(
+    settings: Settings,
+    dir: &Path,
+    set: Arc<VersionSet>,
+    loaded: Option<LoadReport>,
+    registry: Arc<FormatRegistry>,
+    lock: Box<dyn crate::fs::DirLock>,
+) -> Result<(Core, usize)> {
+    let env = settings.env.as_ref();
+    let metrics = Arc::new(Metrics::default());
+    let health =
+        if settings.read_only { Health::read_only("it was opened read-only") } else { Health::writable() };
+    let health = Arc::new(health);
+    let limits = settings.limits();
+    let caches = caches(&settings, dir, &registry, &metrics);
+    let mut recovered = Recovered::new(&settings, &registry, &set, &caches.tables, limits)?;
+    let replay = recovered.replay(env, dir, &settings, &set)?;
+    let mut report = recovery_report(loaded.as_ref(), &replay);
+    report.repaired = set.with_state(|state| state.repaired);
+    let mut retention = Retention::load(env, dir, &set.state(), recovered.last_seqno, &replay)?;
+    recovered.begin_ages(&settings, &set);
+    let needed = recovered.first_segment();
+    let features =
+        with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
+    let segment = match settings.read_only {
+        true => None,
+        false => Some(make_writable(&settings, dir, &set, &replay, needed, features)?),
+    };
+    if let Some(segment) = &segment {
+        retention.start_writing(env, dir, segment.number())?;
+        let debris = loaded.iter().flat_map(|loaded| &loaded.debris).copied();
+        let debris: Vec<_> = debris.filter(|name| !retention.needs(*name)).collect();
+        set.remove_debris(&debris)?;
+        report.removed_files = debris.len();
+    }
+    let older_segments = older_segments(env, dir, segment.as_ref())?;
+    let store = Arc::new(StoreContext {
+        env: settings.env.clone(),
+        dir: dir.to_owned(),
+        versions: set,
+        metrics,
+        events: Events::new(settings.listeners.clone()),
+        health,
+    });
+    let keyspaces: Arc<Keyspaces> = Arc::default();
+    let threads = if settings.read_only { 0 } else { settings.background_threads };
+    let committer = Arc::new(Committer::new(
+        store.clone(),
+        keyspaces.clone(),
+        Workers::new(env.background(), threads),
+        limits,
+        Log::new(segment, older_segments, settings.table_io),
+        recovered.last_seqno,
+    ));
+    committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
+    recovered.hand_over(&committer, &keyspaces);
+    let clock = settings.env.clone();
+    let core = Core {
+        id: NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed),
+        read_only: settings.read_only,
+        durability: settings.durability,
+        recovery: report,
+        store,
+        committer,
+        keyspaces,
+        snapshots: SnapshotList::new(move || clock.now_millis()),
+        formats: registry,
+        caches,
+        locks: Locks::default(),
+        retention: Mutex::new(retention),
+        directory: Directory::new(lock),
+        settings,
+    };
+    core.choose_read_mode();
+    ttl::date_recovered(&core)?;
+    Ok((core, replay.segments))
+}
+
+/// The caches through which tables are read.
+fn caches(settings: &Settings, dir: &Path, registry: &Arc<FormatRegistry>, metrics: &Arc<Metrics>) -> Caches {
+    let bytes = cache_bytes(settings.memory_budget, 0);
+    let block_bytes = settings.keyspace_defaults.block_bytes;
+    let blocks = Arc::new(CachedBlocks::new(bytes, block_bytes, metrics.clone()));
+    let (env, registry) = (settings.env.clone(), registry.clone());
+    let tables = TableCache::new(env, dir, settings.table_io, registry, blocks.clone(), metrics.clone());
+    tables.read_mode().set_polling(settings.poll_reads);
+    Caches { tables, blocks, block_bytes: Mutex::new(bytes), memory_budget: settings.memory_budget }
+}
+
+fn recovery_report(loaded: Option<&LoadReport>, replay: &wal::Replay) -> RecoveryReport {
+    let torn = replay.torn.iter().map(|torn| TornLog {
+        path: torn.path.clone(),
+        offset: torn.offset,
+        bytes: torn.bytes,
+        records: torn.records,
+    });
+    let mut report = RecoveryReport {
+        created: loaded.is_none(),
+        torn: torn.collect(),
+        replayed_records: replay.records,
+        replayed_bytes: replay.bytes,
+        renamed_tables: loaded.map_or(0, |loaded| loaded.rolled_forward.len()),
+        ..RecoveryReport::default()
+    };
+    if let Some(loaded) = loaded
+        && let LogEnd::Torn { offset, bytes, records } = loaded.end
+    {
+        report.torn.push(TornLog { path: loaded.manifest.clone(), offset, bytes, records });
+    }
+    report
+}
+
+/// The log segments that are not written any more, with their lengths.
+fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> Result<BTreeMap<u64, u64>> {
+    let mut older = BTreeMap::new();
+    for number in wal::list(env, dir)? {
+        if current.is_none_or(|segment| segment.number() != number) {
+            let path = FileName::Wal(number).path(dir);
+            let len = env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?;
+            older.insert(number, len);
+        }
+    }
+    Ok(older)
+}
+
+/// What the MANIFEST says about the log.
+pub(crate) fn known_log(state: &StoreState) -> wal::Known {
+    wal::Known { oldest: state.oldest_wal, newest: state.newest_wal, end: state.closed_wal }
+}
+
+/// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module documentation).
+/// `needed` is the oldest log segment that is still needed, if any.
+fn make_writable(
+    settings: &Settings,
+    dir: &Path,
+    set: &VersionSet,
+    replay: &wal::Replay,
+    needed: Option<u64>,
+    features: Features,
+) -> Result<wal::Segment> {
+    let env = settings.env.as_ref();
+    if let Some(number) = replay.read_only {
+        let what = "it uses a feature that this version cannot write beside; open the store read-only, or with a newer Esker";
+        return Err(Error::Unsupported { path: FileName::Wal(number).path(dir), what: what.to_owned() });
+    }
+    wal::settle(env, dir, replay)?;
+    set.start_writing()?;
+    let number = set.new_file_number();
+    let previous = replay.last.unwrap_or((0, 0));
+    let segment = wal::Segment::create_with(env, dir, number, previous, settings.table_io, features)?;
+    // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store that was
+    // never flushed could disappear unnoticed. Older segments only have entries that are in tables, and may be removed.
+    let oldest = needed.unwrap_or(number);
+    let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
+    set.log_and_apply(edit, |_| ())?;
+    Ok(segment)
+}
+
+/// The keyspaces during the replay of the log.
+struct Recovered {
+    keyspaces: BTreeMap<KeyspaceId, RecoveredKeyspace>,
+    /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
+    next_keyspace: KeyspaceId,
+    last_seqno: SeqNo,
+    /// Whether the tables or the memtables may hold operands or entries with an expiry. If so, new log segments get a feature
+    /// bit (the *mark*) that earlier releases reject. Tables count too: if the MANIFEST is lost, only the mark keeps an earlier
+    /// release from repairing the store.
+    needs_mark: bool,
+    /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for them.
+    has_times: bool,
+    limits: WriteLimits,
+}
+
+struct RecoveredKeyspace {
+    state: Arc<KeyspaceState>,
+    flushed_seqno: SeqNo,
+    first_segment: Option<u64>,
+    /// Whether it has a time to live, and had none before this opening.
+    gets_ttl: bool,
+}
+
+impl Recovered {
+    fn new(
+        settings: &Settings,
+        registry: &FormatRegistry,
+        set: &VersionSet,
+        tables: &TableCache,
+        limits: WriteLimits,
+    ) -> Result<Recovered> {
+        let state = set.state();
+        let defaults = recorded::last_defaults(state.keyspaces.values().map(|keyspace| &keyspace.record));
+        let mut keyspaces = BTreeMap::new();
+        for (&id, keyspace) in &state.keyspaces {
+            keyspace.version.tables().try_for_each(|meta| tables.check_format(meta))?;
+            let (record, options) = recorded::reopen(settings, registry, &keyspace.record, &defaults)?;
+            if !settings.read_only && record != keyspace.record {
+                set.change_record(id, record.clone());
+            }
+            let KeyspaceRecord { own, inherited, .. } = &keyspace.record;
+            let gets_ttl = options.ttl.is_some() && own.ttl.or(inherited.ttl).flatten().is_none();
+            let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
+            let opened = KeyspaceState::new(
+                id,
+                record,
+                options,
+                tables.clone(),
+                mem,
+                keyspace.version.clone(),
+                keyspace.ages.clone(),
+            );
+            let flushed_seqno = keyspace.flushed_seqno;
+            keyspaces.insert(
+                id,
+                RecoveredKeyspace { state: Arc::new(opened), flushed_seqno, first_segment: None, gets_ttl },
+            );
+        }
+        let needs_mark = state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
+            || state.tables().any(|table| table.half_expired_at.is_some());
+        let StoreState { next_keyspace, last_seqno, .. } = state;
+        Ok(Recovered { keyspaces, next_keyspace, last_seqno, needs_mark, has_times: false, limits })
+    }
+
+    fn replay(
+        &mut self,
+        env: &dyn Env,
+        dir: &Path,
+        settings: &Settings,
+        set: &VersionSet,
+    ) -> Result<wal::Replay> {
+        // Include segments that are newer than the newest in the MANIFEST. They have no records, because a crash interrupted
+        // their creation. If one had records, `VersionSet::load` would have failed: the MANIFEST would have lost an edit.
+        let known = set.with_state(known_log);
+        let segments: Vec<u64> =
+            wal::list(env, dir)?.into_iter().filter(|&number| number >= known.oldest).collect();
+        wal::replay(env, dir, &segments, settings.recovery, &known, &mut |segment, offset, payload| {
+            self.apply(segment, payload)
+                .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))
+        })
+    }
+
+    /// Lets entries count from now if their keyspace gets a time to live. The MANIFEST and the log may hold ages from an earlier one.
+    /// So the new ages must reach the disk together with the option.
+    fn begin_ages(&self, settings: &Settings, set: &VersionSet) {
+        for (&id, keyspace) in self.keyspaces.iter().filter(|(_, keyspace)| keyspace.gets_ttl) {
+            let ages = keyspace.state.lifetimes.begin_anew(self.last_seqno, settings.env.now_millis());
+            if !settings.read_only {
+                set.change_ages(id, ages);
+            }
+        }
+    }
+
+    /// The oldest segment with entries that are in no table.
+    fn first_segment(&self) -> Option<u64> {
+        let sealed = |k: &RecoveredKeyspace| k.state.oldest_sealed_segment(0);
+        self.keyspaces.values().flat_map(|k| sealed(k).into_iter().chain(k.first_segment)).min()
+    }
+
+    /// Inserts one commit into the memtables.
+    fn apply(&mut self, segment: u64, payload: &[u8]) -> Result<(), String> {
+        let (first, ops) =
+            decode_payload(payload).ok_or("a record's checksum is right, but it is no batch")?;
+        let last = first + u64::from(ops.count()).saturating_sub(1);
+        let (millis, _) = split_time(payload);
+        for (op, seqno) in ops.iter().zip(first..) {
+            if op.keyspace >= self.next_keyspace {
+                return Err(format!("a record names keyspace {}, which never existed", op.keyspace));
+            }
+            let Some(keyspace) = self.keyspaces.get_mut(&op.keyspace) else { continue };
+            if seqno <= keyspace.flushed_seqno {
+                continue;
+            }
+            self.needs_mark |= needs_mark(op.kind);
+            if let Some(millis) = millis.filter(|_| keyspace.state.lifetimes.has_ttl()) {
+                keyspace.state.lifetimes.note_write(seqno, false, || millis);
+                (self.needs_mark, self.has_times) = (true, true);
+            }
+            keyspace.insert(segment, &op, seqno, &self.limits);
+        }
+        self.last_seqno = self.last_seqno.max(last);
+        Ok(())
+    }
+
+    /// Registers the keyspaces with the committer and with the store.
+    fn hand_over(self, committer: &Committer, keyspaces: &Keyspaces) {
+        if self.needs_mark {
+            committer.keep_mark(self.has_times);
+        }
+        for keyspace in self.keyspaces.into_values() {
+            for sealed in keyspace.state.sealed() {
+                committer.backpressure.add_sealed_bytes(sealed.bytes);
+            }
+            if keyspace.state.read_state().is_timed() {
+                keyspace.state.note_expiring();
+            }
+            committer.add_keyspace(keyspace.state.clone(), keyspace.first_segment);
+            keyspaces.insert(keyspace.state);
+        }
+    }
+}
+
+impl RecoveredKeyspace {
+    fn insert(&mut self, segment: u64, op: &Op<'_>, seqno: SeqNo, limits: &WriteLimits) {
+        let bound = entry_bound(op.key.len(), op.value.len());
+        let mut mem = self.state.memtable();
+        if mem.bytes_used() >= limits.memtable_bytes || !mem.try_reserve(bound) {
+            let fresh = Arc::new(Memtable::new(limits.memtable_capacity(0).max(bound * 2)));
+            let sealed = Sealed {
+                bytes: mem.bytes_used(),
+                seqno: mem.max_seqno(),
+                mem,
+                lsn: 0,
+                first_segment: self.first_segment.take(),
+            };
+            self.state.seal(sealed, fresh.clone());
+            // A new memtable of this capacity always has enough space.
+            let _ = fresh.try_reserve(bound);
+            mem = fresh;
+        }
+        self.first_segment.get_or_insert(segment);
+        mem.insert(op.key, Trailer::new(seqno, op.kind), op.value);
+        mem.release(bound);
+    }
+}

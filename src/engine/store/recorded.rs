@@ -1,0 +1,352 @@
+//! The options that a keyspace is opened with: those that the program gives, combined with those that the MANIFEST records.
+//!
+//! ```text
+//!   built-in default  <  what the defaults of some opening chose  <  what was chosen for this keyspace
+//!                           record.inherited                             record.own
+//! ```
+//!
+//! For each option, the rightmost source that sets it wins. A program either gives a keyspace options of its own or leaves it
+//! to the defaults (see [`crate::Builder::keyspace_defaults`]). In the first case, the options are merged into `record.own`, and
+//! `record.inherited` is cleared. In the second case, the defaults replace all of `record.inherited`, unless they set no
+//! option. So a program that gives no options, such as the command line, uses those of the previous program.
+//!
+//! A program gives a keyspace the same options in every run:
+//! - A new keyspace goes through the same steps as one that is opened.
+//! - What the program sets by a call wins over its builder. `record.overruled` keeps the builder's value, and later openings skip
+//!   that value. Otherwise it would apply until the call is repeated, and could delete data meanwhile.
+//! - A default that conflicts with the keyspace's own options is left out.
+
+use super::Settings;
+use crate::error::{Error, Result};
+use crate::manifest::KeyspaceRecord;
+use crate::operator;
+use crate::options::{Chosen, CompactionStrategy, KeyspaceOptions};
+use crate::tables::FormatRegistry;
+
+/// Refuses formats that are unknown or cannot be written.
+pub(crate) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions) -> Result<()> {
+    for name in options.format.iter() {
+        let capabilities = registry.by_name(name)?.capabilities();
+        if !(capabilities.write && capabilities.deletes && capabilities.versions) {
+            let what = format!(
+                "the table format `{name}` cannot hold everything that a store writes; choose another"
+            );
+            return Err(Error::invalid("format", what));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the MANIFEST record for a new keyspace with this `name` and `options`.
+fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {
+    KeyspaceRecord {
+        name: name.to_owned(),
+        log: options.log,
+        filter: options.filter.as_ref().map(|h| h.name().to_owned()),
+        fold: options.fold.as_ref().map(|h| h.name().to_owned()),
+        collector: options.collector.as_ref().map(|h| h.name().to_owned()),
+        merge_operator: options.merge_operator.as_ref().map(|h| h.name().to_owned()),
+        kind: options.kind.clone(),
+        own: Chosen::of(options),
+        inherited: Chosen::default(),
+        overruled: Chosen::default(),
+    }
+}
+
+/// What a builder specifies for one keyspace.
+enum Given {
+    /// Options that were given specifically for this keyspace.
+    Own(KeyspaceOptions),
+    /// The builder's defaults.
+    Defaults(KeyspaceOptions),
+}
+
+impl Given {
+    /// Returns the options that `settings` give the keyspace `name`. `record` is `None` for a new store's default keyspace. If
+    /// options from `keyspace_options_by` specify a kind, they apply only to a keyspace of that kind, because another program
+    /// may use similar keyspace names.
+    fn by(
+        settings: &Settings,
+        registry: &FormatRegistry,
+        name: &str,
+        record: Option<&KeyspaceRecord>,
+    ) -> Result<Given> {
+        if let Some(own) = settings.keyspace_options.get(name) {
+            return Ok(Given::Own(own.clone()));
+        }
+        let is_meant = |options: &KeyspaceOptions| {
+            options.kind.is_empty() || record.is_none_or(|record| record.kind == options.kind)
+        };
+        match settings.keyspace_options_by.as_ref().and_then(|by| by(name)).filter(is_meant) {
+            // Options from `keyspace_options_by` are validated only here. `Builder::check` has validated all others.
+            Some(chosen) => {
+                chosen.check().and_then(|()| check_formats(registry, &chosen)).map(|()| Given::Own(chosen))
+            }
+            None if settings.keyspace_defaults.merge_operator.is_some() => {
+                let what = "a merge operator stays with a keyspace for good; give it to `Builder::keyspace_options` for one keyspace";
+                Err(Error::invalid("keyspace_defaults", what))
+            }
+            None => {
+                let mut defaults = settings.keyspace_defaults.clone();
+                if let Some(record) = record {
+                    remove_conflicts(&mut defaults, record);
+                }
+                Ok(Given::Defaults(defaults))
+            }
+        }
+    }
+}
+
+/// Removes the defaults that [`KeyspaceOptions::check`] would refuse beside the options of this keyspace.
+fn remove_conflicts(defaults: &mut KeyspaceOptions, record: &KeyspaceRecord) {
+    defaults.ttl.take_if(|_| record.fold.is_some());
+    defaults.fold.take_if(|_| record.merge_operator.is_some() || record.own.ttl.flatten().is_some());
+    defaults.collector.take_if(|_| record.merge_operator.is_some());
+}
+
+/// Adds `chosen` to the keyspace's own options, and notes which of the builder's options `by_name` are overruled then.
+fn choose(record: &mut KeyspaceRecord, chosen: Chosen, by_name: &Chosen) {
+    record.own = chosen.over(&record.own);
+    record.overruled = by_name.clone().over(&record.overruled).without(&record.own);
+}
+
+/// The record of a new store's default keyspace.
+pub(super) fn first(settings: &Settings, registry: &FormatRegistry, name: &str) -> Result<KeyspaceRecord> {
+    Ok(match Given::by(settings, registry, name, None)? {
+        Given::Own(options) => record_of(name, &options),
+        Given::Defaults(options) => {
+            let record = record_of(name, &options);
+            KeyspaceRecord { own: Chosen::default(), inherited: record.own, ..record }
+        }
+    })
+}
+
+/// Returns the MANIFEST record and the effective options for a new keyspace that is created with `options`. `settings` fill in
+/// what they do not set.
+///
+/// # Errors
+/// `Invalid` if the options do not go together with those in `settings`.
+pub(crate) fn create(
+    settings: &Settings,
+    registry: &FormatRegistry,
+    name: &str,
+    options: &KeyspaceOptions,
+) -> Result<(KeyspaceRecord, KeyspaceOptions)> {
+    let mut record = record_of(name, options);
+    let mut given = Given::by(settings, registry, name, Some(&record))?;
+    let (Given::Own(hooks) | Given::Defaults(hooks)) = &mut given;
+    hooks.filter = options.filter.clone().or(hooks.filter.take());
+    hooks.fold = options.fold.clone().or(hooks.fold.take());
+    hooks.collector = options.collector.clone().or(hooks.collector.take());
+    hooks.merge_operator = options.merge_operator.clone().or(hooks.merge_operator.take());
+    hooks.keep_unreadable |= options.keep_unreadable;
+    if let Given::Own(by_name) = &given {
+        let by_name = Chosen::of(by_name);
+        choose(&mut record, Chosen::of(options).over(&by_name), &by_name);
+    }
+    apply(settings, registry, &record, given)
+}
+
+/// Returns the defaults that the store was last opened with, as far as its keyspaces tell.
+pub(super) fn last_defaults<'a>(records: impl Iterator<Item = &'a KeyspaceRecord>) -> Chosen {
+    records.map(|record| &record.inherited).find(|chosen| !chosen.is_empty()).cloned().unwrap_or_default()
+}
+
+/// Applies the options in `settings` to an existing keyspace. `last` are the store's [`last_defaults`]. Returns the updated
+/// MANIFEST record and the effective options.
+///
+/// # Errors
+/// `Invalid` if the store is opened for writing and the keyspace cannot be written with these options, or if options from
+/// `keyspace_options_by` are not valid.
+pub(super) fn reopen(
+    settings: &Settings,
+    registry: &FormatRegistry,
+    recorded: &KeyspaceRecord,
+    last: &Chosen,
+) -> Result<(KeyspaceRecord, KeyspaceOptions)> {
+    let mut given = Given::by(settings, registry, &recorded.name, Some(recorded))?;
+    if let Given::Own(own) = &mut given {
+        // A keyspace cannot be written without the fold and the collector that it took from the defaults when it was created.
+        let (defaults, names) = (&settings.keyspace_defaults, record_of("", &settings.keyspace_defaults));
+        own.fold = own.fold.take().or(defaults.fold.clone().filter(|_| names.fold == recorded.fold));
+        own.collector = own
+            .collector
+            .take()
+            .or(defaults.collector.clone().filter(|_| names.collector == recorded.collector));
+    }
+    let mut record = recorded.clone();
+    // The keyspace got its data without the defaults that the store had at the time. As long as the program does not change
+    // them, it has not asked for this data to be deleted. So the keyspace keeps what it has, as an option of its own.
+    if let Given::Defaults(defaults) = &given
+        && recorded.inherited.is_empty()
+    {
+        if defaults.ttl.is_some() && last.ttl == Some(defaults.ttl) {
+            record.own.ttl.get_or_insert(None);
+        }
+        if matches!(defaults.compaction, CompactionStrategy::Fifo { .. })
+            && last.compaction == Some(defaults.compaction)
+        {
+            record.own.compaction.get_or_insert_default();
+        }
+    }
+    apply(settings, registry, &record, given)
+}
+
+/// Applies what `settings` give a keyspace to its record.
+fn apply(
+    settings: &Settings,
+    registry: &FormatRegistry,
+    recorded: &KeyspaceRecord,
+    given: Given,
+) -> Result<(KeyspaceRecord, KeyspaceOptions)> {
+    let mut record = recorded.clone();
+    let given = match given {
+        Given::Own(mut given) => {
+            given.by_name = Chosen::of(&given);
+            choose(&mut record, given.by_name.clone().without(&recorded.overruled), &given.by_name);
+            record.inherited = Chosen::default();
+            given
+        }
+        Given::Defaults(mut given) => {
+            given.by_name = Chosen::default();
+            let chosen = Chosen::of(&given);
+            if !chosen.is_empty() {
+                record.inherited = chosen;
+            }
+            given
+        }
+    };
+    check_operator(recorded, &given)?;
+    name_hooks(&mut record, &given);
+    let options = in_force(&record, &given);
+    if !settings.read_only {
+        check_hooks(recorded, &given)?;
+        check_writable(registry, &record.name, &options)?;
+    }
+    Ok((record, options))
+}
+
+/// Applies the options in `given` to an open keyspace. Returns the updated MANIFEST record and the effective options.
+///
+/// # Errors
+/// `Invalid` if one of the given options cannot change while the keyspace is open, or if the resulting options are not valid.
+pub(crate) fn change(
+    registry: &FormatRegistry,
+    recorded: &KeyspaceRecord,
+    current: &KeyspaceOptions,
+    given: &KeyspaceOptions,
+) -> Result<(KeyspaceRecord, KeyspaceOptions)> {
+    let fixed = |option: &'static str, is: &str| {
+        let name = &recorded.name;
+        Err(Error::invalid(option, format!("keyspace `{name}` is open, and was created {is}; leave it so")))
+    };
+    if given.chosen_log().is_some_and(|log| log != recorded.log) {
+        return fixed("log", if recorded.log { "with a log" } else { "without a log" });
+    }
+    if !given.kind.is_empty() && given.kind != recorded.kind {
+        return fixed("kind", &format!("with the kind `{}`", recorded.kind));
+    }
+    let hooks = record_of(&recorded.name, given);
+    let pairs = [
+        ("fold", &recorded.fold, &hooks.fold, current.fold.is_some()),
+        ("collector", &recorded.collector, &hooks.collector, current.collector.is_some()),
+    ];
+    for (hook, recorded, given, is_there) in pairs {
+        if given.is_some() && (given != recorded || !is_there) {
+            let what = "it cannot change while the keyspace is open; give it to `Builder::keyspace_options`";
+            return Err(Error::invalid(hook, what));
+        }
+    }
+    check_operator(recorded, given)?;
+    let mut record = recorded.clone();
+    record.merge_operator = hooks.merge_operator.or(record.merge_operator);
+    choose(&mut record, hooks.own, &current.by_name);
+    record.filter = hooks.filter.or(record.filter);
+    let mut together = current.clone();
+    if given.filter.is_some() {
+        together.filter.clone_from(&given.filter);
+    }
+    together.merge_operator = together.merge_operator.or_else(|| given.merge_operator.clone());
+    together.keep_unreadable |= given.keep_unreadable;
+    let options = in_force(&record, &together);
+    check_writable(registry, &record.name, &options)?;
+    Ok((record, options))
+}
+
+/// Records the names of the hooks that a program gives. A fold or collector that is already recorded stays.
+fn name_hooks(record: &mut KeyspaceRecord, given: &KeyspaceOptions) {
+    let names = record_of(&record.name, given);
+    record.filter = names.filter.or(record.filter.take());
+    record.fold = record.fold.take().or(names.fold);
+    record.collector = record.collector.take().or(names.collector);
+    record.merge_operator = record.merge_operator.take().or(names.merge_operator);
+}
+
+/// The recorded options, with the hooks of `given`.
+fn in_force(record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions {
+    let mut options = KeyspaceOptions::new();
+    options.log = record.log;
+    options.kind.clone_from(&record.kind);
+    options.filter.clone_from(&given.filter);
+    options.fold.clone_from(&given.fold);
+    options.collector.clone_from(&given.collector);
+    let built_in = || operator::by_name(record.merge_operator.as_deref()?);
+    options.merge_operator = given.merge_operator.clone().or_else(built_in);
+    options.keep_unreadable = given.keep_unreadable;
+    options.by_name.clone_from(&given.by_name);
+    record.own.clone().over(&record.inherited).put_into(&mut options);
+    options
+}
+
+/// Rejects a merge operator that differs from the recorded one, because it would misread the stored operands.
+fn check_operator(record: &KeyspaceRecord, given: &KeyspaceOptions) -> Result<()> {
+    let Some(recorded) = &record.merge_operator else { return Ok(()) };
+    let other = match &given.merge_operator {
+        Some(given) if given.name() != recorded => format!("the operator `{}`", given.name()),
+        _ if given.fold.is_some() || given.collector.is_some() => "a fold or a collector".to_owned(),
+        _ => return Ok(()),
+    };
+    let name = &record.name;
+    let what = format!(
+        "keyspace `{name}` has the operator `{recorded}`, and cannot take {other}; use another keyspace"
+    );
+    Err(Error::invalid("merge_operator", what))
+}
+
+/// Refuses to write a keyspace without the fold and the collector that it was written with.
+fn check_hooks(record: &KeyspaceRecord, given: &KeyspaceOptions) -> Result<()> {
+    let given = record_of(&record.name, given);
+    let pairs = [("fold", &record.fold, &given.fold), ("collector", &record.collector, &given.collector)];
+    for (hook, recorded, given) in pairs {
+        if recorded.is_some() && recorded != given {
+            let what = format!(
+                "keyspace `{}` was written with the {hook} `{}` and cannot be written without it; give it to \
+                 `Builder::keyspace_options` or `keyspace_options_by`, or open the store read-only",
+                record.name,
+                recorded.as_deref().unwrap_or_default()
+            );
+            return Err(Error::invalid("keyspace_options", what));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses options that this program cannot write with. Another program may have recorded them.
+fn check_writable(registry: &FormatRegistry, name: &str, options: &KeyspaceOptions) -> Result<()> {
+    if let Some(format) = options.format.iter().find(|format| registry.by_name(format).is_err()) {
+        let what = format!(
+            "keyspace `{name}` is written in the table format `{format}`, which this program does not know; give it to \
+             `Builder::table_format`, choose another format for the keyspace, or open the store read-only"
+        );
+        return Err(Error::invalid("format", what));
+    }
+    check_formats(registry, options).and_then(|()| options.check()).map_err(|error| match error {
+        Error::Invalid { option, what } => {
+            Error::Invalid { option, what: format!("keyspace `{name}`: {what}") }
+        }
+        other => other,
+    })
+}
+
+#[cfg(test)]
+mod tests;

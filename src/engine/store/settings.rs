@@ -1,0 +1,138 @@
+//! [`Settings`]: what a store is opened with, and how its memory budget is divided.
+
+use super::recorded::check_formats;
+use crate::error::{Error, Result};
+use crate::event::EventListener;
+use crate::fs::{Env, LocalEnv};
+#[cfg(not(loom))]
+use crate::memtable::Memtable;
+use crate::options::{Durability, KeyspaceOptions, Recovery, TableIo};
+use crate::record::MAX_PAYLOAD_LEN;
+use crate::tables::FormatRegistry;
+use crate::write::batch::MAX_TIME_HEADER_LEN;
+use crate::write::committer::WriteLimits;
+use esker_table::TableFormat;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The smallest memory budget, in bytes.
+pub const MIN_MEMORY_BUDGET: usize = 1 << 20;
+
+/// What a store is opened with. [`Builder`](crate::Builder) explains each field.
+#[derive(Clone)]
+pub(crate) struct Settings {
+    pub(crate) env: Arc<dyn Env>,
+    pub(crate) create_if_missing: bool,
+    pub(crate) error_if_exists: bool,
+    pub(crate) read_only: bool,
+    pub(crate) memory_budget: usize,
+    pub(crate) durability: Durability,
+    pub(crate) table_io: TableIo,
+    pub(crate) poll_reads: bool,
+    pub(crate) recovery: Recovery,
+    pub(crate) formats: Vec<Arc<dyn TableFormat>>,
+    pub(crate) listeners: Vec<Arc<dyn EventListener>>,
+    pub(crate) segment_bytes: Option<u64>,
+    pub(crate) background_threads: usize,
+    pub(crate) keyspace_defaults: KeyspaceOptions,
+    pub(crate) keyspace_options: BTreeMap<String, KeyspaceOptions>,
+    pub(crate) keyspace_options_by: Option<OptionsBy>,
+}
+
+/// Returns the options of a keyspace, given its name.
+type OptionsBy = Arc<dyn Fn(&str) -> Option<KeyspaceOptions> + Send + Sync>;
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            env: Arc::new(LocalEnv),
+            create_if_missing: true,
+            error_if_exists: false,
+            read_only: false,
+            memory_budget: 256 << 20,
+            durability: Durability::Buffered,
+            table_io: TableIo::Mmap,
+            poll_reads: false,
+            recovery: Recovery::TolerateTornTail,
+            formats: Vec::new(),
+            listeners: Vec::new(),
+            segment_bytes: None,
+            background_threads: 2,
+            keyspace_defaults: KeyspaceOptions::default(),
+            keyspace_options: BTreeMap::new(),
+            keyspace_options_by: None,
+        }
+    }
+}
+
+impl Settings {
+    pub(crate) fn check(&self) -> Result<()> {
+        if self.memory_budget < MIN_MEMORY_BUDGET {
+            let what = format!("{} bytes are too few; give at least {MIN_MEMORY_BUDGET}", self.memory_budget);
+            return Err(Error::invalid("memory_budget", what));
+        }
+        #[cfg(not(loom))]
+        if let Err(e) = Memtable::try_capacity(self.limits().memtable_capacity(0)) {
+            let what = format!("the system does not give {} bytes ({e}); give less", self.memory_budget);
+            return Err(Error::invalid("memory_budget", what));
+        }
+        if self.segment_bytes.is_some_and(|bytes| !(4096..=1 << 30).contains(&bytes)) {
+            return Err(Error::invalid("segment_bytes", "give a length between 4 KiB and 1 GiB"));
+        }
+        if !(1..=64).contains(&self.background_threads) {
+            return Err(Error::invalid("background_threads", "give between 1 and 64"));
+        }
+        self.keyspace_options.values().chain([&self.keyspace_defaults]).try_for_each(KeyspaceOptions::check)
+    }
+
+    pub(super) fn registry(&self) -> Result<FormatRegistry> {
+        let mut registry = FormatRegistry::builtin();
+        for format in &self.formats {
+            registry.register(format.clone())?;
+        }
+        for options in self.keyspace_options.values().chain([&self.keyspace_defaults]) {
+            check_formats(&registry, options)?;
+        }
+        Ok(registry)
+    }
+
+    /// The limits of the write path for a memory budget.
+    pub(super) fn limits(&self) -> WriteLimits {
+        let budget = self.memory_budget;
+        let segment = (budget as u64 / 4).clamp(1 << 20, 64 << 20);
+        WriteLimits {
+            memtable_bytes: memtable_bytes(budget),
+            sealed_bytes: budget / 3,
+            // A batch is one record of the log.
+            batch_bytes: (budget / 2).min(MAX_PAYLOAD_LEN - MAX_TIME_HEADER_LEN),
+            segment_bytes: self.segment_bytes.unwrap_or(segment),
+            log_bytes: budget as u64,
+        }
+    }
+}
+
+/// When all active memtables together have this size, the largest is sealed.
+fn memtable_bytes(budget: usize) -> usize {
+    budget / 7
+}
+
+/// Returns the capacity of the block cache while sealed memtables take `sealed` bytes. Cache and memtables share three quarters
+/// of the budget. A seventh of the budget is always reserved for active memtables, and a quarter for the cache. `sealed` is
+/// rounded to a multiple of the size at which memtables are sealed, so that the capacity changes seldom.
+pub(super) fn cache_bytes(budget: usize, sealed: usize) -> u64 {
+    let step = memtable_bytes(budget);
+    let memtables = step.saturating_add((sealed.saturating_add(step / 2) / step.max(1)).saturating_mul(step));
+    (budget / 4 * 3).saturating_sub(memtables).max(budget / 4) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_batch_is_a_record() {
+        let limits = |budget| Settings { memory_budget: budget, ..Settings::default() }.limits();
+        assert_eq!(limits(1 << 20).batch_bytes, 1 << 19);
+        assert_eq!(limits(usize::MAX).batch_bytes + MAX_TIME_HEADER_LEN, MAX_PAYLOAD_LEN);
+    }
+}

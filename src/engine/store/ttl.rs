@@ -1,0 +1,97 @@
+//! The time to live of a keyspace: recording the ages of entries, and telling background work what has expired.
+//!
+//! [`Lifetimes`](crate::read::Lifetimes) has the ages in memory. They reach the disk in two ways:
+//!
+//! | entries | their ages are in |
+//! |---|---|
+//! | in the log | the log: each commit to a keyspace with a time to live carries its time |
+//! | in tables, or written before their keyspace had a time to live | the MANIFEST |
+
+use super::core::Core;
+use crate::compaction::Expired;
+use crate::error::Result;
+use crate::manifest::{Ages, KeyspaceEdit, VersionEdit};
+use crate::sync::std_lock;
+use crate::write::keyspace_state::KeyspaceState;
+use esker_table::SeqNo;
+
+/// The sequence number up to which entries of this keyspace have expired by now. 0 if none have.
+pub(crate) fn horizon(core: &Core, keyspace: &KeyspaceState) -> SeqNo {
+    keyspace.lifetimes.point(|| (core.committer.visible(), core.store.env.now_millis())).horizon
+}
+
+/// What has expired for every reader of the keyspace, including snapshots that are taken later.
+pub(crate) fn expired(core: &Core, keyspace: &KeyspaceState) -> Expired {
+    let lifetimes = &keyspace.lifetimes;
+    // The ends come first: later ones may lack a cohort that a snapshot in the list still needs.
+    let ends = lifetimes.ends();
+    // The present comes before the list, so that a snapshot that is not in the list has a later instant.
+    let present = lifetimes.point(|| (core.committer.visible(), core.store.env.now_millis()));
+    let snapshots = core.snapshots.instants().into_iter().map(|instant| lifetimes.point(|| instant));
+    Expired::new(snapshots.chain([present]).collect(), ends)
+}
+
+/// Returns the ages for an edit of the MANIFEST that makes all writes up to `seqno` durable.
+pub(crate) fn ages_up_to(core: &Core, keyspace: &KeyspaceState, seqno: SeqNo) -> Ages {
+    if !keyspace.lifetimes.has_ttl() {
+        return Ages::default();
+    }
+    let now = core.store.env.now_millis();
+    let instants = core.snapshots.instants();
+    // A transaction may still move on to any time after its own.
+    let movable = instants.iter().filter(|(newest, _)| *newest == SeqNo::MAX);
+    let earliest = movable.map(|(_, millis)| *millis).fold(now, u64::min);
+    keyspace.lifetimes.forget(&Vec::from_iter(instants.iter().map(|(_, millis)| *millis)), earliest);
+    keyspace.lifetimes.to_record(seqno, now)
+}
+
+/// Lets recovered entries of unknown age count as written now. They were written by a release that logged no times,
+/// or were recovered by a repair. Records this, unless the store is read-only.
+pub(super) fn date_recovered(core: &Core) -> Result<()> {
+    let mut is_changed = false;
+    for keyspace in core.all_keyspaces().iter().filter(|keyspace| keyspace.lifetimes.has_ttl()) {
+        let newest = keyspace.read_state().max_seqno();
+        if keyspace.lifetimes.ends().last().is_none_or(|&dated| dated < newest) && newest > 0 {
+            keyspace.lifetimes.note_write(newest, false, || core.store.env.now_millis());
+            is_changed = true;
+        }
+    }
+    if !is_changed || core.read_only {
+        return Ok(());
+    }
+    core.store.versions.log_and_apply(all_ages(core), |_| ())
+}
+
+/// Returns an edit with the ages of all entries. Nobody may write meanwhile, and the log must be durable.
+pub(crate) fn all_ages(core: &Core) -> VersionEdit {
+    let newest = core.committer.visible();
+    let keyspaces = core.all_keyspaces();
+    let edits = keyspaces.iter().filter(|keyspace| !keyspace.is_dropped()).map(|keyspace| KeyspaceEdit {
+        id: keyspace.id,
+        ages: ages_up_to(core, keyspace, newest),
+        ..KeyspaceEdit::default()
+    });
+    let keyspaces: Vec<_> = edits.filter(|edit| !edit.ages.is_empty()).collect();
+    VersionEdit { last_seqno: (!keyspaces.is_empty()).then_some(newest), keyspaces, ..Default::default() }
+}
+
+/// Applies `edit`, which records `ttl` as the keyspace's new time to live, and puts that in force.
+pub(crate) fn change_ttl(
+    core: &Core,
+    keyspace: &KeyspaceState,
+    ttl: Option<u64>,
+    edit: KeyspaceEdit,
+) -> Result<()> {
+    // A flush could replace the recorded ages by older ones.
+    let _flushing = std_lock(&keyspace.flushing);
+    let _pause = core.committer.pause();
+    core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))?;
+    let newest = core.committer.visible();
+    let record = |ages| {
+        let keyspaces = vec![KeyspaceEdit { ages, ..edit }];
+        core.log_and_apply(VersionEdit { last_seqno: Some(newest), keyspaces, ..Default::default() }, |_| ())
+    };
+    keyspace.lifetimes.change_ttl(ttl, newest, || core.store.env.now_millis(), record)?;
+    keyspace.show_lifetimes();
+    Ok(())
+}

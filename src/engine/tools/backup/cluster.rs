@@ -1,0 +1,126 @@
+//! [`ClusterBackup`]: a generation that holds the stores of several nodes. The engine knows the nodes only by name.
+
+use super::adding::{BackupReport, NewGeneration};
+use super::catalog::{Catalog, Files, Head, is_node_name};
+use super::create::absolute;
+use super::digest::{Content, Source};
+use super::identity::Identity;
+use super::in_place;
+use super::pool::is_file_name;
+use crate::api::Db;
+use crate::error::{Error, Result};
+use crate::fs::LocalEnv;
+use crate::store::directory::UNFINISHED_CHECKPOINT;
+use crate::sync::std_lock;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+/// The files by which release 0.1.1 marked the directory of a cluster's backup.
+const EARLIER_MARKS: &[&str] = &["BACKUP", "BACKUP.lock"];
+
+/// The memory budget for the check of one node's store. The writes in its log take more.
+const CHECK_MEMORY: usize = 16 << 20;
+
+/// The files of a [checkpoint](Db::checkpoint), which may be on another machine. They must not change during a backup.
+pub trait BackupSource {
+    /// The name of each file, and its length in bytes.
+    fn files(&self) -> Vec<(String, u64)>;
+
+    /// Reads exactly `len` bytes, at most 4 MiB, from `offset` on.
+    ///
+    /// # Errors
+    /// Any. The backup then fails.
+    fn read(&self, name: &str, offset: u64, len: usize) -> io::Result<Vec<u8>>;
+
+    /// Whether the file has `bytes`, at most 4 MiB, at `offset`. A remote source can compare checksums instead of the bytes.
+    ///
+    /// # Errors
+    /// See [`read`](BackupSource::read).
+    fn has(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<bool> {
+        Ok(self.read(name, offset, bytes.len())? == bytes)
+    }
+}
+
+/// A backup of a cluster in progress: a new generation in a directory of [backups](crate::Backups), with one store for each node.
+/// `esker cluster backup` makes these. If it is dropped before it is complete, the next backup reuses its files.
+#[derive(Debug)]
+pub struct ClusterBackup {
+    new: NewGeneration,
+    nodes: Mutex<BTreeMap<String, Files>>,
+}
+
+impl ClusterBackup {
+    /// Locks the directory of backups at `path`, which is created if it is missing.
+    ///
+    /// # Errors
+    /// `NotEmpty` if `path` holds files but no backups. `Io`, also if another call uses the directory.
+    pub fn begin(path: impl AsRef<Path>) -> Result<ClusterBackup> {
+        let root = absolute(&LocalEnv, path.as_ref())?;
+        let new = NewGeneration::begin(Arc::new(LocalEnv), &root, EARLIER_MARKS)?;
+        Ok(ClusterBackup { new, nodes: Mutex::default() })
+    }
+
+    /// Adds the store of `node`. Compares it with the directory's files, and copies only what they lack. Several threads may add nodes
+    /// at once.
+    ///
+    /// # Errors
+    /// `Invalid` unless `node` consists of ASCII letters and digits. `Unsupported` if the source has a file that no store has. `Io`.
+    pub fn add_node(&self, node: &str, source: &dyn BackupSource) -> Result<()> {
+        if !is_node_name(node) {
+            return Err(Error::invalid("node", "give a name of letters and digits"));
+        }
+        let mut files = Files::new();
+        for (name, len) in source.files().into_iter().filter(|(name, _)| name != UNFINISHED_CHECKPOINT) {
+            let path = Path::new(node).join(&name);
+            if !is_file_name(&name) {
+                let what = "this version knows no such file of a store; use a newer Esker".to_owned();
+                return Err(Error::Unsupported { path, what });
+            }
+            let file = Content { source: Source::Node(source, &name), path: &path, start: 0, end: len };
+            let pieces = self.new.add(&name, file, || Ok(()))?;
+            files.insert(name, pieces);
+        }
+        std_lock(&self.nodes).insert(node.to_owned(), files);
+        Ok(())
+    }
+
+    /// Reads and checks the copy of every node, and then completes the generation durably. The arguments become its
+    /// [`identity`](crate::Generation::identity), [`created_millis`](crate::Generation::created_millis),
+    /// [`is_partial`](crate::Generation::is_partial) and [`state`](crate::Generation::state).
+    ///
+    /// # Errors
+    /// `Corruption` or `MissingFile` if a copy is damaged; the path ends with the node and the file. `Invalid` if no node was added, or
+    /// `state` has a control character. `Unsupported`, `Io`.
+    pub fn complete(
+        self,
+        identity: u128,
+        created_millis: u64,
+        is_partial: bool,
+        state: &str,
+    ) -> Result<BackupReport> {
+        let (new, nodes) = (&self.new, std::mem::take(&mut *std_lock(&self.nodes)));
+        if nodes.is_empty() || state.contains(char::is_control) {
+            return Err(Error::invalid("complete", "add a node first, and give a state of one line"));
+        }
+        let head = Head {
+            number: new.number,
+            created_millis,
+            store: "cluster".to_owned(),
+            identity: Some(Identity { id: identity, count: 0 }),
+            is_partial,
+            state: state.to_owned(),
+            ..Head::default()
+        };
+        let catalog = Catalog::new(head, nodes);
+        let checked = catalog.stores.iter().try_for_each(|(node, files)| {
+            let builder = Db::builder().memory_budget(CHECK_MEMORY);
+            let db = in_place::open(&new.backups, new.number, node, files.clone(), None, builder)?;
+            db.verify()?.problems.into_iter().next().map_or(Ok(()), Err)
+        });
+        // Removing unused files only saves space, and the next backup tries again.
+        checked.inspect_err(|_| drop(new.abandon(&catalog)))?;
+        new.complete(&catalog).inspect(|_| drop(new.backups.sweep(None)))
+    }
+}

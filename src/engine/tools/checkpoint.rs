@@ -1,0 +1,245 @@
+//! Checkpoints: copies of an open store, made with hard links.
+//!
+//! 1. Keyspaces without a log are flushed.
+//! 2. Writers pause. Meanwhile these keyspaces are flushed again, the log's buffer is written to the operating system, and
+//!    the store's state and the end of the log are noted. The state pins its tables. Log segments are kept until they are
+//!    copied.
+//! 3. Writing continues. Tables are linked, the log is copied up to the noted end, and a MANIFEST with the noted state is
+//!    written.
+//!
+//! The copy is made in a directory with a temporary name, which is synced and renamed at the end. So a crash leaves a
+//! complete copy or none.
+
+use crate::api::Db;
+use crate::background;
+use crate::error::{Error, Result};
+use crate::fs::filename::FileName;
+use crate::fs::{Env, foreign, refuses_links};
+use crate::manifest::{self, StoreState};
+use crate::record::{LogKind, Salvage};
+use crate::store::Core;
+use crate::store::directory::{UNFINISHED_CHECKPOINT, create_dir};
+use crate::sync::std_lock;
+use esker_table::SeqNo;
+use std::path::{Path, PathBuf};
+
+/// How many bytes are copied at a time.
+const COPY_BYTES: usize = 1 << 20;
+
+/// Keeps log segments from being removed.
+pub(super) struct KeepLog<'a>(&'a Core);
+
+impl<'a> KeepLog<'a> {
+    /// Prevents the removal of log segments until the returned guard is dropped.
+    pub(super) fn new(core: &'a Core) -> KeepLog<'a> {
+        *std_lock(&core.locks.log_readers) += 1;
+        KeepLog(core)
+    }
+}
+
+impl Drop for KeepLog<'_> {
+    fn drop(&mut self) {
+        *std_lock(&self.0.locks.log_readers) -= 1;
+        // Does nothing if another checkpoint or verification still reads the log.
+        self.0.remove_old_segments();
+    }
+}
+
+impl Db {
+    /// Copies the current state of the store into a new directory, which can be opened as a store. Tables are hard links
+    /// if the file system supports them, so this takes little time and space. Reads continue, and writers pause only briefly.
+    ///
+    /// The copy is made next to `to`, under the same name with `.tmp` at the end, and renamed when it is complete. An
+    /// interrupted checkpoint leaves the temporary directory behind. The next checkpoint to `to` replaces it.
+    ///
+    /// # Errors
+    /// `NotEmpty` if `to` exists, or if the temporary directory exists and holds anything but an unfinished checkpoint.
+    /// `MissingFile` or `Corruption` if a segment of the log is missing or damaged. `ReadOnly`, `Closed`, `Io`.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::open(dir.path().join("store"))?;
+    /// db.put("k", "v")?;
+    /// db.checkpoint(dir.path().join("copy"))?;
+    /// let copy = esker::Db::open(dir.path().join("copy"))?;
+    /// assert!(copy.contains_key("k")?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn checkpoint(&self, to: impl AsRef<Path>) -> Result<()> {
+        checkpoint(self.core(), to.as_ref())
+    }
+}
+
+fn checkpoint(core: &Core, to: &Path) -> Result<()> {
+    core.store.health.check_writable()?;
+    // One checkpoint at a time. A concurrent checkpoint to the same path would mistake our temporary files for leftovers of a
+    // crash.
+    let _one = std_lock(&core.locks.copying);
+    let env = core.store.env.as_ref();
+    // Make `to` absolute, so that it keeps its meaning if the working directory changes during the copy. There is a second
+    // reason: the environment resolves every path that starts with the store's path inside the store's directory. If the
+    // working directory has changed since the store was opened, a relative `to` could start with that path by accident.
+    let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
+    if env.read_dir(to).is_ok() || env.file_len(to).is_ok() {
+        foreign::refuse_at(env, to)?;
+        let what = "it exists already; give a new directory for the checkpoint".to_owned();
+        return Err(Error::NotEmpty { path: to.to_owned(), what });
+    }
+    let tmp = temporary(to);
+    if let Ok(names) = env.read_dir(&tmp) {
+        if !names.is_empty() && !names.iter().any(|name| name == UNFINISHED_CHECKPOINT) {
+            let what =
+                "the checkpoint is made under this name first; move or remove what is there".to_owned();
+            return Err(Error::NotEmpty { path: tmp, what });
+        }
+        env.remove_dir_all(&tmp).map_err(|error| Error::io(&tmp, "remove", error))?;
+    }
+    create_dir(env, &tmp)?;
+    let mark = tmp.join(UNFINISHED_CHECKPOINT);
+    env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
+    let filled = fill(core, &tmp).and_then(|()| put_in_place(env, &tmp, to));
+    if filled.is_err() {
+        // The error already says what went wrong. The next attempt removes anything that remains.
+        let _ = env.remove_dir_all(&tmp);
+    }
+    filled
+}
+
+fn temporary(to: &Path) -> PathBuf {
+    let mut name = to.file_name().unwrap_or_default().to_owned();
+    name.push(".tmp");
+    to.with_file_name(name)
+}
+
+fn put_in_place(env: &dyn Env, tmp: &Path, to: &Path) -> Result<()> {
+    env.sync_dir(tmp).map_err(|error| Error::io(tmp, "sync", error))?;
+    env.rename(tmp, to).map_err(|error| Error::io(to, "create", error))?;
+    // Ignore errors: the copy is complete, and a leftover marker file does no harm.
+    let _ = env.remove_file(&to.join(UNFINISHED_CHECKPOINT));
+    let parent = to.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))
+}
+
+fn fill(core: &Core, tmp: &Path) -> Result<()> {
+    let env = core.store.env.as_ref();
+    let _keep = KeepLog::new(core);
+    let moment = Moment::of(core)?;
+    for meta in moment.state.tables() {
+        let from = core.store.versions.table_path(meta.number);
+        let to = FileName::Table(meta.number).path(tmp);
+        link(env, &from, &to, meta.size)?;
+    }
+    for &(number, len) in &moment.segments {
+        let name = FileName::Wal(number);
+        copy(env, &name.path(&core.store.dir), &name.path(tmp), len)?;
+    }
+    std_lock(&core.retention).for_a_copy().write(env, tmp)?;
+    manifest::write_store(env, tmp, &moment.state)
+}
+
+/// The state of an open store at one moment, which a copy of the store must reproduce.
+pub(super) struct Moment {
+    /// The state for the MANIFEST of the copy. It pins its tables.
+    pub(super) state: StoreState,
+    /// The numbers of the log's segments, ascending, each with its length.
+    pub(super) segments: Vec<(u64, u64)>,
+    /// The sequence number of the last write.
+    pub(super) seqno: SeqNo,
+}
+
+impl Moment {
+    /// Captures the store's state: steps 1 and 2 of the module documentation. The caller must [keep the log](KeepLog).
+    pub(super) fn of(core: &Core) -> Result<Moment> {
+        let (env, dir) = (core.store.env.as_ref(), &core.store.dir);
+        // Entries that are not logged must be in tables. Most of them are flushed now, before writers have to wait.
+        background::flush_unlogged(core)?;
+        let (mut state, (last_segment, log_end), seqno, written, left) = {
+            let _pause = core.committer.pause();
+            background::flush_unlogged(core)?;
+            // Read the state before the end of the log. A flush may start a new segment at any time and record it as the
+            // oldest. In the other order, the state's oldest segment could lie after that end.
+            let state = core.store.versions.state();
+            let (lsn, end, seqno) = core.committer.log_end_and_seqno();
+            core.committer.write_to_os(lsn)?;
+            let left = core.committer.log.closed_segments();
+            (state, end, seqno, core.committer.log.written_end(), left)
+        };
+        let mut segments = Vec::new();
+        for number in chain(env, dir, &state, last_segment)? {
+            let path = FileName::Wal(number).path(dir);
+            let len = match written {
+                _ if number == last_segment => log_end,
+                // The file that is being written has preallocated zeros after its records.
+                Some((segment, len)) if number == segment => len,
+                // A closed segment may still have preallocated zeros, which background work may truncate at any time.
+                _ => match left.get(&number) {
+                    Some(len) => *len,
+                    None => env.file_len(&path).map_err(|error| Error::io(&path, "look at", error))?,
+                },
+            };
+            segments.push((number, len));
+        }
+        state.newest_wal = last_segment;
+        state.closed_wal = Some((last_segment, log_end));
+        state.next_file = core.store.versions.new_file_number();
+        state.obsolete.clear();
+        Ok(Moment { state, segments, seqno })
+    }
+}
+
+/// Returns the log segments that `state` needs, up to segment `last`, and checks that they form an unbroken chain.
+///
+/// # Errors
+/// `MissingFile` if one of them is missing, and `Corruption` if a header is damaged: the copy would silently lack entries.
+/// `Unsupported`. `Io`.
+fn chain(env: &dyn Env, dir: &Path, state: &StoreState, last: u64) -> Result<Vec<u64>> {
+    let mut segments = crate::wal::list(env, dir)?;
+    segments.retain(|&number| number >= state.oldest_wal && number <= last);
+    let missing = |number: u64| {
+        let what = "the checkpoint needs this segment of the log".to_owned();
+        Err(Error::MissingFile { path: FileName::Wal(number).path(dir), what })
+    };
+    for number in [state.oldest_wal, last] {
+        if number != 0 && !segments.contains(&number) {
+            return missing(number);
+        }
+    }
+    let mut before = None;
+    for &number in &segments {
+        let path = FileName::Wal(number).path(dir);
+        let source = env.open(&path).map_err(|error| Error::io(&path, "open", error))?;
+        let log = Salvage::open(source, &path, LogKind::Wal, number)?;
+        // The oldest needed segment may follow one that is not needed any more. The very first segment follows none.
+        let first_needed = number == state.oldest_wal;
+        match log.previous() {
+            Some(previous) if before != Some(previous) && !first_needed => return missing(previous),
+            None if before.is_some() || !log.has_header() => {
+                return Err(Error::corruption(&path, 0, "its header is damaged"));
+            }
+            _ => before = Some(number),
+        }
+    }
+    Ok(segments)
+}
+
+/// Links a file, or copies it if the file system does not support links.
+fn link(env: &dyn Env, from: &Path, to: &Path, len: u64) -> Result<()> {
+    match env.hard_link(from, to) {
+        Ok(()) => Ok(()),
+        Err(error) if refuses_links(error.kind()) => copy(env, from, to, len),
+        Err(error) => Err(Error::io(to, "link", error)),
+    }
+}
+
+fn copy(env: &dyn Env, from: &Path, to: &Path, len: u64) -> Result<()> {
+    let source = env.open(from).map_err(|error| Error::io(from, "open", error))?;
+    let file = env.create(to).map_err(|error| Error::io(to, "create", error))?;
+    let mut offset = 0;
+    while offset < len {
+        let piece = COPY_BYTES.min((len - offset) as usize);
+        let bytes = source.read(offset, piece).map_err(|error| Error::io(from, "read", error))?;
+        file.append(&bytes).map_err(|error| Error::io(to, "write", error))?;
+        offset += piece as u64;
+    }
+    file.sync().map_err(|error| Error::io(to, "sync", error))
+}

@@ -1,0 +1,373 @@
+//! [`repair`]: rebuilds a store whose MANIFEST is lost, or whose tables or log are damaged.
+//!
+//! Repair uses the first of these two methods that applies:
+//!
+//! 1. If the MANIFEST can be read without a gap and knows every existing table, it says where each table belongs. Damaged
+//!    tables are rewritten in their old place, from their intact entries and from the log.
+//! 2. Otherwise each table names its keyspace (see [`manifest::Stamp`]), and sequence numbers determine the order of the
+//!    tables. Where tables overlap, the newer one goes above the older one. If overlapping tables have interleaved sequence
+//!    numbers, no order is correct, so all tables of the keyspace are merged into one run. They are also merged if a table is
+//!    damaged, if the log has entries that the tables have lost, or if the keyspace has a merge operator.
+//!
+//! Nothing is deleted. Replaced files are hard-linked into the directory `lost` before the new MANIFEST takes effect. An
+//! interrupted repair leaves the store either as it was or repaired.
+
+mod knowledge;
+mod log;
+mod rebuild;
+mod report;
+mod writer;
+
+pub use report::{DamagedLog, RepairReport};
+
+use crate::fs::filename::{FileName, LOST};
+use crate::fs::{Env, LockMode, foreign, refuses_links};
+use crate::manifest::{self, StoreState, VersionEdit, VersionSet};
+use crate::remains::Candidate;
+use crate::store::{directory, known_log};
+use crate::tables::FormatRegistry;
+use crate::{Error, LocalEnv, Recovery, Result, wal};
+use esker_table::TableFormat;
+use knowledge::Knowledge;
+use log::OldLog;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use writer::Output;
+
+/// The options of a repair.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RepairOptions {
+    /// The environment of the store. Default: the operating system's files.
+    pub env: Arc<dyn Env>,
+    /// Table formats besides the built-in ones.
+    pub formats: Vec<Arc<dyn TableFormat>>,
+}
+
+impl Default for RepairOptions {
+    fn default() -> RepairOptions {
+        RepairOptions::new()
+    }
+}
+
+impl RepairOptions {
+    /// Options for a store in the operating system's files, with the built-in table formats.
+    pub fn new() -> RepairOptions {
+        RepairOptions { env: Arc::new(LocalEnv), formats: Vec::new() }
+    }
+
+    /// Sets the environment.
+    #[must_use]
+    pub fn env(mut self, env: Arc<dyn Env>) -> Self {
+        self.env = env;
+        self
+    }
+
+    /// Adds a table format.
+    #[must_use]
+    pub fn table_format(mut self, format: Arc<dyn TableFormat>) -> Self {
+        self.formats.push(format);
+        self
+    }
+}
+
+/// Repairs the store in a directory. Keeps every intact entry, reports what was lost, and deletes nothing. An intact
+/// store is not changed. If deletes were lost, the entries that they deleted may be visible again.
+///
+/// # Errors
+/// `NoStore` if the directory has no files of a store. `Locked` if the store is open. `Unsupported` if it is from a newer
+/// version or uses a table format that was not given. `Invalid` if two table formats have the same name or number.
+/// `NotEmpty` if the directory belongs to another engine, or a restore into it has not finished. `Corruption` if a file changes
+/// during the repair. `Io`. After an error the store is either as it was or repaired.
+///
+/// ```
+/// # let dir = tempfile::tempdir()?;
+/// # let path = dir.path();
+/// assert!(matches!(
+///     esker::repair(path, esker::RepairOptions::new()),
+///     Err(esker::Error::NoStore { .. })
+/// ));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairReport> {
+    let dir = path.as_ref();
+    let names = names_in(&*options.env, dir)?;
+    directory::refuse_half_restored(dir, &names)?;
+    foreign::refuse(&*options.env, dir, &names)?;
+    if names.iter().filter_map(|name| FileName::parse(name)).all(|name| name == FileName::Lock) {
+        return Err(Error::NoStore { path: dir.to_owned() });
+    }
+    let env = directory::hold(&options.env, dir)?;
+    let _lock = directory::lock(&*env, dir, LockMode::Exclusive)?;
+    // A restore may have begun and failed since the first look.
+    directory::refuse_half_restored(dir, &names_in(&*env, dir)?)?;
+    let mut formats = FormatRegistry::builtin();
+    options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
+    let mut repair = Repair::survey(&env, dir, list(&*env, dir)?, &formats)?;
+    if repair.needed() {
+        let first = repair.output.number();
+        repair.run().inspect_err(|_| clear(&*env, dir, first))?;
+    }
+    Ok(repair.report)
+}
+
+/// Removes the files that a failed repair wrote, because the disk may be full. These are the files numbered `first` or higher.
+/// Removes nothing if the new MANIFEST may have taken effect.
+fn clear(env: &dyn Env, dir: &Path, first: u64) {
+    match manifest::read_current(env, dir) {
+        Ok(Some(number)) if number >= first => return,
+        // After a read error, CURRENT may name the new MANIFEST, so keep the files. A corrupt CURRENT is different: the repair
+        // did not write it.
+        Err(error) if !error.is_corruption() => return,
+        _ => {}
+    }
+    let written = list(env, dir).unwrap_or_default();
+    for name in written.into_iter().filter(|name| name.number().is_some_and(|number| number >= first)) {
+        let _ = env.remove_file(&name.path(dir));
+    }
+}
+
+fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
+    env.read_dir(dir).map_err(|e| match e.kind() {
+        io::ErrorKind::NotFound => Error::NoStore { path: dir.to_owned() },
+        _ => Error::io(dir, "list", e),
+    })
+}
+
+fn list(env: &dyn Env, dir: &Path) -> Result<BTreeSet<FileName>> {
+    Ok(names_in(env, dir)?.iter().filter_map(|name| FileName::parse(name)).collect())
+}
+
+/// A store under repair: what was found, and the plan for the repaired store.
+struct Repair<'a> {
+    env: Arc<dyn Env>,
+    output: Output<'a>,
+    names: BTreeSet<FileName>,
+    known: Knowledge,
+    /// The state in the MANIFEST, if it correctly says where each table belongs.
+    trusted: Option<StoreState>,
+    candidates: BTreeMap<u64, Candidate>,
+    log: OldLog,
+    /// Files that are not part of the repaired store.
+    replaced: BTreeSet<FileName>,
+    report: RepairReport,
+}
+
+impl<'a> Repair<'a> {
+    /// Examines all files and changes nothing.
+    fn survey(
+        shared: &'a Arc<dyn Env>,
+        dir: &'a Path,
+        names: BTreeSet<FileName>,
+        formats: &FormatRegistry,
+    ) -> Result<Repair<'a>> {
+        let env = &**shared;
+        let mut known = Knowledge::read(env, dir, &names)?;
+        let mut report = RepairReport { manifest: known.problems.clone(), ..RepairReport::default() };
+        let stranger = |state: &StoreState| {
+            names.iter().copied().find(|name| match *name {
+                FileName::Table(n) => !state.is_live(n) && !state.obsolete.contains(&n),
+                _ => false,
+            })
+        };
+        let trusted = match known.state.take() {
+            Some(state) => match stranger(&state) {
+                Some(name) => {
+                    let what = format!("the MANIFEST has lost an edit: it does not know the table {name}");
+                    report.manifest.push(what);
+                    None
+                }
+                None => Some(state),
+            },
+            None => None,
+        };
+        let mut candidates = BTreeMap::new();
+        for &name in &names {
+            let (FileName::Table(number) | FileName::TableTmp(number)) = name else { continue };
+            let wanted = match &trusted {
+                Some(state) => state.is_live(number),
+                None => !known.removed.contains(&number),
+            };
+            // If a table exists under both names, the file with the final name is used. It comes first in `names`.
+            if wanted && !candidates.contains_key(&number) {
+                let meta = known.tables.get(&number).map(|(_, meta)| Arc::clone(meta));
+                candidates.insert(number, Candidate::examine(env, dir, name, number, formats, meta)?);
+            }
+        }
+        let oldest = trusted.as_ref().map_or(0, |state| state.oldest_wal);
+        let segments: Vec<u64> = names
+            .iter()
+            .filter_map(|name| match name {
+                FileName::Wal(number) if *number >= oldest => Some(*number),
+                _ => None,
+            })
+            .collect();
+        let believed = trusted.as_ref().map_or(wal::Known::NOTHING, known_log);
+        let log = OldLog::read(env, dir, segments, &believed)?;
+        let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
+        let next_file = trusted.as_ref().map_or(0, |state| state.next_file).max(highest + 1);
+        let output = Output { env, dir, next_file: AtomicU64::new(next_file) };
+        let replaced = BTreeSet::new();
+        let env = Arc::clone(shared);
+        let mut repair = Repair { env, output, names, known, trusted, candidates, log, replaced, report };
+        repair.report_log();
+        Ok(repair)
+    }
+
+    fn report_log(&mut self) {
+        self.report.damaged_log = self.log.damage.clone();
+        self.report.missing_log.extend(self.log.missing.clone());
+        let Some(state) = &self.trusted else { return };
+        if self.log.last_used > state.newest_wal {
+            let name = FileName::Wal(self.log.last_used);
+            self.report.manifest.push(format!(
+                "the MANIFEST has lost an edit: it does not know the segment {name} of the log, which is in use"
+            ));
+        }
+        for number in BTreeSet::from([state.oldest_wal, state.newest_wal]) {
+            let path = FileName::Wal(number).path(self.output.dir);
+            let said = self.report.missing_log.contains(&path);
+            if number != 0 && !self.log.segments.contains(&number) && !said {
+                self.report.missing_log.push(path);
+            }
+        }
+    }
+
+    /// Whether anything is wrong.
+    fn needed(&mut self) -> bool {
+        self.report.tables_kept = self.candidates.len();
+        let Some(state) = &self.trusted else { return true };
+        let missing = state.tables().any(|meta| !self.candidates.contains_key(&meta.number));
+        let damaged = self.candidates.values().any(|candidate| !candidate.is_intact());
+        let intact = self.report.is_intact() && self.log.is_sound && !missing && !damaged;
+        if intact {
+            self.report.keyspaces = state.keyspaces.values().map(|k| k.record.name.clone()).collect();
+        }
+        !intact
+    }
+
+    fn run(&mut self) -> Result<()> {
+        self.report.tables_kept = 0;
+        let mut edit = match self.trusted.take() {
+            Some(state) => self.in_place(&state)?,
+            None => self.rebuild()?,
+        };
+        self.finish_log(&mut edit)?;
+        self.report.keyspaces =
+            edit.keyspaces.iter().filter_map(|k| k.record.as_ref()).map(|r| r.name.clone()).collect();
+        for keyspace in &edit.keyspaces {
+            if let Some((name, collector)) =
+                keyspace.record.as_ref().and_then(|r| r.collector.as_ref().map(|c| (&r.name, c)))
+                && self.report.tables_rewritten > 0
+            {
+                self.report.notes.push(format!(
+                    "tables of `{name}` that were written anew lack what the collector `{collector}` leaves; compact the keyspace"
+                ));
+            }
+        }
+        self.commit(edit)
+    }
+
+    /// Records the log segments of the repaired store. If recovery could not read them, their intact records are copied
+    /// to new segments first.
+    fn finish_log(&mut self, edit: &mut VersionEdit) -> Result<()> {
+        let mut segments = self.log.segments.clone();
+        if !self.log.is_sound {
+            segments = self.log.copy(&self.output)?;
+            self.replaced.extend(self.log.segments.iter().map(|&number| FileName::Wal(number)));
+            edit.closed_wal = None;
+        }
+        // A MANIFEST requires that the newest segment it names has an intact header.
+        segments.retain(|number| !self.log.unborn.contains(number));
+        edit.oldest_wal = segments.first().copied();
+        edit.newest_wal = segments.last().copied();
+        Ok(())
+    }
+
+    /// Installs the repaired state, in this order: syncs all new files, hard-links the replaced files into `lost`, writes the
+    /// MANIFEST, removes the replaced files from the store's directory, and gives the new files their final names.
+    fn commit(&mut self, mut edit: VersionEdit) -> Result<()> {
+        let (env, dir) = (self.output.env, self.output.dir);
+        self.replaced.extend(self.names.iter().filter(|name| match **name {
+            // The new MANIFEST replaces all others. If the old one is intact, it need not be kept.
+            FileName::Manifest(_) => !self.report.manifest.is_empty(),
+            _ => false,
+        }));
+        let tables: Vec<_> =
+            edit.keyspaces.iter().flat_map(|k| &k.added).map(|a| Arc::clone(&a.meta)).collect();
+        for meta in &tables {
+            let tmp = FileName::TableTmp(meta.number);
+            if self.names.contains(&tmp) && !self.names.contains(&FileName::Table(meta.number)) {
+                // A crash may have left the file unsynced. `truncate` syncs it, and keeps its length.
+                let path = tmp.path(dir);
+                env.truncate(&path, meta.size).map_err(|e| Error::io(&path, "sync", e))?;
+            }
+        }
+        let set_aside = self.set_aside()?;
+        env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
+        let in_the_way = self.replaced.iter().filter_map(|name| match name {
+            FileName::Table(number) => Some(*number),
+            _ => None,
+        });
+        edit.obsolete.extend(in_the_way);
+        edit.obsolete.sort_unstable();
+        edit.obsolete.dedup();
+        let next_file = self.output.number();
+        edit.next_file = Some(next_file);
+        // Larger than the number of any earlier repair, even if the MANIFEST that recorded it is lost.
+        edit.repaired = Some(next_file.max(edit.repaired.unwrap_or(0) + 1));
+        let mut state = StoreState::default();
+        let checked = state.check(&edit).map_err(|what| Error::invalid("repair", what))?;
+        state.take(&edit, checked);
+        manifest::write_store(env, dir, &state)?;
+        for (name, kept) in set_aside {
+            let path = name.path(dir);
+            let outcome = match kept {
+                Some(lost) => env.rename(&path, &lost),
+                None => env.remove_file(&path),
+            };
+            outcome.map_err(|e| Error::io(&path, "set aside", e))?;
+        }
+        env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
+        // Renames the new tables, and proves that the store can be opened.
+        VersionSet::load(Arc::clone(&self.env), dir, Recovery::Absolute, false)?;
+        Ok(())
+    }
+
+    /// Hard-links every replaced file into the directory `lost`. Returns each file with what to do once the new MANIFEST has
+    /// taken effect. `None` means remove the original. `Some(path)` means that linking is not supported: move the file to
+    /// `path`.
+    fn set_aside(&mut self) -> Result<Vec<(FileName, Option<PathBuf>)>> {
+        let (env, dir) = (self.output.env, self.output.dir);
+        let mut done = Vec::new();
+        if self.replaced.is_empty() {
+            return Ok(done);
+        }
+        let lost = dir.join(LOST);
+        env.create_dir_all(&lost).map_err(|e| Error::io(&lost, "create", e))?;
+        let taken = env.read_dir(&lost).map_err(|e| Error::io(&lost, "list", e))?;
+        for &name in &self.replaced {
+            let free = (0u32..).map(|i| match i {
+                0 => name.to_string(),
+                _ => format!("{name}.{i}"),
+            });
+            let Some(free) = free.into_iter().find(|name| !taken.contains(name)) else { continue };
+            let (from, to) = (name.path(dir), lost.join(free));
+            let kept = match env.hard_link(&from, &to) {
+                Ok(()) => None,
+                Err(e) if refuses_links(e.kind()) => Some(to.clone()),
+                Err(e) => return Err(Error::io(&from, "set aside", e)),
+            };
+            self.report.set_aside.push(to);
+            done.push((name, kept));
+        }
+        env.sync_dir(&lost).map_err(|e| Error::io(&lost, "sync", e))?;
+        Ok(done)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,408 @@
+//! Decides where tables go in the repaired store: each in its old place, or all tables of a keyspace in a new order.
+
+use super::writer::{Output, TABLE_BYTES};
+use super::{Error, Repair, Result};
+use crate::fs::filename::FileName;
+use crate::manifest::{
+    AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
+};
+use crate::remains::{self, Bounds, Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream};
+use esker_table::key::MAX_SEQNO;
+use esker_table::{Fragments, RangeTombstone, SeqNo};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The keyspace that every store has.
+const DEFAULT: (KeyspaceId, &str) = (0, "default");
+
+fn overlap(a: &FileMeta, b: &FileMeta) -> bool {
+    !a.ends_before(&b.smallest) && !b.ends_before(&a.smallest)
+}
+
+impl Repair<'_> {
+    /// Returns an edit that recreates `state`, with each damaged or missing table replaced by a table of its surviving entries.
+    pub(super) fn in_place(&mut self, state: &StoreState) -> Result<VersionEdit> {
+        let mut edit = state.snapshot();
+        for keyspace in &mut edit.keyspaces {
+            let record = keyspace.record.clone().unwrap_or_default();
+            let files = std::mem::take(&mut keyspace.added);
+            for file in &files {
+                if self.candidates.get(&file.meta.number).is_some_and(Candidate::is_intact) {
+                    self.report.tables_kept += 1;
+                    keyspace.added.push(file.clone());
+                } else {
+                    keyspace.added.extend(self.replace(keyspace.id, &record, file, &files)?);
+                }
+            }
+        }
+        Ok(edit)
+    }
+
+    /// Returns the log entries that belong in the damaged table `file`, for a keyspace with a merge operator. Each operand must
+    /// end up in exactly one table. The table's range of sequence numbers is not enough to decide which one, because an entry
+    /// may include older operands.
+    fn lost_operands(&self, id: KeyspaceId, file: &AddedFile, files: &[AddedFile]) -> Result<Vec<Entry>> {
+        let (meta, Output { env, dir, .. }) = (&file.meta, &self.output);
+        let (entries, tombstones) =
+            self.log.entries(*env, dir, id, (0, meta.max_seqno), Some(&Bounds::of(meta)))?;
+        let deleted = newest(&tombstones);
+        let age = |file: &AddedFile| (file.level, std::cmp::Reverse(file.run));
+        let intact =
+            |other: &&AddedFile| self.candidates.get(&other.meta.number).is_some_and(Candidate::is_intact);
+        let (older, newer): (Vec<_>, Vec<_>) =
+            files.iter().filter(intact).partition(|other| age(other) > age(file));
+        let [older, newer] =
+            [older, newer].map(|files| files.iter().map(|file| file.meta.number).collect::<Vec<_>>());
+        let mut lost = Vec::new();
+        for entry in entries {
+            let (key, seqno) = (&entry.key, entry.trailer.seqno());
+            if deleted.covering(key, MAX_SEQNO) < Some(seqno)
+                && !self.any_holds(&older, |table| table.reaches(key, seqno))?
+                && !self.any_holds(&newer, |table| table.holds(key, seqno))?
+            {
+                lost.push(entry);
+            }
+        }
+        Ok(lost)
+    }
+
+    /// Writes the tables that replace a damaged or missing one. `files` are all tables of its keyspace.
+    fn replace(
+        &mut self,
+        id: KeyspaceId,
+        record: &KeyspaceRecord,
+        file: &AddedFile,
+        files: &[AddedFile],
+    ) -> Result<Vec<AddedFile>> {
+        let meta = &file.meta;
+        let path = FileName::Table(meta.number).path(self.output.dir);
+        let mut rewrite = Rewrite::default();
+        match self.candidates.get(&meta.number) {
+            Some(candidate) => {
+                rewrite.add(candidate)?;
+                self.replaced.insert(candidate.name);
+            }
+            None => {
+                rewrite.tombstones.extend(meta.kept_tombstones.iter().cloned());
+                let (what, entries) = (vec!["it is missing".to_owned()], Some(meta.entries));
+                rewrite.damaged.push(DamagedTable { path, what, kept: 0, entries });
+            }
+        }
+        let bounds = Bounds::of(meta);
+        // The log may still have entries that the table has lost.
+        let seqnos = (meta.min_seqno, meta.max_seqno);
+        let (mut entries, tombstones) =
+            self.log.entries(self.output.env, self.output.dir, id, seqnos, Some(&bounds))?;
+        if record.merge_operator.is_some() {
+            entries = self.lost_operands(id, file, files)?;
+            let what = "its keyspace has a merge operator, so values in its range may lack older operands";
+            rewrite.damaged.iter_mut().for_each(|damaged| damaged.what.push(what.to_owned()));
+        }
+        let clipped = newest(&tombstones).clip(Some(&bounds.smallest), Some(&bounds.end()));
+        rewrite.tombstones.extend(clipped.iter());
+        rewrite.streams.push(Stream::Sorted(entries.into_iter()));
+        let (written, kept) = self.write(id, record, rewrite, u64::MAX)?;
+        if let Some(damaged) = self.report.damaged_tables.last_mut() {
+            damaged.kept = kept;
+        }
+        self.report.tables_rewritten += 1;
+        let place = |meta| AddedFile { level: file.level, run: file.run, meta: Arc::new(meta) };
+        Ok(written.into_iter().map(place).collect())
+    }
+
+    /// Merges streams and writes them to tables. Reports damage in the streams. Returns the tables and the number of
+    /// their entries.
+    fn write(
+        &mut self,
+        id: KeyspaceId,
+        record: &KeyspaceRecord,
+        rewrite: Rewrite,
+        table_bytes: u64,
+    ) -> Result<(Vec<FileMeta>, u64)> {
+        let tombstones = newest(&rewrite.tombstones);
+        let mut merge = Merge::new(rewrite.streams);
+        let mut kept = 0;
+        let mut next = || {
+            let entry = merge.next();
+            kept += u64::from(entry.is_some());
+            entry
+        };
+        let tables = self.output.write_tables((id, record), &mut next, &tombstones, table_bytes)?;
+        for stream in &merge.streams {
+            if let Stream::Table(entries) = stream
+                && let Some(what) = entries.problems.first()
+            {
+                // The table was intact when it was checked.
+                let what = format!("a table changed or its device failed while it was read: {what}");
+                return Err(Error::corruption(self.output.dir, 0, what));
+            }
+        }
+        self.report.damaged_tables.extend(rewrite.damaged);
+        Ok((tables, kept))
+    }
+
+    /// Builds a state without a trusted MANIFEST.
+    pub(super) fn rebuild(&mut self) -> Result<VersionEdit> {
+        self.guess_ingested();
+        let records = self.records();
+        let losses = self.report_unusable();
+        let mut edit = VersionEdit {
+            last_seqno: Some(self.known.last_seqno),
+            next_keyspace: Some(records.keys().max().map_or(1, |id| id + 1).max(self.known.next_keyspace)),
+            ..VersionEdit::default()
+        };
+        let mut by_keyspace: BTreeMap<KeyspaceId, Vec<u64>> = BTreeMap::new();
+        for candidate in self.candidates.values().filter(|c| c.is_usable()) {
+            if let Some(id) = self.keyspace_of(candidate, &records) {
+                by_keyspace.entry(id).or_default().push(candidate.number);
+            }
+        }
+        for (&id, record) in &records {
+            let numbers = by_keyspace.remove(&id).unwrap_or_default();
+            edit.keyspaces.push(self.place(id, record, &numbers, losses)?);
+        }
+        let kept: BTreeSet<u64> =
+            edit.keyspaces.iter().flat_map(|k| &k.added).map(|added| added.meta.number).collect();
+        self.replaced.extend(self.names.iter().filter(|name| match **name {
+            FileName::Table(number) => !kept.contains(&number),
+            FileName::TableTmp(number) => {
+                !kept.contains(&number) || self.names.contains(&FileName::Table(number))
+            }
+            _ => false,
+        }));
+        Ok(edit)
+    }
+
+    /// Chooses sequence numbers for ingested tables. All entries of such a table have one sequence number, and only the
+    /// MANIFEST records it. Without the MANIFEST, there are two lower bounds for that number:
+    /// - The table got its file number when it was added, after all older entries of the keyspace were flushed. So its
+    ///   entries are newer than those in tables with lower file numbers.
+    /// - Its properties record a sequence number that its entries are newer than.
+    ///
+    /// The entries get the lowest sequence number above both bounds. Later writes have higher numbers. The tables of one ingest
+    /// do not overlap, and get the same number.
+    fn guess_ingested(&mut self) {
+        let (mut newest, mut counts_as) = (0, 0);
+        let mut together: Vec<u64> = Vec::new();
+        let numbers: Vec<u64> = self.candidates.keys().copied().collect();
+        for number in numbers {
+            let candidate = &self.candidates[&number];
+            if let Some(after) = candidate.ingested_after() {
+                let overlaps = |other: &u64| self.candidates[other].overlaps(candidate);
+                if together.is_empty()
+                    || counts_as != newest
+                    || after >= newest
+                    || together.iter().any(overlaps)
+                {
+                    together.clear();
+                    counts_as = newest.max(after).min(MAX_SEQNO - 1) + 1;
+                }
+                together.push(number);
+                self.report.notes.push(format!(
+                    "{} was ingested; it counts as written after all tables with lower numbers",
+                    candidate.name
+                ));
+                if let Some(candidate) = self.candidates.get_mut(&number) {
+                    candidate.seqno_override = Some(counts_as);
+                }
+            }
+            newest = newest.max(self.candidates[&number].seqnos().1);
+        }
+    }
+
+    /// Collects the keyspaces from what is left of the MANIFEST, from the tables and from the log.
+    fn records(&mut self) -> BTreeMap<KeyspaceId, KeyspaceRecord> {
+        let mut records = self.known.keyspaces.clone();
+        let mut stamps: Vec<_> =
+            self.candidates.values().filter_map(|c| Some((c.seqnos().1, c.stamp()?))).collect();
+        stamps.sort_by_key(|(seqno, _)| *seqno);
+        for (_, stamp) in stamps {
+            if !self.known.keyspaces.contains_key(&stamp.id) && !self.known.dropped.contains(&stamp.id) {
+                records.insert(stamp.id, stamp.record);
+            }
+        }
+        let log = KeyspaceRecord { log: true, ..KeyspaceRecord::default() };
+        records
+            .entry(DEFAULT.0)
+            .or_insert_with(|| KeyspaceRecord { name: DEFAULT.1.to_owned(), ..log.clone() });
+        let in_log = self.log.keyspaces.iter().filter(|&&id| id <= HIGHEST_ID);
+        for &id in in_log.filter(|id| !self.known.dropped.contains(id)) {
+            records.entry(id).or_insert_with(|| {
+                let name = format!("recovered-{id}");
+                self.report.notes.push(format!("the name of keyspace {id} is lost; it is `{name}` now"));
+                KeyspaceRecord { name, ..log.clone() }
+            });
+        }
+        let homeless = self
+            .candidates
+            .values()
+            .any(|c| c.reader.is_some() && c.stamp().is_none() && !self.known.tables.contains_key(&c.number));
+        if homeless {
+            let id = records.keys().max().map_or(1, |id| id + 1).max(self.known.next_keyspace);
+            self.report.notes.push("tables that do not say their keyspace are in `recovered` now".to_owned());
+            records.insert(id, KeyspaceRecord { name: "recovered".to_owned(), ..log });
+        }
+        // If two keyspaces have the same name, the older one was dropped and its name was used again.
+        let mut names = BTreeSet::new();
+        for (id, record) in records.iter_mut().rev() {
+            if !names.insert(record.name.clone()) {
+                let name = format!("{}-{id}", record.name);
+                self.report
+                    .notes
+                    .push(format!("there are two keyspaces `{}`; the older is `{name}` now", record.name));
+                record.name.clone_from(&name);
+                names.insert(name);
+            }
+        }
+        records
+    }
+
+    fn keyspace_of(
+        &self,
+        candidate: &Candidate,
+        records: &BTreeMap<KeyspaceId, KeyspaceRecord>,
+    ) -> Option<KeyspaceId> {
+        let known = self.known.tables.get(&candidate.number).map(|(id, _)| *id);
+        let stamped = || candidate.stamp().map(|stamp| stamp.id);
+        // Tables that name no keyspace go to `recovered`, which has the highest id.
+        let homeless = || records.keys().next_back().copied();
+        let id = known.or_else(stamped).or_else(homeless)?;
+        records.contains_key(&id).then_some(id)
+    }
+
+    /// Reports two kinds of lost tables: missing ones, and unopenable ones that the MANIFEST does not list. Returns whether
+    /// there are any.
+    fn report_unusable(&mut self) -> bool {
+        let mut lost = Vec::new();
+        for (number, (_, meta)) in &self.known.tables {
+            if !self.candidates.contains_key(number) {
+                lost.push((*number, "it is missing".to_owned(), Some(meta.entries)));
+            }
+        }
+        for candidate in self.candidates.values().filter(|c| !c.is_usable()) {
+            // A table that was never finished was never part of the store.
+            let unfinished = matches!(candidate.name, FileName::TableTmp(_)) && candidate.known.is_none();
+            if !unfinished {
+                let what = candidate.damage.clone().unwrap_or_default();
+                lost.push((candidate.number, what, candidate.entries()));
+            }
+        }
+        let any = !lost.is_empty();
+        for (number, what, entries) in lost {
+            let path = FileName::Table(number).path(self.output.dir);
+            self.report.damaged_tables.push(DamagedTable { path, what: vec![what], kept: 0, entries });
+        }
+        any
+    }
+
+    fn any_holds(&self, numbers: &[u64], holds: impl Fn(&Candidate) -> Result<bool>) -> Result<bool> {
+        for candidate in numbers.iter().filter_map(|number| self.candidates.get(number)) {
+            if holds(candidate)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Gives each table of a keyspace a run in L0. If their order cannot be restored, or if a table is damaged or the log has
+    /// entries that no table holds, merges all tables into one new run instead. `losses` says whether `report_unusable` found
+    /// lost tables.
+    fn place(
+        &mut self,
+        id: KeyspaceId,
+        record: &KeyspaceRecord,
+        numbers: &[u64],
+        losses: bool,
+    ) -> Result<KeyspaceEdit> {
+        let now = self.output.env.now_millis();
+        let mut metas = Vec::new();
+        let mut flushed: SeqNo = 0;
+        let mut damaged = false;
+        for number in numbers {
+            let Some(candidate) = self.candidates.get(number) else { continue };
+            damaged |= !candidate.is_intact();
+            if candidate.seqno_override.is_none() {
+                flushed = flushed.max(candidate.seqnos().1);
+            }
+            let known = candidate.known.clone();
+            let described = || remains::describe(candidate, now, self.output.guard(*number)).map(Arc::new);
+            metas.extend(known.or_else(described));
+        }
+        let mut edit = KeyspaceEdit {
+            id,
+            record: Some(record.clone()),
+            flushed_seqno: Some(flushed),
+            ..KeyspaceEdit::default()
+        };
+        let mut rescued = (Vec::new(), Vec::new());
+        let log = |seqnos| self.log.entries(self.output.env, self.output.dir, id, seqnos, None);
+        if losses || damaged {
+            rescued = log((0, flushed))?;
+        } else {
+            // A table may be missing although no remaining file names it. If the log has entries that no table holds, they
+            // were in such a table.
+            let (entries, tombstones) = log((0, flushed))?;
+            for entry in entries {
+                if !self.any_holds(numbers, |table| table.holds(&entry.key, entry.trailer.seqno()))? {
+                    rescued.0.push(entry);
+                }
+            }
+            for tombstone in tombstones {
+                if !self.any_holds(numbers, |table| table.holds_range(&tombstone))? {
+                    rescued.1.push(tombstone);
+                }
+            }
+        }
+        let nothing_rescued = rescued.0.is_empty() && rescued.1.is_empty();
+        metas.retain(|meta| meta.entries > 0 || meta.range_tombstones > 0);
+        // With a merge operator, all tables are merged into one run. An obsolete table may hold operands that an entry of a
+        // newer table already contains. In one run, a compaction always sees both entries.
+        if !damaged
+            && nothing_rescued
+            && record.merge_operator.is_none()
+            && let Some(layers) = layers(&mut metas)
+        {
+            self.report.tables_kept += metas.len();
+            let place = |(meta, layer)| AddedFile { level: 0, run: layer, meta };
+            edit.added = metas.into_iter().zip(layers).map(place).collect();
+            return Ok(edit);
+        }
+        let mut rewrite = Rewrite::default();
+        for candidate in numbers.iter().filter_map(|number| self.candidates.get(number)) {
+            rewrite.add(candidate)?;
+        }
+        rewrite.streams.push(Stream::Sorted(rescued.0.into_iter()));
+        rewrite.tombstones.extend(rescued.1);
+        self.report.tables_rewritten += numbers.len();
+        let (written, _) = self.write(id, record, rewrite, TABLE_BYTES)?;
+        let place = |meta| AddedFile { level: MAX_LEVELS - 1, run: 0, meta: Arc::new(meta) };
+        edit.added = written.into_iter().map(place).collect();
+        Ok(edit)
+    }
+}
+
+/// Sorts tables by age and gives each a run. If two tables overlap, the newer one gets the higher run. Returns `None` if two
+/// overlapping tables have interleaved sequence numbers.
+fn layers(metas: &mut [Arc<FileMeta>]) -> Option<Vec<u64>> {
+    metas.sort_by_key(|meta| (meta.max_seqno, meta.number));
+    let mut layers: Vec<u64> = Vec::with_capacity(metas.len());
+    for (i, newer) in metas.iter().enumerate() {
+        let mut layer = 0;
+        for (older, below) in metas[..i].iter().zip(&layers).filter(|(older, _)| overlap(older, newer)) {
+            if newer.min_seqno <= older.max_seqno {
+                return None;
+            }
+            layer = layer.max(*below);
+        }
+        layers.push(layer + 1);
+    }
+    Some(layers)
+}
+
+/// Returns the newest tombstone for each key range. Only snapshots need older ones, and a store under repair has none.
+fn newest(tombstones: &[RangeTombstone]) -> Fragments {
+    Fragments::seen_by(
+        tombstones.iter().map(|t| (t.start.as_slice(), t.end.as_slice(), t.seqno)),
+        &[MAX_SEQNO],
+    )
+}

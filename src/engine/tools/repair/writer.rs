@@ -1,0 +1,108 @@
+//! [`Output`]: writes the tables of a repaired store, under temporary names.
+
+use crate::expiry::ExpiryTally;
+use crate::fs::filename::FileName;
+use crate::fs::{Env, WritableFile};
+use crate::manifest::{FileGuard, FileMeta, KeyspaceId, KeyspaceRecord, Stamp};
+use crate::remains::Entry;
+use crate::{Error, Result};
+use esker_format_block::BlockFormat;
+use esker_table::{Fragments, TableError, TableFormat, WriteOptions};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The size at which tables of a rebuilt run are cut, in bytes.
+pub(super) const TABLE_BYTES: u64 = 64 << 20;
+
+/// Where the new files of a store under repair are created.
+pub(super) struct Output<'a> {
+    pub(super) env: &'a dyn Env,
+    pub(super) dir: &'a Path,
+    pub(super) next_file: AtomicU64,
+}
+
+impl Output<'_> {
+    pub(super) fn number(&self) -> u64 {
+        self.next_file.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A guard for a new table. It has no effect here, because no table becomes obsolete during a repair.
+    pub(super) fn guard(&self, number: u64) -> Arc<FileGuard> {
+        FileGuard::new(number, Arc::default())
+    }
+
+    /// Writes ascending entries, and tombstones, into tables that do not overlap, and syncs them. A new table begins when one
+    /// reaches `table_bytes`, but never between entries of the same user key. Returns the MANIFEST records of the tables.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub(super) fn write_tables(
+        &self,
+        keyspace: (KeyspaceId, &KeyspaceRecord),
+        next: &mut dyn FnMut() -> Option<Entry>,
+        tombstones: &Fragments,
+        table_bytes: u64,
+    ) -> Result<Vec<FileMeta>> {
+        let mut tables = Vec::new();
+        let mut entry = next();
+        let mut lower: Option<Vec<u8>> = None;
+        loop {
+            let number = self.number();
+            let path = FileName::TableTmp(number).path(self.dir);
+            let io = |action| move |e| Error::io(&FileName::TableTmp(number).path(self.dir), action, e);
+            let file: Arc<dyn WritableFile> = Arc::from(self.env.create(&path).map_err(io("create"))?);
+            let failed = |e: TableError| Error::table(&path, e);
+            let mut writer = BlockFormat::new()
+                .writer(Box::new(Appender(Arc::clone(&file))), &WriteOptions::default())
+                .map_err(failed)?;
+            let mut last: Option<Vec<u8>> = None;
+            let mut expiring = ExpiryTally::new(self.env.now_millis(), Vec::new());
+            while let Some(e) = &entry {
+                let new_key = last.as_ref() != Some(&e.key);
+                if new_key && writer.estimated_size() >= table_bytes {
+                    break;
+                }
+                writer.add(&e.key, e.trailer, &e.value).map_err(failed)?;
+                expiring.add(&e.key, e.trailer, &e.value);
+                last = Some(std::mem::take(&mut entry).map(|e| e.key).unwrap_or_default());
+                entry = next();
+            }
+            let upper = entry.as_ref().map(|e| e.key.clone());
+            for tombstone in tombstones.clip(lower.as_deref(), upper.as_deref()).iter() {
+                writer.add_range_tombstone(&tombstone).map_err(failed)?;
+            }
+            let mut collected = vec![Stamp::encode(keyspace.0, keyspace.1)];
+            collected.extend(expiring.collected());
+            let summary = writer.finish(collected).map_err(failed)?;
+            if summary.properties.is_empty() {
+                drop(file);
+                self.env.remove_file(&path).map_err(io("remove"))?;
+            } else {
+                file.sync().map_err(io("sync"))?;
+                let (format, now) = (BlockFormat::new().id(), self.env.now_millis());
+                let (size, properties) = (summary.file_size, summary.properties);
+                tables.push(FileMeta::written(number, format, size, properties, now, self.guard(number)));
+            }
+            lower = upper;
+            if lower.is_none() {
+                return Ok(tables);
+            }
+        }
+    }
+}
+
+/// Writes the output of a table's writer to the file.
+struct Appender(Arc<dyn WritableFile>);
+
+impl io::Write for Appender {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.append(bytes)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,142 @@
+//! [`VerifyReport`]: the result of reading all tables and the log of a store to find damage.
+
+use super::checkpoint::KeepLog;
+use crate::api::Db;
+use crate::error::{Error, Result};
+use crate::options::Recovery;
+use crate::store::{Core, TornLog, known_log};
+use crate::wal;
+use std::fmt;
+
+/// What [`Db::verify`] found.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct VerifyReport {
+    /// Tables that were read from end to end.
+    pub tables: u64,
+    /// Their total size in bytes.
+    pub table_bytes: u64,
+    /// Entries in them.
+    pub entries: u64,
+    /// Records of the write-ahead log that were read.
+    pub log_records: u64,
+    /// Torn tails that were dropped from logs when the store was opened. They were never synced, so this is not damage.
+    pub torn: Vec<TornLog>,
+    /// All damage found, as [`Error::Corruption`] or [`Error::MissingFile`]. Also [`Error::Unsupported`], if a file needs a newer
+    /// version or an unknown table format.
+    pub problems: Vec<Error>,
+}
+
+impl VerifyReport {
+    /// Whether no damage was found.
+    pub fn is_intact(&self) -> bool {
+        self.problems.is_empty()
+    }
+
+    fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Ok(value) => Ok(Some(value)),
+            Err(
+                error @ (Error::Corruption { .. } | Error::MissingFile { .. } | Error::Unsupported { .. }),
+            ) => {
+                self.problems.push(error);
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl fmt::Display for VerifyReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "{} tables with {} entries in {} bytes and {} records of the log read",
+            self.tables, self.entries, self.table_bytes, self.log_records
+        )?;
+        for torn in &self.torn {
+            let (path, TornLog { offset, bytes, records, .. }) = (torn.path.display(), torn);
+            writeln!(
+                f,
+                "{path}: {bytes} bytes from offset {offset} on ({records} intact records) were never synced and are not used"
+            )?;
+        }
+        for problem in &self.problems {
+            writeln!(f, "{problem}")?;
+        }
+        match self.problems.len() {
+            0 => f.write_str("no damage"),
+            1 => f.write_str("1 damage; run `esker repair` to keep what is intact"),
+            n => write!(f, "{n} damages; run `esker repair` to keep what is intact"),
+        }
+    }
+}
+
+impl Db {
+    /// Reads and checks everything that the store needs: every byte of every live table, the MANIFEST, and the log. Syncs the
+    /// log first if the store accepts writes.
+    ///
+    /// # Errors
+    /// `Closed`. `Io` if something could not be read or the log could not be synced. Damage is not an error here: the
+    /// report lists it.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::open(dir.path())?;
+    /// assert!(db.verify()?.problems.is_empty());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn verify(&self) -> Result<VerifyReport> {
+        verify(self.core())
+    }
+}
+
+/// Reads every live table, the MANIFEST and the log. If the store accepts writes, syncs the log first and reads only the synced
+/// part, so that records still being written are not mistaken for damage.
+fn verify(core: &Core) -> Result<VerifyReport> {
+    core.store.health.check_open()?;
+    let mut report = VerifyReport { torn: core.recovery.torn.clone(), ..VerifyReport::default() };
+    for keyspace in core.all_keyspaces() {
+        let state = keyspace.read_state();
+        for (_, slot) in state.slots() {
+            let meta = slot.meta();
+            let Some(table) = report.note(slot.table())? else { continue };
+            if report.note(table.verify())?.is_none() {
+                continue;
+            }
+            let properties = table.properties();
+            // If the format cannot store a property, only the MANIFEST knows it.
+            let held = core.formats.by_id(meta.format).is_some_and(|f| f.capabilities().properties);
+            if held && !meta.clipped && properties.entries != meta.entries {
+                let what =
+                    format!("it has {} entries, but the MANIFEST says {}", properties.entries, meta.entries);
+                report.problems.push(Error::corruption(table.path(), 0, what));
+            }
+            report.tables += 1;
+            report.table_bytes += meta.size;
+            report.entries += meta.entries;
+        }
+    }
+    report.note(core.store.versions.verify())?;
+    let log = verify_log(core);
+    report.log_records = report.note(log)?.unwrap_or(0);
+    Ok(report)
+}
+
+/// Returns how many records of the log were read.
+pub(super) fn verify_log(core: &Core) -> Result<u64> {
+    let (env, committer) = (core.store.env.as_ref(), &core.committer);
+    // A store that was opened read-only removes no segments.
+    let _keep = (!core.read_only).then(|| KeepLog::new(core));
+    let (mut known, mut newest) = (core.store.versions.with_state(known_log), u64::MAX);
+    if core.store.health.check_writable().is_ok() {
+        committer.sync_to_device(committer.log_end().0)?;
+        // Records written from here on are not read.
+        let end = committer.synced_end();
+        (known.end, newest) = (Some(end), end.0);
+    }
+    let needed = |number: &u64| (known.oldest..=newest).contains(number);
+    let segments: Vec<u64> = wal::list(env, &core.store.dir)?.into_iter().filter(needed).collect();
+    let mode = Recovery::TolerateTornTail;
+    Ok(wal::replay(env, &core.store.dir, &segments, mode, &known, &mut |_, _, _| Ok(()))?.records)
+}

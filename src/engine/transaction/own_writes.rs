@@ -1,0 +1,197 @@
+//! [`OwnWrites`]: the batch of a transaction, and an index that lets the transaction read its own writes.
+//!
+//! Operations are indexed only when a read follows them. So a transaction that reads first and then writes costs no more than
+//! its batch.
+//!
+//! A range steps over the keys that the transaction has deleted. It notes such a stretch as *empty*, and later ranges jump over
+//! it. So taking the first entry of a queue again and again takes linear time.
+
+use super::range_deletes::OwnRangeDeletes;
+use crate::api::Keyspace;
+use crate::error::Result;
+use crate::manifest::KeyspaceId;
+use crate::operator::Operands;
+use crate::read::{self, Bounds, Value};
+use crate::write::WriteBatch;
+use crate::write::batch::{BatchPosition, Op};
+use crate::write::range_map::RangeMap;
+use crate::write::read_set::ReadRange;
+use esker_table::{Kind, Slice, Trailer};
+use std::collections::BTreeMap;
+use std::ops::Bound::Unbounded;
+
+/// To note a stretch as empty, a range checks the operations since its creation. It gives up if they outnumber the keys that it
+/// has passed by more than this.
+const LATER_OPS: u32 = 16;
+
+/// The transaction's operations that one range shows.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OwnView {
+    /// It shows those before this position.
+    pub(super) end: BatchPosition,
+    /// Counts the views of the transaction. Unlike positions, these numbers are not used again after a rollback.
+    number: u64,
+}
+
+/// The uncommitted writes of a transaction, with an index for reading them.
+#[derive(Debug, Default)]
+pub(super) struct OwnWrites {
+    pub(super) batch: WriteBatch,
+    /// The operations before this position are indexed.
+    indexed: BatchPosition,
+    /// The positions of the operations on each key, ascending.
+    by_key: BTreeMap<KeyspaceId, BTreeMap<Slice, Vec<BatchPosition>>>,
+    range_deletes: OwnRangeDeletes,
+    /// Stretches without a value, each with the number of the first view for which that holds. They count as read, so only the
+    /// transaction's own writes and rollbacks can fill them.
+    empty: BTreeMap<KeyspaceId, RangeMap<u64>>,
+    views: u64,
+    /// Caches merge results, so that a read applies only the operands added since the last read. For each key that was read,
+    /// maps the position of its newest applied operand to the resulting value. The cache stays valid: the stored value under
+    /// the operands counts as read, so it cannot change without a conflict.
+    merged: BTreeMap<BatchPosition, Slice>,
+}
+
+impl OwnWrites {
+    /// Indexes all operations. Returns the end of the batch.
+    pub(super) fn index(&mut self) -> BatchPosition {
+        while let Some((op, next)) = self.batch.op_at(self.indexed) {
+            let at = std::mem::replace(&mut self.indexed, next);
+            match op.kind {
+                Kind::RangeDelete => self.range_deletes.push(&op, at),
+                _ => self.by_key.entry(op.keyspace).or_default().entry(op.key.into()).or_default().push(at),
+            }
+            if let Some(empty) = self.empty.get_mut(&op.keyspace).filter(|_| gives_value(&op)) {
+                empty.remove(&op.bounds());
+            }
+        }
+        self.indexed
+    }
+
+    /// Indexes all operations, and returns a view of them.
+    pub(super) fn view(&mut self) -> OwnView {
+        self.views += 1;
+        OwnView { end: self.index(), number: self.views }
+    }
+
+    /// Removes the operations from `end` on.
+    pub(super) fn truncate(&mut self, end: BatchPosition) {
+        let undone: Vec<Op<'_>> =
+            self.batch.ops_from(end).take(self.indexed.count.saturating_sub(end.count) as usize).collect();
+        for op in undone.iter().rev() {
+            if op.kind == Kind::RangeDelete {
+                self.range_deletes.pop(op);
+            } else if let Some(keys) = self.by_key.get_mut(&op.keyspace)
+                && let Some(positions) = keys.get_mut(op.key)
+            {
+                positions.pop();
+                if positions.is_empty() {
+                    keys.remove(op.key);
+                }
+            }
+            if let Some(empty) = self.empty.get_mut(&op.keyspace) {
+                empty.remove(&op.bounds());
+            }
+        }
+        self.merged.split_off(&end);
+        self.indexed = self.indexed.min(end);
+        self.batch.truncate(end);
+    }
+
+    /// Notes that `view` shows no value within `bounds`, which must count as read. `passed` is the number of keys that were
+    /// stepped over to learn this.
+    pub(super) fn note_empty(&mut self, keyspace: KeyspaceId, bounds: Bounds, view: OwnView, passed: u32) {
+        let fills = |op: Op<'_>| {
+            op.keyspace == keyspace
+                && gives_value(&op)
+                && !bounds.is_below(op.key)
+                && !bounds.is_above(op.key)
+        };
+        let later = self.batch.end().count - view.end.count;
+        if later <= passed.saturating_add(LATER_OPS) && !self.batch.ops_from(view.end).any(fills) {
+            self.empty.entry(keyspace).or_default().insert(bounds, view.number);
+        }
+    }
+
+    /// Returns the stretch at the front of `range` that is known to be empty in `view`, or the one at its back if `forward` is
+    /// false.
+    pub(super) fn empty_at(
+        &self,
+        keyspace: KeyspaceId,
+        range: &ReadRange,
+        view: OwnView,
+        forward: bool,
+    ) -> Option<&Bounds> {
+        let (empty, range) = (self.empty.get(&keyspace)?, range.bounds());
+        let reaches_back = |stretch: &Bounds| stretch.upper().is_none_or(|end| range.is_above(end));
+        let (stretch, since) = match forward {
+            true => empty.get(range.lower().unwrap_or_default()),
+            false => empty.last_before(range.upper()).filter(|(stretch, _)| reaches_back(stretch)),
+        }?;
+        (*since <= view.number && !range.is_empty()).then_some(stretch)
+    }
+
+    /// Returns the first key in `range` that has an indexed operation, or the last such key if `forward` is false.
+    pub(super) fn next_key(&self, keyspace: KeyspaceId, range: &ReadRange, forward: bool) -> Option<Slice> {
+        let (keys, (lower, upper)) = (self.by_key.get(&keyspace)?, range.as_bytes());
+        // One bound at a time, because a map panics at an inverted range.
+        let next = match forward {
+            true => keys.range::<[u8], _>((lower, Unbounded)).next(),
+            false => keys.range::<[u8], _>((Unbounded, upper)).next_back(),
+        };
+        next.map(|(key, _)| key).filter(|key| range.contains(key)).cloned()
+    }
+
+    /// The operations at `positions` that come before `end`, newest first.
+    fn before<'a>(
+        &'a self,
+        positions: &'a [BatchPosition],
+        end: BatchPosition,
+    ) -> impl Iterator<Item = (BatchPosition, Op<'a>)> {
+        let earlier = &positions[..positions.partition_point(|&at| at < end)];
+        earlier.iter().rev().filter_map(|&at| Some((at, self.batch.op_at(at)?.0)))
+    }
+
+    /// The value of a key after the operations before `end`, which must be indexed, with expiry judged at `instant`. Calls
+    /// `stored` only if the result depends on the value in the store.
+    pub(super) fn value(
+        &mut self,
+        keyspace: &Keyspace,
+        key: &[u8],
+        (end, instant): (BatchPosition, u64),
+        stored: impl FnOnce() -> Result<Option<Value>>,
+    ) -> Result<Option<Value>> {
+        let id = keyspace.state.id;
+        let cover = self.range_deletes.covering(id, key, end);
+        let positions = self.by_key.get(&id).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
+        let (mut operands, mut newest) = (Operands::default(), None);
+        let base = self.before(positions, end).take_while(|(at, _)| cover < Some(*at)).find(|(at, op)| {
+            let is_new_operand = op.kind == Kind::Merge && !self.merged.contains_key(at);
+            if is_new_operand {
+                operands.push(Trailer::new(u64::from(at.count), op.kind), op.value);
+                newest.get_or_insert(*at);
+            }
+            !is_new_operand
+        });
+        let value = match base {
+            Some((at, op)) if op.kind == Kind::Merge => self.merged.get(&at).cloned().map(Value::lasting),
+            Some((_, op)) if op.kind != Kind::Delete => {
+                Value::unless_expired(Trailer::new(0, op.kind), op.value.into(), instant)
+            }
+            None if cover.is_none() => stored()?,
+            _ => None,
+        };
+        let Some(newest) = newest else { return Ok(value) };
+        let operator = keyspace.options().merge_operator.as_deref();
+        let merged = read::apply(operator, key, value.as_ref().map(|value| &*value.bytes), &operands)?;
+        if let Some(older) = base.map(|(at, _)| at) {
+            self.merged.remove(&older);
+        }
+        self.merged.insert(newest, merged.clone());
+        Ok(Some(Value::merged(merged, value.as_ref())))
+    }
+}
+
+fn gives_value(op: &Op<'_>) -> bool {
+    !matches!(op.kind, Kind::Delete | Kind::RangeDelete)
+}
