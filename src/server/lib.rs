@@ -20,14 +20,12 @@ mod limited_listener;
 mod log;
 mod metrics;
 pub mod node;
-mod pairs {
-    pub(crate) use esker_tools::size;
-}
 mod proto;
 mod resp;
 pub mod rpc;
 mod runtime;
 mod server;
+mod serving;
 mod tasks;
 mod tls;
 mod warnings;

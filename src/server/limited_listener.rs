@@ -51,7 +51,7 @@ impl LimitedListener {
     }
 
     /// Accepts the next connection, once the limit allows it.
-    pub(crate) async fn next(&self) -> (LimitedStream, SocketAddr) {
+    pub(crate) async fn next(&self) -> LimitedStream {
         loop {
             // The semaphore is never closed.
             let Ok(permit) = self.permits.clone().acquire_owned().await else { std::future::pending().await };
@@ -59,7 +59,7 @@ impl LimitedListener {
                 Ok((stream, address)) => {
                     let _ = stream.set_nodelay(true);
                     let stream = Stream::accepted(stream, address, self.port, self.tls.as_ref());
-                    return (LimitedStream::new(stream, address, permit, self.timeout), address);
+                    return LimitedStream::new(stream, address, permit, self.timeout);
                 }
                 Err(error) => {
                     tracing::warn!("a connection could not be accepted: {error}");
@@ -67,19 +67,6 @@ impl LimitedListener {
                 }
             }
         }
-    }
-}
-
-impl axum::serve::Listener for LimitedListener {
-    type Io = LimitedStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (LimitedStream, SocketAddr) {
-        self.next().await
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
     }
 }
 
@@ -218,10 +205,10 @@ mod tests {
         let (bounded, address) = bounded(1, IdleTimeout::Handshake(Duration::from_secs(60), 1)).await;
         let (_a, mut b) =
             (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
-        let (first, _) = bounded.next().await;
+        let first = bounded.next().await;
         assert!(tokio::time::timeout(SHORT, bounded.next()).await.is_err());
         drop(first);
-        let (mut second, _) = bounded.next().await;
+        let mut second = bounded.next().await;
         second.write_all(b"in").await.unwrap();
         let mut received = [0; 2];
         b.read_exact(&mut received).await.unwrap();
@@ -233,7 +220,7 @@ mod tests {
         for timeout in [IdleTimeout::Handshake(SHORT, 1), IdleTimeout::Any(SHORT)] {
             let (bounded, address) = bounded(1, timeout).await;
             let mut client = TcpStream::connect(address).await.unwrap();
-            let (mut held, _) = bounded.next().await;
+            let mut held = bounded.next().await;
             let mut byte = [0];
             assert_eq!(held.read(&mut byte).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
             // After the handshake, only `IdleTimeout::Any` closes an idle connection.
@@ -243,7 +230,7 @@ mod tests {
                 TcpStream::connect(address).await.unwrap()
             };
             client.write_all(b"x").await.unwrap();
-            let (mut held, _) = bounded.next().await;
+            let mut held = bounded.next().await;
             held.read_exact(&mut byte).await.unwrap();
             let later = tokio::time::timeout(4 * SHORT, held.read(&mut byte)).await;
             assert_eq!(later.is_err(), matches!(timeout, IdleTimeout::Handshake(..)));
@@ -254,7 +241,7 @@ mod tests {
     async fn a_connection_without_a_complete_handshake_is_closed() {
         let (bounded, address) = bounded(1, IdleTimeout::Handshake(4 * SHORT, 3)).await;
         let mut client = TcpStream::connect(address).await.unwrap();
-        let (mut held, _) = bounded.next().await;
+        let mut held = bounded.next().await;
         let mut byte = [0];
         for said in [b"a", b"b"] {
             tokio::time::sleep(SHORT).await;

@@ -3,54 +3,36 @@
 //! This starts the adoption, or starts it again if it failed. The adoption continues when the client disconnects. `GET` of the
 //! same path returns the progress. Older clients may add `&alone`, which has no effect.
 
-use super::command::{Caller, Refused, check_operator, decoded, progress};
+use super::call::{Call, Refused, bad_request, conflict, not_found, value};
 use crate::database::{AdoptionProgress, Database, ServedKeyspace};
 use crate::server::Server;
-use axum::extract::State;
-use axum::http::{Method, StatusCode, Uri};
-use axum::response::Response;
+use crate::tasks;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the cluster may take to create a keyspace.
 const DEFINED_WITHIN: Duration = Duration::from_secs(10);
 
-pub(super) async fn adopt(
-    State(server): State<Arc<Server>>,
-    method: Method,
-    uri: Uri,
-    caller: Caller,
-) -> Response {
-    let begins = method == Method::POST;
-    progress(answer(&server, begins, uri.query().unwrap_or_default(), &caller).await)
-}
-
-async fn answer(server: &Arc<Server>, begins: bool, query: &str, caller: &Caller) -> Result<Value, Refused> {
-    check_operator(&server.access, caller)?;
-    let name = query.split('&').next().and_then(|word| word.strip_prefix("keyspace=")).and_then(decoded);
-    let name =
-        name.ok_or((StatusCode::BAD_REQUEST, "say which keyspace: /adopt?keyspace=NAME".to_owned()))?;
-    let number = server.databases.iter().position(|database| database.name == name);
-    let number = number.ok_or_else(|| {
-        let what = format!(
+pub(super) async fn adopt(Call { server, is_post, query, .. }: Call) -> Result<Value, Refused> {
+    let name = query.0.and_then(|query| value(query.split('&').next()?, "keyspace"));
+    let name = name.ok_or_else(|| bad_request("say which keyspace: /adopt?keyspace=NAME"))?;
+    let served = server.databases.iter().enumerate().find(|(_, database)| database.name == name);
+    let (number, database) = served.ok_or_else(|| {
+        not_found(format!(
             "the node serves no keyspace `{name}`; add it to its option `databases` and restart the node"
-        );
-        (StatusCode::NOT_FOUND, what)
+        ))
     })?;
-    let database = server.databases.get(number).ok_or((StatusCode::NOT_FOUND, String::new()))?;
     let (progress, pairs) = database.adoption();
     let waits = matches!(progress, AdoptionProgress::None | AdoptionProgress::Failed(_));
-    if !begins || !waits || matches!(database.keyspace(), ServedKeyspace::Replicated(_)) {
+    if !is_post || !waits || matches!(database.keyspace(), ServedKeyspace::Replicated(_)) {
         return Ok(describe(&name, progress, pairs));
     }
-    prepare(server, database).await.map_err(|why| (StatusCode::CONFLICT, why))?;
+    prepare(&server, database).await.map_err(conflict)?;
     if !database.begin_adoption() {
         let (progress, pairs) = database.adoption();
         return Ok(describe(&name, progress, pairs));
     }
-    let server = server.clone();
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         let Some(database) = server.databases.get(number) else { return };
         database.adopt(server.config.max_pair_bytes).await;
         match database.adoption() {

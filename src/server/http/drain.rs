@@ -3,66 +3,46 @@
 //!
 //! The node stays if keys would have fewer copies than `replicas`, unless the query has `allow_fewer_copies=true`.
 
-use super::command::{Caller, Refused, check_operator, progress};
-use super::operator::{parameter, respond, status, until};
+use super::call::{Call, Query, Refused, conflict, not_found};
+use super::node_state::{cluster_state, status, until};
 use crate::server::Server;
-use axum::extract::State;
-use axum::http::{Method, StatusCode, Uri};
-use axum::response::Response;
 use esker_cluster::store::is_internal;
 use esker_cluster::{ClusterState, Event, Node, NodeId, NodeStatus};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// About how long the leader takes to learn what a node wants.
 const GOSSIP_TIME: Duration = Duration::from_millis(1500);
 
-pub(super) async fn drain(
-    State(server): State<Arc<Server>>,
-    method: Method,
-    uri: Uri,
-    caller: Caller,
-) -> Response {
-    progress(answer(&server, method == Method::POST, uri.query().unwrap_or_default(), &caller).await)
-}
-
-async fn answer(server: &Server, begins: bool, query: &str, caller: &Caller) -> Result<Value, Refused> {
-    check_operator(&server.access, caller)?;
-    let conflict = |why: &str| (StatusCode::CONFLICT, why.to_owned());
-    let status = status(server).await?;
+pub(super) async fn drain(Call { server, is_post, query, .. }: Call) -> Result<Value, Refused> {
+    let (status, state) = (status(&server).await?, cluster_state(&server)?);
     let id = status.id;
-    let state = server.node.cluster_state().ok_or(conflict("the node is of no cluster yet"))?;
     if !state.members.iter().any(|member| member.id == id) {
         let copies = usize::from(state.replicas).min(state.members.len());
         return Ok(json!({ "state": "done", "copies": copies, "replicas": state.replicas }));
     }
-    must_stay(server, &state, id).map_or(Ok(()), |why| Err((StatusCode::CONFLICT, why)))?;
+    must_stay(&server, &state, id).map_or(Ok(()), |why| Err(conflict(why)))?;
     let is_leaving = status.draining || state.leaving() == Some(id);
-    if let Some(why) = too_few_copies(&state, id, query).filter(|_| !is_leaving) {
-        return Err((StatusCode::CONFLICT, why));
+    if let Some(why) = too_few_copies(&state, id, &query).filter(|_| !is_leaving) {
+        return Err(conflict(why));
     }
     // The cluster can remove a member without data directly. Repeat that request on every call, even a `GET`, until the member is
     // removed.
-    if begins || status.draining && state.can_remove(id) {
-        server.node.tell(if allows_fewer_copies(query) { Event::Drain } else { Event::DrainKeepingCopies });
+    if is_post || status.draining && state.can_remove(id) {
+        server.node.tell(if allows_fewer_copies(&query) { Event::Drain } else { Event::DrainKeepingCopies });
     }
-    let state = if begins || is_leaving { "running" } else { "none" };
+    let state = if is_post || is_leaving { "running" } else { "none" };
     Ok(json!({ "state": state, "progress": status.progress() }))
 }
 
-pub(super) async fn cancel(State(server): State<Arc<Server>>, caller: Caller) -> Response {
-    let cancel = async {
-        check_operator(&server.access, &caller)?;
-        let id = status(&server).await?.id;
-        server.node.call(Node::cancel_drain).await;
-        // The leader may have begun the departure just before it learned that the node stays.
-        let has_begun =
-            |_: &NodeStatus| server.node.cluster_state().is_some_and(|state| state.leaving() == Some(id));
-        let _ = tokio::time::timeout(GOSSIP_TIME, until(&server, has_begun)).await;
-        let_stay(&server, id).await
-    };
-    respond(cancel.await)
+pub(super) async fn cancel(Call { server, .. }: Call) -> Result<String, Refused> {
+    let id = status(&server).await?.id;
+    server.node.call(Node::cancel_drain).await;
+    // The leader may have begun the departure just before it learned that the node stays.
+    let has_begun =
+        |_: &NodeStatus| server.node.cluster_state().is_some_and(|state| state.leaving() == Some(id));
+    let _ = tokio::time::timeout(GOSSIP_TIME, until(&server, &has_begun)).await;
+    let_stay(&server, id).await
 }
 
 /// Cancels the departure of the member `id`, if it has begun.
@@ -74,21 +54,21 @@ pub(super) async fn let_stay(server: &Server, id: NodeId) -> Result<String, Refu
         }
         !is_leaving
     };
-    if !until(server, is_over).await {
-        return Err((StatusCode::CONFLICT, "it waits for a majority of the members; ask again".to_owned()));
+    if !until(server, &is_over).await {
+        return Err(conflict("it waits for a majority of the members; ask again"));
     }
     match server.node.cluster_state().is_some_and(|state| state.is_member(id)) {
         true => Ok(format!("the member {id} stays in the cluster")),
-        false => Err((StatusCode::NOT_FOUND, format!("the cluster has no member {id}: it has left already"))),
+        false => Err(not_found(format!("the cluster has no member {id}: it has left already"))),
     }
 }
 
-fn allows_fewer_copies(query: &str) -> bool {
-    parameter(query, "allow_fewer_copies") == "true"
+fn allows_fewer_copies(query: &Query) -> bool {
+    query.get("allow_fewer_copies") == "true"
 }
 
 /// The error message if the departure would leave keys with too few copies, and the query does not allow that.
-pub(super) fn too_few_copies(state: &ClusterState, id: NodeId, query: &str) -> Option<String> {
+pub(super) fn too_few_copies(state: &ClusterState, id: NodeId, query: &Query) -> Option<String> {
     let keyspace = state.keyspaces.iter().max_by_key(|keyspace| keyspace.replicas)?;
     (state.loses_copies_with(id) && !allows_fewer_copies(query)).then(|| {
         format!(

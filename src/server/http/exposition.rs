@@ -1,7 +1,9 @@
 //! The metrics in the text format of Prometheus. The text is created on request. Its format is small and fixed, so no
 //! metrics library is used.
 
+use super::call::{Call, Refused};
 use super::machine::{self, FileSystem};
+use super::port::Reply;
 use crate::health::{Health, severity_name};
 use crate::node::TrafficCounts;
 use crate::server::Server;
@@ -11,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
 /// The content type of this format.
-pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Appends metrics to a text.
 struct Exposition(String);
@@ -21,7 +23,7 @@ impl Exposition {
         let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
 
-    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
+    fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: &dyn Display) {
         self.0.push_str(name);
         for (i, (label, text)) in labels.iter().enumerate() {
             self.0.push(if i == 0 { '{' } else { ',' });
@@ -31,14 +33,14 @@ impl Exposition {
         let _ = writeln!(self.0, "{} {value}", if labels.is_empty() { "" } else { "}" });
     }
 
-    fn counter(&mut self, name: &str, help: &str, value: u64) {
+    fn counter(&mut self, name: &str, help: &str, value: impl Display) {
         self.head(name, "counter", help);
-        self.sample(name, &[], value);
+        self.sample(name, &[], &value);
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.head(name, "gauge", help);
-        self.sample(name, &[], value);
+        self.sample(name, &[], &value);
     }
 }
 
@@ -46,26 +48,29 @@ const OPENING: (&str, &str) =
     ("esker_store_opening", "1 while the store is being opened, which takes long after a crash.");
 
 /// The metrics while the store is opening.
-pub(crate) fn while_opening(uptime_seconds: u64) -> String {
+pub(super) fn while_opening(uptime_seconds: u64) -> Reply {
     let mut page = Exposition(String::new());
     page.gauge("esker_uptime_seconds", "Seconds since the start.", uptime_seconds);
     page.gauge(OPENING.0, OPENING.1, 1);
-    page.0
+    Reply::of(CONTENT_TYPE, page.0.into())
 }
 
 /// All metrics of the server and its store.
-pub(crate) fn render(server: &Server, health: &Health) -> String {
+pub(super) async fn metrics(Call { server, .. }: Call) -> Result<Reply, Refused> {
+    let (server, health) = (&*server, &Health::of(&server).await);
     let mut page = Exposition(String::with_capacity(16 << 10));
     connections(&mut page, server);
     commands(&mut page, server);
     capacity(&mut page, server);
     store(&mut page, server);
-    traffic(&mut page, &server.node.traffic().counts());
+    for (name, help, value) in traffic(&server.node.traffic().counts()) {
+        page.counter(&format!("esker_peer_{name}_total"), help, value);
+    }
     problems(&mut page, server, health);
     if let Some(node) = &health.node {
         cluster(&mut page, node);
     }
-    page.0
+    Ok(Reply::of(CONTENT_TYPE, page.0.into()))
 }
 
 fn problems(page: &mut Exposition, server: &Server, health: &Health) {
@@ -83,7 +88,7 @@ fn problems(page: &mut Exposition, server: &Server, health: &Health) {
         .iter()
         .for_each(|problem| *counts.entry((problem.kind, problem.severity)).or_default() += 1);
     for ((kind, severity), count) in counts {
-        page.sample(name, &[("kind", kind), ("severity", severity_name(severity))], count);
+        page.sample(name, &[("kind", kind), ("severity", severity_name(severity))], &count);
     }
     if let Some(tls) = server.node.tls() {
         page.gauge(
@@ -147,28 +152,27 @@ fn commands(page: &mut Exposition, server: &Server) {
     let used = || m.commands.iter().filter(|command| command.calls.get() > 0);
     page.head("esker_commands_total", "counter", "Commands answered.");
     for command in used() {
-        page.sample("esker_commands_total", &[("command", command.name)], command.calls.get());
+        page.sample("esker_commands_total", &[("command", command.name)], &command.calls.get());
     }
     page.head("esker_command_errors_total", "counter", "Commands answered with an error.");
     for command in used() {
-        page.sample("esker_command_errors_total", &[("command", command.name)], command.errors.get());
+        page.sample("esker_command_errors_total", &[("command", command.name)], &command.errors.get());
     }
     let name = "esker_request_duration_seconds";
     page.head(name, "histogram", "Time from the arrival of a request until its reply was ready.");
     let mut count = 0;
     for (bound, upto) in m.latency.cumulative() {
         let bound = bound.map_or("+Inf".to_owned(), |micros| (micros as f64 / 1e6).to_string());
-        page.sample(&format!("{name}_bucket"), &[("le", &bound)], upto);
+        page.sample(&format!("{name}_bucket"), &[("le", &bound)], &upto);
         count = upto;
     }
-    page.sample(&format!("{name}_sum"), &[], m.latency.micros() as f64 / 1e6);
-    page.sample(&format!("{name}_count"), &[], count);
+    page.sample(&format!("{name}_sum"), &[], &(m.latency.micros() as f64 / 1e6));
+    page.sample(&format!("{name}_count"), &[], &count);
 }
 
 fn capacity(page: &mut Exposition, server: &Server) {
-    let name = "esker_processor_seconds_total";
-    page.head(name, "counter", "Processor time that the process has used.");
-    page.sample(name, &[], machine::processor_seconds());
+    let used = machine::processor_seconds();
+    page.counter("esker_processor_seconds_total", "Processor time that the process has used.", used);
     page.gauge("esker_processors", "Processors that the process may use: the machine's, or fewer under a CPU limit. A CPU request of Kubernetes does not count.", machine::processors());
     if let Some(FileSystem { size, free }) = machine::file_system(server.db.path()) {
         page.gauge("esker_disk_size_bytes", "Size of the file system with the data directory.", size);
@@ -209,8 +213,8 @@ fn store(page: &mut Exposition, server: &Server) {
     ] {
         page.counter(&format!("esker_store_{name}_total"), help, value);
     }
-    page.head("esker_store_stalled_seconds_total", "counter", "How long writes waited.");
-    page.sample("esker_store_stalled_seconds_total", &[], stats.stalled_micros as f64 / 1e6);
+    let stalled = stats.stalled_micros as f64 / 1e6;
+    page.counter("esker_store_stalled_seconds_total", "How long writes waited.", stalled);
     for (name, help, value) in [
         ("cache_bytes", "Bytes that the block cache holds.", stats.cache_bytes),
         ("cache_capacity_bytes", "The most bytes that the block cache may hold.", stats.cache_capacity),
@@ -234,13 +238,16 @@ fn store(page: &mut Exposition, server: &Server) {
     for keyspace in &stats.keyspaces {
         for level in &keyspace.levels {
             let number = level.level.to_string();
-            page.sample(name, &[("keyspace", &keyspace.name), ("level", &number)], level.bytes);
+            page.sample(name, &[("keyspace", &keyspace.name), ("level", &number)], &level.bytes);
         }
     }
 }
 
-fn traffic(page: &mut Exposition, traffic: &TrafficCounts) {
-    for (name, help, value) in [
+/// A counter that `/status` shows too: its name, what it counts, and its value.
+pub(super) type Count = (&'static str, &'static str, u64);
+
+pub(super) fn traffic(traffic: &TrafficCounts) -> [Count; 8] {
+    [
         ("sent_messages", "Messages sent to peers.", traffic.frames_out),
         ("sent_bytes", "Bytes of messages sent to peers.", traffic.bytes_out),
         ("received_messages", "Messages received from peers.", traffic.frames_in),
@@ -253,14 +260,11 @@ fn traffic(page: &mut Exposition, traffic: &TrafficCounts) {
             "Streams of peers closed because of bytes that are not a message.",
             traffic.malformed,
         ),
-    ] {
-        page.counter(&format!("esker_peer_{name}_total"), help, value);
-    }
+    ]
 }
 
-fn cluster(page: &mut Exposition, node: &NodeStatus) {
-    let counters = &node.counters;
-    for (name, help, value) in [
+pub(super) fn coordinator(NodeStatus { counters, .. }: &NodeStatus) -> [Count; 8] {
+    [
         ("requests", "Requests that this node coordinated.", counters.requests),
         ("shed", "Requests refused because too many were in progress.", counters.shed),
         ("forwarded", "Requests forwarded to a replica of their key.", counters.forwarded),
@@ -269,7 +273,11 @@ fn cluster(page: &mut Exposition, node: &NodeStatus) {
         ("hedges", "Additional replicas asked because others were slow.", counters.hedges),
         ("unknown", "Writes whose outcome is unknown.", counters.unknown),
         ("clock_truncated", "Entries dropped from truncated version vectors.", counters.clock_truncated),
-    ] {
+    ]
+}
+
+fn cluster(page: &mut Exposition, node: &NodeStatus) {
+    for (name, help, value) in coordinator(node) {
         page.counter(&format!("esker_coordinator_{name}_total"), help, value);
     }
     page.gauge("esker_coordinator_open_requests", "Requests in progress.", node.open_requests);
@@ -316,12 +324,12 @@ fn cluster(page: &mut Exposition, node: &NodeStatus) {
     );
     for member in &node.members {
         let delays = node.deletes_wait_for == Some(member.id);
-        page.sample(name, &[("node", &member.id.to_string())], u8::from(delays));
+        page.sample(name, &[("node", &member.id.to_string())], &u8::from(delays));
     }
     let name = "esker_hints_waiting";
     page.head(name, "gauge", "Hints that this node keeps, by the node that they are for.");
     for member in &node.members {
-        page.sample(name, &[("target", &member.id.to_string())], member.hints_for_it);
+        page.sample(name, &[("target", &member.id.to_string())], &member.hints_for_it);
     }
     let name = "esker_members";
     page.head(name, "gauge", "Members of the cluster by liveness, as this node sees them.");
@@ -329,7 +337,7 @@ fn cluster(page: &mut Exposition, node: &NodeStatus) {
         [("alive", Liveness::Alive), ("suspect", Liveness::Suspect), ("down", Liveness::Down)]
     {
         let counts = |member: &&MemberStatus| member.liveness == liveness;
-        page.sample(name, &[("liveness", word)], node.members.iter().filter(counts).count());
+        page.sample(name, &[("liveness", word)], &node.members.iter().filter(counts).count());
     }
     page.gauge("esker_cluster_epoch", "The epoch: the number of the agreed cluster state.", node.epoch);
     page.gauge("esker_cluster_open", "1 if the ring is sealed and requests are taken.", u64::from(node.open));

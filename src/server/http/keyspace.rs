@@ -1,30 +1,15 @@
 //! `POST /keyspace?name=NAME&replicas=N&conflicts=MODE` changes a replicated keyspace. A parameter that is left out changes
 //! nothing. `GET` returns the progress.
 
-use super::command::{Caller, Refused, check_operator, progress};
-use super::operator::{parameter, status, until};
+use super::call::{Call, Query, Refused, bad_request, conflict, not_found};
+use super::node_state::{cluster_state, status, until};
 use crate::config::{parse_conflicts, show_conflicts};
-use crate::server::Server;
-use axum::extract::State;
-use axum::http::{Method, StatusCode, Uri};
-use axum::response::Response;
 use esker_cluster::causality::ConflictMode;
 use esker_cluster::membership::Liveness;
 use esker_cluster::ring::MAX_REPLICAS;
 use esker_cluster::store::KeyspaceDefinition;
 use esker_cluster::{ClusterState, Event, NodeStatus};
 use serde_json::{Value, json};
-use std::sync::Arc;
-
-pub(super) async fn keyspace(
-    State(server): State<Arc<Server>>,
-    method: Method,
-    uri: Uri,
-    caller: Caller,
-) -> Response {
-    let query = uri.query().unwrap_or_default();
-    progress(answer(&server, method == Method::POST, query, &caller).await)
-}
 
 /// What an operator asks for. A setting that is `None` stays as it is.
 struct Wanted {
@@ -34,17 +19,17 @@ struct Wanted {
 }
 
 impl Wanted {
-    fn parse(query: &str) -> Result<Wanted, Refused> {
-        let wrong = |why: String| (StatusCode::BAD_REQUEST, why);
-        let given = |name| Some(parameter(query, name)).filter(|value| !value.is_empty());
+    fn parse(query: &Query) -> Result<Wanted, Refused> {
+        let given = |name| query.given(name);
         let most = MAX_REPLICAS as u8;
         let number = |text: String| {
             let number = text.trim().parse().ok().filter(|number| (1..=most).contains(number));
-            number.ok_or_else(|| wrong(format!("`{text}` is no number of copies: give 1 to {most}")))
+            number.ok_or_else(|| bad_request(format!("`{text}` is no number of copies: give 1 to {most}")))
         };
         Ok(Wanted {
-            name: given("name").ok_or_else(|| wrong("say which keyspace: /keyspace?name=NAME".to_owned()))?,
-            mode: given("conflicts").map(|text| parse_conflicts(&text)).transpose().map_err(wrong)?,
+            name: given("name")
+                .ok_or_else(|| bad_request("say which keyspace: /keyspace?name=NAME".to_owned()))?,
+            mode: given("conflicts").map(|text| parse_conflicts(&text)).transpose().map_err(bad_request)?,
             replicas: given("replicas").map(number).transpose()?,
         })
     }
@@ -74,31 +59,27 @@ impl Wanted {
     }
 }
 
-async fn answer(server: &Server, begins: bool, query: &str, caller: &Caller) -> Result<Value, Refused> {
-    check_operator(&server.access, caller)?;
-    let wanted = Wanted::parse(query)?;
-    let state = || server.node.cluster_state();
-    let missing = || (StatusCode::CONFLICT, "the node is of no cluster yet".to_owned());
-    let known = state().ok_or_else(missing)?;
+pub(super) async fn keyspace(Call { server, is_post, query, .. }: Call) -> Result<Value, Refused> {
+    let (wanted, known) = (Wanted::parse(&query)?, cluster_state(&server)?);
     if wanted.definition(&known).is_none() {
         let names: Vec<&str> = known.keyspaces.iter().map(|keyspace| keyspace.name.as_str()).collect();
         let why =
             format!("the cluster has no replicated keyspace `{}`; it has {}", wanted.name, names.join(", "));
-        return Err((StatusCode::NOT_FOUND, why));
+        return Err(not_found(why));
     }
     let has_begun = |_: &NodeStatus| {
-        let has_begun = state().is_some_and(|state| wanted.has_begun(&state));
-        if begins && !has_begun {
+        let has_begun = server.node.cluster_state().is_some_and(|state| wanted.has_begun(&state));
+        if is_post && !has_begun {
             let Wanted { name, mode, replicas } = &wanted;
             let (name, mode, replicas) = (name.clone(), *mode, *replicas);
             server.node.tell(Event::ChangeKeyspace { name, mode, replicas });
         }
         has_begun
     };
-    if begins && !until(server, has_begun).await {
-        return Err((StatusCode::CONFLICT, obstacle(&status(server).await?)));
+    if is_post && !until(&server, &has_begun).await {
+        return Err(conflict(obstacle(&status(&server).await?)));
     }
-    let state = state().ok_or_else(missing)?;
+    let state = cluster_state(&server)?;
     let progress = match (wanted.is_done(&state), wanted.has_begun(&state)) {
         (true, _) => "done",
         (_, true) => "running",
@@ -107,7 +88,7 @@ async fn answer(server: &Server, begins: bool, query: &str, caller: &Caller) -> 
     let keyspace = wanted.definition(&state);
     Ok(json!({
         "state": progress,
-        "progress": status(server).await?.progress(),
+        "progress": status(&server).await?.progress(),
         "replicas": keyspace.map(|keyspace| keyspace.replicas),
         "conflicts": keyspace.map(|keyspace| show_conflicts(keyspace.mode)),
         "nodes": state.members.len(),

@@ -3,87 +3,48 @@
 //! - `POST /replace?node=ID` replaces a member that is down with a new node. `&with=HOST:PORT` gives the new node's peer address.
 //! - `POST /accept-loss` lets a node that waits for lost data continue without it.
 
-use super::command::{Caller, Refused, check_operator, decoded};
-use crate::server::Server;
-use axum::extract::State;
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Response};
+use super::call::{Call, Refused, bad_request, conflict};
+use super::node_state::{member, status, until};
 use esker_cluster::membership::Liveness;
 use esker_cluster::{ClusterState, Event, NodeId, NodeStatus};
-use std::sync::Arc;
-use std::time::Duration;
 
-/// How long a command waits for its effect. The client waits a little longer for the response.
-const DONE_WITHIN: Duration = Duration::from_secs(4);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-pub(super) fn respond(outcome: Result<String, Refused>) -> Response {
-    let (status, text) = outcome.map_or_else(|refused| refused, |text| (StatusCode::OK, text));
-    (status, format!("{text}\n")).into_response()
+/// The peer address of the member `id`.
+fn address_in(state: &ClusterState, id: NodeId) -> Option<String> {
+    state.members.iter().find(|member| member.id == id).map(|member| member.peer_address.clone())
 }
 
-/// The member that the query names, and the cluster state.
-pub(super) async fn member_of(server: &Server, query: &str) -> Result<(NodeId, Arc<ClusterState>), Refused> {
-    let id: NodeId = parameter(query, "node").parse().map_err(|why| (StatusCode::BAD_REQUEST, why))?;
-    let missing = || (StatusCode::CONFLICT, "the node is of no cluster yet".to_owned());
-    let state = server.node.cluster_state().ok_or_else(missing)?;
-    if !state.members.iter().any(|member| member.id == id) {
-        return Err((StatusCode::NOT_FOUND, format!("the cluster has no member {id}")));
-    }
-    Ok((id, state))
-}
-
-/// The value of a parameter, or an empty text.
-pub(super) fn parameter(query: &str, name: &str) -> String {
-    let value = |word: &str| word.strip_prefix(name)?.strip_prefix('=').and_then(decoded);
-    query.split('&').find_map(value).unwrap_or_default()
-}
-
-pub(super) async fn replace(State(server): State<Arc<Server>>, uri: Uri, caller: Caller) -> Response {
-    respond(replace_member(&server, uri.query().unwrap_or_default(), &caller).await)
-}
-
-async fn replace_member(server: &Server, query: &str, caller: &Caller) -> Result<String, Refused> {
-    check_operator(&server.access, caller)?;
-    let (id, state) = member_of(server, query).await?;
-    let address = parameter(query, "with");
-    let conflict = |why: String| Err((StatusCode::CONFLICT, why));
+pub(super) async fn replace(Call { server, query, .. }: Call) -> Result<String, Refused> {
+    let (id, state) = member(&server, &query.get("node"))?;
+    let address = query.get("with");
     let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     if !address.is_empty() && !matches!(port, Some(Ok(_))) {
         let why = format!("`{address}` is no peer address: give HOST:PORT, as the new node advertises it");
-        return Err((StatusCode::BAD_REQUEST, why));
+        return Err(bad_request(why));
     }
     if let Some(other) = state.members.iter().find(|member| member.peer_address == address) {
-        return conflict(format!("{address} is the address of the member {}", other.id));
+        return Err(conflict(format!("{address} is the address of the member {}", other.id)));
     }
     let liveness = |status: &NodeStatus| status.members.iter().find(|m| m.id == id).map(|m| m.liveness);
-    if liveness(&status(server).await?) != Some(Liveness::Down) {
-        return conflict(is_needed(id));
+    if liveness(&status(&server).await?) != Some(Liveness::Down) {
+        return Err(conflict(is_needed(id)));
     }
-    let address_in = |state: &ClusterState| {
-        state.members.iter().find(|member| member.id == id).map(|member| member.peer_address.clone())
-    };
-    let before = address_in(&state);
+    let (before, now) = (address_in(&state, id), || address_in(&*server.node.cluster_state()?, id));
     server.node.tell(Event::Replace { member: id, address });
-    let is_replaced = |status: &NodeStatus| {
-        let address = server.node.cluster_state().and_then(|state| address_in(&state));
-        address != before && liveness(status) == Some(Liveness::Alive)
-    };
-    if until(server, is_replaced).await {
+    let is_replaced = |status: &NodeStatus| now() != before && liveness(status) == Some(Liveness::Alive);
+    if until(&server, &is_replaced).await {
         return Ok(format!(
             "the new node has the place of {id}, and copies its data: see `esker cluster status`"
         ));
     }
-    match server.node.cluster_state().and_then(|state| address_in(&state)) {
+    match now() {
         after if after != before => Ok(format!(
             "the place of {id} is kept for the node at {}: start it there, with an empty directory and `join`",
             after.unwrap_or_default()
         )),
-        _ => conflict(
+        _ => Err(conflict(
             "no new node asks to join, or several do: start one with an empty directory and `join`, or name its peer address with \
-             --with. A majority of the members must be up"
-                .to_owned(),
-        ),
+             --with. A majority of the members must be up",
+        )),
     }
 }
 
@@ -95,40 +56,23 @@ pub(super) fn is_needed(id: NodeId) -> String {
     )
 }
 
-pub(super) async fn allow_move(State(server): State<Arc<Server>>, uri: Uri, caller: Caller) -> Response {
-    respond(move_member(&server, uri.query().unwrap_or_default(), &caller).await)
-}
-
-async fn move_member(server: &Server, query: &str, caller: &Caller) -> Result<String, Refused> {
-    check_operator(&server.access, caller)?;
-    let (id, state) = member_of(server, query).await?;
-    let address_in = |state: &ClusterState| {
-        state.members.iter().find(|member| member.id == id).map(|member| member.peer_address.clone())
-    };
-    let before = address_in(&state);
+pub(super) async fn allow_move(Call { server, query, .. }: Call) -> Result<String, Refused> {
+    let (id, state) = member(&server, &query.get("node"))?;
+    let before = address_in(&state, id);
     server.node.tell(Event::AllowMove(id));
     let has_moved =
-        |_: &NodeStatus| server.node.cluster_state().is_some_and(|state| address_in(&state) != before);
-    match until(server, has_moved).await {
-        true => Ok(format!("the cluster knows {id} at its new address")),
-        false => {
-            let at = before.unwrap_or_default();
-            let why = format!(
-                "no node at another address claims to be {id}, or {id} still answers at {at}; start the copy at its new address, and try again"
-            );
-            Err((StatusCode::CONFLICT, why))
-        }
+        |_: &NodeStatus| server.node.cluster_state().is_some_and(|state| address_in(&state, id) != before);
+    if until(&server, &has_moved).await {
+        return Ok(format!("the cluster knows {id} at its new address"));
     }
+    Err(conflict(format!(
+        "no node at another address claims to be {id}, or {id} still answers at {}; start the copy at its new address, and try again",
+        before.unwrap_or_default()
+    )))
 }
 
-pub(super) async fn accept_loss(State(server): State<Arc<Server>>, caller: Caller) -> Response {
-    respond(accept(&server, &caller).await)
-}
-
-async fn accept(server: &Server, caller: &Caller) -> Result<String, Refused> {
-    check_operator(&server.access, caller)?;
-    let status = status(server).await?;
-    let conflict = |why: &str| (StatusCode::CONFLICT, why.to_owned());
+pub(super) async fn accept_loss(Call { server, .. }: Call) -> Result<String, Refused> {
+    let status = status(&server).await?;
     if status.ready && status.forgotten.is_none() {
         return Err(conflict("this node is not missing any data that it knows of"));
     }
@@ -136,26 +80,7 @@ async fn accept(server: &Server, caller: &Caller) -> Result<String, Refused> {
         return Err(conflict("this node is still copying data from the others: wait until that is done"));
     }
     server.node.tell(Event::AcceptLoss);
-    match until(server, |status| status.ready && status.forgotten.is_none()).await {
-        true => Ok("this node goes on with the data that is left".to_owned()),
-        false => {
-            Ok("this node goes on with the data that is left, once it has read what other nodes have"
-                .to_owned())
-        }
-    }
-}
-
-pub(super) async fn status(server: &Server) -> Result<NodeStatus, Refused> {
-    let stopped = (StatusCode::SERVICE_UNAVAILABLE, "the node is stopped".to_owned());
-    server.node.status().await.ok_or(stopped)
-}
-
-/// Polls the node's status until `is_so` returns `true`. Returns `false` if that takes longer than `DONE_WITHIN`.
-pub(super) async fn until(server: &Server, is_so: impl Fn(&NodeStatus) -> bool) -> bool {
-    let looks = async {
-        while !server.node.status().await.is_some_and(|status| is_so(&status)) {
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-    };
-    tokio::time::timeout(DONE_WITHIN, looks).await.is_ok()
+    let is_done = until(&server, &|status| status.ready && status.forgotten.is_none()).await;
+    let when = if is_done { "" } else { ", once it has read what other nodes have" };
+    Ok(format!("this node goes on with the data that is left{when}"))
 }

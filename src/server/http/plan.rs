@@ -3,63 +3,51 @@
 //! - `?change=replace&node=ID`: a new node takes the place of a member that is down.
 //! - `?change=join`: a new node joins. `&weight=N`, `&zone=NAME` and `&dc=NAME` are its options.
 
-use super::command::{Refused, progress};
+use super::call::{Call, Query, Refused, bad_request, conflict, unavailable};
 use super::drain::{must_stay, too_few_copies};
-use super::operator::{is_needed, member_of, parameter, status};
+use super::node_state::{cluster_state, member, status};
+use super::operator::is_needed;
 use crate::config::Config;
 use crate::server::Server;
-use axum::extract::State;
-use axum::http::{StatusCode, Uri};
-use axum::response::Response;
+use crate::tasks;
 use esker_cluster::formation::{BYTES_PER_SECOND, NodePlan, Plan, Proposal, partition_sizes};
 use esker_cluster::membership::Liveness;
 use esker_cluster::{ClusterState, NodeStatus};
 use serde_json::{Value, json};
-use std::sync::Arc;
 
-pub(super) async fn plan(State(server): State<Arc<Server>>, uri: Uri) -> Response {
-    progress(answer(&server, uri.query().unwrap_or_default()).await)
-}
-
-async fn answer(server: &Server, query: &str) -> Result<Value, Refused> {
-    let proposal = proposal(server, query).await?;
-    let (status, state) = (status(server).await?, server.node.cluster_state());
-    let missing = || (StatusCode::CONFLICT, "the node is of no cluster yet".to_owned());
-    let state = state.ok_or_else(missing)?;
-    if let Some(reason) = obstacle(server, &status, &state, &proposal, query) {
+pub(super) async fn plan(Call { server, query, .. }: Call) -> Result<Value, Refused> {
+    let proposal = proposal(&server, &query).await?;
+    let (status, state) = (status(&server).await?, cluster_state(&server)?);
+    if let Some(reason) = obstacle(&server, &status, &state, &proposal, &query) {
         return Ok(json!({ "can_begin": false, "reason": reason }));
     }
     let (store, of, me) = (server.node.store().clone(), state.clone(), status.id);
-    let sizes = tokio::task::spawn_blocking(move || partition_sizes(&of, me, &store)).await;
-    let failed = |why: String| (StatusCode::SERVICE_UNAVAILABLE, why);
-    let sizes = sizes.map_err(|error| failed(error.to_string()))?.map_err(|why| failed(why.to_string()))?;
+    let sizes = tasks::blocking(move || partition_sizes(&of, me, &store)).await;
+    let sizes = sizes.map_err(unavailable)?.map_err(unavailable)?;
     let no_place = "the ring has no place for such a node: give it a shorter `zone` and `dc`";
     let down =
         status.members.iter().filter(|member| member.liveness == Liveness::Down).map(|member| member.id);
     match (Plan::without(&state, &proposal, &sizes, &down.collect()), status.may_change_members()) {
         (Some(plan), _) => Ok(document(&plan, &status)),
         (None, Err(reason)) => Ok(json!({ "can_begin": false, "reason": reason })),
-        (None, Ok(())) => Err((StatusCode::CONFLICT, no_place.to_owned())),
+        (None, Ok(())) => Err(conflict(no_place)),
     }
 }
 
 /// Parses the proposed change from `query`.
-async fn proposal(server: &Server, query: &str) -> Result<Proposal, Refused> {
-    let wrong = |why: &str| (StatusCode::BAD_REQUEST, why.to_owned());
-    let or = |name: &str, default: String| {
-        Some(parameter(query, name)).filter(|v| !v.is_empty()).unwrap_or(default)
-    };
-    match parameter(query, "change").as_str() {
+async fn proposal(server: &Server, query: &Query) -> Result<Proposal, Refused> {
+    match query.get("change").as_str() {
         "drain" => Ok(Proposal::Leave(status(server).await?.id)),
-        "replace" => Ok(Proposal::Replace(member_of(server, query).await?.0)),
+        "replace" => Ok(Proposal::Replace(member(server, &query.get("node"))?.0)),
         "join" => {
             let Config { weight, zone, dc, .. } = Config::default();
-            let weight =
-                or("weight", weight.to_string()).parse().ok().filter(|weight| (1..=1000).contains(weight));
-            let weight = weight.ok_or_else(|| wrong("`weight` is a number from 1 to 1000"))?;
-            Ok(Proposal::Join { weight, zone: or("zone", zone), dc: or("dc", dc) })
+            let weight = query.given("weight").map_or(Some(weight), |text| text.parse().ok());
+            let weight = weight.filter(|weight| (1..=1000).contains(weight));
+            let weight = weight.ok_or_else(|| bad_request("`weight` is a number from 1 to 1000"))?;
+            let (zone, dc) = (query.given("zone").unwrap_or(zone), query.given("dc").unwrap_or(dc));
+            Ok(Proposal::Join { weight, zone, dc })
         }
-        _ => Err(wrong("name a change: /plan?change=drain, ?change=replace&node=ID or ?change=join")),
+        _ => Err(bad_request("name a change: /plan?change=drain, ?change=replace&node=ID or ?change=join")),
     }
 }
 
@@ -69,7 +57,7 @@ fn obstacle(
     status: &NodeStatus,
     state: &ClusterState,
     proposal: &Proposal,
-    query: &str,
+    query: &Query,
 ) -> Option<String> {
     if state.members.iter().all(|member| member.id != status.id) {
         return Some("this node has left the cluster: ask another one".to_owned());

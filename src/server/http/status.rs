@@ -1,18 +1,19 @@
 //! The JSON document of `/status`: the server, and its cluster as this node sees it.
 
+use super::call::{Call, Refused};
+use super::exposition::{Count, coordinator, traffic};
 use crate::health::{Health, severity_name};
-use crate::node::TrafficCounts;
 use crate::server::Server;
 use esker_cluster::membership::Liveness;
 use esker_cluster::{MemberStatus, NodeStatus, Problem};
 use serde_json::{Value, json};
 
 /// Builds the `/status` document. Its field `node` is null if the node is stopped.
-pub(super) fn document(server: &Server, health: &Health) -> Value {
-    let Health { node, problems, readiness, may_stop } = health;
+pub(super) async fn document(Call { server, .. }: Call) -> Result<Value, Refused> {
+    let Health { node, problems, readiness, may_stop } = &Health::of(&server).await;
     let (Ok(reason) | Err(reason)) = may_stop;
     let addresses = server.addresses.get();
-    json!({
+    Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "run_id": server.run_id,
         "uptime_seconds": server.started.elapsed().as_secs(),
@@ -22,17 +23,17 @@ pub(super) fn document(server: &Server, health: &Health) -> Value {
         "safe_to_stop": { "safe": may_stop.is_ok(), "reason": reason },
         "warnings": server.warnings(),
         "problems": problems.iter().map(of_problem).collect::<Vec<_>>(),
-        "databases": databases(server),
+        "databases": databases(&server),
         "clients": {
             "connected": server.clients.count(),
             "accepted": server.metrics.connections_opened.get(),
             "refused": server.metrics.connections_refused.get(),
         },
         "commands": server.metrics.total_commands(),
-        "store": store(server),
+        "store": store(&server),
         "node": node.as_ref().map(|node| of_node(node, problems)),
-        "traffic": traffic(&server.node.traffic().counts()),
-    })
+        "traffic": object(&traffic(&server.node.traffic().counts())),
+    }))
 }
 
 fn databases(server: &Server) -> Vec<Value> {
@@ -65,7 +66,6 @@ fn of_problem(problem: &Problem) -> Value {
 
 /// The node and its cluster.
 fn of_node(node: &NodeStatus, problems: &[Problem]) -> Value {
-    let counters = &node.counters;
     json!({
         "id": node.id.to_string(),
         "cluster": (!node.members.is_empty()).then(|| format!("{:032x}", node.cluster)),
@@ -81,16 +81,7 @@ fn of_node(node: &NodeStatus, problems: &[Problem]) -> Value {
         "rebuilding": node.rebuilding,
         "troubles": problems.iter().map(|problem| &problem.text).collect::<Vec<_>>(),
         "open_requests": node.open_requests,
-        "counters": {
-            "requests": counters.requests,
-            "shed": counters.shed,
-            "forwarded": counters.forwarded,
-            "read_repairs": counters.read_repairs,
-            "healed": counters.healed,
-            "hedges": counters.hedges,
-            "unknown": counters.unknown,
-            "clock_truncated": counters.clock_truncated,
-        },
+        "counters": object(&coordinator(node)),
         "hints": { "overflowed": node.hints_overflowed, "replayed": node.hints_replayed },
         "anti_entropy": {
             "rounds": node.anti_entropy.rounds,
@@ -133,15 +124,8 @@ fn of_member(member: &MemberStatus) -> Value {
     })
 }
 
-fn traffic(counts: &TrafficCounts) -> Value {
-    json!({
-        "sent_messages": counts.frames_out,
-        "sent_bytes": counts.bytes_out,
-        "received_messages": counts.frames_in,
-        "received_bytes": counts.bytes_in,
-        "dropped_messages": counts.frames_dropped,
-        "connects": counts.connects,
-        "disconnects": counts.disconnects,
-        "malformed_streams": counts.malformed,
-    })
+fn object(counts: &[Count]) -> Value {
+    let mut object = json!({});
+    counts.iter().for_each(|(name, _, value)| object[name] = (*value).into());
+    object
 }

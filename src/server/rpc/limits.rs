@@ -1,17 +1,16 @@
-//! [`LimitedCalls`]: wraps the gRPC service for clients. It limits the memory of all calls together, and corrects the status of
+//! [`call`]: wraps each gRPC call of a client. It limits the memory of all calls together, and corrects the status of
 //! requests that cannot be decoded, as `proto/esker.proto` specifies.
 
+use crate::serving::Answering;
 use bytes::Bytes;
 use http_body::Frame;
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::{BoxFuture, Service, http};
-use tonic::server::NamedService;
+use tonic::codegen::http;
 
 /// A memory limit that calls share with other clients.
 pub trait Memory: Send + Sync {
@@ -95,59 +94,23 @@ impl http_body::Body for CountedBody {
     }
 }
 
-/// A service whose calls share a memory limit.
-#[derive(Clone)]
-pub(super) struct LimitedCalls<S> {
-    service: S,
-    memory: Option<Arc<dyn Memory>>,
-}
-
-impl<S> LimitedCalls<S> {
-    pub(super) fn new(service: S, memory: Option<Arc<dyn Memory>>) -> LimitedCalls<S> {
-        LimitedCalls { service, memory }
-    }
-
-    fn held(&self) -> Arc<CallMemory> {
-        Arc::new(CallMemory { memory: self.memory.clone(), bytes: AtomicUsize::new(0) })
-    }
-}
-
-impl<S> fmt::Debug for LimitedCalls<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LimitedCalls").finish_non_exhaustive()
-    }
-}
-
-impl<S: NamedService> NamedService for LimitedCalls<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S> Service<http::Request<Body>> for LimitedCalls<S>
-where
-    S: Service<http::Request<Body>, Response = http::Response<Body>>,
-    S::Future: Send + 'static,
-{
-    type Response = http::Response<Body>;
-    type Error = S::Error;
-    type Future = BoxFuture<http::Response<Body>, S::Error>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.service.poll_ready(context)
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let (request_memory, reply_memory) = (self.held(), self.held());
-        let held = request_memory.clone();
-        let request = request.map(|body| Body::new(CountedBody { body, held, is_reply: false }));
-        let answering = self.service.call(request);
-        Box::pin(async move {
-            let mut response = answering.await?;
-            // The request counts until it is answered.
-            drop(request_memory);
-            correct_status(response.headers_mut());
-            Ok(response.map(|body| Body::new(CountedBody { body, held: reply_memory, is_reply: true })))
-        })
-    }
+/// Passes `request` to `service`, and counts the bytes of the request and of its reply in `memory`.
+pub(super) fn call(
+    memory: Option<&Arc<dyn Memory>>,
+    request: http::Request<Body>,
+    service: impl FnOnce(http::Request<Body>) -> Answering,
+) -> Answering {
+    let empty = || Arc::new(CallMemory { memory: memory.cloned(), bytes: AtomicUsize::new(0) });
+    let (request_memory, reply_memory) = (empty(), empty());
+    let held = request_memory.clone();
+    let answering = service(request.map(|body| Body::new(CountedBody { body, held, is_reply: false })));
+    Box::pin(async move {
+        let mut response = answering.await?;
+        // The request counts until it is answered.
+        drop(request_memory);
+        correct_status(response.headers_mut());
+        Ok(response.map(|body| Body::new(CountedBody { body, held: reply_memory, is_reply: true })))
+    })
 }
 
 /// Replaces the status INTERNAL by INVALID_ARGUMENT. `tonic` gives INTERNAL to a request that it cannot decode, and the service

@@ -16,18 +16,17 @@ pub use crate::proto::v1 as proto;
 pub use client::{Check, ClientDefaults};
 pub use limits::Memory;
 
-use crate::limited_listener::{IdleTimeout, LimitedListener, LimitedStream};
+use crate::limited_listener::{IdleTimeout, LimitedListener};
 use crate::node::NodeHandle;
-use crate::tls::{Port, Tls};
+use crate::serving::{Handler, Incoming};
+use crate::tasks::Boxed;
+use crate::tls::Port;
 use proto::esker_server::EskerServer;
-use proto::peer_server::PeerServer;
-use std::convert::Infallible;
-use std::pin::Pin;
+use proto::peer_server::{self, PeerServer};
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tonic::codegen::tokio_stream::Stream;
+use tonic::codegen::Service as _;
 use tonic::transport::Server;
 
 /// HTTP/2 flow control: how many bytes of a stream, and of a connection, may be in flight.
@@ -50,39 +49,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// 3.4](https://www.rfc-editor.org/rfc/rfc9113#section-3.4)).
 const HANDSHAKE_BYTES: usize = 24 + 9;
 
-/// A future that accepts one connection. It owns the listener, and hands it back with the connection.
-type Next = Pin<Box<dyn Future<Output = (LimitedStream, LimitedListener)> + Send>>;
-
-/// The accepted connections. Dropping this closes the listener.
-struct Incoming(Next);
-
-impl Incoming {
-    fn of(listener: TcpListener, tls: Option<Arc<Tls>>) -> Incoming {
-        Incoming(next(LimitedListener::new(
-            listener,
-            CONNECTIONS,
-            IdleTimeout::Handshake(HANDSHAKE_TIMEOUT, HANDSHAKE_BYTES),
-            Port::Peer,
-            tls,
-        )))
-    }
-}
-
-fn next(listener: LimitedListener) -> Next {
-    Box::pin(async move { (listener.next().await.0, listener) })
-}
-
-impl Stream for Incoming {
-    type Item = Result<LimitedStream, Infallible>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.as_mut().poll(context).map(|(held, listener)| {
-            self.0 = next(listener);
-            Some(Ok(held))
-        })
-    }
-}
-
 /// Serves other nodes and clients, until `stop` completes or the node stops.
 ///
 /// # Errors
@@ -93,26 +59,37 @@ pub async fn serve(
     defaults: ClientDefaults,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
-    let incoming = Incoming::of(listener, node.tls().cloned());
+    let mut views = node.views();
+    let stopped = async { while views.changed().await.is_ok() {} };
+    tokio::select! {
+        ended = answer(listener, node, defaults) => ended,
+        () = stop => Ok(()),
+        () = stopped => Ok(()),
+    }
+}
+
+/// Answers calls until the future is dropped. It is boxed, so that callers of [`serve`] do not compile the server again.
+fn answer(
+    listener: TcpListener,
+    node: NodeHandle,
+    defaults: ClientDefaults,
+) -> Boxed<Result<(), tonic::transport::Error>> {
+    let timeout = IdleTimeout::Handshake(HANDSHAKE_TIMEOUT, HANDSHAKE_BYTES);
+    let listener = LimitedListener::new(listener, CONNECTIONS, timeout, Port::Peer, node.tls().cloned());
     let peers = PeerServer::new(peer::Peers::new(node.clone()))
         .max_decoding_message_size(crate::node::FRAME_MAX + (1 << 20));
-    let mut views = node.views();
     let memory = defaults.memory.clone();
     let clients = EskerServer::new(client::Clients::new(node, defaults))
         .max_decoding_message_size(CLIENT_MESSAGE_MAX)
         .max_encoding_message_size(usize::MAX);
-    let clients = limits::LimitedCalls::new(clients, memory);
-    let serving = Server::builder()
+    // Both services are always ready, and answer a path that they do not know with UNIMPLEMENTED.
+    let handler = Handler(Arc::new(move |request| match request.uri().path().split('/').nth(1) {
+        Some(peer_server::SERVICE_NAME) => peers.clone().call(request),
+        _ => limits::call(memory.as_ref(), request, |request| clients.clone().call(request)),
+    }));
+    let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_keepalive_interval(Some(KEEP_ALIVE))
-        .add_service(peers)
-        .add_service(clients)
-        .serve_with_incoming(incoming);
-    let stopped = async { while views.changed().await.is_ok() {} };
-    tokio::select! {
-        ended = serving => ended,
-        () = stop => Ok(()),
-        () = stopped => Ok(()),
-    }
+        .http2_keepalive_interval(Some(KEEP_ALIVE));
+    Box::pin(server.serve_with_incoming(handler, Incoming::of(listener)))
 }

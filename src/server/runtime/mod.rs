@@ -9,7 +9,6 @@
 mod cache;
 mod descriptors;
 mod listener;
-mod opening;
 mod signals;
 mod store_watch;
 mod users_watch;
@@ -30,7 +29,6 @@ use crate::tls::Tls;
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{StoreConfig, StoreFailure};
 use listener::ReservedAddress;
-use opening::Opening;
 use signals::Signals;
 use std::fmt;
 use std::io;
@@ -148,11 +146,11 @@ async fn serve(
     let addresses = Addresses { resp: resp.at, peer: peer.at, http: http.at };
     let tls = load_tls(&config, addresses)?;
     let (http_listener, health) = split_listener(http.listen()?).map_err(ServeError::System)?;
-    let opening = Opening::begin(&config.data, addresses, tls.clone());
+    let opening = http::Opening::begin(&config.data, addresses, tls.clone());
     let opened = tasks::blocking(move || open(config, addresses, peer, tls));
     let (server, peer_listener, mut fatal) = tokio::select! {
         opened = opened => opened.map_err(|panic| ServeError::Node(panic.to_string()))??,
-        ended = opening.serve(health) => return ended.map(|()| ExitCode::SUCCESS),
+        () = opening.serve(health) => return Ok(ExitCode::SUCCESS),
         () = signals.stop() => {
             tracing::info!("stopped while the store was opening; acknowledged writes are kept");
             return Ok(ExitCode::SUCCESS);

@@ -4,7 +4,7 @@ use super::At;
 use super::table::Table;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::{Output, print_line};
-use crate::pairs::size::human_size;
+use esker_tools::size::human_size;
 use serde_json::Value;
 
 /// Prints what a change of the cluster would do. `query` is the query string for `/plan` that describes the change.

@@ -17,10 +17,10 @@ use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::print_line;
 use crate::cli::progress;
 use crate::database::now_ms;
-use crate::pairs::size::human_size;
 use checkpoints::{Checkpoint, Download, Leniency};
 use clap::{Args, ValueHint};
 use esker::{BackupReport, ClusterBackup, Generation};
+use esker_tools::size::human_size;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 

@@ -1,0 +1,87 @@
+//! [`Call`]: a request as a route gets it, and the ways to refuse it.
+
+use crate::backup::Checkpoints;
+use crate::server::Server;
+use std::fmt::Display;
+use std::sync::Arc;
+use tonic::body::Body;
+use tonic::codegen::http::StatusCode;
+
+/// A request that its sender may make, and the state that the routes share.
+pub(super) struct Call {
+    pub(super) server: Arc<Server>,
+    pub(super) checkpoints: Arc<Checkpoints>,
+    /// For a command that runs for a while: POST begins it, and GET only asks for its progress.
+    pub(super) is_post: bool,
+    pub(super) query: Query,
+    pub(super) body: Body,
+}
+
+/// Why a request is refused: a status and a sentence.
+pub(super) type Refused = (StatusCode, String);
+
+pub(super) fn bad_request(why: impl Display) -> Refused {
+    (StatusCode::BAD_REQUEST, why.to_string())
+}
+
+pub(super) fn not_found(why: impl Display) -> Refused {
+    (StatusCode::NOT_FOUND, why.to_string())
+}
+
+pub(super) fn conflict(why: impl Display) -> Refused {
+    (StatusCode::CONFLICT, why.to_string())
+}
+
+pub(super) fn unavailable(why: impl Display) -> Refused {
+    (StatusCode::SERVICE_UNAVAILABLE, why.to_string())
+}
+
+/// What follows the `?` of a request.
+pub(super) struct Query(pub(super) Option<String>);
+
+impl Query {
+    /// The value of a parameter, unless it is missing or empty.
+    pub(super) fn given(&self, name: &str) -> Option<String> {
+        self.0.as_ref()?.split('&').find_map(|word| value(word, name))
+    }
+
+    /// The value of a parameter, or an empty text.
+    pub(super) fn get(&self, name: &str) -> String {
+        self.given(name).unwrap_or_default()
+    }
+}
+
+/// The decoded value in `word`, if that is `name=VALUE`.
+pub(super) fn value(word: &str, name: &str) -> Option<String> {
+    decoded(word.strip_prefix(name)?.strip_prefix('=')?)
+}
+
+/// Decodes a percent-encoded text. `None` if it is invalid.
+fn decoded(text: &str) -> Option<String> {
+    let mut bytes = Vec::new();
+    let mut rest = text.as_bytes();
+    while let Some((&byte, after)) = rest.split_first() {
+        rest = after;
+        if byte != b'%' {
+            bytes.push(byte);
+            continue;
+        }
+        let (digits, after) = rest.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
+        rest = after;
+    }
+    String::from_utf8(bytes).ok().filter(|name| !name.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_decoded() {
+        assert_eq!(decoded("a%20b%c3%bc").as_deref(), Some("a bü"));
+        for wrong in ["", "%", "%4", "%zz", "%ff"] {
+            assert_eq!(decoded(wrong), None, "{wrong}");
+        }
+    }
+}
