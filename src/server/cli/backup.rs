@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use esker::{Backups, Error, Generation};
 use esker_tools::size::human_size;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -207,7 +207,7 @@ impl Kept {
 
     fn newest(backups: &Backups, keep: NonZeroUsize) -> esker::Result<Kept> {
         let (removed, mut others, mut newest) =
-            (backups.keep_newest(keep.get())?, Vec::new(), BTreeMap::new());
+            (backups.keep_newest(keep.get())?, Vec::new(), HashMap::new());
         for number in backups.numbers()?.into_iter().rev() {
             let Generation { store, identity, .. } = backups.generation(number)?;
             if *newest.entry(store).or_insert(identity) != identity || identity.is_none() {

@@ -1,10 +1,11 @@
 //! `esker cluster adopt`: converts a plain keyspace of a node to a replicated one, and waits until that is done.
 
-use super::{At, User, encoded};
+use super::at::encoded;
+use super::document::number;
+use super::login::Login;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::print_line;
 use clap::Args;
-use serde_json::Value;
 
 /// Convert a plain keyspace of a node, such as one that `esker load` has written, to a replicated one.
 ///
@@ -13,9 +14,7 @@ use serde_json::Value;
 #[derive(Args, Debug)]
 pub(crate) struct Adopt {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// Has no effect. It is accepted because older versions needed it.
     #[arg(long, hide = true)]
     alone: bool,
@@ -29,20 +28,13 @@ pub(crate) struct Adopt {
 impl Adopt {
     pub(crate) fn run(&self) -> RunResult {
         let path = format!("/adopt?keyspace={}", encoded(&self.keyspace));
-        let state = |document: &Value| document.get("state").and_then(Value::as_str).map(str::to_owned);
-        let pairs = |document: &Value| document.get("pairs").and_then(Value::as_u64).unwrap_or(0);
-        let document = self.at.follow(&path, &self.user, "adopting", |document| {
-            let runs = matches!(state(document).as_deref(), Some("adopting" | "plain"));
-            runs.then(|| format!("{} pairs adopted", pairs(document)))
+        let ended =
+            self.login.follow(&path, "adopting", |now| format!("{} pairs adopted", number(now, "pairs")))?;
+        let done = ended.map_err(|why| {
+            let why = why.as_deref().unwrap_or("the node does not say why");
+            Failure::new(format!("the keyspace `{}` was not adopted: {why}", self.keyspace))
         })?;
-        if state(&document).as_deref() == Some("adopted") {
-            return self.report(pairs(&document));
-        }
-        let why = document.get("reason").and_then(Value::as_str).unwrap_or("the node does not say why");
-        Err(Failure::new(format!("the keyspace `{}` was not adopted: {why}", self.keyspace)))
-    }
-
-    fn report(&self, pairs: u64) -> RunResult {
+        let pairs = number(&done, "pairs");
         if self.json {
             print_line(serde_json::json!({ "keyspace": self.keyspace, "pairs": pairs }).to_string())?;
         } else {

@@ -1,7 +1,7 @@
 //! `esker cluster drain`: makes a node leave its cluster, and waits until that is done.
 
-use super::operator::conclude;
-use super::{At, User, plan};
+use super::login::{Login, conclude};
+use super::plan;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::print_line;
 use clap::Args;
@@ -17,9 +17,7 @@ pub(crate) struct Drain {
     /// The id of the node, as `esker cluster status` shows it.
     node: Option<String>,
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// Change nothing. Show what the other nodes would copy, and how long that would take.
     #[arg(long)]
     dry_run: bool,
@@ -33,37 +31,26 @@ pub(crate) struct Drain {
 
 impl Drain {
     pub(crate) fn run(&self) -> RunResult {
-        let leaver = self.node.as_ref().map(|id| self.at.of_member(id)).transpose()?;
-        let at = leaver.as_ref().unwrap_or(&self.at);
+        let leaver = self.login.at_member(self.node.as_deref())?;
         if self.cancel {
-            return conclude(&at.ask("DELETE", "/drain", self.user.authorization().as_deref())?);
+            return conclude(&leaver.ask("DELETE", "/drain")?);
         }
         let options = format!("allow_fewer_copies={}", self.allow_fewer_copies);
         if self.dry_run {
-            return plan::show(at, &format!("change=drain&{options}"));
+            return plan::show(&leaver.at, &format!("change=drain&{options}"));
         }
-        let is = |document: &Value, state: &str| document.get("state").and_then(Value::as_str) == Some(state);
-        let message = |document: &Value| {
-            let progress = document.get("progress").and_then(Value::as_str);
-            is(document, "running").then(|| progress.unwrap_or("the others get its data").to_owned())
-        };
-        let document = at.follow(&format!("/drain?{options}"), &self.user, "draining", message)?;
-        if is(&document, "done") {
-            print_line("the node has left the cluster: stop it, and remove its directory")?;
-            let number = |name| document.get(name).and_then(Value::as_u64);
-            if let (Some(copies), Some(replicas)) = (number("copies"), number("replicas"))
-                && copies < replicas
-            {
-                print_line(format!(
-                    "each key is on {copies} of {replicas} nodes now: add one to have all copies again"
-                ))?;
-            }
-            return Ok(Outcome::Done);
+        let message = |now: &Value| now["progress"].as_str().unwrap_or("the others get its data").to_owned();
+        let stays = "the node stays in the cluster: it was restarted, its drain was cancelled, or another node was forgotten";
+        let ended = leaver.follow(&format!("/drain?{options}"), "draining", message)?;
+        let done = ended.map_err(|why| Failure::new(why.as_deref().unwrap_or(stays)))?;
+        print_line("the node has left the cluster: stop it, and remove its directory")?;
+        if let (Some(copies), Some(replicas)) = (done["copies"].as_u64(), done["replicas"].as_u64())
+            && copies < replicas
+        {
+            print_line(format!(
+                "each key is on {copies} of {replicas} nodes now: add one to have all copies again"
+            ))?;
         }
-        let why = document.get("reason").and_then(Value::as_str);
-        Err(Failure::new(
-            why.unwrap_or("the node stays in the cluster: it was restarted, its drain was cancelled, or another node was forgotten")
-                .to_owned(),
-        ))
+        Ok(Outcome::Done)
     }
 }

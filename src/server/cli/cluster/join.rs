@@ -1,9 +1,10 @@
 //! `esker cluster join`: shows what a new node would copy, and how it joins.
 
-use super::{At, encoded, plan};
+use super::at::{At, encoded};
+use super::document::list;
+use super::plan;
 use crate::cli::failure::{Failure, RunResult};
 use clap::Args;
-use serde_json::Value;
 
 /// Show what a new node would copy, with --dry-run. A node joins when it starts: `esker serve --join`.
 #[derive(Args, Debug)]
@@ -30,18 +31,12 @@ impl Join {
             let (weight, zone, dc) = (self.weight, encoded(&self.zone), encoded(&self.dc));
             return plan::show(&self.at, &format!("change=join&weight={weight}&zone={zone}&dc={dc}"));
         }
-        let status = self.at.document(&self.at.ask("GET", "/status", None)?)?;
-        let peer = own_peer_address(&status).unwrap_or("HOST:PORT");
+        let node = &self.at.status()?["node"];
+        let own = list(node, "members").iter().find(|member| member["id"] == node["id"]);
+        let peer = own.and_then(|own| own["peer"].as_str()).unwrap_or("HOST:PORT");
         Err(Failure::new(format!(
             "a node joins when it starts: run `esker serve --data DIR --join {peer}` on its machine. Before that, --dry-run shows what it \
              would copy"
         )))
     }
-}
-
-/// Returns the peer address of the node that sent `status`, its `/status` document.
-fn own_peer_address(status: &Value) -> Option<&str> {
-    let id = status.pointer("/node/id")?;
-    let members = status.pointer("/node/members")?.as_array()?;
-    members.iter().find(|member| member.get("id") == Some(id))?.get("peer")?.as_str()
 }

@@ -1,10 +1,11 @@
 //! `esker cluster keyspace`: shows and changes a replicated keyspace.
 
-use super::{At, User, encoded};
+use super::at::encoded;
+use super::document::{number, text};
+use super::login::Login;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::print_line;
 use clap::Args;
-use serde_json::Value;
 
 /// Change the number of copies of a replicated keyspace, or how it resolves concurrent writes. Without options, show both.
 ///
@@ -23,9 +24,7 @@ pub(crate) struct Keyspace {
     #[arg(long, value_name = "MODE")]
     conflicts: Option<String>,
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
 }
 
 impl Keyspace {
@@ -36,26 +35,14 @@ impl Keyspace {
                 path.push_str(&format!("&{option}={}", encoded(value)));
             }
         }
-        let text = |document: &Value, name: &str| {
-            document.get(name).and_then(Value::as_str).map(str::to_owned).unwrap_or_default()
-        };
-        let message =
-            |document: &Value| (text(document, "state") == "running").then(|| text(document, "progress"));
-        let document = self.at.follow(&path, &self.user, "changing", message)?;
-        if text(&document, "state") != "done" {
-            let taken_back = "the keyspace stays as it is: another command has taken the change back";
-            let why = document.get("reason").and_then(Value::as_str).unwrap_or(taken_back);
-            return Err(Failure::new(why.to_owned()));
-        }
-        let number = |name| document.get(name).and_then(Value::as_u64).unwrap_or(0);
-        let (replicas, nodes) = (number("replicas"), number("nodes"));
+        let taken_back = "the keyspace stays as it is: another command has taken the change back";
+        let ended = self.login.follow(&path, "changing", |now| text(now, "progress").to_owned())?;
+        let done = ended.map_err(|why| Failure::new(why.as_deref().unwrap_or(taken_back)))?;
+        let (replicas, nodes) = (number(&done, "replicas"), number(&done, "nodes"));
         let few = if nodes < replicas { format!(", of which there are {nodes}") } else { String::new() };
         let word = if replicas == 1 { "node" } else { "nodes" };
-        print_line(format!(
-            "{}: each key on {replicas} {word}{few}; conflicts {}",
-            self.name,
-            text(&document, "conflicts")
-        ))?;
+        let (name, conflicts) = (&self.name, text(&done, "conflicts"));
+        print_line(format!("{name}: each key on {replicas} {word}{few}; conflicts {conflicts}"))?;
         Ok(Outcome::Done)
     }
 }

@@ -1,17 +1,15 @@
 //! `esker cluster forget`, `move`, `replace`, `accept-loss` and `checkpoint`. Each sends one request, which the node answers at
 //! once.
 
-use super::{At, User, encoded, plan};
-use crate::cli::failure::{Failure, Outcome, RunResult};
-use crate::cli::output::{print_line, say};
-use crate::http::HttpResponse;
+use super::at::encoded;
+use super::login::{Login, conclude};
+use super::plan;
+use crate::cli::failure::RunResult;
+use crate::cli::output::say;
 use clap::Args;
 
 /// The status of an answer that lists the members that are still to be forgotten.
 const PARTLY_DONE: u16 = 202;
-
-/// The status, without a text, of a node that knows a path but not its method.
-const METHOD_UNKNOWN: u16 = 405;
 
 /// Remove members that are gone for good, or that joined by mistake and have no data yet.
 ///
@@ -20,9 +18,7 @@ const METHOD_UNKNOWN: u16 = 405;
 #[derive(Args, Debug)]
 pub(crate) struct Forget {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// The ids of the members, as `esker cluster status` shows them.
     #[arg(required = true, value_delimiter = ',', value_name = "NODE")]
     nodes: Vec<String>,
@@ -39,9 +35,7 @@ pub(crate) struct Forget {
 #[derive(Args, Debug)]
 pub(crate) struct Move {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// The id of the member, as `esker cluster status` shows it.
     node: String,
 }
@@ -53,9 +47,7 @@ pub(crate) struct Move {
 #[derive(Args, Debug)]
 pub(crate) struct Replace {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// The id of the old member, as `esker cluster status` shows it.
     node: String,
     /// The peer address of the new node, as it advertises it. Not needed if it is the only one that asks to join.
@@ -76,9 +68,7 @@ pub(crate) struct AcceptLoss {
     /// The id of the node, as `esker cluster status` shows it. Without it, the node that is asked.
     node: Option<String>,
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
 }
 
 /// Copy the store of a running node into `checkpoints/NAME` in its data directory.
@@ -88,36 +78,29 @@ pub(crate) struct AcceptLoss {
 #[derive(Args, Debug)]
 pub(crate) struct Checkpoint {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// The name of the checkpoint: letters, digits, `-`, `_` and `.`.
     name: String,
 }
 
 impl Checkpoint {
     pub(crate) fn run(&self) -> RunResult {
-        send_command(&self.at, &self.user, &format!("/checkpoint?name={}", encoded(self.name.trim())))
+        self.login.command(&format!("/checkpoint?name={}", encoded(self.name.trim())))
     }
 }
 
 impl Forget {
     pub(crate) fn run(&self) -> RunResult {
-        let mut nodes = self
-            .nodes
-            .iter()
-            .flat_map(|ids| ids.split_whitespace())
-            .map(encoded)
-            .collect::<Vec<_>>()
-            .join(",");
+        let ids = self.nodes.iter().flat_map(|ids| ids.split_whitespace());
+        let mut nodes = ids.map(encoded).collect::<Vec<_>>().join(",");
         if self.force {
-            let risks = self.at.ask("GET", &format!("/forget?node={nodes}"), None)?;
+            let risks = self.login.at.ask("GET", &format!("/forget?node={nodes}"), None)?;
             let lines = risks.body.lines().filter(|line| risks.status == 200 && !line.is_empty());
             lines.for_each(|risk| say(format_args!("esker: warning: {risk}")));
         }
         loop {
             let path = format!("/forget?node={nodes}&force={}", self.force);
-            let response = self.at.ask("POST", &path, self.user.authorization().as_deref())?;
+            let response = self.login.ask("POST", &path)?;
             if response.status != PARTLY_DONE {
                 return conclude(&response);
             }
@@ -128,40 +111,23 @@ impl Forget {
 
 impl Move {
     pub(crate) fn run(&self) -> RunResult {
-        send_command(&self.at, &self.user, &format!("/move?node={}", self.node.trim()))
+        self.login.command(&format!("/move?node={}", self.node.trim()))
     }
 }
 
 impl Replace {
     pub(crate) fn run(&self) -> RunResult {
         if self.dry_run {
-            return plan::show(&self.at, &format!("change=replace&node={}", self.node.trim()));
+            return plan::show(&self.login.at, &format!("change=replace&node={}", self.node.trim()));
         }
         let with = self.with.as_deref().map(|address| format!("&with={}", encoded(address.trim())));
         let path = format!("/replace?node={}{}", self.node.trim(), with.unwrap_or_default());
-        send_command(&self.at, &self.user, &path)
+        self.login.command(&path)
     }
 }
 
 impl AcceptLoss {
     pub(crate) fn run(&self) -> RunResult {
-        let named = self.node.as_ref().map(|id| self.at.of_member(id)).transpose()?;
-        send_command(named.as_ref().unwrap_or(&self.at), &self.user, "/accept-loss")
+        self.login.at_member(self.node.as_deref())?.command("/accept-loss")
     }
-}
-
-fn send_command(at: &At, user: &User, path: &str) -> RunResult {
-    conclude(&at.ask("POST", path, user.authorization().as_deref())?)
-}
-
-/// Prints the node's answer to a command, or returns it as a failure.
-pub(super) fn conclude(response: &HttpResponse) -> RunResult {
-    let message = response.body.trim();
-    if response.status == METHOD_UNKNOWN {
-        return Err(Failure::new("the node runs a release that lacks this command: upgrade it".to_owned()));
-    } else if response.status != 200 {
-        return Err(Failure::new(message.to_owned()));
-    }
-    print_line(message)?;
-    Ok(Outcome::Done)
 }

@@ -1,9 +1,10 @@
 //! `--dry-run`: shows what a change of the cluster would do.
 
-use super::At;
+use super::at::At;
+use super::document::{list, number, per_cent};
 use super::table::Table;
 use crate::cli::failure::{Failure, Outcome, RunResult};
-use crate::cli::output::{Output, print_line};
+use crate::cli::output::print_line;
 use esker_tools::size::human_size;
 use serde_json::Value;
 
@@ -11,7 +12,7 @@ use serde_json::Value;
 pub(super) fn show(at: &At, query: &str) -> RunResult {
     let response = at.ask("GET", &format!("/plan?{query}"), None)?;
     let plan = at.document(&response)?;
-    let reason = plan.get("reason").and_then(Value::as_str);
+    let reason = plan["reason"].as_str();
     if response.status != 200 {
         return Err(Failure::new(reason.unwrap_or("the node has no plan").to_owned()));
     }
@@ -19,25 +20,13 @@ pub(super) fn show(at: &At, query: &str) -> RunResult {
         print_line(format!("it cannot begin now: {reason}"))?;
         return Ok(Outcome::Negative);
     }
-    let mut out = Output::new();
-    for line in lines(&plan) {
-        out.line(line)?;
-    }
-    out.finish()?;
+    print_line(lines(&plan).join("\n"))?;
     Ok(Outcome::Done)
-}
-
-fn number(value: &Value, name: &str) -> u64 {
-    value.get(name).and_then(Value::as_u64).unwrap_or(0)
-}
-
-fn per_cent(per_mille: u64) -> String {
-    format!("{}.{} %", per_mille / 10, per_mille % 10)
 }
 
 /// Formats a plan: a summary line, a table of the nodes, and the number of copies of each key.
 fn lines(plan: &Value) -> Vec<String> {
-    let nodes = plan.get("nodes").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+    let nodes = list(plan, "nodes");
     if nodes.is_empty() {
         return vec!["the cluster has no data yet, so no node copies anything".to_owned()];
     }
@@ -68,8 +57,8 @@ fn total(plan: &Value, nodes: &[Value]) -> String {
 }
 
 fn row(node: &Value) -> [String; 5] {
-    let text = |name: &str, other: &str| node.get(name).and_then(Value::as_str).unwrap_or(other).to_owned();
-    let share = |name| per_cent(number(node, name));
+    let text = |name: &str, other: &str| node[name].as_str().unwrap_or(other).to_owned();
+    let share = |name| per_cent(node, name);
     let copies = match number(node, "bytes") {
         0 => "-".to_owned(),
         bytes => human_size(bytes),
@@ -87,10 +76,9 @@ fn row(node: &Value) -> [String; 5] {
 fn copies(plan: &Value) -> Vec<String> {
     let (now, then, wanted) = (number(plan, "copies"), number(plan, "next_copies"), number(plan, "replicas"));
     let mut lines = Vec::new();
-    let lacking = number(plan, "lacking_per_mille");
-    if lacking > 0 {
-        let left = now.saturating_sub(1);
-        lines.push(format!("until then, {} of the keys are on {left} of {now} nodes", per_cent(lacking)));
+    if number(plan, "lacking_per_mille") > 0 {
+        let (lacking, left) = (per_cent(plan, "lacking_per_mille"), now.saturating_sub(1));
+        lines.push(format!("until then, {lacking} of the keys are on {left} of {now} nodes"));
     }
     lines.push(match then < wanted {
         true => {

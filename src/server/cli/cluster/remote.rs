@@ -1,10 +1,14 @@
 //! [`Remote`]: a node with which a backup or a restore exchanges data.
 
-use super::{At, User, scheme_and_address};
+use super::at::scheme_and_address;
+use super::document::{list, text};
+use super::login::Login;
 use crate::cli::failure::Failure;
 use crate::http::transfer;
 use crate::tls::TrustedAuthority;
+use esker_cluster::NodeId;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 /// The HTTP address of a node, with the TLS authority and the credentials for requests to it.
 pub(super) struct Remote {
@@ -28,12 +32,23 @@ impl From<Refusal> for Failure {
 }
 
 impl Remote {
-    /// Creates a `Remote` for the node at `address`, or at `at` if `address` is `None`. Requests always use the URL scheme and
-    /// the certificate authority of `at`.
-    pub(super) fn new(at: &At, user: &User, address: Option<&str>) -> Result<Remote, Failure> {
-        let (scheme, given) = scheme_and_address(&at.at);
+    /// Creates a `Remote` for the node at `address`, or at that of `login` if `address` is `None`. Requests always use the URL scheme and
+    /// the certificate authority of `login`.
+    pub(super) fn new(login: &Login, address: Option<&str>) -> Result<Remote, Failure> {
+        let (scheme, given) = scheme_and_address(&login.at.at);
         let address = address.unwrap_or(given).to_owned();
-        Ok(Remote { address, authority: at.authority(scheme)?, authorization: user.authorization() })
+        Ok(Remote { address, authority: login.at.authority(scheme)?, authorization: login.authorization() })
+    }
+
+    /// Returns the members that `node`, a part of `/status`, lists. The node that sent it is reached at the address of `login`, and
+    /// every other node at the HTTP address that it advertises.
+    pub(super) fn members(login: &Login, node: &Value) -> Result<Vec<(NodeId, Remote)>, Failure> {
+        let mut members = Vec::new();
+        for member in list(node, "members") {
+            let address = (member["id"] != node["id"]).then(|| text(member, "http"));
+            members.push((text(member, "id").parse().map_err(Failure::new)?, Remote::new(login, address)?));
+        }
+        Ok(members)
     }
 
     /// Sends a request, and returns the body of the response.
@@ -64,4 +79,21 @@ pub(super) fn reworded(failure: Failure, longer: impl FnOnce(String) -> String) 
         Failure::Said(why) => Failure::Said(longer(why)),
         other => other,
     }
+}
+
+/// Runs `work` for each item, in a thread of its own.
+pub(super) fn in_parallel<T: Send, R: Send>(
+    items: Vec<T>,
+    work: impl Fn(T) -> R + Sync,
+) -> Result<Vec<R>, Failure> {
+    std::thread::scope(|scope| {
+        let spawn = |item| std::thread::Builder::new().spawn_scoped(scope, || work(item));
+        let threads: Result<Vec<_>, _> = items.into_iter().map(spawn).collect();
+        let threads =
+            threads.map_err(|error| Failure::new(format!("cannot start a thread for each node: {error}")))?;
+        Ok(threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect())
+    })
 }

@@ -1,6 +1,8 @@
 //! `esker cluster repair`: compares the data of a node with that of the other replicas, and exchanges what differs.
 
-use super::{At, User, encoded};
+use super::at::encoded;
+use super::document::{number, texts};
+use super::login::Login;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::print_line;
 use clap::Args;
@@ -13,9 +15,7 @@ use serde_json::Value;
 #[derive(Args, Debug)]
 pub(crate) struct Repair {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// Only this replicated keyspace.
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
@@ -28,19 +28,10 @@ impl Repair {
     pub(crate) fn run(&self) -> RunResult {
         let query = self.keyspace.as_ref().map(|name| format!("?keyspace={}", encoded(name)));
         let path = format!("/repair{}", query.unwrap_or_default());
-        let is = |document: &Value, state: &str| document.get("state").and_then(Value::as_str) == Some(state);
-        let message = |document: &Value| is(document, "running").then(|| exchanged(document));
-        let document = self.at.follow(&path, &self.user, "comparing", message)?;
-        if is(&document, "done") {
-            return self.report(&document);
-        }
-        let why = document.get("reason").and_then(Value::as_str);
-        Err(Failure::new(why.unwrap_or("the node was restarted: try again").to_owned()))
-    }
-
-    fn report(&self, document: &Value) -> RunResult {
-        let missed = document.get("missed").and_then(Value::as_array).into_iter().flatten();
-        let missed: Vec<&str> = missed.filter_map(Value::as_str).collect();
+        let ended = self.login.follow(&path, "comparing", exchanged)?;
+        let restarted = "the node was restarted: try again";
+        let document = &ended.map_err(|why| Failure::new(why.as_deref().unwrap_or(restarted)))?;
+        let missed = texts(document, "missed");
         let outcome = if missed.is_empty() { Outcome::Done } else { Outcome::Negative };
         if self.json {
             print_line(document.to_string())?;
@@ -59,6 +50,6 @@ impl Repair {
 }
 
 fn exchanged(document: &Value) -> String {
-    let number = |name: &str| document.get(name).and_then(Value::as_u64).unwrap_or(0);
-    format!("{} keys sent to other nodes, {} fetched from them", number("sent"), number("fetched"))
+    let (sent, fetched) = (number(document, "sent"), number(document, "fetched"));
+    format!("{sent} keys sent to other nodes, {fetched} fetched from them")
 }

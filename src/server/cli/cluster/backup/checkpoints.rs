@@ -1,16 +1,16 @@
 //! Asks every node for a [`Checkpoint`], and checks that the checkpoints together contain all data.
 
 use super::description::{Description, newer};
-use super::in_parallel;
 use crate::backup::protocol::{Listing, checksum, state_from_text};
-use crate::cli::cluster::remote::{Refusal, Remote};
-use crate::cli::cluster::{At, User, encoded};
+use crate::cli::cluster::at::encoded;
+use crate::cli::cluster::login::Login;
+use crate::cli::cluster::remote::{Refusal, Remote, in_parallel};
 use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use esker::BackupSource;
 use esker_cluster::{ClusterState, NodeId};
 use indicatif::ProgressBar;
-use serde_json::Value;
+use std::collections::BTreeSet;
 use std::io;
 
 /// The advice of every refusal that a forced backup overcomes.
@@ -85,27 +85,19 @@ impl Drop for Checkpoint {
     }
 }
 
-/// Returns the members of the cluster, each with a `Remote` for sending it requests. The node at `at` is reached at that address,
-/// and every other node at the HTTP address that it advertises.
-pub(super) fn members(at: &At, user: &User, leniency: Leniency) -> Result<Vec<(NodeId, Remote)>, Failure> {
-    let status = at.document(&at.ask("GET", "/status", None)?)?;
-    let node = &status["node"];
+/// Returns the members of the cluster, if it is fit for a backup.
+pub(super) fn members(login: &Login, leniency: Leniency) -> Result<Vec<(NodeId, Remote)>, Failure> {
+    let node = &login.at.status()?["node"];
     if let Some(change) = node["ring_change"].as_str().filter(|_| leniency != Leniency::Forced) {
         return Err(Failure::new(format!(
             "the cluster is changing: {change}. Make the backup when that is done. {OR_FORCE}"
         )));
     }
-    let member = |member: &Value| {
-        let id = member["id"].as_str().unwrap_or_default().parse::<NodeId>().map_err(Failure::new)?;
-        let address = (member["id"] != node["id"]).then(|| member["http"].as_str().unwrap_or_default());
-        Ok((id, Remote::new(at, user, address)?))
-    };
-    match node["members"].as_array().filter(|members| !members.is_empty()) {
-        Some(members) => members.iter().map(member).collect(),
-        None => {
-            Err(Failure::new(format!("the node at {} is of no cluster yet; ask another with --at", at.at)))
-        }
+    let (members, at) = (Remote::members(login, node)?, &login.at.at);
+    if members.is_empty() {
+        return Err(Failure::new(format!("the node at {at} is of no cluster yet; ask another with --at")));
     }
+    Ok(members)
 }
 
 /// Asks each of `members` for a checkpoint, and says what the backup will lack.
@@ -129,11 +121,10 @@ pub(super) fn make(
         let or = if leniency == Leniency::Forced { String::new() } else { format!(". {OR_FORCE}") };
         return Err(Failure::new(format!("{missing}. {again}{or}")));
     };
-    let nodes = |lacks_data| {
-        checkpoints.iter().filter(move |made| made.listing.lacks_data == lacks_data).map(|made| made.node)
-    };
-    let cluster =
-        Description { state, is_steady, ready: nodes(false).collect(), unready: nodes(true).collect() };
+    let mut cluster = Description { state, is_steady, ready: BTreeSet::new(), unready: BTreeSet::new() };
+    for Checkpoint { node, listing, .. } in &checkpoints {
+        if listing.lacks_data { &mut cluster.unready } else { &mut cluster.ready }.insert(*node);
+    }
     let losses = cluster.losses();
     if let Some(loss) = losses.first().filter(|_| leniency != Leniency::Forced) {
         return Err(Failure::new(format!("{missing}. So {loss}. {again}. {OR_FORCE}")));
@@ -147,10 +138,9 @@ pub(super) fn make(
         }
         say(format_args!("esker: note: {missing}. The backup lacks {lack}"));
     }
-    cluster
-        .unready
-        .iter()
-        .for_each(|node| say(format_args!("esker: note: the node {node} does not have all its data")));
+    for node in &cluster.unready {
+        say(format_args!("esker: note: the node {node} does not have all its data"));
+    }
     losses.iter().for_each(|loss| say(format_args!("esker: warning: {loss}")));
     Ok((cluster, checkpoints))
 }

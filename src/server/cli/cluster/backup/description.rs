@@ -2,6 +2,8 @@
 
 use crate::backup::protocol::{state_from_text, state_to_text};
 use crate::cli::failure::Failure;
+use crate::cli::progress;
+use esker::{BackupReport, ClusterBackup};
 use esker_cluster::ring::Partition;
 use esker_cluster::{ClusterState, NodeId};
 use serde::{Deserialize, Serialize};
@@ -33,20 +35,33 @@ impl Description {
 
     /// `state` is from [`state_to_text`]. `unready` are among `nodes`.
     pub(super) fn of(state: &str, nodes: &[String], unready: &[String]) -> Result<Description, Failure> {
-        let ids = |names: &[String]| {
-            names
-                .iter()
-                .map(|name| name.parse().map_err(|_| newer()))
-                .collect::<Result<BTreeSet<NodeId>, _>>()
-        };
-        let (state, unready) = (state_from_text(state).ok_or_else(newer)?, ids(unready)?);
-        Ok(Description { state, ready: &ids(nodes)? - &unready, unready, is_steady: true })
+        let state = state_from_text(state).ok_or_else(newer)?;
+        let mut described =
+            Description { state, ready: BTreeSet::new(), unready: BTreeSet::new(), is_steady: true };
+        for name in nodes.iter().chain(unready) {
+            let set = if unready.contains(name) { &mut described.unready } else { &mut described.ready };
+            set.insert(name.parse().map_err(|_| newer())?);
+        }
+        Ok(described)
     }
 
-    pub(super) fn encode(&self) -> String {
+    fn encode(&self) -> String {
         let unready = self.unready.iter().map(NodeId::to_string).collect();
         serde_json::json!(Encoded { state: state_to_text(&self.state), unready, steady: self.is_steady })
             .to_string()
+    }
+
+    /// Verifies the copies in `backup`, and completes it as a generation with this description.
+    pub(super) fn complete(&self, backup: ClusterBackup, began_millis: u64) -> Result<BackupReport, Failure> {
+        let _spinner = progress::spinner("verifying");
+        let completed = backup.complete(self.state.cluster, began_millis, self.is_partial(), &self.encode());
+        completed.map_err(|error| match error.is_corruption() {
+        true => Failure::new(format!(
+            "the copy of a node is damaged ({error}). If this happens again, that node's own file is damaged: stop the node, and \
+             check it with `esker verify`"
+        )),
+        false => error.into(),
+    })
     }
 
     /// The members that the backup does not include.
@@ -58,7 +73,7 @@ impl Description {
             .collect()
     }
 
-    pub(super) fn is_partial(&self) -> bool {
+    fn is_partial(&self) -> bool {
         !self.missing().is_empty() || !self.unready.is_empty() || !self.losses().is_empty()
     }
 

@@ -10,8 +10,8 @@ mod earlier;
 pub(super) use description::Description;
 pub(super) use earlier::Earlier;
 
-use super::remote::reworded;
-use super::{At, User};
+use super::login::Login;
+use super::remote::{in_parallel, reworded};
 use crate::cli::backup::Kept;
 use crate::cli::failure::{Failure, Outcome, RunResult};
 use crate::cli::output::print_line;
@@ -31,9 +31,7 @@ use std::path::PathBuf;
 #[derive(Args, Debug)]
 pub(crate) struct Backup {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// Leave out nodes that are down or not ready, if the others have every write that was acknowledged at QUORUM.
     #[arg(long)]
     allow_missing: bool,
@@ -58,7 +56,7 @@ impl Backup {
             (_, true) => Leniency::Quorum,
             _ => Leniency::None,
         };
-        let members = checkpoints::members(&self.at, &self.user, leniency)?;
+        let members = checkpoints::members(&self.login, leniency)?;
         // A missing parent is more likely a volume that is not mounted.
         crate::backup::ensure_directory(&self.destination).map_err(|error| {
             Failure::new(format!(
@@ -69,7 +67,7 @@ impl Backup {
         Earlier::convert(&self.destination)?;
         let (backup, began_millis) = (ClusterBackup::begin(&self.destination)?, now_ms());
         let (cluster, checkpoints) = checkpoints::make(members, leniency)?;
-        let report = copy_all(&backup, checkpoints).and_then(|()| complete(backup, &cluster, began_millis));
+        let report = copy_all(&backup, checkpoints).and_then(|()| cluster.complete(backup, began_millis));
         let report = report.map_err(|failure| {
             reworded(failure, |why| {
                 format!("{why}. Earlier generations are kept; run the command again to continue")
@@ -110,38 +108,4 @@ fn copy_all(backup: &ClusterBackup, checkpoints: Vec<Checkpoint>) -> Result<(), 
     });
     bar.finish_and_clear();
     copies?.into_iter().collect()
-}
-
-fn complete(
-    backup: ClusterBackup,
-    cluster: &Description,
-    began_millis: u64,
-) -> Result<BackupReport, Failure> {
-    let _spinner = progress::spinner("verifying");
-    let completed =
-        backup.complete(cluster.state.cluster, began_millis, cluster.is_partial(), &cluster.encode());
-    completed.map_err(|error| match error.is_corruption() {
-        true => Failure::new(format!(
-            "the copy of a node is damaged ({error}). If this happens again, that node's own file is damaged: stop the node, and \
-             check it with `esker verify`"
-        )),
-        false => error.into(),
-    })
-}
-
-/// Runs `work` for each item, in a thread of its own.
-pub(super) fn in_parallel<T: Send, R: Send>(
-    items: Vec<T>,
-    work: impl Fn(T) -> R + Sync,
-) -> Result<Vec<R>, Failure> {
-    std::thread::scope(|scope| {
-        let spawn = |item| std::thread::Builder::new().spawn_scoped(scope, || work(item));
-        let threads: Result<Vec<_>, _> = items.into_iter().map(spawn).collect();
-        let threads =
-            threads.map_err(|error| Failure::new(format!("cannot start a thread for each node: {error}")))?;
-        Ok(threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect())
-    })
 }

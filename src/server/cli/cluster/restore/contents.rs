@@ -1,10 +1,11 @@
 //! [`Contents`]: the open stores of a backup, and the list of keyspaces to restore from them.
 
-use super::source::Source;
-use super::{pairs, unreadable};
+use super::joined::Joined;
+use super::pairs::{self, Pairs};
+use super::source::{Source, unreadable};
 use crate::cli::failure::Failure;
 use crate::config::show_conflicts;
-use crate::database::ExpiryLookup;
+use crate::database::{ExpiryLookup, now_ms};
 use esker::Db;
 use esker_cluster::store::{KeyspaceDefinition, Offline, is_internal};
 use esker_cluster::{ClusterState, NodeId};
@@ -13,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An open backup.
 pub(super) struct Contents {
     pub(super) state: ClusterState,
-    pub(super) replicas: BTreeMap<NodeId, Offline>,
+    replicas: Vec<(NodeId, Offline)>,
     /// The nodes that had all their data.
-    pub(super) ready: BTreeSet<NodeId>,
+    ready: BTreeSet<NodeId>,
     /// For the name of each plain keyspace, the nodes whose stores have pairs in it.
     plain: BTreeMap<String, Vec<(NodeId, Db)>>,
 }
@@ -26,23 +27,23 @@ pub(super) struct Part {
     /// The definition of the replicated keyspace with the same name in the backup, if there is one.
     pub(super) definition: Option<KeyspaceDefinition>,
     /// If set, the pairs come from this plain keyspace and not from the replicated one.
-    pub(super) plain: Option<Plain>,
+    plain: Option<Plain>,
 }
 
 /// A plain keyspace in the backup.
-pub(super) struct Plain {
+struct Plain {
     node: NodeId,
-    pub(super) db: Db,
-    pub(super) name: String,
+    db: Db,
+    name: String,
 }
 
 impl Contents {
     pub(super) fn of(Source { cluster, stores, .. }: &Source) -> Result<Contents, Failure> {
         let (state, ready) = (cluster.state.clone(), cluster.ready.clone());
-        let mut contents = Contents { state, ready, replicas: BTreeMap::new(), plain: BTreeMap::new() };
-        for (&node, db) in stores {
+        let mut contents = Contents { state, ready, replicas: Vec::new(), plain: BTreeMap::new() };
+        for &(node, ref db) in stores {
             let names = db.keyspaces();
-            contents.replicas.insert(node, Offline::of(db).map_err(unreadable)?);
+            contents.replicas.push((node, Offline::of(db).map_err(unreadable)?));
             for name in names.iter().filter(|name| !is_internal(name)) {
                 let belongs_to_another =
                     ExpiryLookup::is_name(name, |base| names.iter().any(|other| other == base));
@@ -67,8 +68,7 @@ impl Contents {
             let namesake = self.state.keyspaces.iter().find(|keyspace| keyspace.name == *name);
             // Check whether the replicated keyspace of this name has any pair. Pass time 0 so that expired values count too: a
             // restore that is repeated later must choose the same names.
-            let first =
-                namesake.and_then(|keyspace| pairs::of_replicated(self, keyspace, 0).next()).transpose()?;
+            let first = namesake.and_then(|keyspace| self.replicated(keyspace, 0).next()).transpose()?;
             for (node, db) in stores {
                 let plain = Some(Plain { node: *node, db: db.clone(), name: name.clone() });
                 if stores.len() == 1 && first.is_none() {
@@ -80,6 +80,22 @@ impl Contents {
             }
         }
         Ok(parts)
+    }
+
+    /// Returns the pairs to restore for the keyspace `part`.
+    pub(super) fn pairs<'a>(&'a self, part: &'a Part) -> Result<Pairs<'a>, Failure> {
+        match (&part.plain, &part.definition) {
+            (Some(Plain { db, name, .. }), _) => pairs::of_plain(db, name, now_ms()),
+            (None, Some(keyspace)) => Ok(self.replicated(keyspace, now_ms())),
+            (None, None) => Ok(Box::new(std::iter::empty())),
+        }
+    }
+
+    fn replicated<'a>(&'a self, keyspace: &'a KeyspaceDefinition, now: u64) -> Pairs<'a> {
+        pairs::of_replicated(
+            Joined::new(&self.replicas, &self.ready, self.state.ring.as_ref(), keyspace),
+            now,
+        )
     }
 }
 

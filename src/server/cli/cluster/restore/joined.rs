@@ -12,7 +12,7 @@ use esker_cluster::NodeId;
 use esker_cluster::causality::SiblingSet;
 use esker_cluster::ring::{Ring, Token};
 use esker_cluster::store::{KeyspaceDefinition, Offline, Record, StoreFailure};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// A cursor over the records of one node.
 struct Cursor<'a> {
@@ -33,13 +33,13 @@ pub(super) struct Joined<'a> {
 
 impl<'a> Joined<'a> {
     pub(super) fn new(
-        stores: &'a BTreeMap<NodeId, Offline>,
+        stores: &'a [(NodeId, Offline)],
         ready: &'a BTreeSet<NodeId>,
         ring: Option<&'a Ring>,
         keyspace: &'a KeyspaceDefinition,
     ) -> Joined<'a> {
-        let cursor = |(&node, store): (&NodeId, &'a Offline)| Cursor {
-            node,
+        let cursor = |(node, store): &'a (NodeId, Offline)| Cursor {
+            node: *node,
             store,
             current: None,
             rest: Box::new(store.records(&keyspace.name).fuse()),
@@ -126,7 +126,7 @@ mod tests {
         let ring = Ring::place(16, 3, &[1, 2, 3].map(member), None).unwrap();
         let keyspace =
             KeyspaceDefinition { id: KEYSPACE, name: "a".into(), mode: ConflictMode::Causal, replicas: 2 };
-        let (mut open, mut stores) = (Vec::new(), BTreeMap::new());
+        let (mut open, mut stores) = (Vec::new(), Vec::new());
         for (node, operation) in ring.preference_list(ring.partition_of(Token::of_key(b"k"))).zip(operations)
         {
             let (path, here) =
@@ -137,7 +137,7 @@ mod tests {
             for operation in [define].into_iter().chain(operation) {
                 assert!(!matches!(store.execute(operation).0, StoreOutcome::Failed(_)));
             }
-            stores.insert(node, Offline::of(store.db()).unwrap());
+            stores.push((node, Offline::of(store.db()).unwrap()));
             open.push(store);
         }
         let ready = ring.preference_list(ring.partition_of(Token::of_key(b"k"))).skip(unready).collect();

@@ -1,13 +1,12 @@
 //! [`Members`]: tells all nodes of a cluster when a restore begins and ends. In between, they report it and turn clients away.
 
 use crate::backup::protocol::Announcement;
-use crate::cli::cluster::backup::in_parallel;
-use crate::cli::cluster::remote::{Refusal, Remote};
-use crate::cli::cluster::{At, User, encoded};
+use crate::cli::cluster::at::encoded;
+use crate::cli::cluster::login::Login;
+use crate::cli::cluster::remote::{Refusal, Remote, in_parallel};
 use crate::cli::failure::Failure;
 use crate::cli::output::say;
 use esker_cluster::NodeId;
-use serde_json::Value;
 
 /// The node that takes the pairs, and the other members.
 pub(super) struct Members {
@@ -16,17 +15,12 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// Asks the node at `at` for the members of its cluster.
-    pub(super) fn of(at: &At, user: &User) -> Result<Members, Failure> {
-        let status = at.document(&at.ask("GET", "/status", None)?)?;
-        let node = &status["node"];
-        let reach = |member: &Value| {
-            let id = member["id"].as_str().unwrap_or_default().parse().map_err(Failure::new)?;
-            Ok((id, Remote::new(at, user, Some(member["http"].as_str().unwrap_or_default()))?))
-        };
-        let others = node["members"].as_array().into_iter().flatten();
-        let others = others.filter(|member| member["id"] != node["id"]).map(reach);
-        Ok(Members { first: Remote::new(at, user, None)?, others: others.collect::<Result<_, Failure>>()? })
+    /// Asks the node of `login` for the members of its cluster.
+    pub(super) fn of(login: &Login) -> Result<Members, Failure> {
+        let node = &login.at.status()?["node"];
+        let mut others = Remote::members(login, node)?;
+        others.retain(|(id, _)| node["id"] != id.to_string());
+        Ok(Members { first: Remote::new(login, None)?, others })
     }
 
     /// Marks the other members. A restore needs to reach only one node, so a member that cannot be told is no error.

@@ -11,10 +11,10 @@ mod pairs;
 mod source;
 mod upload;
 
+use super::login::Login;
 use super::remote::{Remote, reworded};
-use super::{At, User};
 use crate::backup::protocol::Announcement;
-use crate::cli::failure::{Failure, Outcome, RunResult};
+use crate::cli::failure::{Outcome, RunResult};
 use crate::cli::output::{print_line, say};
 use clap::{Args, ValueHint};
 use contents::{Contents, Part};
@@ -31,9 +31,7 @@ use upload::Upload;
 #[derive(Args, Debug)]
 pub(crate) struct Restore {
     #[command(flatten)]
-    at: At,
-    #[command(flatten)]
-    user: User,
+    login: Login,
     /// The generation, as `esker backup list` shows it. [default: the newest one of a cluster]
     #[arg(long, value_name = "N")]
     generation: Option<u64>,
@@ -51,12 +49,12 @@ pub(crate) struct Restore {
 impl Restore {
     pub(crate) fn run(&self) -> RunResult {
         let Some(source) = &self.source else {
-            Members::of(&self.at, &self.user)?.end()?;
+            Members::of(&self.login)?.end()?;
             return print_line("no restore is under way any more").map(|()| Outcome::Done);
         };
         if !self.dry_run {
             // Detect a wrong address now, because reading the backup may take a long time.
-            self.at.document(&self.at.ask("GET", "/status", None)?)?;
+            self.login.at.status()?;
         }
         let source = match Source::open(source, self.generation)? {
             Ok(source) => source,
@@ -80,7 +78,7 @@ impl Restore {
             description: Some(source.name.clone()),
             keyspaces: parts.iter().map(|part| part.name.clone()).collect(),
         };
-        let upload = Upload::begin(Remote::new(&self.at, &self.user, None)?, &announcement)?;
+        let upload = Upload::begin(Remote::new(&self.login, None)?, &announcement)?;
         self.restore(upload, &announcement, &contents, &parts).map_err(|failure| {
             reworded(failure, |why| {
                 format!("{why}. The restore is not complete: run the same command again to continue")
@@ -95,11 +93,11 @@ impl Restore {
         contents: &Contents,
         parts: &[Part],
     ) -> RunResult {
-        let members = Members::of(&self.at, &self.user)?;
+        let members = Members::of(&self.login)?;
         members.begin(announcement)?;
         parts.iter().try_for_each(|part| upload.set_up(part))?;
         for part in parts {
-            let keys = upload.write(&part.name, pairs::of(contents, part)?)?;
+            let keys = upload.write(&part.name, contents.pairs(part)?)?;
             // Continue the restore even if standard output is closed.
             let _ = print_line(part.summary(keys));
         }
@@ -129,13 +127,9 @@ fn introduce(Source { name, cluster, .. }: &Source) {
 
 fn count(contents: &Contents, parts: &[Part]) -> RunResult {
     for part in parts {
-        let keys = pairs::of(contents, part)?.try_fold(0u64, |keys, pair| pair.map(|_| keys + 1))?;
+        let keys = contents.pairs(part)?.try_fold(0u64, |keys, pair| pair.map(|_| keys + 1))?;
         print_line(part.summary(keys))?;
     }
     print_line("the backup is intact")?;
     Ok(Outcome::Done)
-}
-
-fn unreadable(why: impl std::fmt::Display) -> Failure {
-    Failure::new(format!("cannot read the backup: {why}"))
 }

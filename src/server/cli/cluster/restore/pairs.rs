@@ -1,36 +1,21 @@
 //! Converts the records of a backup into the pairs that a restore writes. Deleted and expired values are left out.
 
-use super::contents::{Contents, Part, Plain};
 use super::joined::Joined;
-use super::unreadable;
+use super::source::unreadable;
 use crate::backup::protocol::{Pair, Value};
 use crate::cli::failure::Failure;
-use crate::database::{ExpiryLookup, now_ms};
-use esker::Slice;
+use crate::database::ExpiryLookup;
+use esker::{Db, Slice};
 use esker_cluster::causality::Sibling;
 use esker_cluster::consensus::is_journal;
-use esker_cluster::store::{KeyspaceDefinition, Record};
+use esker_cluster::store::Record;
 
 pub(super) type Pairs<'a> = Box<dyn Iterator<Item = Result<Pair, Failure>> + 'a>;
 
-/// Returns the pairs to restore for the keyspace `part`.
-pub(super) fn of<'a>(contents: &'a Contents, part: &'a Part) -> Result<Pairs<'a>, Failure> {
-    match (&part.plain, &part.definition) {
-        (Some(plain), _) => of_plain(plain, now_ms()),
-        (None, Some(keyspace)) => Ok(of_replicated(contents, keyspace, now_ms())),
-        (None, None) => Ok(Box::new(std::iter::empty())),
-    }
-}
-
 /// Returns the pairs of a replicated keyspace that have not expired at the time `now`. This is the only place that converts
 /// merged records into pairs.
-pub(super) fn of_replicated<'a>(
-    contents: &'a Contents,
-    keyspace: &'a KeyspaceDefinition,
-    now: u64,
-) -> Pairs<'a> {
-    let records = Joined::new(&contents.replicas, &contents.ready, contents.state.ring.as_ref(), keyspace)
-        .map(|record| record.map_err(unreadable));
+pub(super) fn of_replicated(records: Joined<'_>, now: u64) -> Pairs<'_> {
+    let records = records.map(|record| record.map_err(unreadable));
     Box::new(records.filter_map(move |record| record.and_then(|record| of_record(&record, now)).transpose()))
 }
 
@@ -46,7 +31,7 @@ fn of_record(Record { key, set }: &Record, now: u64) -> Result<Option<Pair>, Fai
     Ok((!values.is_empty() && !is_journal(key)).then(|| Pair { key: key.to_vec(), values }))
 }
 
-fn of_plain(Plain { db, name, .. }: &Plain, now: u64) -> Result<Pairs<'_>, Failure> {
+pub(super) fn of_plain<'a>(db: &'a Db, name: &'a str, now: u64) -> Result<Pairs<'a>, Failure> {
     let expiries = ExpiryLookup::of(db, name)?;
     let pair = move |stored: esker::Result<(Slice, Slice)>| {
         let (key, value) = stored?;

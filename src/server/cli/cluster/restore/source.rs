@@ -1,13 +1,11 @@
 //! [`Source`]: chooses the generation to restore, verifies it, and opens the stores of its nodes.
 
-use super::unreadable;
 use crate::cli::backup::{self, plain, utc};
 use crate::cli::cluster::backup::{Description, Earlier};
 use crate::cli::failure::Failure;
 use crate::cli::progress;
 use esker::{Backups, Builder, Db, Generation};
 use esker_cluster::NodeId;
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 
@@ -20,7 +18,7 @@ pub(super) struct Source {
     pub(super) name: String,
     pub(super) began_millis: u64,
     pub(super) cluster: Description,
-    pub(super) stores: BTreeMap<NodeId, Db>,
+    pub(super) stores: Vec<(NodeId, Db)>,
     /// Holds the lock of such a backup.
     _earlier: Option<Earlier>,
 }
@@ -116,4 +114,8 @@ fn newest(backups: &Backups, path: &Path) -> Result<Generation, Failure> {
         ))),
         _ => Ok(newest),
     }
+}
+
+pub(super) fn unreadable(why: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("cannot read the backup: {why}"))
 }

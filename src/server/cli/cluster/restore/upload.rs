@@ -3,7 +3,7 @@
 use super::contents::Part;
 use super::pairs::Pairs;
 use crate::backup::protocol::{Announcement, BATCH_BYTES, Batch, Pair};
-use crate::cli::cluster::encoded;
+use crate::cli::cluster::at::encoded;
 use crate::cli::cluster::remote::{Refusal, Remote};
 use crate::cli::failure::Failure;
 use crate::cli::output::say;
