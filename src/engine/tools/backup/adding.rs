@@ -100,7 +100,7 @@ impl NewGeneration {
     }
 
     /// Finds the longest intact piece with which `rest` begins.
-    fn shared_piece(&self, pool: &Pool<'_>, name: &str, rest: Content<'_>) -> Result<Option<Stored>> {
+    fn shared_piece(&self, pool: &Pool, name: &str, rest: Content<'_>) -> Result<Option<Stored>> {
         let grows = matches!(FileName::parse(name), Some(FileName::Wal(_)));
         let shortest = if grows { rest.len().min(1) } else { rest.len() };
         let first =

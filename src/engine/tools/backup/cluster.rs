@@ -1,9 +1,9 @@
 //! [`ClusterBackup`]: a generation that holds the stores of several nodes. The engine knows the nodes only by name.
 
 use super::adding::{BackupReport, NewGeneration};
-use super::catalog::{Catalog, Files, Head, is_node_name};
+use super::catalog::{self, Catalog, Files, Head, is_node_name};
 use super::create::absolute;
-use super::digest::{Content, Source};
+use super::digest::{BackupSource, Content, Source};
 use super::identity::Identity;
 use super::in_place;
 use super::pool::is_file_name;
@@ -13,7 +13,6 @@ use crate::fs::LocalEnv;
 use crate::store::directory::UNFINISHED_CHECKPOINT;
 use crate::sync::std_lock;
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -22,26 +21,6 @@ const EARLIER_MARKS: &[&str] = &["BACKUP", "BACKUP.lock"];
 
 /// The memory budget for the check of one node's store. The writes in its log take more.
 const CHECK_MEMORY: usize = 16 << 20;
-
-/// The files of a [checkpoint](Db::checkpoint), which may be on another machine. They must not change during a backup.
-pub trait BackupSource {
-    /// The name of each file, and its length in bytes.
-    fn files(&self) -> Vec<(String, u64)>;
-
-    /// Reads exactly `len` bytes, at most 4 MiB, from `offset` on.
-    ///
-    /// # Errors
-    /// Any. The backup then fails.
-    fn read(&self, name: &str, offset: u64, len: usize) -> io::Result<Vec<u8>>;
-
-    /// Whether the file has `bytes`, at most 4 MiB, at `offset`. A remote source can compare checksums instead of the bytes.
-    ///
-    /// # Errors
-    /// See [`read`](BackupSource::read).
-    fn has(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<bool> {
-        Ok(self.read(name, offset, bytes.len())? == bytes)
-    }
-}
 
 /// A backup of a cluster in progress: a new generation in a directory of [backups](crate::Backups), with one store for each node.
 /// `esker cluster backup` makes these. If it is dropped before it is complete, the next backup reuses its files.
@@ -116,7 +95,8 @@ impl ClusterBackup {
         let catalog = Catalog::new(head, nodes);
         let checked = catalog.stores.iter().try_for_each(|(node, files)| {
             let builder = Db::builder().memory_budget(CHECK_MEMORY);
-            let db = in_place::open(&new.backups, new.number, node, files.clone(), None, builder)?;
+            let dir = catalog::path(&new.backups.root, new.number).join(node);
+            let db = in_place::open(new.backups.pool(), dir, files.clone(), None, builder)?;
             db.verify()?.problems.into_iter().next().map_or(Ok(()), Err)
         });
         // Removing unused files only saves space, and the next backup tries again.

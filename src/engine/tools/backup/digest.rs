@@ -1,6 +1,5 @@
 //! [`Digest`]: identifies the content of a file. Also reads and copies files while it computes their digests.
 
-use super::cluster::BackupSource;
 use crate::error::{Error, Result};
 use crate::fs::{Env, WritableFile};
 use esker_table::codec::checksum::crc32c_append;
@@ -42,6 +41,26 @@ impl Digest {
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}{:08x}", self.hash, self.crc)
+    }
+}
+
+/// The files of a [checkpoint](crate::Db::checkpoint), which may be on another machine. They must not change during a backup.
+pub trait BackupSource {
+    /// The name of each file, and its length in bytes.
+    fn files(&self) -> Vec<(String, u64)>;
+
+    /// Reads exactly `len` bytes, at most 4 MiB, from `offset` on.
+    ///
+    /// # Errors
+    /// Any. The backup then fails.
+    fn read(&self, name: &str, offset: u64, len: usize) -> io::Result<Vec<u8>>;
+
+    /// Whether the file has `bytes`, at most 4 MiB, at `offset`. A remote source can compare checksums instead of the bytes.
+    ///
+    /// # Errors
+    /// See [`read`](BackupSource::read).
+    fn has(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<bool> {
+        Ok(self.read(name, offset, bytes.len())? == bytes)
     }
 }
 

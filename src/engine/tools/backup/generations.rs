@@ -132,8 +132,8 @@ impl Backups {
         })
     }
 
-    pub(super) fn pool(&self) -> Pool<'_> {
-        Pool::new(&*self.env, &self.root)
+    pub(super) fn pool(&self) -> Pool {
+        Pool::new(self.env.clone(), &self.root)
     }
 
     fn catalog(&self, number: u64) -> Result<Catalog> {
@@ -214,7 +214,13 @@ impl Backups {
     pub fn open_node(&self, generation: u64, node: &str, builder: Builder) -> Result<Db> {
         let lock = self.lock(LockMode::Shared)?;
         let files = self.store(generation, node)?.1;
-        in_place::open(self, generation, node, files, Some(lock), builder)
+        in_place::open(
+            self.pool(),
+            catalog::path(&self.root, generation).join(node),
+            files,
+            Some(lock),
+            builder,
+        )
     }
 
     /// The newest generation that has `node`. If none has, the newest of all.

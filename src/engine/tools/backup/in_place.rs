@@ -1,8 +1,7 @@
 //! [`PooledEnv`]: shows the pieces in the pool as the directory of a store, so that it can be read without a restore.
 
-use super::catalog::{self, Files};
-use super::generations::Backups;
-use super::pool::Stored;
+use super::catalog::Files;
+use super::pool::{Pool, Stored};
 use crate::api::{Builder, Db};
 use crate::error::Result;
 use crate::fs::{DirLock, Env, LockMode, WritableFile};
@@ -12,23 +11,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Opens the store of `node` in a generation read-only. The store keeps `lock`, which keeps its files from being removed.
+/// Opens a store of `files` read-only. It appears in `dir`, which does not exist. The store keeps `lock`, which keeps its files from
+/// being removed.
 pub(super) fn open(
-    backups: &Backups,
-    generation: u64,
-    node: &str,
+    pool: Pool,
+    dir: PathBuf,
     files: Files,
     lock: Option<Box<dyn DirLock>>,
     builder: Builder,
 ) -> Result<Db> {
-    let env = PooledEnv { backups: backups.clone(), files, _lock: lock };
-    builder.env(Arc::new(env)).read_only(true).open(catalog::path(&backups.root, generation).join(node))
+    let env = PooledEnv { pool, dir: dir.clone(), files, _lock: lock };
+    builder.env(Arc::new(env)).read_only(true).open(dir)
 }
 
 /// An environment with one directory, which cannot be changed.
 #[derive(Debug)]
 struct PooledEnv {
-    backups: Backups,
+    pool: Pool,
+    dir: PathBuf,
     files: Files,
     _lock: Option<Box<dyn DirLock>>,
 }
@@ -51,7 +51,7 @@ fn refused<T>() -> io::Result<T> {
 
 impl Env for PooledEnv {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        let (env, pool) = (&self.backups.env, self.backups.pool());
+        let (env, pool) = (&self.pool.env, &self.pool);
         match self.pieces(path)? {
             [whole] => env.open(&pool.path(whole)),
             pieces => {
@@ -63,7 +63,7 @@ impl Env for PooledEnv {
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         match self.pieces(path)? {
-            [whole] => self.backups.env.map(&self.backups.pool().path(whole), len),
+            [whole] => self.pool.env.map(&self.pool.path(whole), len),
             _ => self.open(path),
         }
     }
@@ -73,8 +73,8 @@ impl Env for PooledEnv {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
-        // The store's directory is two levels below the catalogs. It has no subdirectories.
-        match path.ancestors().nth(3) == Some(&self.backups.root) {
+        // The store's directory has no subdirectories.
+        match path == self.dir {
             true => Ok(self.files.keys().cloned().collect()),
             false => Err(io::ErrorKind::NotFound.into()),
         }
@@ -85,19 +85,19 @@ impl Env for PooledEnv {
     }
 
     fn now_millis(&self) -> u64 {
-        self.backups.env.now_millis()
+        self.pool.env.now_millis()
     }
 
     fn monotonic(&self) -> Duration {
-        self.backups.env.monotonic()
+        self.pool.env.monotonic()
     }
 
     fn memory_limit(&self) -> Option<u64> {
-        self.backups.env.memory_limit()
+        self.pool.env.memory_limit()
     }
 
     fn file_limit(&self) -> Option<u64> {
-        self.backups.env.file_limit()
+        self.pool.env.file_limit()
     }
 
     fn create(&self, _: &Path) -> io::Result<Box<dyn WritableFile>> {

@@ -19,5 +19,6 @@ mod restore;
 
 pub use adding::BackupReport;
 pub use catalog::Generation;
-pub use cluster::{BackupSource, ClusterBackup};
+pub use cluster::ClusterBackup;
+pub use digest::BackupSource;
 pub use generations::{BackupCheck, Backups};

@@ -64,14 +64,15 @@ impl Stored {
 }
 
 /// The files of all generations.
-pub(super) struct Pool<'a> {
-    env: &'a dyn Env,
+#[derive(Debug)]
+pub(super) struct Pool {
+    pub(super) env: Arc<dyn Env>,
     dir: PathBuf,
 }
 
-impl<'a> Pool<'a> {
+impl Pool {
     /// The pool of the backups in `root`.
-    pub(super) fn new(env: &'a dyn Env, root: &Path) -> Pool<'a> {
+    pub(super) fn new(env: Arc<dyn Env>, root: &Path) -> Pool {
         Pool { env, dir: root.join(FILES) }
     }
 
@@ -94,7 +95,7 @@ impl<'a> Pool<'a> {
         tmp: &Path,
         check: impl FnOnce() -> Result<()>,
     ) -> Result<Stored> {
-        let mut output = Output::create(self.env, tmp)?;
+        let mut output = Output::create(&*self.env, tmp)?;
         let digest = content.read(|_, bytes| output.append(bytes))?;
         output.sync()?;
         drop(output);
@@ -150,7 +151,7 @@ impl<'a> Pool<'a> {
 
     /// Joins `pieces` in the new file `to`, checks them, and syncs the file.
     pub(super) fn copy(&self, pieces: &[Stored], to: &Path) -> Result<()> {
-        let mut output = Output::create(self.env, to)?;
+        let mut output = Output::create(&*self.env, to)?;
         pieces.iter().try_for_each(|piece| self.read(piece, |_, bytes| output.append(bytes)))?;
         output.sync()
     }

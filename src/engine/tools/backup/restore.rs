@@ -31,7 +31,7 @@ pub(super) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
 }
 
 /// See [`Backups::restore`](super::Backups::restore).
-pub(super) fn restore(env: &dyn Env, pool: &Pool<'_>, files: &Files, to: &Path) -> Result<()> {
+pub(super) fn restore(env: &dyn Env, pool: &Pool, files: &Files, to: &Path) -> Result<()> {
     let to = &env.absolute(to).map_err(|error| Error::io(to, "find", error))?;
     // Check before locking, so that no lock file is created in somebody else's directory.
     leftovers(env, to)?;
@@ -44,7 +44,7 @@ pub(super) fn restore(env: &dyn Env, pool: &Pool<'_>, files: &Files, to: &Path) 
     fill(env, pool, files, to).inspect_err(|_| drop(clear(env, to)))
 }
 
-fn fill(env: &dyn Env, pool: &Pool<'_>, files: &Files, to: &Path) -> Result<()> {
+fn fill(env: &dyn Env, pool: &Pool, files: &Files, to: &Path) -> Result<()> {
     for (name, pieces) in files {
         pool.copy(pieces, &to.join(if name == CURRENT { UNFINISHED_RESTORE } else { name }))?;
     }
