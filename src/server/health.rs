@@ -9,7 +9,6 @@ use crate::database::{Database, ServedKeyspace};
 use crate::server::Server;
 use esker_cluster::request::Level;
 use esker_cluster::{NodeId, NodeStatus, Problem, Severity};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
@@ -201,7 +200,7 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
 
 /// Announces this server's state to the other members, and logs their problems and each option that differs. Runs until the future is dropped.
 pub(crate) async fn watch(server: Arc<Server>) {
-    let mut logged = BTreeSet::new();
+    let mut logged = Vec::new();
     for look in 0u32.. {
         let bits = announcement(&server, &own_problems(&server));
         server.node.call(move |node| node.announce(bits)).await;
@@ -209,8 +208,10 @@ pub(crate) async fn watch(server: Arc<Server>) {
             let announced = server.node.call(|node| node.announced()).await.unwrap_or_default();
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));
             let all = differing_keyspaces(&server).into_iter().chain(others);
-            let now: BTreeSet<String> = all.map(|problem| problem.text).collect();
-            now.difference(&logged).for_each(|text| tracing::warn!("{text}"));
+            let mut now: Vec<String> = all.map(|problem| problem.text).collect();
+            now.sort();
+            now.dedup();
+            now.iter().filter(|text| !logged.contains(*text)).for_each(|text| tracing::warn!("{text}"));
             logged = now;
         }
         tokio::time::sleep(EVERY).await;

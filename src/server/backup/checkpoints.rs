@@ -4,11 +4,10 @@
 //! each checkpoint has a lease, which every read renews. Leases exist only in memory, so a node removes all backup checkpoints
 //! when it starts.
 
-use super::ensure_directory;
 use crate::database::now_ms;
 use crate::tasks;
 use esker::Db;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,7 +40,7 @@ pub(crate) struct Checkpoints {
     next: AtomicU64,
     /// Held while checkpoints are created or removed.
     changing: Mutex<()>,
-    leases: Mutex<BTreeMap<String, Lease>>,
+    leases: Mutex<HashMap<String, Lease>>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -120,12 +119,21 @@ fn shorten_log(db: &Db) {
     }
 }
 
+/// Creates a directory unless it exists. Its parent must exist.
+pub(crate) fn ensure_directory(path: &Path) -> io::Result<()> {
+    match std::fs::create_dir(path) {
+        Err(_) if path.is_dir() => Ok(()),
+        created => created,
+    }
+}
+
 fn files_in(directory: &Path) -> io::Result<Files> {
-    let described = |entry: io::Result<std::fs::DirEntry>| {
+    let mut files = Files::new();
+    for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
-        Ok((entry.file_name().to_string_lossy().into_owned(), entry.metadata()?.len()))
-    };
-    std::fs::read_dir(directory)?.map(described).collect()
+        files.insert(entry.file_name().to_string_lossy().into_owned(), entry.metadata()?.len());
+    }
+    Ok(files)
 }
 
 #[cfg(test)]

@@ -10,16 +10,5 @@ pub(crate) mod protocol;
 pub(crate) mod target;
 pub(crate) mod writing;
 
-pub(crate) use checkpoints::Checkpoints;
+pub(crate) use checkpoints::{Checkpoints, ensure_directory};
 pub(crate) use mark::unfinished_restore;
-
-use std::io;
-use std::path::Path;
-
-/// Creates a directory unless it exists. Its parent must exist.
-pub(crate) fn ensure_directory(path: &Path) -> io::Result<()> {
-    match std::fs::create_dir(path) {
-        Err(_) if path.is_dir() => Ok(()),
-        created => created,
-    }
-}

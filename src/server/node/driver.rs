@@ -12,10 +12,10 @@
 
 use super::handle::{NodeHandle, Shared};
 use super::identity::{Opened, wall_millis};
-use super::inbox::{Inbox, InboxItem};
+use super::inbox::{Inbox, InboxItem, reject};
 use super::notices::Notices;
 use super::pending_commits::PendingCommits;
-use super::responders::{PendingRequest, Responder, STOPPED, interrupted, is_write};
+use super::responders::{PendingRequest, Responder, STOPPED, interrupted};
 use super::traffic::Traffic;
 use super::transport::Transport;
 use super::view::View;
@@ -342,7 +342,7 @@ impl Driver {
         }
         self.last_request += 1;
         let id = self.last_request;
-        self.pending_requests.insert(id, PendingRequest { to, is_write: is_write(&request) });
+        self.pending_requests.insert(id, PendingRequest { to, is_write: request.operation.is_write() });
         self.event(Event::Request { id: RequestId(id), request });
     }
 
@@ -465,17 +465,6 @@ impl Driver {
             let _ = done.send(closed.clone());
         }
         self.fatal
-    }
-}
-
-/// Rejects an item because the node is stopped.
-pub(super) fn reject(item: InboxItem) {
-    let stopped = || Response::Rejected(Rejection::NotReady(STOPPED.to_owned()));
-    match item {
-        InboxItem::Request(_, answer) => answer(stopped()),
-        InboxItem::Requests(requests) => requests.into_iter().for_each(|(_, one)| one.answer(stopped())),
-        // For other items the caller sees that its channel is closed.
-        _ => {}
     }
 }
 

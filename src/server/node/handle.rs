@@ -1,8 +1,7 @@
 //! [`NodeHandle`]: access to a running node for the rest of the process.
 
-use super::driver::reject;
-use super::inbox::{Inbox, InboxItem};
-use super::responders::{BatchResponder, ResponseCallback, ResponseSink, STOPPED, interrupted, is_write};
+use super::inbox::{Inbox, InboxItem, reject};
+use super::responders::{BatchResponder, ResponseCallback, ResponseSink, STOPPED, interrupted};
 use super::traffic::{Traffic, count};
 use super::view::View;
 use crate::tasks;
@@ -64,7 +63,7 @@ impl NodeHandle {
 
     /// Sends a request and waits for the response. Dropping the future does not cancel the request.
     pub async fn request(&self, request: Request) -> Response {
-        let was_write = is_write(&request);
+        let was_write = request.operation.is_write();
         let (answer, answered) = oneshot::channel();
         self.request_with(request, move |response| drop(answer.send(response)));
         answered.await.unwrap_or_else(|_| interrupted(was_write))

@@ -3,10 +3,10 @@
 //! Other tasks append items and wake the driver if it sleeps. The driver takes all items at once. The bytes of messages from
 //! other nodes are limited: while the limit is reached, their streams are not read.
 
-use super::responders::{BatchResponder, ResponseCallback};
+use super::responders::{BatchResponder, ResponseCallback, STOPPED};
 use esker::Durability;
 use esker_cluster::message::Envelope;
-use esker_cluster::request::Request;
+use esker_cluster::request::{Rejection, Request, Response};
 use esker_cluster::store::StoreFailure;
 use esker_cluster::{Event, Node, Ticket};
 use std::fmt;
@@ -30,6 +30,17 @@ pub(super) enum InboxItem {
     Call(Box<dyn FnOnce(&mut Node) + Send>),
     /// A caller wants the node to stop.
     Stop(oneshot::Sender<Result<(), StoreFailure>>),
+}
+
+/// Rejects an item because the node is stopped.
+pub(super) fn reject(item: InboxItem) {
+    let stopped = || Response::Rejected(Rejection::NotReady(STOPPED.to_owned()));
+    match item {
+        InboxItem::Request(_, answer) => answer(stopped()),
+        InboxItem::Requests(requests) => requests.into_iter().for_each(|(_, one)| one.answer(stopped())),
+        // For other items the caller sees that its channel is closed.
+        _ => {}
+    }
 }
 
 /// The limit for messages that the driver has not handled, in units of [`UNIT`] bytes.

@@ -15,10 +15,6 @@ pub(super) fn interrupted(is_write: bool) -> Response {
     }
 }
 
-pub(super) fn is_write(request: &Request) -> bool {
-    request.operation.is_write()
-}
-
 /// Takes the response to a request. It runs in the driver's task and must not block.
 pub(super) type ResponseCallback = Box<dyn FnOnce(Response) + Send>;
 
@@ -60,7 +56,7 @@ pub(super) struct BatchResponder {
 
 impl BatchResponder {
     pub(super) fn new(request: &Request, answers: Arc<dyn ResponseSink>, number: usize) -> BatchResponder {
-        BatchResponder { answers: Some(answers), number, is_write: is_write(request) }
+        BatchResponder { answers: Some(answers), number, is_write: request.operation.is_write() }
     }
 
     pub(super) fn answer(mut self, response: Response) {

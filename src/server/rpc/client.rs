@@ -102,7 +102,14 @@ impl Clients {
             Some(_) => Rejection::Invalid(format!("there is no replicated keyspace `{name}`")),
             None => Rejection::NotReady("this node is not part of a cluster yet: ask again".to_owned()),
         })?;
-        convert::request(keyspace, options.copied().unwrap_or_default(), operation(keyspace)?, &self.defaults)
+        let (operation, options) = (operation(keyspace)?, options.copied().unwrap_or_default());
+        let durability = convert::durability(&options)?.unwrap_or(self.defaults.durability);
+        let timeout = match options.timeout_ms {
+            0 => self.defaults.timeout,
+            ms => Duration::from_millis(ms.into()),
+        };
+        let (level, sloppy) = (convert::level(&options)?, options.sloppy);
+        Ok(Request { keyspace, operation, level, sloppy, durability, timeout })
     }
 
     /// Sends a request to the node, in the session that the headers name, and converts the response.

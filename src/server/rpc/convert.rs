@@ -2,7 +2,6 @@
 //!
 //! Keys and values are not copied: they share memory with the request or with the store.
 
-use super::client::ClientDefaults;
 use super::proto;
 use crate::database::{STRING_LIKE_LIST, is_list};
 use crate::node::wall_millis;
@@ -10,11 +9,9 @@ use bytes::Bytes;
 use esker::{Durability, Slice};
 use esker_cluster::causality::{Context, ContextKey};
 use esker_cluster::membership::Liveness;
-use esker_cluster::request::{Level, Operation, Rejection, Request, Response, Version};
-use esker_cluster::store::KeyspaceId;
+use esker_cluster::request::{Level, Rejection, Response, Version};
 use esker_cluster::{MemberStatus, NodeStatus};
 use std::sync::Arc;
-use std::time::Duration;
 
 pub(super) fn slice(bytes: Bytes) -> Slice {
     Slice::from_owner(Arc::new(bytes))
@@ -63,29 +60,19 @@ pub(super) fn expiry(ttl_ms: Option<u64>) -> Result<Option<u64>, Rejection> {
     }
 }
 
-pub(super) fn request(
-    keyspace: KeyspaceId,
-    options: proto::Options,
-    operation: Operation,
-    defaults: &ClientDefaults,
-) -> Result<Request, Rejection> {
-    let durability = proto::Durability::try_from(options.durability).map_err(|_| {
-        Rejection::Invalid(format!("this node does not know durability {}", options.durability))
-    })?;
-    let durability = match durability {
-        proto::Durability::Unspecified => defaults.durability,
-        proto::Durability::Buffered => Durability::Buffered,
-        proto::Durability::Synced => Durability::Synced,
-    };
-    let timeout = match options.timeout_ms {
-        0 => defaults.timeout,
-        ms => Duration::from_millis(ms.into()),
-    };
-    let (level, sloppy) = (level(&options)?, options.sloppy);
-    Ok(Request { keyspace, operation, level, sloppy, durability, timeout })
+/// Returns `None` if the client leaves the choice to the node.
+pub(super) fn durability(options: &proto::Options) -> Result<Option<Durability>, Rejection> {
+    match proto::Durability::try_from(options.durability) {
+        Ok(proto::Durability::Unspecified) => Ok(None),
+        Ok(proto::Durability::Buffered) => Ok(Some(Durability::Buffered)),
+        Ok(proto::Durability::Synced) => Ok(Some(Durability::Synced)),
+        Err(_) => {
+            Err(Rejection::Invalid(format!("this node does not know durability {}", options.durability)))
+        }
+    }
 }
 
-fn level(options: &proto::Options) -> Result<Level, Rejection> {
+pub(super) fn level(options: &proto::Options) -> Result<Level, Rejection> {
     let known = proto::Level::try_from(options.level)
         .map_err(|_| Rejection::Invalid(format!("this node does not know level {}", options.level)))?;
     let level = match known {

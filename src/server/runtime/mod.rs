@@ -13,6 +13,7 @@ mod signals;
 mod store_watch;
 mod users_watch;
 
+use crate::access::check_metadata;
 use crate::addresses::Addresses;
 use crate::backup::unfinished_restore;
 use crate::config::{Config, Sources};
@@ -159,7 +160,7 @@ async fn serve(
     let node = server.node.clone();
     let answering = tasks::spawn(http::serve(server.clone(), http_listener));
     descriptors::warn_if_fewer(server.config.max_clients, wanted_clients);
-    let sweeping = tasks::spawn(resp::sweep(server.clone()));
+    let sweeping = tasks::spawn(server.clone().remove_expired_keys());
     let (end_peers, peers_end) = oneshot::channel::<()>();
     let peering = tasks::spawn(serve_peers(server.clone(), peer_listener, peers_end));
     let defining = tasks::spawn(define_databases(server.clone()));
@@ -318,7 +319,7 @@ async fn serve_peers(server: Arc<Server>, listener: Option<TcpListener>, end: on
                 "a restore of a backup has not finished; see `esker cluster status`",
             ));
         }
-        resp::check_metadata(&access.access, metadata)
+        check_metadata(&access.access, metadata)
     });
     let defaults = rpc::ClientDefaults {
         durability: server.config.durability,

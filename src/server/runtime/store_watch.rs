@@ -2,7 +2,6 @@
 //! again.
 
 use crate::server::Server;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How often the store is checked.
@@ -11,7 +10,7 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Writes a log message when a table is damaged or replaced, and when the store stops or resumes accepting writes. When the store
 /// accepts writes again, tells the node to accept them too. Runs until the future is dropped.
 pub(super) async fn watch_store(server: &Server) {
-    let (mut refused, mut damaged) = (None, BTreeSet::new());
+    let (mut refused, mut damaged) = (None, Vec::new());
     loop {
         tokio::time::sleep(EVERY).await;
         let stats = server.db.stats();
@@ -37,7 +36,7 @@ pub(super) async fn watch_store(server: &Server) {
 
 /// Logs the tables that were damaged or replaced since the last call. `known` has the numbers of the damaged tables that were
 /// logged.
-fn log_damaged_tables(server: &Server, known: &mut BTreeSet<u64>) {
+fn log_damaged_tables(server: &Server, known: &mut Vec<u64>) {
     let keyspaces = server.db.keyspaces().into_iter().filter_map(|name| server.db.keyspace(&name).ok());
     let tables: Vec<_> = keyspaces.flat_map(|keyspace| keyspace.unreadable_tables()).collect();
     for table in tables.iter().filter(|table| !known.contains(&table.number)) {
@@ -47,8 +46,8 @@ fn log_damaged_tables(server: &Server, known: &mut BTreeSet<u64>) {
             table.what
         );
     }
-    let now: BTreeSet<u64> = tables.iter().map(|table| table.number).collect();
-    for number in known.difference(&now) {
+    let now: Vec<u64> = tables.iter().map(|table| table.number).collect();
+    for number in known.iter().filter(|number| !now.contains(number)) {
         tracing::info!("the damaged table {number} is gone");
     }
     *known = now;

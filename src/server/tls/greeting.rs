@@ -4,10 +4,9 @@
 use super::Tls;
 use super::explain::explained;
 use super::port::Port;
-use super::stream::Proof;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -24,6 +23,21 @@ const FAREWELL: Duration = Duration::from_secs(1);
 
 /// The first byte of a TLS handshake. Requests in the other protocols of a node never begin with it.
 pub(super) const TLS_BEGINS: u8 = 0x16;
+
+/// A shared flag that says whether the other side of a connection may send node-to-node messages. If the port requires TLS, the
+/// flag is set only after the other side presents a certificate signed by the cluster's authority.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Proof(Arc<AtomicBool>);
+
+impl Proof {
+    pub(super) fn give(&self) {
+        self.0.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_given(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+}
 
 /// An accepted connection after TLS detection and, if the client uses TLS, the handshake.
 pub(super) enum Greeted {
@@ -125,11 +139,11 @@ const WARNINGS: usize = 100;
 
 /// Logs a warning, unless the same warning was logged within `WARN_EVERY`.
 pub(crate) fn warn_once(sentence: String) {
-    static LOGGED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+    static LOGGED: Mutex<Vec<(String, Instant)>> = Mutex::new(Vec::new());
     let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
-    logged.retain(|_, at| at.elapsed() < WARN_EVERY);
-    if logged.len() < WARNINGS && !logged.contains_key(&sentence) {
+    logged.retain(|(_, at)| at.elapsed() < WARN_EVERY);
+    if logged.len() < WARNINGS && logged.iter().all(|(said, _)| *said != sentence) {
         tracing::warn!("{sentence}");
-        logged.insert(sentence, Instant::now());
+        logged.push((sentence, Instant::now()));
     }
 }

@@ -29,10 +29,10 @@ mod stream;
 pub(crate) use authority::Authority;
 pub(crate) use connect::{NodeConnector, TrustedAuthority};
 pub(crate) use files::TlsFiles;
-pub(crate) use greeting::warn_once;
+pub(crate) use greeting::{Proof, warn_once};
 pub(crate) use port::{Port, TLS_ONLY};
 pub(crate) use reload::FileWatch;
-pub(crate) use stream::{Proof, Stream};
+pub(crate) use stream::Stream;
 
 use credentials::Credentials;
 use esker_cluster::{Problem, Severity};

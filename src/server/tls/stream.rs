@@ -2,7 +2,7 @@
 
 use super::Tls;
 use super::explain::{explained, tls_error};
-use super::greeting::{Greeted, TLS_BEGINS, greet, warn_once};
+use super::greeting::{Greeted, Proof, TLS_BEGINS, greet, warn_once};
 use super::port::Port;
 use std::fmt;
 use std::future::Future;
@@ -10,26 +10,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
-
-/// A shared flag that says whether the other side of a connection may send node-to-node messages. If the port requires TLS, the
-/// flag is set only after the other side presents a certificate signed by the cluster's authority.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Proof(Arc<AtomicBool>);
-
-impl Proof {
-    pub(super) fn give(&self) {
-        self.0.store(true, Ordering::Release);
-    }
-
-    pub(crate) fn is_given(&self) -> bool {
-        self.0.load(Ordering::Acquire)
-    }
-}
 
 /// A connection, with or without TLS. The first read or write performs the handshake, so a slow handshake does not delay the
 /// accept loop.
