@@ -35,7 +35,7 @@
 //! Surviving entries keep their sequence numbers, because a repair without a MANIFEST orders the tables by them.
 
 use super::JobContext;
-use super::expired::Expired;
+use super::cutoff::Expired;
 use super::older::OlderTables;
 use super::panics::Panics;
 use crate::Result;

@@ -26,8 +26,8 @@
 //!   snapshot taken later sees everything up to `visible`.
 
 pub(crate) mod collapse;
-mod expired;
-mod flush;
+mod cutoff;
+mod flush_job;
 mod input;
 mod job;
 mod older;
@@ -41,8 +41,8 @@ pub(crate) mod split;
 mod tests;
 
 pub(crate) use collapse::{Fate, Lookup, Sink};
-pub(crate) use expired::Expired;
-pub(crate) use flush::flush;
+pub(crate) use cutoff::Expired;
+pub(crate) use flush_job::flush;
 pub(crate) use job::run;
 pub(crate) use output::{Outputs, UnsyncedTable};
 pub(crate) use panics::Panics;

@@ -5,7 +5,7 @@
 //! | [`Memtable`] | the entries of one keyspace over a range of sequence numbers, in one arena |
 //! | `arena` | the memory, with the nodes and blocks in it |
 //! | `tree`, `block` | the ordered index of the entries |
-//! | `filter` | a Bloom filter of the keys |
+//! | `bloom` | a Bloom filter of the keys |
 //! | `range_deletes` | the range deletes |
 //! | [`RangeDeleteIndex`] | an index of some range deletes |
 //! | [`MemtableCursor`] | iteration in both directions |
@@ -22,8 +22,8 @@
 
 mod arena;
 mod block;
+mod bloom;
 mod cursor;
-mod filter;
 mod gaps;
 mod range_delete_index;
 mod range_deletes;
@@ -40,8 +40,8 @@ pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
 use arena::Arena;
+use bloom::Filter;
 use esker_table::{Found, Kind, LookupKey, SeqNo, Trailer};
-use filter::Filter;
 use gaps::GapsLink;
 use range_deletes::RangeDeletes;
 use std::sync::atomic::AtomicBool;
@@ -88,7 +88,7 @@ impl Memtable {
     /// system provides memory as the memtable fills.
     pub(crate) fn new(capacity: usize) -> Memtable {
         let capacity = capacity.min(MAX_CAPACITY);
-        let arena = Arena::new(capacity, tree::blocks_for(capacity), filter::words_for(capacity));
+        let arena = Arena::new(capacity, tree::blocks_for(capacity), bloom::words_for(capacity));
         let arena = Arc::new(arena);
         let (tree, filter) = (EntryTree::new(arena.clone()), Filter::new(arena.clone()));
         let range_deletes = RangeDeletes::new(arena.clone());
@@ -118,7 +118,7 @@ impl Memtable {
     #[cfg(not(loom))]
     pub(crate) fn try_capacity(capacity: usize) -> std::io::Result<()> {
         let capacity = capacity.min(MAX_CAPACITY);
-        Arena::try_map(capacity, tree::blocks_for(capacity), filter::words_for(capacity))
+        Arena::try_map(capacity, tree::blocks_for(capacity), bloom::words_for(capacity))
     }
 
     /// Reserves space for entries whose [`entry_bound`]s sum up to `bound`. The caller inserts the entries or

@@ -37,7 +37,7 @@
 
 use super::arena::{Arena, Node};
 use super::block::{BLOCK_BYTES, Block, FANOUT, SlotOrder, Words, common, head, link, link_head};
-use super::filter::Filter;
+use super::bloom::Filter;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock};
 use esker_table::Trailer;
 use esker_table::key::{compare, filter_hash};

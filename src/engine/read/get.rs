@@ -2,10 +2,10 @@
 //!
 //! Each memtable or run holds older data than the one before, so the first entry found is the answer. A range tombstone that
 //! covers the key also ends the search, unless the same memtable or table has a newer entry for the key. If the entry is a merge
-//! operand, the lookup starts over in [`super::merged`].
+//! operand, the lookup starts over in [`super::operand_chain`].
 
 use super::point::ReadPoint;
-use super::state::ReadState;
+use super::read_state::ReadState;
 use crate::error::{Error, Result};
 use crate::expiry;
 use crate::memtable::Memtable;

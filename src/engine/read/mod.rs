@@ -3,29 +3,29 @@
 //! ```text
 //!   Range, Cursor            user keys and values, in both directions               range.rs, cursor.rs
 //!   VisibleCursor            the newest version that a snapshot sees, without deletes  visible.rs, tombstones.rs
-//!   MergeCursor              all versions from all sources, in internal key order    merging.rs
+//!   MergeCursor              all versions from all sources, in internal key order    merge_cursor.rs
 //!   Source                   a memtable, or the tables of a sorted run               source.rs, level_cursor.rs
-//!   ReadState                the memtables and tables that one read uses             state.rs, get.rs, merged.rs
+//!   ReadState                the memtables and tables that one read uses             read_state.rs, get.rs, operand_chain.rs
 //!   ReadPoint                the instant of one read: which writes it sees, what has expired   point.rs, lifetimes.rs
 //! ```
 
 mod bounds;
-mod changed;
+mod chain_cache;
 mod cursor;
 mod get;
 mod key_range;
 mod level_cursor;
 mod lifetimes;
-mod merged;
-mod merged_values;
-mod merging;
+mod merge_cursor;
+mod newer_writes;
+mod operand_chain;
 mod options;
 mod point;
 mod range;
+mod read_state;
 mod skipped_deletes;
-mod snapshot;
+mod snapshot_list;
 mod source;
-mod state;
 mod tombstones;
 mod visible;
 
@@ -37,14 +37,14 @@ pub use range::Range;
 pub(crate) use bounds::Bounds;
 pub(crate) use get::Value;
 pub(crate) use lifetimes::Lifetimes;
-pub(crate) use merged::apply;
 #[cfg(test)]
-pub(crate) use merging::MergeCursor;
+pub(crate) use merge_cursor::MergeCursor;
+pub(crate) use operand_chain::apply;
 pub(crate) use point::ReadPoint;
-pub(crate) use snapshot::{SnapshotGuard, SnapshotList};
+pub(crate) use read_state::ReadState;
+pub(crate) use snapshot_list::{SnapshotGuard, SnapshotList};
 #[cfg(test)]
 pub(crate) use source::Source;
-pub(crate) use state::ReadState;
 
 #[cfg(test)]
 mod tests;

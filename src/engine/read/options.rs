@@ -1,6 +1,6 @@
 //! [`ReadOptions`]: the options of a single read.
 
-use super::snapshot::SnapshotGuard;
+use super::snapshot_list::SnapshotGuard;
 use esker_table::Verify;
 use std::sync::Arc;
 

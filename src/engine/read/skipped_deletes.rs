@@ -5,8 +5,8 @@
 //! deleted entries pay for this.
 
 use super::point::ReadPoint;
-use super::snapshot::SnapshotGuard;
-use super::state::ReadState;
+use super::read_state::ReadState;
+use super::snapshot_list::SnapshotGuard;
 use crate::memtable::{FoundGap, GapList};
 use std::sync::Arc;
 

@@ -27,10 +27,10 @@
 use super::bounds::Bounds;
 use super::get::{Lapse, Value, unknown_kind};
 use super::level_cursor::is_same_key;
-use super::merging::MergeCursor;
+use super::merge_cursor::MergeCursor;
 use super::point::ReadPoint;
+use super::read_state::ReadState;
 use super::skipped_deletes::{SkippedDeletes, put};
-use super::state::ReadState;
 use super::tombstones::ScanTombstones;
 use crate::error::{Error, Result};
 use crate::expiry;

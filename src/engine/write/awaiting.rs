@@ -1,6 +1,6 @@
 //! [`CommitFuture`]: lets async code await a [`Commit`], with any runtime or none.
 
-use super::commit::Commit;
+use super::submitted::Commit;
 use crate::error::Result;
 use crate::sync::std_lock;
 use std::pin::Pin;

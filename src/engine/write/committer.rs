@@ -7,7 +7,7 @@
 //! 3. *Insert* into the memtables, in parallel with other writers and without a lock.
 //! 4. *Publish*: readers see the write once it and all earlier writes are inserted. So nobody sees half of a batch, or a
 //!    write without the writes before it.
-//! 5. *Persist* the record with the durability that the write requested: see [`super::log`].
+//! 5. *Persist* the record with the durability that the write requested: see [`super::group_commit`].
 //!
 //! Memtables are also replaced under the commit lock ([`super::seal`]). So all entries up to the last assigned sequence
 //! number go to the old memtable, and all later entries go to the new one.
@@ -15,15 +15,15 @@
 use super::absences::Absences;
 use super::backpressure::{Backpressure, Step};
 use super::batch::{MAX_TIME_HEADER_LEN, Op, Ops, WriteOptions};
-use super::commit::SyncRequests;
 use super::conflicts::Search;
 use super::context::StoreContext;
+use super::group_commit::{Log, LogBuffer, Lsn};
 use super::keyspace_state::{KeyspaceState, Keyspaces};
 use super::locks::KeyLocks;
-use super::log::{Log, LogBuffer, Lsn};
 use super::publish_queue::{PublishQueue, Ticket};
 use super::read_set::ReadSet;
 use super::recent::RecentWrites;
+use super::submitted::SyncRequests;
 use super::watches::{Watch, Watches};
 use super::workers::Workers;
 use crate::error::{Error, Result};

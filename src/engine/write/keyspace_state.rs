@@ -3,9 +3,9 @@
 
 use super::backpressure::Backlog;
 use super::droppable::DroppableEntries;
-use super::log::Lsn;
+use super::group_commit::Lsn;
 use super::old_tables::OldTables;
-use super::unreadable::UnreadableTables;
+use super::unreadable_tables::UnreadableTables;
 use crate::hooks::{CollectorFactory, Fold};
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Version};
 use crate::memtable::{Gaps, Memtable, entry_bound};

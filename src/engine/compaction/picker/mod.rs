@@ -14,13 +14,13 @@
 //! compaction would have to know the range that the first one's outputs will cover, including gaps between its
 //! inputs.
 
-mod expired;
 mod fifo;
 mod l0;
 mod lapsed;
 mod leveled;
 mod manual;
 mod obsolete;
+mod outlived;
 mod quiet;
 #[cfg(test)]
 pub(crate) mod sketch;
@@ -258,7 +258,7 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     if let Some(drop) = obsolete::pick(version, context) {
         return Some(drop);
     }
-    if let Some(drop) = expired::pick(version, context) {
+    if let Some(drop) = outlived::pick(version, context) {
         return Some(drop);
     }
     let pick = match context.options.compaction {

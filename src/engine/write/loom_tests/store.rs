@@ -13,11 +13,11 @@ use crate::sync::{AtomicU64, Condvar, Mutex, Ordering, std_lock};
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::wal::Segment;
 use crate::write::batch::{DEFAULT_KEYSPACE, Op, Ops};
-use crate::write::commit::Commit;
 use crate::write::committer::{Committed, Committer, Until, WriteLimits};
 use crate::write::context::StoreContext;
 use crate::write::health::Health;
 use crate::write::keyspace_state::{KeyspaceState, Keyspaces};
+use crate::write::submitted::Commit;
 use crate::write::workers::Workers;
 use crate::{Result, event::Events};
 use esker_table::codec::varint::Reader;
@@ -111,7 +111,7 @@ impl Store {
             Arc::new(Keyspaces::default()),
             Workers::new(Background::Threads, 0),
             limits,
-            crate::write::log::Log::new(Some(segment), BTreeMap::new(), TableIo::Pread),
+            crate::write::group_commit::Log::new(Some(segment), BTreeMap::new(), TableIo::Pread),
             0,
         ));
         let keyspace = Arc::new(KeyspaceState::new(

@@ -1,13 +1,13 @@
 //! Looks up keys whose newest entry is a merge operand. The lookup collects operands from newest to oldest until it reaches a
 //! value, then applies them to that value.
 //!
-//! A key that is changed often has a long chain of operands. The lookup [caches](super::merged_values) its result, so that the
+//! A key that is changed often has a long chain of operands. The lookup [caches](super::chain_cache) its result, so that the
 //! next one applies only newer operands.
 
+use super::chain_cache::WORTH_KEEPING;
 use super::get::{Value, table_for, unknown_kind};
-use super::merged_values::WORTH_KEEPING;
 use super::point::ReadPoint;
-use super::state::ReadState;
+use super::read_state::ReadState;
 use crate::error::{Error, Result};
 use crate::operator::{MergeOperator, Operands, is_operand};
 use esker_table::{Found, Kind, LookupKey, ReadOptions, SeqNo, Slice, Trailer};

@@ -1,12 +1,12 @@
 //! [`ReadState`]: the memtables and tables that one read of a keyspace uses, from newest to oldest.
 
 use super::bounds::Bounds;
+use super::chain_cache::MergedValues;
 use super::lifetimes::Lifetimes;
-use super::merged_values::MergedValues;
-use super::merging::MergeCursor;
+use super::merge_cursor::MergeCursor;
 use super::point::{ReadPoint, simultaneous};
 use super::skipped_deletes::SkippedDeletes;
-use super::snapshot::SnapshotGuard;
+use super::snapshot_list::SnapshotGuard;
 use super::source::Source;
 use super::tombstones::ScanTombstones;
 use super::visible::VisibleCursor;

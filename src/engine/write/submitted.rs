@@ -3,7 +3,7 @@
 
 use super::batch::WriteOptions;
 use super::committer::{Committed, Committer};
-use super::log::Lsn;
+use super::group_commit::Lsn;
 use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::options::Durability;

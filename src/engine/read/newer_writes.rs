@@ -5,8 +5,8 @@
 
 use super::bounds::Bounds;
 use super::get::table_for;
+use super::read_state::ReadState;
 use super::source::Source;
-use super::state::ReadState;
 use crate::error::Result;
 use crate::metrics::step;
 use esker_table::key::MAX_SEQNO;

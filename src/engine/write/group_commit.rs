@@ -11,7 +11,7 @@
 //!    the groups.
 //!
 //! A position in the log ([`Lsn`]) counts the bytes of records over all segments, and only grows. For segment rotation, see
-//! [`super::segments`].
+//! [`super::rotation`].
 //!
 //! Locks are taken in this order: the sync lock (`SyncTurn`), the writer's lock, the lock on the prepared next segment, the
 //! commit lock. A thread may take the MANIFEST's lock while it holds the writer's lock or the next segment's lock, but

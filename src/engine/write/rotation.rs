@@ -11,7 +11,7 @@
 
 use super::committer::{CommitState, Committer};
 use super::context::StoreContext;
-use super::log::LogWriter;
+use super::group_commit::LogWriter;
 use crate::error::Result;
 use crate::event::Event;
 use crate::manifest::VersionEdit;
@@ -115,7 +115,7 @@ impl Committer {
         self.write_buffer(&mut writer, true).map(|_| ())
     }
 
-    /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and switches to a new segment that has this flag in its header.
+    /// Sets [`keeps_changes`](super::group_commit::Log::keeps_changes), and switches to a new segment that has this flag in its header.
     pub(crate) fn begin_to_keep_changes(&self) -> Result<()> {
         self.log.keeps_changes.store(true, Ordering::SeqCst);
         // The next segment's link can only describe a segment that has a record, so append an empty one.
