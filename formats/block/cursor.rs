@@ -15,7 +15,8 @@ use std::sync::Arc;
 /// keys with a long common prefix could otherwise expand to a huge run.
 const MAX_RUN_KEYS: usize = 256 << 10;
 
-/// [`BlockCursor::find`] returns this instead of a number of entries if the block is damaged and skipped.
+/// What [`BlockCursor::find`] returns for a damaged block that the read options say to skip. No entry has this index, so the seek
+/// goes on in the next block.
 const SKIPPED: usize = usize::MAX;
 
 /// Ordered iteration over a table's entries.

@@ -26,7 +26,8 @@ const CHILDREN: usize = 9;
 
 const LOCATIONS: usize = 8 * LEAF_GROUPS;
 
-/// A group is closed when it has this many entries.
+/// A group is closed when it has this many entries. With 8, short scans are half as fast, because a seek walks over more entries
+/// that are not in the processor's cache. Fewer than 4 take more space, and are no faster.
 pub(crate) const GROUP_ENTRIES: usize = 4;
 /// A group is also closed once its entries take at least this many four-byte units (1 KiB).
 const GROUP_UNITS: u32 = 1024 / crate::entry::UNIT as u32;

@@ -1,9 +1,7 @@
-//! [`Expiry`]: when a single entry expires, and how that time is stored.
-//!
-//! An entry of the kind `PutExpiry` stores its value, and then the time as a little-endian `u64` in milliseconds since 1970. From
-//! that millisecond on, the entry counts as a delete.
+//! [`Expiry`]: when a single entry expires. [`ExpiryTally`]: when the entries of a table do.
 
-use esker_table::{Kind, Properties, Trailer};
+use crate::entry::Entry;
+use esker_table::{Properties, Trailer};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
@@ -56,25 +54,6 @@ pub(crate) fn system_time(millis: u64) -> SystemTime {
     time.unwrap_or_else(|| SystemTime::UNIX_EPOCH + YEAR_9999)
 }
 
-/// The length of the expiry time that is appended to a value.
-pub(crate) const TIME_LEN: usize = 8;
-
-/// Appends the expiry time `millis` to `value`. The result is what the entry stores.
-pub(crate) fn join(value: &[u8], millis: u64) -> Vec<u8> {
-    [value, &millis.to_le_bytes()].concat()
-}
-
-/// Splits an entry's stored bytes into the user's value and the expiry time, if the entry has one.
-#[inline]
-pub(crate) fn split(trailer: Trailer, stored: &[u8]) -> (&[u8], Option<u64>) {
-    if trailer.kind_number() == Kind::PutExpiry as u8
-        && let Some((value, millis)) = stored.split_last_chunk()
-    {
-        return (value, Some(u64::from_le_bytes(*millis)));
-    }
-    (stored, None)
-}
-
 /// The name of the table property ("collected bytes") that holds the table's [`ExpiryTally::half_expired_at`], as a little-endian
 /// `u64`.
 const COLLECTED: &str = "esker.expiry";
@@ -118,7 +97,7 @@ impl ExpiryTally {
     #[inline]
     pub(crate) fn add(&mut self, key: &[u8], trailer: Trailer, stored: &[u8]) {
         self.add_lasting(key.len() + stored.len(), 1);
-        if let (_, Some(millis)) = split(trailer, stored) {
+        if let Some(millis) = Entry::decode(trailer, stored).and_then(|entry| entry.expires_at()) {
             let life = millis.min(LATEST).saturating_sub(self.now).max(1);
             let step = 1 << life.ilog2().saturating_sub(3);
             add_to(
@@ -183,11 +162,10 @@ mod tests {
     fn a_table_is_half_expired_by_bytes_or_entries_and_never_early() {
         let tally = |entries: &[(usize, Option<u64>)]| {
             let mut tally = ExpiryTally::new(1000, Vec::new());
-            for &(len, millis) in entries {
-                match millis {
-                    Some(at) => tally.add(b"", Trailer::new(1, Kind::PutExpiry), &join(&vec![0; len], at)),
-                    None => tally.add(b"", Trailer::new(1, Kind::Put), &vec![0; len]),
-                }
+            for &(len, expires_at) in entries {
+                let bytes = vec![0; len];
+                let (kind, stored) = Entry::Value { bytes: &bytes[..], expires_at }.encode();
+                tally.add(b"", Trailer::new(1, kind), &stored);
             }
             tally.half_expired_at()
         };

@@ -27,6 +27,7 @@ mod api;
 mod background;
 mod changes;
 mod compaction;
+mod entry;
 mod error;
 mod event;
 mod expiry;

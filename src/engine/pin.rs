@@ -235,7 +235,8 @@ mod loom_tests {
     use loom::thread;
     use std::sync::atomic::AtomicBool;
 
-    /// A value that detects use before it is written (its cell is checked) or after it is dropped (the drop is recorded).
+    /// A value that detects two faults. Loom reports a read of `number` that is not ordered after its write. The drop sets the
+    /// value's flag in `dead`, so a later read or a second drop fails.
     struct Value {
         number: UnsafeCell<usize>,
         dead: Arc<[AtomicBool; 3]>,
@@ -259,7 +260,7 @@ mod loom_tests {
 
     impl Drop for Value {
         fn drop(&mut self) {
-            // SAFETY: the value is not written any more.
+            // SAFETY: only `new` writes the cell, and it does so before another thread gets the value.
             let number = self.number.with(|n| unsafe { *n });
             assert!(!self.dead[number].swap(true, Ordering::Relaxed), "dropped twice");
         }

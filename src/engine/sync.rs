@@ -1,6 +1,8 @@
 //! The synchronisation primitives of the engine. With `--cfg loom` they come from `loom`, so that modules can
 //! be model-checked, and otherwise from the standard library.
 
+use std::sync::PoisonError;
+
 #[cfg(loom)]
 pub(crate) use loom::sync::{
     Condvar, Mutex, MutexGuard,
@@ -27,10 +29,7 @@ pub(crate) struct Apart<T>(pub(crate) T);
 /// Locks a mutex and ignores poisoning. The data is consistent even if a thread panicked while it held the lock. The engine never
 /// calls user code, or anything else that can panic, while an invariant is broken.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    match mutex.lock() {
-        Ok(guard) => guard,
-        Err(poisoned) => poisoned.into_inner(),
-    }
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Locks a mutex if it is free. See [`lock`] about poisoning.
@@ -44,19 +43,13 @@ pub(crate) fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
 
 /// Waits on a condition variable. See [`lock`] about poisoning.
 pub(crate) fn wait<'a, T>(condition: &Condvar, guard: MutexGuard<'a, T>) -> MutexGuard<'a, T> {
-    match condition.wait(guard) {
-        Ok(guard) => guard,
-        Err(poisoned) => poisoned.into_inner(),
-    }
+    condition.wait(guard).unwrap_or_else(PoisonError::into_inner)
 }
 
 /// [`lock`] for the standard library's mutex, in modules that are not model-checked. Do not call model-checked
 /// code under such a lock: the checker could switch there to a thread that waits for the lock, and the test would hang.
 pub(crate) fn std_lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    match mutex.lock() {
-        Ok(guard) => guard,
-        Err(poisoned) => poisoned.into_inner(),
-    }
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Like [`std_lock`], but returns `None` if another thread holds the lock.

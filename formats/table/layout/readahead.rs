@@ -15,7 +15,8 @@ use super::gap;
 use crate::{Advice, BlockSource, Result, Slice};
 use std::ops::Range;
 
-/// The length of a window.
+/// The length of a window. One read for each block, with as much read-ahead by the OS, makes scans of more data than memory a
+/// fifth slower.
 const WINDOW: u64 = 256 << 10;
 
 /// Memory behind the cursor is released once this many bytes have accumulated.

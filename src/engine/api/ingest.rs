@@ -7,6 +7,7 @@
 use super::handle::Handle;
 use crate::background;
 use crate::compaction::{Outputs, Sink, Splitter};
+use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::in_memory::{self, Limit};
@@ -18,7 +19,7 @@ use crate::sync::std_lock;
 use crate::write::context::StoreContext;
 use crate::write::keyspace_state::KeyspaceState;
 use crate::{MAX_KEY_LEN, MAX_VALUE_LEN};
-use esker_table::{Fragments, Kind, SeqNo, Trailer};
+use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
 
 /// The target size of tables, if the compaction strategy has none.
@@ -73,7 +74,7 @@ impl IngestWriter<'_> {
             self.charged += bytes;
             self.keys.push((key.into(), bytes));
         }
-        if let Err(error) = self.outputs.entry(key, Trailer::new(0, Kind::Put), value) {
+        if let Err(error) = self.outputs.add(key, 0, Entry::lasting(value)) {
             self.failed = Some(error.clone());
             return Err(error);
         }

@@ -275,9 +275,10 @@ impl Keyspace {
 
     fn range_within(&self, bounds: Bounds, options: &ReadOptions) -> Range {
         match self.cursor_parts(options) {
-            Ok((state, point)) => Range::new(state, point, bounds, options, options.snapshot.clone()),
-            Err(error) => Range::new(self.state.read_state(), ReadPoint::timeless(0), bounds, options, None)
-                .failing(error),
+            Ok((state, point)) => Range::new(state, point, bounds, options),
+            Err(error) => {
+                Range::new(self.state.read_state(), ReadPoint::timeless(0), bounds, options).failing(error)
+            }
         }
     }
 
@@ -328,7 +329,7 @@ impl Keyspace {
     /// Those of [`get_with`](Keyspace::get_with).
     pub fn cursor_with(&self, options: &ReadOptions) -> Result<Cursor> {
         let (state, point) = self.cursor_parts(options)?;
-        Ok(Cursor::at(state, point, Bounds::all(), options, options.snapshot.clone()))
+        Ok(Cursor::at(state, point, Bounds::all(), options))
     }
 
     /// Flushes the memtables of this keyspace to tables.

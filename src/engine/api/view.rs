@@ -1,12 +1,11 @@
 //! [`View`]: a consistent view of a keyspace, for layers that maintain digests of its contents.
 
 use crate::Slice;
+use crate::entry::{Entry, is_operand};
 use crate::error::Result;
-use crate::expiry;
 use crate::memtable::MemtableCursor;
-use crate::operator::is_operand;
 use crate::read::ReadState;
-use esker_table::{Kind, SeqNo};
+use esker_table::{Found, SeqNo};
 use std::fmt;
 use std::sync::Arc;
 
@@ -134,9 +133,8 @@ impl Iterator for Unflushed {
             }
             let trailer = cursor.trailer();
             if trailer.seqno() <= self.seqno {
-                let len = expiry::split(trailer, cursor.value()).0.len();
                 let value =
-                    (trailer.kind() != Some(Kind::Delete)).then(|| cursor.value_slice().into_part(0..len));
+                    Entry::shared(Found { trailer, value: cursor.value_slice() }).and_then(Entry::bytes);
                 let (key, is_operand) = (cursor.key_slice(), is_operand(trailer));
                 return Some(UnflushedEntry { key, seqno: trailer.seqno(), value, is_operand });
             }

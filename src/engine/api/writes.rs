@@ -1,16 +1,16 @@
 //! The puts, deletes and merges of a [`Keyspace`], alone or in a batch. Each one enters the write path in `Keyspace::run_write`.
 
 use super::Keyspace;
+use crate::entry::{Entry, MAX_EXPIRING_LEN};
 use crate::error::Result;
-use crate::expiry::{self, Expiry};
+use crate::expiry::Expiry;
 use crate::options::Durability;
 use crate::read::{Bounds, KeyRange};
 use crate::write::batch::{Op, Ops};
 use crate::write::committer::{Committed, Until};
 use crate::write::keyspace_state::KeyspaceState;
 use crate::write::{WriteBatch, WriteOptions};
-use crate::{Error, MAX_KEY_LEN, MAX_VALUE_LEN};
-use esker_table::Kind;
+use crate::{Error, MAX_KEY_LEN};
 
 impl Keyspace {
     /// Sets a key to a value, with the store's default durability.
@@ -52,7 +52,7 @@ impl Keyspace {
         value: impl AsRef<[u8]>,
         options: WriteOptions,
     ) -> Result<()> {
-        self.write_one(Kind::Put, key.as_ref(), value.as_ref(), options)
+        self.write_one(key.as_ref(), Entry::lasting(value.as_ref()), options)
     }
 
     /// Deletes a key, with the store's default durability. Deleting a missing key is not an error.
@@ -77,7 +77,7 @@ impl Keyspace {
     /// # Errors
     /// Those of [`put_with`](Keyspace::put_with).
     pub fn delete_with(&self, key: impl AsRef<[u8]>, options: WriteOptions) -> Result<()> {
-        self.write_one(Kind::Delete, key.as_ref(), &[], options)
+        self.write_one(key.as_ref(), Entry::Delete, options)
     }
 
     /// Deletes every key in a range. This writes at most two entries, however many keys the range has. Scans skip deleted
@@ -152,7 +152,7 @@ impl Keyspace {
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> &'b mut WriteBatch {
-        batch.add_in(self.core().id, self.op(Kind::Put, key.as_ref(), value.as_ref()))
+        self.add_to(batch, key.as_ref(), Entry::lasting(value.as_ref()))
     }
 
     /// Adds a delete to a batch.
@@ -171,7 +171,7 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn delete_to<'b>(&self, batch: &'b mut WriteBatch, key: impl AsRef<[u8]>) -> &'b mut WriteBatch {
-        batch.add_in(self.core().id, self.op(Kind::Delete, key.as_ref(), &[]))
+        self.add_to(batch, key.as_ref(), Entry::Delete)
     }
 
     /// Adds a range delete to a batch.
@@ -191,7 +191,6 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn delete_range_to<'b>(&self, batch: &'b mut WriteBatch, range: impl KeyRange) -> &'b mut WriteBatch {
-        let store = self.core().id;
         let bounds = range.bounds();
         let start = bounds.lower().unwrap_or_default();
         // No key is longer than `MAX_KEY_LEN`. So if the start is longer, the range begins after all keys that begin with the
@@ -210,13 +209,13 @@ impl Keyspace {
             Some(end) if end.len() <= MAX_KEY_LEN => (end, None),
             Some(end) => (&end[..MAX_KEY_LEN], Some(&end[..MAX_KEY_LEN])),
             // The commit chooses the end.
-            None => return batch.add_in(store, self.op(Kind::RangeDelete, start, &[])),
+            None => return self.add_to(batch, start, Entry::RangeDelete { end: &[] }),
         };
         if start < end {
-            batch.add_in(store, self.op(Kind::RangeDelete, start, end));
+            self.add_to(batch, start, Entry::RangeDelete { end });
         }
         if let Some(last) = and_last.filter(|last| *last >= start) {
-            batch.add_in(store, self.op(Kind::Delete, last, &[]));
+            self.add_to(batch, last, Entry::Delete);
         }
         batch
     }
@@ -264,8 +263,7 @@ impl Keyspace {
         operand: impl AsRef<[u8]>,
         options: WriteOptions,
     ) -> Result<()> {
-        self.check_operand(operand.as_ref())?;
-        self.write_one(Kind::Merge, key.as_ref(), operand.as_ref(), options)
+        self.write_one(key.as_ref(), self.operand(operand.as_ref())?, options)
     }
 
     /// Adds a [`merge`](Keyspace::merge) to a batch. If the operand is refused, the write of the batch fails.
@@ -275,15 +273,16 @@ impl Keyspace {
         key: impl AsRef<[u8]>,
         operand: impl AsRef<[u8]>,
     ) -> &'b mut WriteBatch {
-        match self.check_operand(operand.as_ref()) {
-            Ok(()) => batch.add_in(self.core().id, self.op(Kind::Merge, key.as_ref(), operand.as_ref())),
+        match self.operand(operand.as_ref()) {
+            Ok(entry) => self.add_to(batch, key.as_ref(), entry),
             Err(error) => batch.refuse(error),
         }
     }
 
-    fn check_operand(&self, operand: &[u8]) -> Result<()> {
+    fn operand<'a>(&self, bytes: &'a [u8]) -> Result<Entry<&'a [u8]>> {
         if let Some(operator) = self.state.operator.get() {
-            return operator.check(operand).map_err(|what| Error::invalid("operand", what));
+            operator.check(bytes).map_err(|what| Error::invalid("operand", what))?;
+            return Ok(Entry::Operand { bytes, oldest: None });
         }
         let lacks = match &self.state.record_and_options().0.merge_operator {
             Some(recorded) => format!("needs the merge operator `{recorded}`; give it"),
@@ -302,7 +301,7 @@ impl Keyspace {
     /// back, an entry that was not removed yet may be seen again.
     ///
     /// # Errors
-    /// Those of [`put`](Keyspace::put). `Invalid` if the value is not at least 8 bytes shorter than [`MAX_VALUE_LEN`], or if the
+    /// Those of [`put`](Keyspace::put). `Invalid` if the value is not at least 8 bytes shorter than [`MAX_VALUE_LEN`](crate::MAX_VALUE_LEN), or if the
     /// keyspace has a fold or a merge operator.
     ///
     /// ```
@@ -336,8 +335,7 @@ impl Keyspace {
         expiry: impl Into<Expiry>,
         options: WriteOptions,
     ) -> Result<()> {
-        let stored = self.expiring_value(value.as_ref(), expiry.into())?;
-        self.write_one(Kind::PutExpiry, key.as_ref(), &stored, options)
+        self.write_one(key.as_ref(), self.expiring_value(value.as_ref(), expiry.into())?, options)
     }
 
     /// Adds a [`put_expiring`](Keyspace::put_expiring) to a batch. A duration counts from now, not from the write of the batch. If
@@ -350,13 +348,13 @@ impl Keyspace {
         expiry: impl Into<Expiry>,
     ) -> &'b mut WriteBatch {
         match self.expiring_value(value.as_ref(), expiry.into()) {
-            Ok(stored) => batch.add_in(self.core().id, self.op(Kind::PutExpiry, key.as_ref(), &stored)),
+            Ok(entry) => self.add_to(batch, key.as_ref(), entry),
             Err(error) => batch.refuse(error),
         }
     }
 
     /// Encodes the value with its expiry. Fails if the keyspace rejects such a value.
-    fn expiring_value(&self, value: &[u8], expiry: Expiry) -> Result<Vec<u8>> {
+    fn expiring_value<'a>(&self, bytes: &'a [u8], expiry: Expiry) -> Result<Entry<&'a [u8]>> {
         let refused = |why: &str| {
             Err(Error::invalid("expiry", format!("keyspace `{}` {why}; use another keyspace", self.name())))
         };
@@ -366,18 +364,16 @@ impl Keyspace {
         if self.state.options.had_operator || self.state.operator.get().is_some() {
             return refused("has a merge operator, whose operands would outlive the value");
         }
-        let (len, most) = (value.len(), MAX_VALUE_LEN - expiry::TIME_LEN);
-        if len > most {
-            return Err(Error::invalid(
-                "expiry",
-                format!("a value that expires may have {most} bytes, not {len}"),
-            ));
+        if bytes.len() > MAX_EXPIRING_LEN {
+            let what = format!("a value that expires may have {MAX_EXPIRING_LEN} bytes, not {}", bytes.len());
+            return Err(Error::invalid("expiry", what));
         }
-        Ok(expiry::join(value, expiry.millis(|| self.core().store.env.now_millis())))
+        Ok(Entry::Value { bytes, expires_at: Some(expiry.millis(|| self.core().store.env.now_millis())) })
     }
 
-    pub(crate) fn op<'a>(&self, kind: Kind, key: &'a [u8], value: &'a [u8]) -> Op<'a> {
-        Op { kind, keyspace: self.state.id, key, value }
+    #[inline]
+    fn add_to<'b>(&self, batch: &'b mut WriteBatch, key: &[u8], entry: Entry<&[u8]>) -> &'b mut WriteBatch {
+        batch.in_store(self.core().id).add(self.state.id, key, entry)
     }
 
     pub(crate) fn default_write(&self) -> WriteOptions {
@@ -385,14 +381,13 @@ impl Keyspace {
         WriteOptions::new(durability)
     }
 
-    pub(crate) fn write_one(
-        &self,
-        kind: Kind,
-        key: &[u8],
-        value: &[u8],
-        options: WriteOptions,
-    ) -> Result<()> {
-        let op = self.op(kind, key, value);
+    #[inline]
+    fn write_one(&self, key: &[u8], entry: Entry<&[u8]>, options: WriteOptions) -> Result<()> {
+        let (kind, stored) = entry.encode();
+        self.write_op(Op { kind, keyspace: self.state.id, key, value: &stored }, options)
+    }
+
+    fn write_op(&self, op: Op<'_>, options: WriteOptions) -> Result<()> {
         op.check()?;
         if self.state.is_dropped() {
             return Err(Error::NoSuchKeyspace { name: self.name().to_owned() });

@@ -1,7 +1,8 @@
 //! [`ChangeBatch`], [`Change`] and [`ChangeKind`]: what a feed returns.
 
+use crate::entry::Entry;
 use crate::write::batch::Op;
-use esker_table::{Kind, Slice};
+use esker_table::Slice;
 use std::sync::Arc;
 
 /// The changes that one call made atomically: a put, a delete, a whole batch, an ingest or the drop of a keyspace.
@@ -96,37 +97,30 @@ impl ChangeKind {
     /// keeps a key does not pin a whole chunk of the log in memory.
     pub(super) fn of(op: &Op<'_>) -> Option<ChangeKind> {
         let key = Slice::copy_from(op.key);
-        Some(match op.kind {
-            Kind::Put => ChangeKind::Put { key, value: Slice::copy_from(op.value) },
-            Kind::PutExpiry => {
-                let (value, expires) = op.value.split_last_chunk()?;
-                ChangeKind::PutExpiring {
-                    key,
-                    value: Slice::copy_from(value),
-                    expires_millis: u64::from_le_bytes(*expires),
-                }
+        Some(match op.entry()?.map(Slice::copy_from) {
+            Entry::Value { bytes: value, expires_at: None } => ChangeKind::Put { key, value },
+            Entry::Value { bytes: value, expires_at: Some(expires_millis) } => {
+                ChangeKind::PutExpiring { key, value, expires_millis }
             }
-            Kind::Merge => ChangeKind::Merge { key, operand: Slice::copy_from(op.value) },
-            Kind::Delete => ChangeKind::Delete { key },
-            Kind::RangeDelete => ChangeKind::DeleteRange { start: key, end: Slice::copy_from(op.value) },
-            _ => return None,
+            Entry::Operand { bytes: operand, .. } => ChangeKind::Merge { key, operand },
+            Entry::Delete => ChangeKind::Delete { key },
+            Entry::RangeDelete { end } => ChangeKind::DeleteRange { start: key, end },
         })
     }
 }
 
 /// Whether an operation can change a key that begins with `prefix`.
 pub(super) fn touches(op: &Op<'_>, prefix: &[u8]) -> bool {
-    if op.kind != Kind::RangeDelete {
-        return op.key.starts_with(prefix);
-    }
+    let Some(end) = op.range_end() else { return op.key.starts_with(prefix) };
     // `first` is the only candidate for the smallest key in the range that has the prefix.
     let first = op.key.max(prefix);
-    first.starts_with(prefix) && first < op.value
+    first.starts_with(prefix) && first < end
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use esker_table::Kind;
 
     fn op<'a>(kind: Kind, key: &'a str, value: &'a [u8]) -> Op<'a> {
         Op { kind, keyspace: 0, key: key.as_bytes(), value }

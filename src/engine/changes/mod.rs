@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A [feed](feed) reads the files of the log, and waits for new writes in the publish queue, where writers also wait for each
-//! other. A feed with a [filter] gets its changes from the writers instead, and reads the log only while it is far behind.
+//! other. A feed with a [filter](by_prefix) gets its changes from the writers instead, and reads the log only while it is far behind.
 //! [`Retention`](crate::retention::Retention) decides which segments stay.
 //!
 //! Each sequence number belongs to a record of the log, to a [mark](crate::retention::Marked) for an ingest or a drop, or to a write without
@@ -15,9 +15,9 @@
 #![doc = include_str!("FORMAT.md")]
 
 mod advance;
+mod by_prefix;
 mod change_batch;
 mod feed;
-mod filter;
 mod subscriptions;
 
 pub use change_batch::{Change, ChangeBatch, ChangeKind};

@@ -39,12 +39,12 @@ use super::cutoff::Expired;
 use super::older::OlderTables;
 use super::panics::Panics;
 use crate::Result;
-use crate::expiry;
+use crate::entry::{Entry, MAX_EXPIRING_LEN, is_delete, is_lasting};
 use crate::hooks::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
-use crate::operator::{MergeOperator, Operands, is_operand};
+use crate::operator::{MergeOperator, Operands};
 use crate::read::{ReadPoint, Value};
 use esker_table::key::MAX_VALUE_LEN;
-use esker_table::{Fragments, Kind, SeqNo, Trailer};
+use esker_table::{Fragments, SeqNo, Trailer};
 use std::sync::Arc;
 
 /// Operands of this [weight](Operands::weight) are worth a lookup of their result.
@@ -57,6 +57,12 @@ pub(crate) type Lookup<'a> = dyn Fn(&[u8], &ReadPoint) -> Option<Value> + 'a;
 pub(crate) trait Sink {
     /// Receives one entry.
     fn entry(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()>;
+
+    /// Receives an entry that is not encoded yet.
+    fn add(&mut self, user_key: &[u8], seqno: SeqNo, entry: Entry<&[u8]>) -> Result<()> {
+        let (kind, stored) = entry.encode();
+        self.entry(user_key, Trailer::new(seqno, kind), &stored)
+    }
 }
 
 /// The stripes of the sequence numbers. See the head of this file.
@@ -128,9 +134,9 @@ pub(crate) struct Fate {
 /// An entry that is held back until the older versions of its key show whether to write, change or drop it.
 #[derive(Debug)]
 struct PendingEntry {
-    trailer: Trailer,
-    /// The value of a put, or empty for a delete. A put is held back only if there is a fold or if it was made from operands.
-    value: Vec<u8>,
+    seqno: SeqNo,
+    /// The value of a put, or `None` for a delete. A put is held back only if there is a fold or if it was made from operands.
+    value: Option<Vec<u8>>,
     /// Whether this is the newest surviving version of its key.
     newest: bool,
 }
@@ -240,7 +246,7 @@ impl<'a> Collapse<'a> {
             self.finish_key(sink)?;
             self.begin_key(user_key);
         }
-        if self.opaque || !trailer.kind().is_some_and(Kind::is_in_tables) {
+        if self.opaque || matches!(Entry::decode(trailer, value), None | Some(Entry::RangeDelete { .. })) {
             self.end_operands(Base::Apart, sink)?;
             return self.pass_on(trailer, value, sink);
         }
@@ -265,8 +271,8 @@ impl<'a> Collapse<'a> {
     /// Handles the newest entry of its key in a stripe. Some reader can see this entry.
     #[inline]
     fn keep(&mut self, trailer: Trailer, stored: &[u8], stripe: u64, sink: &mut impl Sink) -> Result<()> {
-        let (seqno, kind) = (trailer.seqno(), trailer.kind());
-        let has_outlived = self.expired.has_outlived(seqno) && kind != Some(Kind::Delete);
+        let seqno = trailer.seqno();
+        let has_outlived = self.expired.has_outlived(seqno) && !is_delete(trailer);
         if has_outlived && self.hides_expired() {
             self.fate.removed += 1;
             return Ok(());
@@ -274,24 +280,28 @@ impl<'a> Collapse<'a> {
         self.release(sink, true)?;
         let newest = self.stripe.is_none();
         self.stripe = Some(stripe);
-        let (value, expires_at) = expiry::split(trailer, stored);
-        if has_outlived || expires_at.is_some_and(|millis| self.expired.has_passed(seqno, millis)) {
-            self.fate.expired += u64::from(!has_outlived);
-            self.pending = Some(self.removed(seqno, newest));
-        } else if kind == Some(Kind::Delete) || (self.fold.is_some() && kind == Some(Kind::Put)) {
-            self.pending = Some(PendingEntry { trailer, value: value.to_vec(), newest });
-        } else if is_operand(trailer) {
-            self.operands.push(trailer, stored);
-            self.operands_are_newest = newest;
-        } else {
-            match (self.decide(trailer, value, newest), expires_at) {
-                (FilterDecision::Keep, _) => sink.entry(&self.key, trailer, stored)?,
-                (FilterDecision::Replace(value), None) => sink.entry(&self.key, trailer, &value)?,
-                (FilterDecision::Replace(value), Some(millis)) => {
-                    sink.entry(&self.key, trailer, &expiry::join(&value, millis))?;
-                }
-                (FilterDecision::Remove, _) => self.pending = Some(self.removed(seqno, newest)),
+        let entry = Entry::decode(trailer, stored);
+        let expires_at = entry.and_then(|entry| entry.expires_at());
+        match entry {
+            _ if has_outlived || expires_at.is_some_and(|millis| self.expired.has_passed(seqno, millis)) => {
+                self.fate.expired += u64::from(!has_outlived);
+                self.pending = Some(self.removed(seqno, newest));
             }
+            Some(Entry::Value { bytes, expires_at: None }) if self.fold.is_some() => {
+                self.pending = Some(PendingEntry { seqno, value: Some(bytes.to_vec()), newest });
+            }
+            Some(Entry::Value { bytes, .. }) => match self.decide(seqno, bytes, expires_at, newest) {
+                FilterDecision::Keep => sink.entry(&self.key, trailer, stored)?,
+                FilterDecision::Replace(new) => {
+                    sink.add(&self.key, seqno, Entry::Value { bytes: &new, expires_at })?
+                }
+                FilterDecision::Remove => self.pending = Some(self.removed(seqno, newest)),
+            },
+            Some(Entry::Operand { .. }) => {
+                self.operands.push(trailer, stored);
+                self.operands_are_newest = newest;
+            }
+            _ => self.pending = Some(PendingEntry { seqno, value: None, newest }),
         }
         Ok(())
     }
@@ -310,18 +320,18 @@ impl<'a> Collapse<'a> {
         if !is_same_stripe && !is_contained {
             return self.end_operands(Base::Apart, sink);
         }
-        let (value, expires_at) = expiry::split(trailer, stored);
-        let base = match expires_at {
-            _ if trailer.kind() == Some(Kind::Delete) || self.expired.has_outlived(seqno) => {
-                Base::Known(None)
-            }
+        let base = match Entry::decode(trailer, stored) {
+            _ if is_delete(trailer) || self.expired.has_outlived(seqno) => Base::Known(None),
             _ if !is_contained && !self.expired.expire_together(seqno, self.operands.newest()) => Base::Apart,
-            _ if is_operand(trailer) => {
+            Some(Entry::Operand { .. }) => {
                 self.operands.push(trailer, stored);
                 return Ok(true);
             }
-            Some(millis) if !self.expired.has_passed(seqno, millis) => Base::Apart,
-            _ => Base::Known((trailer.kind() == Some(Kind::Put)).then_some(value)),
+            Some(Entry::Value { bytes, expires_at: None }) => Base::Known(Some(bytes)),
+            Some(Entry::Value { expires_at: Some(at), .. }) if self.expired.has_passed(seqno, at) => {
+                Base::Known(None)
+            }
+            _ => Base::Apart,
         };
         self.operands.keep_after(seqno);
         self.end_operands(base, sink)
@@ -351,9 +361,9 @@ impl<'a> Collapse<'a> {
         if matches!(base, Base::Apart) {
             merged = self.look_up(combined.as_ref().map_or(operands.weight(), |(_, stored)| stored.len()));
         }
-        if let Some(value) = merged {
-            let trailer = Trailer::new(self.operands.newest(), Kind::Put);
-            self.pending = Some(PendingEntry { trailer, value, newest: self.operands_are_newest });
+        if merged.is_some() {
+            let (seqno, newest) = (self.operands.newest(), self.operands_are_newest);
+            self.pending = Some(PendingEntry { seqno, value: merged, newest });
         } else if let Some((trailer, stored)) = combined {
             sink.entry(&self.key, trailer, &stored)?;
         } else {
@@ -420,7 +430,7 @@ impl<'a> Collapse<'a> {
         self.fate.read += entries;
         self.begin_key(user_key);
         self.stripe = Some(self.stripes.of(trailer.seqno()));
-        self.opaque = !matches!(trailer.kind(), Some(Kind::Put | Kind::Delete));
+        self.opaque = !is_lasting(trailer) && !is_delete(trailer);
     }
 
     fn begin_key(&mut self, user_key: &[u8]) {
@@ -443,22 +453,20 @@ impl<'a> Collapse<'a> {
     /// Returns whether the pending entry is a delete and no older table may hold its key. In that case an older expired entry can
     /// be dropped without writing a delete for it.
     fn hides_expired(&mut self) -> bool {
-        let waits = self.pending.as_ref().is_some_and(|p| p.trailer.kind() == Some(Kind::Delete));
-        waits && !self.below.may_hold(&self.key)
+        self.pending.as_ref().is_some_and(|pending| pending.value.is_none())
+            && !self.below.may_hold(&self.key)
     }
 
     /// Drops an entry that a newer entry of the same stripe hides. Passes both to the fold, if there is one.
     #[inline]
     fn shadow(&mut self, trailer: Trailer, stored: &[u8], sink: &mut impl Sink) -> Result<()> {
         if let (Some(fold), Some(pending)) = (self.fold, &self.pending) {
-            let newer = (pending.trailer.kind() == Some(Kind::Put)).then_some(pending.value.as_slice());
-            let older = (trailer.kind() != Some(Kind::Delete)).then(|| expiry::split(trailer, stored).0);
-            let shadow = Shadow { user_key: &self.key, newer, older };
-            let (put, newest) = (Trailer::new(pending.trailer.seqno(), Kind::Put), pending.newest);
+            let older = Entry::decode(trailer, stored).and_then(Entry::bytes);
+            let shadow = Shadow { user_key: &self.key, newer: pending.value.as_deref(), older };
             match self.panics.call("the fold", Some(&self.key), || fold.fold(&shadow)) {
                 Some(Folded::Newer) => {}
-                Some(Folded::Value(value)) if self.fits("the fold", &value, put) => {
-                    self.pending = Some(PendingEntry { trailer: put, value, newest });
+                Some(Folded::Value(value)) if self.fits("the fold", &value, None) => {
+                    self.pending = Some(PendingEntry { value: Some(value), ..*pending });
                 }
                 _ => return self.pass_on(trailer, stored, sink),
             }
@@ -475,9 +483,9 @@ impl<'a> Collapse<'a> {
         sink.entry(&self.key, trailer, stored)
     }
 
-    /// Whether an entry of this kind can store the value that the hook `who` has returned.
-    fn fits(&self, who: &str, value: &[u8], trailer: Trailer) -> bool {
-        let most = MAX_VALUE_LEN - if trailer.kind() == Some(Kind::PutExpiry) { expiry::TIME_LEN } else { 0 };
+    /// Whether an entry with this expiry can store the value that the hook `who` has returned.
+    fn fits(&self, who: &str, value: &[u8], expires_at: Option<u64>) -> bool {
+        let most = if expires_at.is_some() { MAX_EXPIRING_LEN } else { MAX_VALUE_LEN };
         if value.len() > most {
             let what = format!("{who} returned {} bytes, but a value may have {most}", value.len());
             self.panics.fail(&what, Some(&self.key));
@@ -487,47 +495,38 @@ impl<'a> Collapse<'a> {
 
     /// Asks the compaction filter about a put. Returns `Keep` without asking if there is no filter, if a newer version of the key
     /// survives, or if a snapshot sees the put.
-    fn decide(&self, trailer: Trailer, value: &[u8], newest: bool) -> FilterDecision {
-        match self.filter {
-            Some(filter) if newest && !self.stripes.is_seen(trailer.seqno()) => {
-                match self
-                    .panics
-                    .call("the compaction filter", Some(&self.key), || filter.filter(&self.key, value))
-                {
-                    Some(FilterDecision::Replace(new))
-                        if !self.fits("the compaction filter", &new, trailer) =>
-                    {
-                        FilterDecision::Keep
-                    }
-                    decision => decision.unwrap_or(FilterDecision::Keep),
-                }
-            }
-            _ => FilterDecision::Keep,
+    fn decide(&self, seqno: SeqNo, value: &[u8], expires_at: Option<u64>, newest: bool) -> FilterDecision {
+        let Some(filter) = self.filter.filter(|_| newest && !self.stripes.is_seen(seqno)) else {
+            return FilterDecision::Keep;
+        };
+        let who = "the compaction filter";
+        match self.panics.call(who, Some(&self.key), || filter.filter(&self.key, value)) {
+            Some(FilterDecision::Replace(new)) if !self.fits(who, &new, expires_at) => FilterDecision::Keep,
+            decision => decision.unwrap_or(FilterDecision::Keep),
         }
     }
 
     fn removed(&mut self, seqno: SeqNo, newest: bool) -> PendingEntry {
         self.fate.removed += 1;
-        PendingEntry { trailer: Trailer::new(seqno, Kind::Delete), value: Vec::new(), newest }
+        PendingEntry { seqno, value: None, newest }
     }
 
     /// Writes or drops the pending entry. `older_survives` says whether an older version of the key will be
     /// written.
     fn release(&mut self, sink: &mut impl Sink, older_survives: bool) -> Result<()> {
         let Some(mut pending) = self.pending.take() else { return Ok(()) };
-        if pending.trailer.kind() == Some(Kind::Put) {
-            match self.decide(pending.trailer, &pending.value, pending.newest) {
+        if let Some(value) = &pending.value {
+            match self.decide(pending.seqno, value, None, pending.newest) {
                 FilterDecision::Keep => {}
-                FilterDecision::Replace(value) => pending.value = value,
-                FilterDecision::Remove => pending = self.removed(pending.trailer.seqno(), pending.newest),
+                FilterDecision::Replace(value) => pending.value = Some(value),
+                FilterDecision::Remove => pending = self.removed(pending.seqno, pending.newest),
             }
         }
-        let is_delete = pending.trailer.kind() == Some(Kind::Delete);
+        let (value, is_delete) = (pending.value.as_deref(), pending.value.is_none());
         // Dropping a put changes what readers see, so it is allowed only if no snapshot sees the put. Dropping a delete changes
         // nothing if there is no older version.
-        let droppable = is_delete || (pending.newest && !self.stripes.is_seen(pending.trailer.seqno()));
+        let droppable = is_delete || (pending.newest && !self.stripes.is_seen(pending.seqno));
         if !older_survives && droppable && !self.below.may_hold(&self.key) {
-            let value = (!is_delete).then_some(pending.value.as_slice());
             let drop = match self.fold {
                 Some(fold) => {
                     self.panics.call("the fold", Some(&self.key), || fold.drop_at_bottom(&self.key, value))
@@ -540,7 +539,7 @@ impl<'a> Collapse<'a> {
                 return Ok(());
             }
         }
-        sink.entry(&self.key, pending.trailer, &pending.value)
+        sink.add(&self.key, pending.seqno, value.map_or(Entry::Delete, Entry::lasting))
     }
 }
 

@@ -3,6 +3,7 @@
 use super::super::picker::sketch::table;
 use super::*;
 use crate::manifest::FileMeta;
+use esker_table::Kind;
 use esker_table::RangeTombstone;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use super::JobContext;
 use super::collapse::{Collapse, Stripes};
-use super::input::{InputMerger, MergeInput};
+use super::input::InputMerger;
 use super::older::OlderTables;
 use super::output::{Outputs, UnsyncedTable};
 use super::split::Splitter;
@@ -57,12 +57,7 @@ pub(crate) fn flush(
         .collect();
     let mut merging = InputMerger::new(cursors);
     while let Some(top) = merging.top() {
-        collapse.push(
-            MergeInput::key(top),
-            MergeInput::trailer(top),
-            MergeInput::value(top),
-            &mut outputs,
-        )?;
+        collapse.push(top.key(), top.trailer(), top.value(), &mut outputs)?;
         merging.advance()?;
     }
     collapse.finish(&mut outputs)?;

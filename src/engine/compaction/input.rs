@@ -179,7 +179,6 @@ pub(crate) struct RunReader {
 
 struct OpenTable {
     _slot: Arc<TableSlot>,
-    table: Arc<Table>,
     runs: TableRuns,
     /// The last entry that was read or copied. Set when a block is offered, because `runs` must then seek past this entry to
     /// continue.
@@ -226,23 +225,19 @@ impl RunReader {
 
     /// Opens tables until one has an entry.
     fn next_table(&mut self) -> Result<()> {
-        self.open_next()
-    }
-
-    fn open_next(&mut self) -> Result<()> {
         loop {
             self.open = None;
             self.run.clear();
             self.at = 0;
             let Some(meta) = self.left.pop_front() else { return Ok(()) };
             let slot = self.cache.slot(&meta);
-            let table = slot.table()?.clone();
-            check_rewritable(&table)?;
+            let table = slot.table()?;
+            check_rewritable(table)?;
             let options =
                 ReadOptions::default().with_verify(self.verify).with_fill_cache(false).with_sequential(true);
             let mut runs = table.runs(&options);
             runs.first(&mut self.run, WHOLE_BLOCK)?;
-            self.open = Some(OpenTable { _slot: slot, table, runs, copied_to: None });
+            self.open = Some(OpenTable { _slot: slot, runs, copied_to: None });
             if !self.run.is_empty() {
                 return Ok(());
             }
@@ -253,7 +248,7 @@ impl RunReader {
     fn try_offer(&mut self, key: &[u8], trailer: Trailer) -> Result<bool> {
         let Some(open) = &self.open else { return Ok(false) };
         let Some(after) = trailer.0.checked_sub(1) else { return Ok(false) };
-        self.offer = open.table.raw_block_at(key, Trailer(after))?;
+        self.offer = open.runs.table().raw_block_at(key, Trailer(after))?;
         Ok(self.offer.is_some())
     }
 
@@ -325,7 +320,7 @@ impl MergeInput for RunReader {
     }
 
     fn offered(&self) -> Option<(&RawBlock, FormatId)> {
-        Some((self.offer.as_ref()?, self.open.as_ref()?.table.meta().format))
+        Some((self.offer.as_ref()?, self.open.as_ref()?.runs.table().meta().format))
     }
 
     fn skip_offered(&mut self) -> Result<()> {

@@ -4,13 +4,14 @@ use super::collapse::{Collapse, Stripes};
 use super::input::{InputMerger, MergeInput, RunReader};
 use super::older::OlderTables;
 use super::output::Outputs;
-use super::picker::{Choice, InputRun, Merge};
+use super::picker::{Choice, InputRun, Merge, same_layout};
 use super::split::Splitter;
 use super::{Done, JobContext, Report};
-use crate::manifest::{AddedFile, KeyspaceEdit};
+use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::{Error, Result};
 use esker_table::{Fragments, RawBlock, Verify};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Runs the compaction `choice`. Does not install the result: the caller applies the edit.
 ///
@@ -27,30 +28,20 @@ pub(crate) fn run(context: &JobContext<'_>, choice: &Choice) -> Result<Done> {
             }
             done => done,
         },
-        Choice::Drop { inputs } => {
-            let edit =
-                KeyspaceEdit { id: context.keyspace, removed: removed(inputs), ..KeyspaceEdit::default() };
-            Ok(Done { edit, report: Report::default(), warning: None })
-        }
+        Choice::Drop { inputs } => Ok(replaced(context, inputs, Vec::new())),
         Choice::Move { inputs, to_level, to_run } => {
-            let added = inputs
-                .iter()
-                .flat_map(|i| &i.tables)
-                .map(|meta| AddedFile { level: *to_level, run: *to_run, meta: meta.clone() })
-                .collect();
-            let edit = KeyspaceEdit {
-                id: context.keyspace,
-                removed: removed(inputs),
-                added,
-                ..KeyspaceEdit::default()
-            };
-            Ok(Done { edit, report: Report::default(), warning: None })
+            let moved =
+                |meta: &Arc<FileMeta>| AddedFile { level: *to_level, run: *to_run, meta: meta.clone() };
+            Ok(replaced(context, inputs, choice.tables().map(moved).collect()))
         }
     }
 }
 
-fn removed(inputs: &[InputRun]) -> Vec<(usize, u64)> {
-    inputs.iter().flat_map(|i| i.tables.iter().map(|t| (i.level, t.number))).collect()
+/// The result of a job that replaces the tables of `inputs` by `added`. Its counters are zero.
+fn replaced(context: &JobContext<'_>, inputs: &[InputRun], added: Vec<AddedFile>) -> Done {
+    let removed = inputs.iter().flat_map(|i| i.tables.iter().map(|t| (i.level, t.number))).collect();
+    let edit = KeyspaceEdit { id: context.keyspace, removed, added, ..KeyspaceEdit::default() };
+    Done { edit, report: Report::default(), warning: None }
 }
 
 fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Result<Done> {
@@ -81,8 +72,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         .inputs
         .iter()
         .map(|input| {
-            let same_bytes = options.format.at(input.level) == options.format.at(to)
-                && options.compression.at(input.level) == options.compression.at(to);
+            let same_bytes = same_layout(options, input.level, to);
             // Blocks do not record how old their entries are. So a run that may hold expired entries is merged entry by
             // entry.
             let lives = input
@@ -94,9 +84,12 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         .collect::<Result<Vec<_>>>()?;
     let mut merging = InputMerger::new(sources);
     let mut blocks_copied = 0;
-    let mut steps = StepCounter::default();
+    let mut steps = 0u32;
     while let Some(top) = merging.top() {
-        steps.step(context)?;
+        if steps.is_multiple_of(64) {
+            check_in(context, steps)?;
+        }
+        steps = steps.wrapping_add(1);
         if !merging.is_offering() {
             collapse.push(top.key(), top.trailer(), top.value(), &mut outputs)?;
             merging.advance()?;
@@ -112,13 +105,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         outputs.finish_if(|written| check_collected(context, merge, written, is_repeated))?;
     let fate = collapse.fate();
     let report = Report { bytes_read: merge.bytes(), bytes_written, blocks_copied, fate };
-    let edit = KeyspaceEdit {
-        id: context.keyspace,
-        removed: removed(&merge.inputs),
-        added,
-        ..KeyspaceEdit::default()
-    };
-    Ok(Done { edit, report, warning: None })
+    Ok(Done { report, ..replaced(context, &merge.inputs, added) })
 }
 
 /// Lets the collector's factory compare the collected bytes of the input and output tables. Skipped if an input table
@@ -189,28 +176,10 @@ fn holds_only_single_puts(block: &RawBlock) -> bool {
     block.counts.deletes == 0 && block.counts.user_keys == block.counts.entries
 }
 
-/// Counts the steps of a merge, and checks from time to time whether the merge should stop.
-#[derive(Default)]
-struct StepCounter {
-    steps: u32,
-}
-
-impl StepCounter {
-    /// Called for each entry or block. Checks the stop flag every 64 steps and calls [`JobContext::between`]
-    /// every 1024 steps.
-    #[inline]
-    fn step(&mut self, context: &JobContext<'_>) -> Result<()> {
-        self.steps = self.steps.wrapping_add(1);
-        if self.steps % 64 == 1 { self.check(context) } else { Ok(()) }
+/// Fails if the merge should stop. Every 1024 steps, also calls [`JobContext::between`]. A step is an entry or a block.
+fn check_in(context: &JobContext<'_>, steps: u32) -> Result<()> {
+    if context.stop.load(Ordering::Acquire) {
+        return Err(Error::Closed);
     }
-
-    fn check(&self, context: &JobContext<'_>) -> Result<()> {
-        if context.is_stopped() {
-            return Err(crate::Error::Closed);
-        }
-        match context.between {
-            Some(between) if self.steps % 1024 == 1 => between(),
-            _ => Ok(()),
-        }
-    }
+    context.between.filter(|_| steps.is_multiple_of(1024)).map_or(Ok(()), |between| between())
 }

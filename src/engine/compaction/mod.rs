@@ -57,7 +57,7 @@ use crate::tables::{FormatRegistry, TableCache};
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 /// Everything that a flush or compaction job needs from the store.
 pub(crate) struct JobContext<'a> {
@@ -90,10 +90,6 @@ pub(crate) struct JobContext<'a> {
 impl JobContext<'_> {
     fn is_fifo(&self) -> bool {
         matches!(self.options.compaction, CompactionStrategy::Fifo { .. })
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.stop.load(Ordering::Acquire)
     }
 }
 

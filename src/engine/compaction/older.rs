@@ -36,7 +36,7 @@ impl OlderTables {
         runs: impl Iterator<Item = &'a [Arc<FileMeta>]>,
         cache: &TableCache,
     ) -> OlderTables {
-        OlderTables::Searched(runs.map(|tables| LevelView::of(tables.iter(), cache)).collect())
+        OlderTables::Searched(runs.map(|tables| LevelView::new(tables, cache)).collect())
     }
 
     /// Whether an older table may hold `user_key`. Keys must come in ascending order.

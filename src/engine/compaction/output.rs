@@ -17,17 +17,16 @@
 use super::JobContext;
 use super::collapse::Sink;
 use super::split::Splitter;
+use crate::entry::Entry;
 use crate::error::{Error, Result};
-use crate::expiry::{self, Amount, ExpiryTally};
+use crate::expiry::{Amount, ExpiryTally};
 use crate::fs::WritableFile;
 use crate::fs::filename::FileName;
 use crate::hooks::Collector;
 use crate::manifest::{AddedFile, FileMeta, Stamp};
 use crate::sync::std_lock;
 use esker_table::range_tombstone::Fragment;
-use esker_table::{
-    FormatId, Fragments, Kind, RawBlock, SeqNo, TableFormat, TableWriter, Trailer, WriteOptions,
-};
+use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, TableWriter, Trailer, WriteOptions};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -371,7 +370,7 @@ impl Sink for Outputs<'_> {
         open.writer.add(user_key, trailer, value).map_err(|e| Error::table(&open.path, e))?;
         open.expiring.add(user_key, trailer, value);
         if let Some(collector) = &mut open.collector {
-            let value = (trailer.kind() != Some(Kind::Delete)).then(|| expiry::split(trailer, value).0);
+            let value = Entry::decode(trailer, value).map_or(Some(value), Entry::bytes);
             let add = || collector.add(user_key, trailer.seqno(), value);
             if panics.call("the collector", Some(user_key), add).is_none() {
                 open.collector = None;

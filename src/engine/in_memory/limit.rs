@@ -11,21 +11,22 @@
 //! is taken before all other locks. Readers take only the ledger's lock, which no thread holds while it reads or writes the
 //! store.
 
-use super::ledger::{Entry, KeyId, Ledger, Pair, Size};
-use super::sizes::{Changes, measured};
+use super::sizes::{NewSizes, measured};
+use super::usage::{Entry, KeyId, Ledger, Pair, Size};
 use super::{Eviction, MemoryUsage};
 use crate::background::{self, deletes_much, is_fifo};
+use crate::entry;
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
-use crate::write::batch::{Op, Ops};
+use crate::write::batch::Ops;
 use crate::write::committer::{Committed, Until};
 use crate::write::keyspace_state::KeyspaceState;
 use crate::write::read_set::ReadSet;
 use crate::write::{WriteBatch, WriteOptions};
-use esker_table::{Kind, SeqNo};
+use esker_table::SeqNo;
 use std::sync::{Mutex, MutexGuard};
 
 /// A batch of evictions ends after this many bytes. Such a batch fits even the smallest memory budget.
@@ -127,7 +128,7 @@ impl Limit {
             core.committer.check_reads(reads, options.no_stall)?;
         }
         let mut turn = self.take_turn(core, options.no_stall)?;
-        let changes = self.admit(core, &mut turn, || Changes::of(core, &self.ledger, ops))?;
+        let changes = self.admit(core, &mut turn, || NewSizes::of(core, &self.ledger, ops))?;
         let committed = core
             .committer
             .write(keyspace, ops, reads, options, Until::Visible, &|| background::step(core))?;
@@ -151,7 +152,7 @@ impl Limit {
     ) -> Result<T> {
         let mut turn = self.take_turn(core, false)?;
         let changes =
-            self.admit(core, &mut turn, || Changes::ingested(&std_lock(&self.ledger), keyspace.id, keys))?;
+            self.admit(core, &mut turn, || NewSizes::ingested(&std_lock(&self.ledger), keyspace.id, keys))?;
         let added = add()?;
         self.record(core, &changes, false);
         Ok(added)
@@ -223,8 +224,8 @@ impl Limit {
         &self,
         core: &Core,
         turn: &mut Turn,
-        changes: impl Fn() -> Changes<'a>,
-    ) -> Result<Changes<'a>> {
+        changes: impl Fn() -> NewSizes<'a>,
+    ) -> Result<NewSizes<'a>> {
         let fitting = || {
             let changes = changes();
             self.check_room(core, &changes).map(|()| changes)
@@ -236,7 +237,7 @@ impl Limit {
         })
     }
 
-    fn check_room(&self, core: &Core, changes: &Changes<'_>) -> Result<()> {
+    fn check_room(&self, core: &Core, changes: &NewSizes<'_>) -> Result<()> {
         let ledger = self.current_ledger(core);
         let bytes = |size: Size| size.bytes;
         let before: u64 = changes.before(&ledger).map(bytes).sum();
@@ -292,7 +293,7 @@ impl Limit {
 
     /// Records a visible write in the ledger, and deletes other keys until the store is within its limit. If the deletes fail,
     /// the next write tries again.
-    fn record(&self, core: &Core, changes: &Changes<'_>, no_stall: bool) {
+    fn record(&self, core: &Core, changes: &NewSizes<'_>, no_stall: bool) {
         let written = changes.written(core, &self.ledger);
         let mut victims = {
             let mut ledger = self.current_ledger(core);
@@ -317,8 +318,7 @@ fn delete_last(core: &Core, victims: &[Entry], no_stall: bool) -> Result<usize> 
     while batch.byte_len() < BATCH_BYTES
         && let Some(victim) = victims.next_back()
     {
-        let delete = Op { kind: Kind::Delete, keyspace: victim.keyspace, key: &victim.key, value: &[] };
-        batch.add_in(core.id, delete);
+        batch.in_store(core.id).add(victim.keyspace, &victim.key, entry::Entry::Delete);
     }
     let options = WriteOptions::default().no_stall(no_stall);
     core.committer

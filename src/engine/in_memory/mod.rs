@@ -4,14 +4,14 @@
 //! |---|---|
 //! | [`limit`] | the write path of a store with a limit: refuses a write, or evicts after it |
 //! | [`sizes`] | what a write does to the size of each key |
-//! | [`ledger`] | the size and the use of every key, and the choice of the next key to evict |
+//! | [`usage`] | the size and the use of every key, and the choice of the next key to evict |
 
-mod ledger;
 mod limit;
 mod sizes;
+mod usage;
 
-pub(crate) use ledger::charge;
 pub(crate) use limit::Limit;
+pub(crate) use usage::charge;
 
 /// Which keys a store in memory deletes when it is full. See [`Builder::in_memory_limited`](crate::Builder::in_memory_limited).
 ///

@@ -1,8 +1,8 @@
-//! [`Changes`]: computes the new size of each key that a write changes, so that the ledger can be updated.
+//! [`NewSizes`]: computes the new size of each key that a write changes, so that the ledger can be updated.
 
-use super::ledger::{KeyId, Ledger, Pair, SMALL, Size, charge};
+use super::usage::{KeyId, Ledger, Pair, SMALL, Size, charge};
+use crate::entry::Entry;
 use crate::error::Result;
-use crate::expiry;
 use crate::manifest::KeyspaceId;
 use crate::read::{Bounds, Cursor, ReadOptions};
 use crate::store::Core;
@@ -10,13 +10,12 @@ use crate::sync::std_lock;
 use crate::write::batch::{Op, Ops};
 use crate::write::keyspace_state::KeyspaceState;
 use crate::write::range_map::RangeMap;
-use esker_table::{Kind, Trailer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 /// The keys that a write changes.
 #[derive(Debug, Default)]
-pub(super) struct Changes<'a> {
+pub(super) struct NewSizes<'a> {
     written: BTreeMap<(KeyspaceId, &'a [u8]), Written<'a>>,
     /// The keys that it deletes and does not write afterwards.
     pub(super) deleted: BTreeSet<KeyId>,
@@ -29,13 +28,13 @@ struct Written<'a> {
     position: usize,
 }
 
-impl<'a> Changes<'a> {
+impl<'a> NewSizes<'a> {
     /// Computes the changes that `ops` make, in order. No other write may run until the changes are recorded in the ledger.
-    pub(super) fn of(core: &Core, ledger: &Mutex<Ledger>, ops: &Ops<'a>) -> Changes<'a> {
-        let mut changes = Changes::default();
+    pub(super) fn of(core: &Core, ledger: &Mutex<Ledger>, ops: &Ops<'a>) -> NewSizes<'a> {
+        let mut changes = NewSizes::default();
         let mut ranges: BTreeMap<KeyspaceId, RangeMap<()>> = BTreeMap::new();
         for (position, op) in ops.iter().enumerate() {
-            if op.kind == Kind::RangeDelete {
+            if op.range_end().is_some() {
                 changes.forget_written(&op);
                 ranges.entry(op.keyspace).or_default().insert(op.bounds(), ());
             } else {
@@ -55,13 +54,15 @@ impl<'a> Changes<'a> {
     /// Adds an operation on one key. `is_covered` says that an earlier range delete of the write covers the key.
     fn add(&mut self, ledger: &Ledger, op: &Op<'a>, position: usize, is_covered: bool) {
         let (id, earlier) = (ledger.id(op.keyspace, op.key), self.written.remove(&(op.keyspace, op.key)));
-        if op.kind == Kind::Delete {
+        let Some(entry @ (Entry::Value { bytes: value, .. } | Entry::Operand { bytes: value, .. })) =
+            op.entry()
+        else {
             self.deleted.insert(id);
             return;
-        }
-        let (value, expires_at) = expiry::split(Trailer::new(0, op.kind), op.value);
-        let mut size = Size { bytes: charge(op.key, value.len()), expires_at, guessed: 0 };
-        if op.kind == Kind::Merge {
+        };
+        let mut size =
+            Size { bytes: charge(op.key, value.len()), expires_at: entry.expires_at(), guessed: 0 };
+        if let Entry::Operand { .. } = entry {
             let stored = || ledger.size(id).filter(|_| !is_covered && !self.deleted.contains(&id));
             // An empty operand may change the value too.
             let added = value.len().max(1) as u64;
@@ -90,13 +91,13 @@ impl<'a> Changes<'a> {
         ledger: &Ledger,
         keyspace: KeyspaceId,
         keys: &'a [(Box<[u8]>, u64)],
-    ) -> Changes<'a> {
+    ) -> NewSizes<'a> {
         let written = keys.iter().enumerate().map(|(position, (key, bytes))| {
             let size = Size { bytes: *bytes, expires_at: None, guessed: 0 };
             let pair = Pair { id: ledger.id(keyspace, key), keyspace, key, size };
             ((keyspace, pair.key), Written { pair, position })
         });
-        Changes { written: written.collect(), deleted: BTreeSet::new() }
+        NewSizes { written: written.collect(), deleted: BTreeSet::new() }
     }
 
     /// Returns the sizes of the changed keys before the write.
@@ -143,8 +144,7 @@ fn stored_in(core: &Core, ledger: &Mutex<Ledger>, keyspace: KeyspaceId, bounds: 
     let note = |key: &[u8]| stored.push(std_lock(ledger).id(keyspace, key));
     // A delete must work even if the scan cannot read a value, so fall back to the slower search of the ledger.
     if scan(core, &state, bounds.clone(), note).is_err() {
-        let covers = |key: &[u8]| !bounds.is_below(key) && !bounds.is_above(key);
-        return std_lock(ledger).ids_where(|entry| entry.keyspace == keyspace && covers(&entry.key));
+        return std_lock(ledger).ids_where(|entry| entry.keyspace == keyspace && bounds.contains(&entry.key));
     }
     stored
 }
@@ -167,7 +167,7 @@ fn stored_size(core: &Core, keyspace: &KeyspaceState, key: &[u8]) -> Result<Opti
 /// Visits the keys of a range.
 fn scan(core: &Core, keyspace: &KeyspaceState, bounds: Bounds, mut visit: impl FnMut(&[u8])) -> Result<()> {
     let (state, point) = keyspace.begin_read(None, || core.committer.visible());
-    let mut cursor = Cursor::at(state, point, bounds, &ReadOptions::new().fill_cache(false), None);
+    let mut cursor = Cursor::at(state, point, bounds, &ReadOptions::new().fill_cache(false));
     let mut more = cursor.seek_first()?;
     while more {
         visit(cursor.key());

@@ -41,8 +41,6 @@ use super::block::{Block, Words};
 #[cfg(not(loom))]
 use crate::sync::Apart;
 use crate::sync::{AtomicU32, AtomicU64, Ordering};
-#[cfg(not(loom))]
-use esker_table::Kind;
 use esker_table::{Slice, Trailer};
 use std::num::NonZeroU32;
 use std::ptr::NonNull;
@@ -99,7 +97,7 @@ fn is_long(value_len: usize) -> bool {
 /// Whether a node with this trailer has a link. Only range deletes and the sentinel on top of their stack have one.
 #[cfg(not(loom))]
 fn is_linked(trailer: Trailer) -> bool {
-    trailer == Trailer::FIRST || trailer.kind_number() == Kind::RangeDelete as u8
+    trailer == Trailer::FIRST || crate::entry::is_range_delete(trailer)
 }
 
 /// The size of a node in bytes.

@@ -92,8 +92,9 @@ impl Filter {
     #[inline(always)]
     pub(super) fn may_contain(&self, hash: u64) -> bool {
         let bits = bits_of(hash);
-        (0..=self.last.load(Ordering::Relaxed))
-            .any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
+        // An inclusive range would compile to a slower loop.
+        let used = self.last.load(Ordering::Relaxed) + 1;
+        (0..used).any(|part| self.word(part, hash).load(Ordering::Relaxed) & bits == bits)
     }
 
     /// Whether new keys must go to the next part: `keys` keys fill `part` and all parts before it, and a next part exists.

@@ -35,9 +35,10 @@
 //! A snapshot also has gaps of its own. They need no checks, because a snapshot never changes.
 
 use super::Memtable;
+use crate::entry::is_delete;
 use crate::pin::Pinned;
 use crate::sync::{Apart, AtomicU64, Mutex, Ordering, lock, try_lock};
-use esker_table::{Kind, SeqNo, Trailer};
+use esker_table::{SeqNo, Trailer};
 use std::sync::Arc;
 
 /// The maximum number of gaps. It is enough for a few dozen queues in a keyspace.
@@ -439,7 +440,7 @@ impl Memtable {
                 return false;
             }
             let trailer = cursor.trailer();
-            if trailer.seqno() > found.seqno && trailer.kind() != Some(Kind::Delete) {
+            if trailer.seqno() > found.seqno && !is_delete(trailer) {
                 return true;
             }
             valid = cursor.next();

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::memtable::entry_bound;
+use esker_table::Kind;
 use std::sync::mpsc::channel;
 
 fn found(start: &str, end: &str, steps: u64, seqno: SeqNo) -> (Vec<u8>, Vec<u8>, u64, SeqNo) {

@@ -1,6 +1,7 @@
 //! Tests of the memtable with the model checker: the tree, the range deletes, reservations and gaps.
 
 use super::*;
+use esker_table::Kind;
 use esker_table::key::MAX_SEQNO;
 use loom::thread;
 

@@ -38,10 +38,11 @@ pub(crate) use cursor::MemtableCursor;
 pub(crate) use gaps::{FoundGap, GapList, Gaps};
 pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 
+use crate::entry::{Entry, is_range_delete};
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
 use arena::Arena;
 use bloom::Filter;
-use esker_table::{Found, Kind, LookupKey, SeqNo, Trailer};
+use esker_table::{Found, LookupKey, SeqNo, Trailer};
 use gaps::GapsLink;
 use range_deletes::RangeDeletes;
 use std::sync::atomic::AtomicBool;
@@ -150,19 +151,19 @@ impl Memtable {
     /// the end.
     #[inline]
     pub(crate) fn insert(&self, user_key: &[u8], trailer: Trailer, value: &[u8]) {
-        if trailer.kind_number() == Kind::RangeDelete as u8 {
+        if is_range_delete(trailer) {
             self.range_deletes.insert(user_key, trailer.seqno(), value);
         } else {
             self.tree.insert(user_key, trailer, value, &self.filter);
         }
         // `SeqCst` orders this update against readers that are recording a gap. See the `gaps` module.
         self.written.0.max_seqno.fetch_max(trailer.seqno(), Ordering::SeqCst);
-        match trailer.kind() {
-            Some(Kind::Delete) => {
+        match Entry::decode(trailer, value) {
+            Some(Entry::Delete) => {
                 self.written.0.deletes.fetch_add(1, Ordering::Relaxed);
             }
-            Some(Kind::RangeDelete) => {}
-            Some(Kind::PutExpiry) => {
+            Some(Entry::RangeDelete { .. }) => {}
+            Some(Entry::Value { expires_at: Some(_), .. }) => {
                 self.written.0.deletes.fetch_add(1, Ordering::Relaxed);
                 if !self.has_expiring() {
                     self.has_expiring.store(true, Ordering::Relaxed);

@@ -22,9 +22,10 @@
 
 use super::arena::{Arena, Node};
 use super::range_delete_index::RangeDeleteIndex;
+use crate::entry;
 use crate::pin::Pinned;
 use crate::sync::{AtomicUsize, Mutex, Ordering, try_lock};
-use esker_table::{Kind, SeqNo, Trailer};
+use esker_table::{SeqNo, Trailer};
 use std::sync::Arc;
 
 /// A writer builds a new run once this many tombstones are loose, that is, not in any run.
@@ -89,7 +90,7 @@ impl RangeDeletes {
 
     /// Deletes every key from `start` to `end` (exclusive).
     pub(super) fn insert(&self, start: &[u8], seqno: SeqNo, end: &[u8]) {
-        let node = self.arena.node(true, start, Trailer::new(seqno, Kind::RangeDelete), end);
+        let node = self.arena.node(true, start, entry::range_delete(seqno), end);
         loop {
             let younger = self.youngest();
             self.arena.set_next(node, younger);

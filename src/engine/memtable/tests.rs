@@ -1,6 +1,7 @@
 //! Tests of the memtable: comparisons with simple models, reservations of space, and reads while other threads write.
 
 use super::*;
+use esker_table::Kind;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Fragments, RangeTombstone, Slice};
 use std::cmp::Reverse;

@@ -10,7 +10,7 @@ mod operands;
 pub use built_in::{Append, Counter, Set};
 
 pub(crate) use built_in::{by_name, has_reserved_name};
-pub(crate) use operands::{Operands, is_operand, oldest_seqno};
+pub(crate) use operands::Operands;
 
 use std::any::Any;
 use std::fmt;

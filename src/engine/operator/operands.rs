@@ -2,38 +2,12 @@
 //!
 //! An operand must be applied exactly once. But after a repair, a store may hold it twice: as it was written, and inside of a
 //! combined operand or a value. So each entry says which writes it contains. It contains all writes of its key from its
-//! [oldest sequence number](oldest_seqno) up to its own:
-//!
-//! | kind | stored value | oldest sequence number |
-//! |---|---|---|
-//! | `Merge` | the operand | its own |
-//! | `Combined` | the operand, then that number as a little-endian `u64` | as stored |
-//! | all others | | 0 |
+//! [oldest sequence number](oldest_seqno) up to its own.
 
 use super::MergeOperator;
-use esker_table::{Kind, SeqNo, Trailer};
+use crate::entry::{Entry, oldest_seqno};
+use esker_table::{SeqNo, Trailer};
 use std::ops::Range;
-
-/// Whether the entry is an operand.
-#[inline]
-pub(crate) fn is_operand(trailer: Trailer) -> bool {
-    matches!(trailer.kind(), Some(Kind::Merge | Kind::Combined))
-}
-
-/// Returns the sequence number of the oldest write that an entry includes. See the table in the module documentation.
-pub(crate) fn oldest_seqno(trailer: Trailer, stored: &[u8]) -> SeqNo {
-    if is_operand(trailer) { split(trailer, stored).1 } else { 0 }
-}
-
-/// Splits a stored value into the operand and the sequence number of the oldest write that it includes.
-fn split(trailer: Trailer, stored: &[u8]) -> (&[u8], SeqNo) {
-    match stored.split_last_chunk() {
-        Some((operand, oldest)) if trailer.kind() == Some(Kind::Combined) => {
-            (operand, u64::from_le_bytes(*oldest))
-        }
-        _ => (stored, trailer.seqno()),
-    }
-}
 
 /// Operands of one key, newest first.
 #[derive(Debug, Default)]
@@ -98,7 +72,7 @@ impl Operands {
     }
 
     fn oldest_first(&self) -> Vec<&[u8]> {
-        self.entries().rev().map(|(trailer, stored)| split(trailer, stored).0).collect()
+        self.entries().rev().filter_map(|(trailer, stored)| Entry::decode(trailer, stored)?.bytes()).collect()
     }
 
     /// Applies the operands to a value. There must be at least one.
@@ -115,9 +89,9 @@ impl Operands {
     /// them.
     pub(crate) fn combine(&self, operator: &dyn MergeOperator, key: &[u8]) -> Option<(Trailer, Vec<u8>)> {
         let oldest = self.oldest().filter(|_| self.list.len() > 1)?;
-        let mut stored = operator.combine(key, &self.oldest_first())?;
-        stored.extend_from_slice(&oldest.to_le_bytes());
-        Some((Trailer::new(self.newest(), Kind::Combined), stored))
+        let bytes = operator.combine(key, &self.oldest_first())?;
+        let (kind, stored) = Entry::Operand { bytes: &bytes[..], oldest: Some(oldest) }.encode();
+        Some((Trailer::new(self.newest(), kind), stored.into_owned()))
     }
 }
 
@@ -129,9 +103,8 @@ mod tests {
     fn collected(entries: &[(SeqNo, Option<SeqNo>, &str)]) -> Operands {
         let mut operands = Operands::default();
         for &(seqno, oldest, text) in entries {
-            let kind = if oldest.is_some() { Kind::Combined } else { Kind::Merge };
-            let suffix = oldest.map(|oldest| oldest.to_le_bytes().to_vec()).unwrap_or_default();
-            operands.push(Trailer::new(seqno, kind), &[text.as_bytes(), &suffix].concat());
+            let (kind, stored) = Entry::Operand { bytes: text.as_bytes(), oldest }.encode();
+            operands.push(Trailer::new(seqno, kind), &stored);
         }
         operands
     }

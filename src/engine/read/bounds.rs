@@ -80,7 +80,6 @@ impl Bounds {
     }
 
     /// Whether `key` lies within the bounds.
-    #[cfg(test)]
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         !self.is_below(key) && !self.is_above(key)
     }

@@ -5,7 +5,6 @@ use super::get::Value;
 use super::options::ReadOptions;
 use super::point::ReadPoint;
 use super::read_state::ReadState;
-use super::snapshot_list::SnapshotGuard;
 use super::visible::VisibleCursor;
 use crate::error::Result;
 use esker_table::Slice;
@@ -42,18 +41,6 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Like [`at`](Cursor::at), for a state in which nothing expires.
-    #[cfg(test)]
-    pub(crate) fn new(
-        state: Arc<ReadState>,
-        seqno: esker_table::SeqNo,
-        bounds: Bounds,
-        options: &ReadOptions,
-        snapshot: Option<Arc<SnapshotGuard>>,
-    ) -> Cursor {
-        Cursor::at(state, ReadPoint::timeless(seqno), bounds, options, snapshot)
-    }
-
     /// Creates a cursor over the keys of `state` that lie within `bounds` and exist at `point`. It has no position yet.
     ///
     /// The caller must pin the state *before* it takes the point, unless the point is a snapshot's. No data is read yet, so this
@@ -63,10 +50,9 @@ impl Cursor {
         point: ReadPoint,
         bounds: Bounds,
         options: &ReadOptions,
-        snapshot: Option<Arc<SnapshotGuard>>,
     ) -> Cursor {
         state.metrics().read.cursors.add(1);
-        Cursor { visible: state.visible(point, snapshot, bounds, &options.tables) }
+        Cursor { visible: state.visible(point, options.snapshot.clone(), bounds, &options.tables) }
     }
 
     fn note_seek(&mut self) {

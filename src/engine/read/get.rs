@@ -6,22 +6,11 @@
 
 use super::point::ReadPoint;
 use super::read_state::ReadState;
+use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
-use crate::expiry;
-use crate::memtable::Memtable;
 use crate::tables::{LevelView, TableSlot};
-use esker_table::{Found, Kind, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
+use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::path::Path;
-use std::sync::Arc;
-
-/// The result of searching one memtable or table.
-enum Answer {
-    Nothing,
-    Deleted,
-    Value(Slice),
-    /// An operand, or a value with an expiry.
-    Unresolved(Found),
-}
 
 /// A value and its expiry.
 #[derive(Clone, Debug)]
@@ -65,23 +54,15 @@ impl Value {
         }
     }
 
-    /// Decodes the stored bytes of a put. Returns `None` if the put has expired at `now_millis`.
-    pub(crate) fn unless_expired(trailer: Trailer, stored: Slice, now_millis: u64) -> Option<Value> {
-        let (value, expires_at) = expiry::split(trailer, &stored);
-        let (len, is_live) = (value.len(), expires_at.is_none_or(|millis| now_millis < millis));
-        is_live.then(|| Value {
-            bytes: stored.into_part(0..len),
-            lapse: expires_at.map_or(Lapse::Never, Lapse::Expires),
-        })
+    /// Creates the value of a put. Returns `None` if it has expired at the time that `now` returns.
+    pub(crate) fn unless_expired(
+        bytes: Slice,
+        expires_at: Option<u64>,
+        now: impl FnOnce() -> u64,
+    ) -> Option<Value> {
+        let lapse = expires_at.map_or(Lapse::Never, Lapse::Expires);
+        expires_at.is_none_or(|millis| now() < millis).then_some(Value { bytes, lapse })
     }
-}
-
-/// The counters of one lookup. They are added to the shared metrics once, at the end.
-#[derive(Default)]
-struct ProbeCounts {
-    probes: u64,
-    misses: u64,
-    filter_negatives: u64,
 }
 
 impl ReadState {
@@ -90,49 +71,21 @@ impl ReadState {
     /// # Errors
     /// Those of [`TableSlot::table`]. `Corruption`, `Io` or `Unsupported` if a table cannot be read. `Unsupported` if the
     /// entry is of an unknown kind. `Unmergeable`.
-    pub(crate) fn get_at(
-        &self,
-        key: &[u8],
-        point: &ReadPoint,
-        options: &ReadOptions,
-    ) -> Result<Option<Slice>> {
-        self.get_noting_expiry(&LookupKey::new(key, point.seqno), Some(point), options, &mut Lapse::Never)
-    }
-
-    /// Like [`get_at`](ReadState::get_at), with the expiry.
     pub(crate) fn value_at(
         &self,
         key: &[u8],
         point: &ReadPoint,
         options: &ReadOptions,
     ) -> Result<Option<Value>> {
-        let mut lapse = Lapse::Never;
-        let bytes =
-            self.get_noting_expiry(&LookupKey::new(key, point.seqno), Some(point), options, &mut lapse)?;
-        Ok(bytes.map(|bytes| Value { bytes, lapse }))
+        let key = &LookupKey::new(key, point.seqno);
+        let mut lookup = Lookup { state: self, key, point: Some(point), options, lapse: Lapse::Never };
+        Ok(lookup.run()?.map(|bytes| Value { bytes, lapse: lookup.lapse }))
     }
 
-    /// Like [`get_at`](ReadState::get_at), for a state in which nothing expires. This is the hot path, so it takes no point.
+    /// Like [`value_at`](ReadState::value_at), for a state in which nothing expires. This is the hot path, so it takes no point.
+    #[inline]
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Slice>> {
-        self.get_noting_expiry(key, None, options, &mut Lapse::Never)
-    }
-
-    fn get_noting_expiry(
-        &self,
-        key: &LookupKey<'_>,
-        point: Option<&ReadPoint>,
-        options: &ReadOptions,
-        lapse: &mut Lapse,
-    ) -> Result<Option<Slice>> {
-        let mut counts = ProbeCounts::default();
-        let found = self.find(key, point, options, &mut counts, lapse);
-        let read = &self.metrics().read;
-        read.gets.add(1);
-        read.hits.add(u64::from(matches!(found, Ok(Some(_)))));
-        read.table_probes.add(counts.probes);
-        read.table_misses.add(counts.misses);
-        read.filter_negatives.add(counts.filter_negatives);
-        found
+        Lookup { state: self, key, point: None, options, lapse: Lapse::Never }.run()
     }
 
     /// For each key, its value at `point`, in the order of `keys`. The lookups run in ascending key
@@ -147,57 +100,98 @@ impl ReadState {
         order.sort_unstable_by(|&a, &b| keys[a].as_ref().cmp(keys[b].as_ref()));
         let mut values: Vec<Result<Option<Slice>>> = (0..keys.len()).map(|_| Ok(None)).collect();
         for i in order {
-            values[i] = self.get_at(keys[i].as_ref(), point, options);
+            let key = &LookupKey::new(keys[i].as_ref(), point.seqno);
+            values[i] = Lookup { state: self, key, point: Some(point), options, lapse: Lapse::Never }.run();
         }
         values
     }
+}
 
-    fn find(
-        &self,
-        key: &LookupKey<'_>,
-        point: Option<&ReadPoint>,
-        options: &ReadOptions,
-        counts: &mut ProbeCounts,
-        lapse: &mut Lapse,
-    ) -> Result<Option<Slice>> {
-        for memtable in self.memtables() {
-            match search_memtable(memtable, key, point)? {
-                Answer::Nothing => {}
-                Answer::Deleted => return Ok(None),
-                Answer::Value(value) => return Ok(Some(value)),
-                Answer::Unresolved(found) => return self.resolve(key, point, found, options, lapse),
+/// The lookup of one key.
+struct Lookup<'a> {
+    state: &'a ReadState,
+    key: &'a LookupKey<'a>,
+    point: Option<&'a ReadPoint>,
+    options: &'a ReadOptions,
+    /// What expiry does to the value that was found. It is not part of the result, which the hot path would have to repack.
+    lapse: Lapse,
+}
+
+/// The counters of one lookup. They are added to the shared metrics once, at the end.
+#[derive(Default)]
+struct ProbeCounts {
+    probes: u64,
+    misses: u64,
+    filter_negatives: u64,
+}
+
+impl Lookup<'_> {
+    fn run(&mut self) -> Result<Option<Slice>> {
+        let mut counts = ProbeCounts::default();
+        let found = self.search(&mut counts);
+        let read = &self.state.metrics().read;
+        read.gets.add(1);
+        read.hits.add(u64::from(matches!(found, Ok(Some(_)))));
+        read.table_probes.add(counts.probes);
+        read.table_misses.add(counts.misses);
+        read.filter_negatives.add(counts.filter_negatives);
+        found
+    }
+
+    fn search(&mut self, counts: &mut ProbeCounts) -> Result<Option<Slice>> {
+        let (state, key) = (self.state, self.key);
+        for memtable in state.memtables() {
+            let cover = memtable.covering_tombstone(key.user_key, key.snapshot);
+            if let Some(found) = memtable.get(key) {
+                return self.value_of(found, cover, None);
+            }
+            if cover.is_some() {
+                return Ok(None);
             }
         }
-        for view in self.runs() {
+        for view in state.runs() {
             let Some(slot) = table_for(view, key) else { continue };
-            match search_table(slot, key, point, options, counts)? {
-                Answer::Nothing => {}
-                Answer::Deleted => return Ok(None),
-                Answer::Value(value) => return Ok(Some(value)),
-                Answer::Unresolved(found) => return self.resolve(key, point, found, options, lapse),
+            let table = slot.table()?;
+            let cover = table.covering_tombstone(key.user_key, key.snapshot)?;
+            counts.probes += 1;
+            if !table.may_contain(key.hash)? {
+                counts.filter_negatives += 1;
+            } else if let Some(found) = table.get(key, self.options)? {
+                return self.value_of(found, cover, Some(table.path()));
+            }
+            counts.misses += 1;
+            if cover.is_some() {
+                break;
             }
         }
         Ok(None)
     }
 
+    /// The value of a key whose newest entry is `found`. `cover` is the newest tombstone that covers the key in the same memtable
+    /// or table.
+    #[inline(always)]
+    fn value_of(&mut self, found: Found, cover: Option<SeqNo>, path: Option<&Path>) -> Result<Option<Slice>> {
+        let seqno = found.trailer.seqno();
+        let has_outlived = self.point.is_some_and(|point| seqno <= point.horizon);
+        if cover > Some(seqno) || has_outlived || is_delete(found.trailer) {
+            return Ok(None);
+        }
+        if is_lasting(found.trailer) { Ok(Some(found.value)) } else { self.resolve(found, path) }
+    }
+
     /// The value of a key whose newest entry is an operand or has an expiry.
     #[cold]
-    fn resolve(
-        &self,
-        key: &LookupKey<'_>,
-        point: Option<&ReadPoint>,
-        found: Found,
-        options: &ReadOptions,
-        lapse: &mut Lapse,
-    ) -> Result<Option<Slice>> {
-        let point = &point.copied().unwrap_or(ReadPoint::timeless(key.snapshot));
-        let value = match found.trailer.kind() {
-            Some(Kind::PutExpiry) => Value::unless_expired(found.trailer, found.value, self.millis_at(point)),
-            _ => self.merged(key.user_key, point, options)?,
+    fn resolve(&mut self, found: Found, path: Option<&Path>) -> Result<Option<Slice>> {
+        let (point, trailer) =
+            (&self.point.copied().unwrap_or(ReadPoint::timeless(self.key.snapshot)), found.trailer);
+        let value = match Entry::shared(found) {
+            Some(Entry::Value { bytes, expires_at }) => {
+                Value::unless_expired(bytes, expires_at, || self.state.millis_at(point))
+            }
+            Some(Entry::Operand { .. }) => self.state.merged(self.key.user_key, point, self.options)?,
+            _ => return Err(unknown_kind(path, trailer)),
         };
-        let Some(value) = value else { return Ok(None) };
-        *lapse = value.lapse;
-        Ok(Some(value.bytes))
+        Ok(value.inspect(|value| self.lapse = value.lapse).map(|value| value.bytes))
     }
 }
 
@@ -205,77 +199,6 @@ impl ReadState {
 pub(super) fn table_for<'a>(view: &'a LevelView, key: &LookupKey<'_>) -> Option<&'a TableSlot> {
     let slot = view.find(key.user_key)?;
     (slot.meta().min_seqno <= key.snapshot).then_some(slot)
-}
-
-#[inline]
-fn search_memtable(
-    memtable: &Arc<Memtable>,
-    key: &LookupKey<'_>,
-    point: Option<&ReadPoint>,
-) -> Result<Answer> {
-    let cover = memtable.covering_tombstone(key.user_key, key.snapshot);
-    newer_of(memtable.get(key), cover, point, None)
-}
-
-fn search_table(
-    slot: &TableSlot,
-    key: &LookupKey<'_>,
-    point: Option<&ReadPoint>,
-    options: &ReadOptions,
-    counts: &mut ProbeCounts,
-) -> Result<Answer> {
-    let table = slot.table()?;
-    let cover = match table.fragments()? {
-        None => None,
-        Some(fragments) => fragments.covering(key.user_key, key.snapshot),
-    };
-    counts.probes += 1;
-    let mut found = None;
-    if table.may_contain(key.hash)? {
-        found = table.get(key, options)?;
-    } else {
-        counts.filter_negatives += 1;
-    }
-    counts.misses += u64::from(found.is_none());
-    newer_of(found, cover, point, Some(table.path()))
-}
-
-/// Compares the newest entry of a key in one memtable or table with the newest tombstone there that covers the
-/// key.
-#[inline(always)]
-fn newer_of(
-    found: Option<Found>,
-    cover: Option<SeqNo>,
-    point: Option<&ReadPoint>,
-    path: Option<&Path>,
-) -> Result<Answer> {
-    // Fast path: most memtables and tables have neither an entry nor a tombstone for the key.
-    if found.is_none() && cover.is_none() {
-        Ok(Answer::Nothing)
-    } else {
-        newer_of_some(found, cover, point, path)
-    }
-}
-
-fn newer_of_some(
-    found: Option<Found>,
-    cover: Option<SeqNo>,
-    point: Option<&ReadPoint>,
-    path: Option<&Path>,
-) -> Result<Answer> {
-    let Some(found) = found else {
-        return Ok(if cover.is_some() { Answer::Deleted } else { Answer::Nothing });
-    };
-    let seqno = found.trailer.seqno();
-    if cover.is_some_and(|cover| cover > seqno) || point.is_some_and(|point| seqno <= point.horizon) {
-        return Ok(Answer::Deleted);
-    }
-    match found.trailer.kind() {
-        Some(Kind::Put) => Ok(Answer::Value(found.value)),
-        Some(Kind::Delete) => Ok(Answer::Deleted),
-        Some(Kind::PutExpiry | Kind::Merge | Kind::Combined) => Ok(Answer::Unresolved(found)),
-        _ => Err(unknown_kind(path, found.trailer)),
-    }
 }
 
 /// The error for an entry of an unknown kind.

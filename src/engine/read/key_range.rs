@@ -43,9 +43,7 @@ macro_rules! key_ranges {
     ($($range:ty),* $(,)?) => {$(
         impl<K: AsRef<[u8]>> Sealed for $range {
             fn bounds(&self) -> Bounds {
-                let bytes = |bound: Bound<&K>| -> Bound<Vec<u8>> { bound.map(|k| k.as_ref().to_vec()) };
-                let (start, end) = (bytes(self.start_bound()), bytes(self.end_bound()));
-                Bounds::new(start.as_ref().map(Vec::as_slice), end.as_ref().map(Vec::as_slice))
+                Bounds::new(self.start_bound().map(K::as_ref), self.end_bound().map(K::as_ref))
             }
         }
 

@@ -4,9 +4,10 @@
 //! Batches are small after a seek and grow while a scan continues in one direction.
 
 use super::bounds::Bounds;
+use crate::entry::is_lasting;
 use crate::error::Result;
 use crate::tables::{LevelView, TableRuns};
-use esker_table::{Kind, ReadOptions, Run, SeqNo, Slice, Trailer};
+use esker_table::{ReadOptions, Run, SeqNo, Slice, Trailer};
 use std::cmp::Ordering;
 use std::path::Path;
 use std::sync::Arc;
@@ -139,9 +140,7 @@ impl LevelCursor {
         }
         if inside {
             self.open(from)?;
-            self.fill(|runs, run, want| runs.seek_before(user_key, trailer, run, want))?;
-            if !self.run.is_empty() {
-                self.at = self.run.len() - 1;
+            if self.fill_backwards(|runs, run, want| runs.seek_before(user_key, trailer, run, want))? {
                 return Ok(());
             }
         }
@@ -233,12 +232,7 @@ impl LevelCursor {
             return self.last_before(self.index);
         }
         self.grow();
-        self.fill(|runs, run, want| runs.prev(run, want))?;
-        if self.run.is_empty() {
-            return self.last_before(self.index);
-        }
-        self.at = self.run.len() - 1;
-        Ok(())
+        if self.fill_backwards(TableRuns::prev)? { Ok(()) } else { self.last_before(self.index) }
     }
 
     /// Moves to the first entry of table `from`, or of the next table that has entries.
@@ -261,9 +255,7 @@ impl LevelCursor {
         while from > 0 && self.may_open_down(from - 1) {
             from -= 1;
             self.open(from)?;
-            self.fill(|runs, run, want| runs.last(run, want))?;
-            if !self.run.is_empty() {
-                self.at = self.run.len() - 1;
+            if self.fill_backwards(TableRuns::last)? {
                 return Ok(());
             }
         }
@@ -323,11 +315,21 @@ impl LevelCursor {
         }
         filled
     }
+
+    /// Like [`fill`](LevelCursor::fill), but moves to the batch's last entry. Returns whether there is one.
+    fn fill_backwards(
+        &mut self,
+        from: impl FnOnce(&mut TableRuns, &mut Run, usize) -> Result<()>,
+    ) -> Result<bool> {
+        self.fill(from)?;
+        self.at = self.run.len().saturating_sub(1);
+        Ok(self.valid())
+    }
 }
 
 #[inline]
 fn is_visible_value(trailer: Trailer, snapshot: SeqNo) -> bool {
-    trailer.kind_number() == Kind::Put as u8 && trailer.seqno() <= snapshot
+    is_lasting(trailer) && trailer.seqno() <= snapshot
 }
 
 /// Whether two keys are equal. Neighbouring keys usually differ in their last bytes, so these are compared

@@ -14,8 +14,7 @@
 
 use super::level_cursor::LevelCursor;
 use super::source::Source;
-use crate::error::Error;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use esker_table::{SeqNo, Slice, Trailer, key};
 use std::path::Path;
 

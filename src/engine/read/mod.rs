@@ -41,7 +41,7 @@ pub(crate) use lifetimes::Lifetimes;
 pub(crate) use merge_cursor::MergeCursor;
 pub(crate) use operand_chain::apply;
 pub(crate) use point::ReadPoint;
-pub(crate) use read_state::ReadState;
+pub(crate) use read_state::{ReadContext, ReadState};
 pub(crate) use snapshot_list::{SnapshotGuard, SnapshotList};
 #[cfg(test)]
 pub(crate) use source::Source;

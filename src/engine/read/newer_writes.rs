@@ -29,7 +29,7 @@ impl ReadState {
         let slots = self.runs().iter().filter_map(|view| table_for(view, &lookup));
         for slot in slots.filter(|slot| slot.meta().max_seqno > since) {
             let table = slot.table()?;
-            let mut newest = table.fragments()?.and_then(|fragments| fragments.covering(key, MAX_SEQNO));
+            let mut newest = table.covering_tombstone(key, MAX_SEQNO)?;
             if table.may_contain(lookup.hash)? {
                 let found = table.get(&lookup, &ReadOptions::default())?;
                 newest = newest.max(found.map(|found| found.trailer.seqno()));

@@ -8,9 +8,10 @@ use super::chain_cache::WORTH_KEEPING;
 use super::get::{Value, table_for, unknown_kind};
 use super::point::ReadPoint;
 use super::read_state::ReadState;
+use crate::entry::{Entry, is_operand};
 use crate::error::{Error, Result};
-use crate::operator::{MergeOperator, Operands, is_operand};
-use esker_table::{Found, Kind, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
+use crate::operator::{MergeOperator, Operands};
+use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -34,25 +35,24 @@ type Step = ControlFlow<Option<Value>>;
 impl Descent<'_> {
     /// Takes the next older entry.
     fn take(&mut self, found: Found, path: Option<&Path>) -> Result<Step> {
-        let Found { trailer, value } = found;
+        let trailer = found.trailer;
         if trailer.seqno() <= self.point.horizon {
             return Ok(Break(None));
         }
         if is_operand(trailer) {
-            if let Some(kept) = self.reach_kept(trailer.seqno(), value.len()) {
+            if let Some(kept) = self.reach_kept(trailer.seqno(), found.value.len()) {
                 return Ok(Break(Some(Value::lasting(kept))));
             }
-            self.operands.push(trailer, &value);
+            self.operands.push(trailer, &found.value);
             return Ok(Continue(()));
         }
         self.operands.keep_after(trailer.seqno());
-        Ok(Break(match trailer.kind() {
-            Some(Kind::Put) => Some(Value::lasting(value)),
-            Some(Kind::Delete) => None,
-            Some(Kind::PutExpiry) => {
-                self.expires = true;
-                Value::unless_expired(trailer, value, self.state.millis_at(self.point))
+        Ok(Break(match Entry::shared(found) {
+            Some(Entry::Value { bytes, expires_at }) => {
+                self.expires = expires_at.is_some();
+                Value::unless_expired(bytes, expires_at, || self.state.millis_at(self.point))
             }
+            Some(Entry::Delete) => None,
             _ => return Err(unknown_kind(path, trailer)),
         }))
     }
@@ -94,7 +94,7 @@ impl Descent<'_> {
     fn through_tables(&mut self, options: &ReadOptions) -> Result<Option<Value>> {
         for slot in self.state.runs().iter().filter_map(|view| table_for(view, self.key)) {
             let table = slot.table()?;
-            let cover = table.fragments()?.and_then(|all| all.covering(self.key.user_key, self.key.snapshot));
+            let cover = table.covering_tombstone(self.key.user_key, self.key.snapshot)?;
             let mut older = table.may_contain(self.key.hash)?.then_some(self.key.snapshot);
             while let Some(snapshot) = older
                 && let Some(found) = table.get(&LookupKey { snapshot, ..*self.key }, options)?
@@ -117,7 +117,7 @@ impl ReadState {
     /// The value of a key whose newest entry is an operand.
     ///
     /// # Errors
-    /// Those of [`get`](ReadState::get_at). `Unmergeable`.
+    /// Those of [`value_at`](ReadState::value_at). `Unmergeable`.
     #[cold]
     pub(crate) fn merged(
         &self,
@@ -136,7 +136,7 @@ impl ReadState {
         if operands.is_empty() {
             return Ok(value);
         }
-        let operator = self.operator().map(|operator| &**operator);
+        let operator = self.context.operator.as_deref();
         let merged = apply(operator, key.user_key, value.as_ref().map(|value| &*value.bytes), &operands)?;
         if !expires && operands.weight() >= WORTH_KEEPING {
             let memtables = self.memtables().map(|memtable| memtable.bytes_used()).sum();

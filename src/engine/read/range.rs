@@ -9,7 +9,6 @@ use super::cursor::Cursor;
 use super::options::ReadOptions;
 use super::point::ReadPoint;
 use super::read_state::ReadState;
-use super::snapshot_list::SnapshotGuard;
 use crate::error::{Error, Result};
 use esker_table::Slice;
 use std::collections::VecDeque;
@@ -44,7 +43,6 @@ pub struct Range {
     point: ReadPoint,
     bounds: Bounds,
     options: ReadOptions,
-    snapshot: Option<Arc<SnapshotGuard>>,
     front: RangeEnd,
     back: RangeEnd,
     done: bool,
@@ -77,16 +75,10 @@ impl RangeEnd {
         self.ends.clear();
         let mut bytes = 0;
         while self.ends.len() < self.batch && bytes < BATCH_BYTES {
-            match step(cursor) {
-                Ok(true) => {}
-                Ok(false) => {
-                    self.then = Some(Ok(()));
-                    break;
-                }
-                Err(error) => {
-                    self.then = Some(Err(error));
-                    break;
-                }
+            let stepped = step(cursor);
+            if !matches!(stepped, Ok(true)) {
+                self.then = Some(stepped.map(drop));
+                break;
             }
             self.keys.extend_from_slice(cursor.key());
             self.ends.push(self.keys.len());
@@ -111,14 +103,12 @@ impl Range {
         point: ReadPoint,
         bounds: Bounds,
         options: &ReadOptions,
-        snapshot: Option<Arc<SnapshotGuard>>,
     ) -> Range {
         Range {
             state,
             point,
             bounds,
             options: options.clone(),
-            snapshot,
             front: RangeEnd::default(),
             back: RangeEnd::default(),
             done: false,
@@ -171,36 +161,20 @@ impl Range {
         self
     }
 
-    fn cursor(&self) -> Box<Cursor> {
-        Box::new(Cursor::at(
-            self.state.clone(),
-            self.point,
-            self.bounds.clone(),
-            &self.options,
-            self.snapshot.clone(),
-        ))
-    }
-
     /// Reads the next batch for the front or the back of the range, if the buffer of that end is empty.
     fn fill(&mut self, front: bool) {
-        let end = if front { &self.front } else { &self.back };
+        let end = if front { &mut self.front } else { &mut self.back };
         if !end.ready.is_empty() || end.then.is_some() {
             return;
         }
         if end.cursor.is_none() {
-            let mut cursor = self.cursor();
-            if front {
-                self.front.cursor = Some(cursor);
-            } else {
+            let mut cursor = Cursor::at(self.state.clone(), self.point, self.bounds.clone(), &self.options);
+            if !front {
                 cursor.share_values();
-                self.back.cursor = Some(cursor);
             }
+            end.cursor = Some(Box::new(cursor));
         }
-        if front {
-            self.front.draw(Cursor::next);
-        } else {
-            self.back.draw(Cursor::prev);
-        }
+        if front { end.draw(Cursor::next) } else { end.draw(Cursor::prev) }
     }
 
     fn give(&mut self, front: bool) -> Option<Result<(Slice, Slice)>> {

@@ -32,16 +32,22 @@ pub(crate) struct ReadState {
     /// The version's sorted runs, newest first.
     runs: Arc<[Arc<LevelView>]>,
     cache: TableCache,
-    /// The sequence number of the tables that were ingested last. 0 if none were since the store was opened.
-    ingested: SeqNo,
-    /// Every write after this sequence number is in the memtables.
-    flushed: SeqNo,
-    operator: Option<Arc<dyn MergeOperator>>,
+    pub(super) context: ReadContext,
     merged: MergedValues,
     /// `None` if no entry can outlive a time to live.
     lifetimes: Option<Arc<Lifetimes>>,
     /// Whether there are `lifetimes`, or a table has entries with an expiry.
     is_timed: bool,
+}
+
+/// What a reader must know of its keyspace besides the memtables and tables.
+#[derive(Clone, Default)]
+pub(crate) struct ReadContext {
+    /// The sequence number of the tables that were ingested last. 0 if none were since the store was opened.
+    pub(crate) ingested: SeqNo,
+    /// The sequence number of the memtable that was flushed last. 0 if none was since the store was opened.
+    pub(crate) flushed: SeqNo,
+    pub(crate) operator: Option<Arc<dyn MergeOperator>>,
 }
 
 impl ReadState {
@@ -53,7 +59,7 @@ impl ReadState {
         cache: &TableCache,
     ) -> ReadState {
         let runs = version.levels.iter().flat_map(|level| &level.runs);
-        let runs = runs.map(|run| Arc::new(LevelView::new(run, cache))).collect();
+        let runs = runs.map(|run| Arc::new(LevelView::new(&run.tables, cache))).collect();
         let is_timed = version.tables().any(|table| table.half_expired_at.is_some());
         ReadState {
             is_timed,
@@ -63,40 +69,21 @@ impl ReadState {
             version,
             runs,
             cache: cache.clone(),
-            ingested: 0,
-            flushed: 0,
-            operator: None,
+            context: ReadContext::default(),
             merged: MergedValues::default(),
         }
-    }
-
-    /// Sets the sequence number of the newest ingested tables.
-    pub(crate) fn with_ingested(self, seqno: SeqNo) -> ReadState {
-        ReadState { ingested: seqno, ..self }
-    }
-
-    /// Sets the sequence number up to which memtables were flushed since the store was opened.
-    pub(crate) fn with_flushed(self, seqno: SeqNo) -> ReadState {
-        ReadState { flushed: seqno, ..self }
     }
 
     /// Returns whether all writes after `seqno` are still in the memtables. A reader at `seqno` can then record gaps (ranges of
     /// deleted keys) for other readers.
     pub(crate) fn has_memtables_since(&self, seqno: SeqNo) -> bool {
-        self.flushed.max(self.ingested) <= seqno
+        self.context.flushed.max(self.context.ingested) <= seqno
     }
 
-    /// Sets the merge operator.
-    pub(crate) fn with_operator(self, operator: Option<Arc<dyn MergeOperator>>) -> ReadState {
-        ReadState { operator, ..self }
-    }
-
-    /// Lets readers apply the keyspace's time to live.
-    pub(crate) fn with_lifetimes(self, lifetimes: &Arc<Lifetimes>) -> ReadState {
-        if !lifetimes.can_expire() {
-            return self;
-        }
-        ReadState { lifetimes: Some(lifetimes.clone()), is_timed: true, ..self }
+    /// Sets the context, and lets readers apply the keyspace's time to live.
+    pub(crate) fn within(self, context: ReadContext, lifetimes: &Arc<Lifetimes>) -> ReadState {
+        let lifetimes = lifetimes.can_expire().then(|| lifetimes.clone());
+        ReadState { context, is_timed: self.is_timed || lifetimes.is_some(), lifetimes, ..self }
     }
 
     /// Returns a copy of this state with the same tables and the given memtables.
@@ -107,9 +94,7 @@ impl ReadState {
             version: self.version.clone(),
             runs: self.runs.clone(),
             cache: self.cache.clone(),
-            ingested: self.ingested,
-            flushed: self.flushed,
-            operator: self.operator.clone(),
+            context: self.context.clone(),
             lifetimes: self.lifetimes.clone(),
             is_timed: self.is_timed,
             merged: MergedValues::default(),
@@ -119,15 +104,6 @@ impl ReadState {
     /// The active memtable.
     pub(crate) fn active(&self) -> &Arc<Memtable> {
         &self.mem
-    }
-
-    /// The sequence number of the newest ingested tables.
-    pub(crate) fn ingested(&self) -> SeqNo {
-        self.ingested
-    }
-
-    pub(super) fn operator(&self) -> Option<&Arc<dyn MergeOperator>> {
-        self.operator.as_ref()
     }
 
     pub(super) fn merged_values(&self) -> &MergedValues {

@@ -69,12 +69,6 @@ impl SkippedDeletes {
         &self.state
     }
 
-    /// Whether the scan is in a series of deleted entries.
-    #[inline]
-    pub(crate) fn has_begun(&self) -> bool {
-        self.begun
-    }
-
     /// Notes that an entry counts as deleted only because it has expired.
     pub(crate) fn note_expired(&mut self) {
         self.has_met_expired = true;
@@ -126,10 +120,17 @@ impl SkippedDeletes {
         (self.steps, self.has_jumped) = (self.steps + pieces.saturating_sub(1), true);
     }
 
-    /// Ends a series of deleted entries. If it was long, records it as a gap. `live` is the key at which the scan found the
-    /// next live entry, or `None` if there is none.
+    /// Ends the series of deleted entries, if one has begun. If it was long, records it as a gap. `live` returns the key at which
+    /// the scan found the next live entry, or `None` if there is none.
+    #[inline]
+    pub(crate) fn end<'k>(&mut self, live: impl FnOnce() -> Option<&'k [u8]>, forward: bool) {
+        if self.begun {
+            self.end_begun(live(), forward);
+        }
+    }
+
     #[cold]
-    pub(crate) fn end(&mut self, live: Option<&[u8]>, forward: bool) {
+    fn end_begun(&mut self, live: Option<&[u8]>, forward: bool) {
         if self.steps >= WORTH_NOTING {
             let mut to = std::mem::take(&mut self.last);
             match live {
@@ -176,7 +177,7 @@ impl SkippedDeletes {
             snapshot.gaps(gaps).keep(&found);
         }
         if self.snapshot.is_none() || self.state.has_memtables_since(found.seqno) {
-            active.learn_gap(&found, self.state.ingested(), self.state.memtables());
+            active.learn_gap(&found, self.state.context.ingested, self.state.memtables());
         }
     }
 }

@@ -6,6 +6,7 @@
 //! computed only when a source jumps over the deleted range.
 
 use super::bounds::Bounds;
+use super::skipped_deletes::put;
 use crate::error::Result;
 use crate::memtable::{Interval, RangeDeleteIndex};
 use crate::tables::LevelView;
@@ -23,6 +24,7 @@ pub(crate) struct Cover {
 }
 
 /// The range tombstones of all sources of a scan.
+#[derive(Default)]
 pub(crate) struct ScanTombstones {
     sets: Vec<TombstoneSet>,
     snapshot: SeqNo,
@@ -66,15 +68,13 @@ impl KeySpan {
 
     fn start_at_least(&mut self, start: &[u8]) {
         if self.start.as_slice() < start {
-            self.start.clear();
-            self.start.extend_from_slice(start);
+            put(&mut self.start, start);
         }
     }
 
     fn end_at_most(&mut self, end: &[u8]) {
         if self.endless || end < self.end.as_slice() {
-            self.end.clear();
-            self.end.extend_from_slice(end);
+            put(&mut self.end, end);
             self.endless = false;
         }
     }
@@ -83,14 +83,7 @@ impl KeySpan {
 impl ScanTombstones {
     /// Creates an empty set for a scan at `snapshot`.
     pub(crate) fn new(snapshot: SeqNo) -> ScanTombstones {
-        ScanTombstones {
-            sets: Vec::new(),
-            snapshot,
-            known: false,
-            span: KeySpan::default(),
-            cover: None,
-            set: 0,
-        }
+        ScanTombstones { snapshot, ..ScanTombstones::default() }
     }
 
     /// Adds range deletes of a memtable. Those that the memtable gains later are invisible to this scan.

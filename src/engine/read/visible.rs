@@ -32,10 +32,9 @@ use super::point::ReadPoint;
 use super::read_state::ReadState;
 use super::skipped_deletes::{SkippedDeletes, put};
 use super::tombstones::ScanTombstones;
+use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
-use crate::expiry;
-use crate::operator::is_operand;
-use esker_table::{Kind, ReadOptions, Slice, Trailer};
+use esker_table::{ReadOptions, Slice, Trailer};
 use std::sync::Arc;
 
 /// After this many steps over versions of one key, a seek is cheaper.
@@ -336,9 +335,7 @@ impl VisibleCursor {
     }
 
     fn end(&mut self, position: Position) -> Result<bool> {
-        if self.skipped.has_begun() {
-            self.skipped.end(None, matches!(position, Position::AfterLast));
-        }
+        self.skipped.end(|| None, matches!(position, Position::AfterLast));
         self.shared_value = None;
         self.position = position;
         Ok(false)
@@ -439,9 +436,7 @@ impl VisibleCursor {
             }
             match self.look(true, true)? {
                 EntryStatus::Value => {
-                    if self.skipped.has_begun() {
-                        self.skipped.end(Some(self.merge.key()), true);
-                    }
+                    self.skipped.end(|| Some(self.merge.key()), true);
                     self.position = Position::Forward;
                     return Ok(true);
                 }
@@ -460,9 +455,7 @@ impl VisibleCursor {
     /// Stops a forward move at an operand or at an entry with an expiry, and computes the value.
     #[inline(never)]
     fn stop_unresolved(&mut self) -> Result<bool> {
-        if self.skipped.has_begun() {
-            self.skipped.end(Some(self.merge.key()), true);
-        }
+        self.skipped.end(|| Some(self.merge.key()), true);
         put(&mut self.key, self.merge.key());
         self.put_value_aside();
         self.position = Position::Resolved;
@@ -519,9 +512,7 @@ impl VisibleCursor {
                 (skip, versions) = (false, 0);
             }
             if matches!(seen, EntryStatus::Value) && self.merge.is_first_of_key() {
-                if self.skipped.has_begun() {
-                    self.skipped.end(Some(&self.key), false);
-                }
+                self.skipped.end(|| Some(&self.key), false);
                 self.position = Position::Backward;
                 return Ok(true);
             }
@@ -541,9 +532,7 @@ impl VisibleCursor {
         if !live {
             return self.end(Position::BeforeFirst);
         }
-        if self.skipped.has_begun() {
-            self.skipped.end(Some(&self.key), false);
-        }
+        self.skipped.end(|| Some(&self.key), false);
         self.position = Position::Copied;
         self.apply_operands()
     }
@@ -571,12 +560,14 @@ impl VisibleCursor {
 
     fn put_value_aside(&mut self) {
         let trailer = self.merge.trailer();
-        let (value, expires_at) = expiry::split(trailer, self.merge.value());
-        self.saved = match expires_at {
-            Some(millis) => Saved::Value(Lapse::Expires(millis)),
-            None if is_operand(trailer) => Saved::Operand,
-            None => Saved::Value(Lapse::Never),
+        let entry = Entry::decode(trailer, self.merge.value());
+        self.saved = match entry {
+            Some(Entry::Value { expires_at, .. }) => {
+                Saved::Value(expires_at.map_or(Lapse::Never, Lapse::Expires))
+            }
+            _ => Saved::Operand,
         };
+        let value = entry.and_then(Entry::bytes).unwrap_or_default();
         if self.longest_copy.is_some_and(|longest| value.len() <= longest) {
             put(&mut self.value, value);
             self.shared_value = None;
@@ -610,23 +601,21 @@ impl VisibleCursor {
             }
             return Ok(EntryStatus::Covered);
         }
-        match trailer.kind() {
-            Some(Kind::Put) if trailer.seqno() > self.point.horizon => Ok(EntryStatus::Value),
-            Some(Kind::Delete) => Ok(EntryStatus::Deleted),
-            _ => self.look_closer(trailer),
+        if is_lasting(trailer) && trailer.seqno() > self.point.horizon {
+            return Ok(EntryStatus::Value);
         }
+        if is_delete(trailer) { Ok(EntryStatus::Deleted) } else { self.look_closer(trailer) }
     }
 
     /// Classifies an entry that is neither a lasting put nor a delete.
     #[inline(never)]
     fn look_closer(&mut self, trailer: Trailer) -> Result<EntryStatus> {
         if trailer.seqno() > self.point.horizon {
-            match expiry::split(trailer, self.merge.value()).1 {
-                Some(millis) if millis <= self.state().millis_at(&self.point) => {}
-                None if !is_operand(trailer) => {
-                    return Err(self.fail(unknown_kind(self.merge.path(), trailer)));
-                }
-                _ => return Ok(EntryStatus::Unresolved),
+            match Entry::decode(trailer, self.merge.value()) {
+                Some(Entry::Value { expires_at: Some(at), .. })
+                    if at <= self.state().millis_at(&self.point) => {}
+                Some(Entry::Value { .. } | Entry::Operand { .. }) => return Ok(EntryStatus::Unresolved),
+                _ => return Err(self.fail(unknown_kind(self.merge.path(), trailer))),
             }
         }
         self.skipped.note_expired();

@@ -1,10 +1,10 @@
 //! [`Candidate`]: a table file in a store under repair, after a complete check.
 
 use super::entries::{Bounds, Entry, TableEntries};
+use crate::entry::oldest_seqno;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileMeta, KeyspaceId, Stamp};
-use crate::operator::oldest_seqno;
 use crate::tables::FormatRegistry;
 use crate::{Error, Result};
 use esker_table::footer::Footer;

@@ -1,11 +1,9 @@
 //! Streams of entries: reads tables past their damaged blocks, and merges several streams.
 
+use crate::entry::{is_in_tables, is_operand, oldest_seqno};
 use crate::manifest::FileMeta;
-use crate::operator::{is_operand, oldest_seqno};
 use esker_table::key::compare;
-use esker_table::{
-    Kind, ReadOptions, Run, SeqNo, Slice, TableCursor, TableError, TableReader, Trailer, Verify,
-};
+use esker_table::{ReadOptions, Run, SeqNo, Slice, TableCursor, TableError, TableReader, Trailer, Verify};
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
@@ -166,7 +164,7 @@ impl TableEntries {
                 if before.is_some_and(|(key, t)| compare(key, t, &entry.key, entry.trailer).is_ge()) {
                     return Err(TableError::corruption(0, "its entries are out of order"));
                 }
-                if !entry.trailer.kind().is_some_and(Kind::is_in_tables) {
+                if !is_in_tables(entry.trailer) {
                     return Err(TableError::corruption(0, format!("an entry of kind {:?}", entry.trailer)));
                 }
                 found.push(entry);

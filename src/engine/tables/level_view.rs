@@ -6,7 +6,7 @@
 //! checks the table's filter.
 
 use super::table_cache::{TableCache, TableSlot};
-use crate::manifest::{FileMeta, SortedRun};
+use crate::manifest::FileMeta;
 use esker_table::key;
 use std::sync::Arc;
 
@@ -28,14 +28,9 @@ pub(crate) struct LevelView {
 }
 
 impl LevelView {
-    /// Makes a view of a sorted run.
-    pub(crate) fn new(run: &SortedRun, cache: &TableCache) -> LevelView {
-        LevelView::of(run.tables.iter(), cache)
-    }
-
     /// Makes a view of these tables, which must be in ascending order and not overlap.
-    pub(crate) fn of<'a>(tables: impl Iterator<Item = &'a Arc<FileMeta>>, cache: &TableCache) -> LevelView {
-        let slots: Vec<_> = tables.map(|meta| cache.slot(meta)).collect();
+    pub(crate) fn new(tables: &[Arc<FileMeta>], cache: &TableCache) -> LevelView {
+        let slots: Vec<_> = tables.iter().map(|meta| cache.slot(meta)).collect();
         let prefix = Prefix::new(match (slots.first(), slots.last()) {
             (Some(first), Some(last)) => {
                 let (a, b) = (&first.meta().smallest, &last.meta().largest);

@@ -5,6 +5,9 @@
 //! When they do not fit, a map loads one page at a time, the system knows less about which pages are used
 //! often, and evicting a mapped page is slower. Data blocks are then read by pread, and only indexes and
 //! filters through the map.
+//!
+//! These reads go through the page cache, although a block may then be in memory twice. Bypassing it (`RWF_DONTCACHE`) saves no
+//! reads from the device, because a cached page also holds parts of other blocks.
 
 use crate::fs::Env;
 use esker_table::{Advice, ByteSource, Slice};

@@ -11,12 +11,6 @@ pub(crate) struct FormatRegistry {
 }
 
 impl FormatRegistry {
-    /// An empty registry.
-    #[cfg(test)]
-    pub(crate) fn empty() -> FormatRegistry {
-        FormatRegistry::default()
-    }
-
     /// The built-in formats.
     pub(crate) fn builtin() -> FormatRegistry {
         FormatRegistry {

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::manifest::FileMeta;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{
-    Found, Fragments, LookupKey, Properties, RangeTombstone, RawBlock, ReadOptions, Run, TableCursor,
+    Found, Fragments, LookupKey, Properties, RangeTombstone, RawBlock, ReadOptions, Run, SeqNo, TableCursor,
     TableError, TableReader, Trailer,
 };
 use std::path::{Path, PathBuf};
@@ -65,6 +65,7 @@ impl Table {
         self.meta.seqno_override.is_none() && self.clip_end.is_none()
     }
 
+    #[cold]
     fn fail(&self, error: TableError) -> Error {
         Error::table(&self.path, error)
     }
@@ -91,6 +92,7 @@ impl Table {
     }
 
     /// Whether the table may hold a key with this hash, as far as its filter tells.
+    #[inline]
     pub(crate) fn may_contain(&self, hash: u64) -> Result<bool> {
         self.reader.may_contain(hash).map_err(|e| self.fail(e))
     }
@@ -99,6 +101,12 @@ impl Table {
     #[inline]
     pub(crate) fn fragments(&self) -> Result<Option<&Arc<Fragments>>> {
         if self.meta.range_tombstones == 0 { Ok(None) } else { self.read_fragments() }
+    }
+
+    /// The newest sequence number, at or below `snapshot`, of a range tombstone that covers the key.
+    #[inline]
+    pub(crate) fn covering_tombstone(&self, user_key: &[u8], snapshot: SeqNo) -> Result<Option<SeqNo>> {
+        Ok(self.fragments()?.and_then(|fragments| fragments.covering(user_key, snapshot)))
     }
 
     fn read_fragments(&self) -> Result<Option<&Arc<Fragments>>> {
@@ -146,6 +154,29 @@ impl Table {
         self.reader.verify().map_err(|e| self.fail(e))
     }
 
+    /// Translates a position for the format's cursor, which does not know the corrected bounds and sequence number.
+    #[inline]
+    fn seek_target<'a>(
+        &'a self,
+        user_key: &'a [u8],
+        trailer: Trailer,
+        scratch: &'a mut Vec<u8>,
+    ) -> (&'a [u8], Trailer) {
+        match (&self.clip_end, self.meta.seqno_override) {
+            (Some(_), _) if user_key < self.meta.smallest.as_slice() => (&self.meta.smallest, Trailer::FIRST),
+            (Some(end), _) if user_key >= end.as_slice() => (end, Trailer::FIRST),
+            (_, None) => (user_key, trailer),
+            // An ingested table holds one entry for each user key, so a position lies either before the entry or
+            // after it.
+            (_, Some(seqno)) if trailer.seqno() >= seqno => (user_key, Trailer::FIRST),
+            (_, Some(_)) => {
+                user_key.clone_into(scratch);
+                scratch.push(0);
+                (scratch, Trailer::FIRST)
+            }
+        }
+    }
+
     /// The heap memory of the open table in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.reader.heap_bytes()
@@ -185,16 +216,9 @@ impl TableRuns {
         run: &mut Run,
         want: usize,
     ) -> Result<()> {
-        if self.plain {
-            return self.inner.seek(user_key, trailer, run, want).map_err(|e| self.table.fail(e));
-        }
-        let (key, trailer) = self.seek_target(user_key, trailer);
-        let table = self.table.clone();
-        self.inner
-            .seek(key.of(user_key, &table, &self.scratch), trailer, run, want)
-            .map_err(|e| table.fail(e))?;
-        self.adjust(run);
-        Ok(())
+        let (key, trailer) = self.table.seek_target(user_key, trailer, &mut self.scratch);
+        let moved = self.inner.seek(key, trailer, run, want);
+        self.correct(moved, run)
     }
 
     /// The last entries strictly before `(user_key, trailer)`.
@@ -205,15 +229,9 @@ impl TableRuns {
         run: &mut Run,
         want: usize,
     ) -> Result<()> {
-        if self.plain {
-            return self.inner.seek_before(user_key, trailer, run, want).map_err(|e| self.table.fail(e));
-        }
-        let (key, trailer) = self.seek_target(user_key, trailer);
-        let table = self.table.clone();
-        let at = key.of(user_key, &table, &self.scratch);
-        self.inner.seek_before(at, trailer, run, want).map_err(|e| table.fail(e))?;
-        self.adjust(run);
-        Ok(())
+        let (key, trailer) = self.table.seek_target(user_key, trailer, &mut self.scratch);
+        let moved = self.inner.seek_before(key, trailer, run, want);
+        self.correct(moved, run)
     }
 
     /// The first entries.
@@ -221,65 +239,41 @@ impl TableRuns {
         if self.table.clip_end.is_some() {
             return self.seek(&[], Trailer::FIRST, run, want);
         }
-        self.inner.first(run, want).map_err(|e| self.table.fail(e))?;
-        self.adjust(run);
-        Ok(())
+        let moved = self.inner.first(run, want);
+        self.correct(moved, run)
     }
 
     /// The last entries.
     pub(crate) fn last(&mut self, run: &mut Run, want: usize) -> Result<()> {
-        if let Some(end) = &self.table.clip_end {
-            self.inner.seek_before(end, Trailer::FIRST, run, want).map_err(|e| self.table.fail(e))?;
-        } else {
-            self.inner.last(run, want).map_err(|e| self.table.fail(e))?;
-        }
-        self.adjust(run);
-        Ok(())
+        let moved = match &self.table.clip_end {
+            Some(end) => self.inner.seek_before(end, Trailer::FIRST, run, want),
+            None => self.inner.last(run, want),
+        };
+        self.correct(moved, run)
     }
 
     /// Moves forwards: fills `run` with up to `want` entries that sort just after the entries that were read last.
     pub(crate) fn next(&mut self, run: &mut Run, want: usize) -> Result<()> {
-        self.inner.next(run, want).map_err(|e| self.table.fail(e))?;
-        self.adjust(run);
-        Ok(())
+        let moved = self.inner.next(run, want);
+        self.correct(moved, run)
     }
 
     /// Moves backwards: fills `run` with up to `want` entries that sort just before the entries that were read last.
     pub(crate) fn prev(&mut self, run: &mut Run, want: usize) -> Result<()> {
-        self.inner.prev(run, want).map_err(|e| self.table.fail(e))?;
-        self.adjust(run);
-        Ok(())
+        let moved = self.inner.prev(run, want);
+        self.correct(moved, run)
     }
 
-    /// Translates a position for the format's cursor, which does not know the corrected bounds and sequence number.
-    fn seek_target(&mut self, user_key: &[u8], trailer: Trailer) -> (SeekKey, Trailer) {
-        let meta = &self.table.meta;
-        if let Some(end) = &self.table.clip_end {
-            if user_key < meta.smallest.as_slice() {
-                return (SeekKey::Smallest, Trailer::FIRST);
-            }
-            if user_key >= end.as_slice() {
-                return (SeekKey::End, Trailer::FIRST);
-            }
+    /// Ends a move of the format's cursor: names the file in an error, or corrects the batch.
+    #[inline]
+    fn correct(&self, moved: Result<(), TableError>, run: &mut Run) -> Result<()> {
+        if moved.is_ok() && !self.plain && !run.is_empty() {
+            self.adjust(run);
         }
-        match meta.seqno_override {
-            None => (SeekKey::Same, trailer),
-            // An ingested table holds one entry for each user key, so a position lies either before the entry or
-            // after it.
-            Some(seqno) if trailer.seqno() >= seqno => (SeekKey::Same, Trailer::FIRST),
-            Some(_) => {
-                self.scratch.clear();
-                self.scratch.extend_from_slice(user_key);
-                self.scratch.push(0);
-                (SeekKey::Scratch, Trailer::FIRST)
-            }
-        }
+        moved.map_err(|e| self.table.fail(e))
     }
 
     fn adjust(&self, run: &mut Run) {
-        if self.plain || run.is_empty() {
-            return;
-        }
         if let Some(end) = &self.table.clip_end {
             let from = run.lower_bound(&self.table.meta.smallest, Trailer::FIRST);
             let to = run.lower_bound(end, Trailer::FIRST);
@@ -289,26 +283,6 @@ impl TableRuns {
         }
         if let Some(seqno) = self.table.meta.seqno_override {
             run.override_seqno(seqno);
-        }
-    }
-}
-
-/// The key to seek to. See [`TableRuns::seek_target`].
-#[derive(Clone, Copy)]
-enum SeekKey {
-    Same,
-    Smallest,
-    End,
-    Scratch,
-}
-
-impl SeekKey {
-    fn of<'a>(self, user_key: &'a [u8], table: &'a Table, scratch: &'a [u8]) -> &'a [u8] {
-        match self {
-            SeekKey::Same => user_key,
-            SeekKey::Smallest => &table.meta.smallest,
-            SeekKey::End => table.clip_end.as_deref().unwrap_or(user_key),
-            SeekKey::Scratch => scratch,
         }
     }
 }

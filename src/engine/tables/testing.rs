@@ -100,7 +100,7 @@ impl TestTables {
         let files = Arc::new(TestFiles::default());
         files.fail(false);
         let metrics = Arc::new(crate::metrics::Metrics::default());
-        let mut registry = super::FormatRegistry::empty();
+        let mut registry = super::FormatRegistry::default();
         for format in formats {
             registry.register(format).unwrap();
         }

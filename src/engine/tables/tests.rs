@@ -155,7 +155,7 @@ fn searching_a_run_by_heads_agrees_with_searching_it_by_keys() {
         let run = SortedRun { id: 0, tables: keys.chunks(keys_a_table).map(built).collect() };
         let table_of =
             |key: &[u8]| run.tables.iter().find(|table| table.contains(key)).map(|table| table.number);
-        let view = LevelView::new(&run, &t.cache);
+        let view = LevelView::new(&run.tables, &t.cache);
         let near = keys.iter().flat_map(|k| {
             let shorter = k[..k.len() - 1].to_owned();
             [
@@ -184,7 +184,7 @@ fn a_key_at_an_exclusive_bound_is_in_the_next_table() {
     let built = |keys: [&str; 2]| t.build(&keys.map(|k| entry(k, 1, "")).to_vec(), vec![]);
     let until_m = FileMeta { largest: b"m".to_vec(), largest_exclusive: true, ..built(["a", "f"]) };
     let run = SortedRun { id: 0, tables: vec![Arc::new(until_m), Arc::new(built(["m", "z"]))] };
-    let view = LevelView::new(&run, &t.cache);
+    let view = LevelView::new(&run.tables, &t.cache);
     for key in ["", "a", "g", "l", "lz", "m", "m\0", "z", "zz"] {
         let table = run.tables.iter().find(|table| table.contains(key.as_bytes())).map(|table| table.number);
         assert_eq!(view.find(key.as_bytes()).map(|slot| slot.meta().number), table, "{key:?}");

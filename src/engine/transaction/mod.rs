@@ -10,9 +10,9 @@
 //!
 //! `write::conflicts` checks the reads, and [`crate::write::locks`] has the locks.
 
+mod own_range_deletes;
 mod own_writes;
 mod range;
-mod range_deletes;
 mod reads;
 mod retry;
 mod single_key;

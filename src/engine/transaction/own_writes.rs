@@ -6,8 +6,9 @@
 //! A range steps over the keys that the transaction has deleted. It notes such a stretch as *empty*, and later ranges jump over
 //! it. So taking the first entry of a queue again and again takes linear time.
 
-use super::range_deletes::OwnRangeDeletes;
+use super::own_range_deletes::OwnRangeDeletes;
 use crate::api::Keyspace;
+use crate::entry::{Entry, is_operand};
 use crate::error::Result;
 use crate::manifest::KeyspaceId;
 use crate::operator::Operands;
@@ -16,7 +17,7 @@ use crate::write::WriteBatch;
 use crate::write::batch::{BatchPosition, Op};
 use crate::write::range_map::RangeMap;
 use crate::write::read_set::ReadRange;
-use esker_table::{Kind, Slice, Trailer};
+use esker_table::Slice;
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
 
@@ -57,9 +58,11 @@ impl OwnWrites {
     pub(super) fn index(&mut self) -> BatchPosition {
         while let Some((op, next)) = self.batch.op_at(self.indexed) {
             let at = std::mem::replace(&mut self.indexed, next);
-            match op.kind {
-                Kind::RangeDelete => self.range_deletes.push(&op, at),
-                _ => self.by_key.entry(op.keyspace).or_default().entry(op.key.into()).or_default().push(at),
+            match op.range_end() {
+                Some(_) => self.range_deletes.push(&op, at),
+                None => {
+                    self.by_key.entry(op.keyspace).or_default().entry(op.key.into()).or_default().push(at)
+                }
             }
             if let Some(empty) = self.empty.get_mut(&op.keyspace).filter(|_| gives_value(&op)) {
                 empty.remove(&op.bounds());
@@ -79,7 +82,7 @@ impl OwnWrites {
         let undone: Vec<Op<'_>> =
             self.batch.ops_from(end).take(self.indexed.count.saturating_sub(end.count) as usize).collect();
         for op in undone.iter().rev() {
-            if op.kind == Kind::RangeDelete {
+            if op.range_end().is_some() {
                 self.range_deletes.pop(op);
             } else if let Some(keys) = self.by_key.get_mut(&op.keyspace)
                 && let Some(positions) = keys.get_mut(op.key)
@@ -101,12 +104,7 @@ impl OwnWrites {
     /// Notes that `view` shows no value within `bounds`, which must count as read. `passed` is the number of keys that were
     /// stepped over to learn this.
     pub(super) fn note_empty(&mut self, keyspace: KeyspaceId, bounds: Bounds, view: OwnView, passed: u32) {
-        let fills = |op: Op<'_>| {
-            op.keyspace == keyspace
-                && gives_value(&op)
-                && !bounds.is_below(op.key)
-                && !bounds.is_above(op.key)
-        };
+        let fills = |op: Op<'_>| op.keyspace == keyspace && gives_value(&op) && bounds.contains(op.key);
         let later = self.batch.end().count - view.end.count;
         if later <= passed.saturating_add(LATER_OPS) && !self.batch.ops_from(view.end).any(fills) {
             self.empty.entry(keyspace).or_default().insert(bounds, view.number);
@@ -166,17 +164,18 @@ impl OwnWrites {
         let positions = self.by_key.get(&id).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
         let (mut operands, mut newest) = (Operands::default(), None);
         let base = self.before(positions, end).take_while(|(at, _)| cover < Some(*at)).find(|(at, op)| {
-            let is_new_operand = op.kind == Kind::Merge && !self.merged.contains_key(at);
+            let trailer = op.trailer(u64::from(at.count));
+            let is_new_operand = is_operand(trailer) && !self.merged.contains_key(at);
             if is_new_operand {
-                operands.push(Trailer::new(u64::from(at.count), op.kind), op.value);
+                operands.push(trailer, op.value);
                 newest.get_or_insert(*at);
             }
             !is_new_operand
         });
-        let value = match base {
-            Some((at, op)) if op.kind == Kind::Merge => self.merged.get(&at).cloned().map(Value::lasting),
-            Some((_, op)) if op.kind != Kind::Delete => {
-                Value::unless_expired(Trailer::new(0, op.kind), op.value.into(), instant)
+        let value = match base.and_then(|(at, op)| Some((at, op.entry()?))) {
+            Some((at, Entry::Operand { .. })) => self.merged.get(&at).cloned().map(Value::lasting),
+            Some((_, Entry::Value { bytes, expires_at })) => {
+                Value::unless_expired(bytes.into(), expires_at, || instant)
             }
             None if cover.is_none() => stored()?,
             _ => None,
@@ -193,5 +192,5 @@ impl OwnWrites {
 }
 
 fn gives_value(op: &Op<'_>) -> bool {
-    !matches!(op.kind, Kind::Delete | Kind::RangeDelete)
+    op.entry().and_then(Entry::bytes).is_some()
 }

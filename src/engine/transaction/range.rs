@@ -101,8 +101,7 @@ impl<'a> TransactionRange<'a> {
             Some((_, cursor)) => cursor,
             none => {
                 let (layers, point) = self.keyspace.cursor_parts(&state.view)?;
-                let cursor =
-                    Cursor::at(layers, point, self.rest.bounds(), &state.view, state.view.snapshot.clone());
+                let cursor = Cursor::at(layers, point, self.rest.bounds(), &state.view);
                 &mut none.insert((moment, Box::new(cursor))).1
             }
         };

@@ -190,6 +190,7 @@ impl Backpressure {
         named.max_by_key(|keyspace| self.pace_of(keyspace).urgency()).cloned()
     }
 
+    #[inline]
     fn pace(&self, keyspace: Option<&KeyspaceState>) -> Pace {
         match keyspace {
             Some(keyspace) => self.pace_of(keyspace),

@@ -19,14 +19,14 @@
 //!
 //! Until its commit, a batch gives a range delete without an end an empty value. See [`super::open_ends`].
 
+use crate::entry::Entry;
 use crate::error::{Error, Result};
-use crate::expiry::TIME_LEN;
 use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::read::Bounds;
 use crate::{MAX_KEY_LEN, MAX_VALUE_LEN};
 use esker_table::codec::varint::{self, Reader};
-use esker_table::{Kind, SeqNo};
+use esker_table::{Kind, SeqNo, Trailer};
 use std::ops::Bound;
 
 /// The id of the default keyspace, which every store has.
@@ -73,12 +73,12 @@ impl WriteBatch {
 
     /// Sets `key` to `value` in the default keyspace.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> &mut WriteBatch {
-        self.add(Op { kind: Kind::Put, keyspace: DEFAULT_KEYSPACE, key: key.as_ref(), value: value.as_ref() })
+        self.add(DEFAULT_KEYSPACE, key.as_ref(), Entry::lasting(value.as_ref()))
     }
 
     /// Deletes `key` in the default keyspace.
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> &mut WriteBatch {
-        self.add(Op { kind: Kind::Delete, keyspace: DEFAULT_KEYSPACE, key: key.as_ref(), value: &[] })
+        self.add(DEFAULT_KEYSPACE, key.as_ref(), Entry::Delete)
     }
 
     /// Deletes every key from `start` (inclusive) to `end` (exclusive) in the default keyspace. An empty or inverted
@@ -101,7 +101,7 @@ impl WriteBatch {
             (start, []) => (start.max(&[0]), &[0][..]),
             range => range,
         };
-        self.add(Op { kind: Kind::RangeDelete, keyspace: DEFAULT_KEYSPACE, key: start, value: end })
+        self.add(DEFAULT_KEYSPACE, start, Entry::RangeDelete { end })
     }
 
     /// The number of operations.
@@ -128,12 +128,12 @@ impl WriteBatch {
         self.has_open_end = false;
     }
 
-    /// Adds an operation. `store` is the id of the store that the operation's keyspace belongs to.
-    pub(crate) fn add_in(&mut self, store: u64, op: Op<'_>) -> &mut WriteBatch {
+    /// Notes that the batch names a keyspace of the store with this id.
+    pub(crate) fn in_store(&mut self, store: u64) -> &mut WriteBatch {
         if *self.store.get_or_insert(store) != store {
             self.refused.get_or_insert(Error::invalid("batch", "it names keyspaces of two different stores"));
         }
-        self.add(op)
+        self
     }
 
     /// Marks the batch as invalid, so that writing it fails with `error`. An earlier error takes precedence.
@@ -171,7 +171,14 @@ impl WriteBatch {
         OpIter { single: None, reader: Reader::new(self.ops.get(position.offset..).unwrap_or_default()) }
     }
 
-    pub(super) fn add(&mut self, op: Op<'_>) -> &mut WriteBatch {
+    /// Adds an operation. Unless `keyspace` is the default one, call [`in_store`](WriteBatch::in_store) first.
+    #[inline]
+    pub(crate) fn add(&mut self, keyspace: KeyspaceId, key: &[u8], entry: Entry<&[u8]>) -> &mut WriteBatch {
+        let (kind, stored) = entry.encode();
+        self.add_op(Op { kind, keyspace, key, value: &stored })
+    }
+
+    pub(super) fn add_op(&mut self, op: Op<'_>) -> &mut WriteBatch {
         if let Err(error) = op.check() {
             self.refused.get_or_insert(error);
             return self;
@@ -275,9 +282,31 @@ pub(crate) struct Op<'a> {
 }
 
 impl<'a> Op<'a> {
+    /// What the operation says about its key. `None` only for bytes that [`decode_payload`] refuses.
+    #[inline]
+    pub(crate) fn entry(&self) -> Option<Entry<&'a [u8]>> {
+        Entry::decode(self.trailer(0), self.value)
+    }
+
+    #[inline]
+    pub(crate) fn trailer(&self, seqno: SeqNo) -> Trailer {
+        Trailer::new(seqno, self.kind)
+    }
+
+    /// The end of the range, if this is a range delete.
+    #[inline]
+    pub(crate) fn range_end(&self) -> Option<&'a [u8]> {
+        (self.kind == Kind::RangeDelete).then_some(self.value)
+    }
+
+    /// Whether the operation may be written only to a [marked](crate::record::segment_features) segment.
+    #[inline]
+    pub(crate) fn needs_mark(&self) -> bool {
+        !matches!(self.kind, Kind::Put | Kind::Delete | Kind::RangeDelete)
+    }
+
     pub(crate) fn check(&self) -> Result<()> {
-        let end_len = if self.kind == Kind::RangeDelete { self.value.len() } else { 0 };
-        let key_len = self.key.len().max(end_len);
+        let key_len = self.key.len().max(self.range_end().map_or(0, <[u8]>::len));
         if key_len > MAX_KEY_LEN {
             return Err(Error::KeyTooLong { len: key_len });
         }
@@ -289,15 +318,15 @@ impl<'a> Op<'a> {
 
     /// Whether this operation of a batch that is not committed yet is a range delete without an end.
     pub(super) fn has_open_end(&self) -> bool {
-        self.kind == Kind::RangeDelete && self.value.is_empty()
+        self.range_end().is_some_and(<[u8]>::is_empty)
     }
 
     /// The keys that this operation of a batch that is not committed yet can change.
     pub(crate) fn bounds(&self) -> Bounds {
-        let end = match self.kind {
-            _ if self.has_open_end() => Bound::Unbounded,
-            Kind::RangeDelete => Bound::Excluded(self.value),
-            _ => Bound::Included(self.key),
+        let end = match self.range_end() {
+            Some([]) => Bound::Unbounded,
+            Some(end) => Bound::Excluded(end),
+            None => Bound::Included(self.key),
         };
         Bounds::new(Bound::Included(self.key), end)
     }
@@ -316,7 +345,9 @@ impl<'a> Op<'a> {
         let key = reader.bytes()?;
         let value = match kind {
             Kind::Put | Kind::RangeDelete | Kind::Merge => reader.bytes()?,
-            Kind::PutExpiry => reader.bytes().filter(|stored| stored.len() >= TIME_LEN)?,
+            Kind::PutExpiry => {
+                reader.bytes().filter(|stored| Entry::decode(Trailer::new(0, kind), stored).is_some())?
+            }
             Kind::Delete => &[],
             _ => return None,
         };
@@ -333,6 +364,7 @@ pub(crate) struct OpHeaders {
 
 impl OpHeaders {
     /// The encoding of `op`, in four parts.
+    #[inline]
     pub(crate) fn parts<'b>(&'b mut self, op: &Op<'b>) -> [&'b [u8]; 4] {
         self.key.push(op.kind as u8);
         self.key.push_varint(u64::from(op.keyspace));

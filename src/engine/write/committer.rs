@@ -30,9 +30,8 @@ use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::memtable::{Memtable, entry_bound};
 use crate::options::Durability;
-use crate::record::needs_mark;
 use crate::sync::{Condvar, Mutex, MutexGuard, Ordering, lock, wait, yield_now};
-use esker_table::{Kind, SeqNo, Trailer};
+use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -410,7 +409,7 @@ const COVERED_ENTRIES: u64 = 16 << 10;
 
 /// The estimated memory of an operation.
 fn memory_of(op: &Op<'_>) -> usize {
-    let order = if op.kind == Kind::RangeDelete { RANGE_DELETE_BYTES } else { 0 };
+    let order = if op.range_end().is_some() { RANGE_DELETE_BYTES } else { 0 };
     op.key.len() + op.value.len() + ENTRY_BYTES + order
 }
 
@@ -436,7 +435,7 @@ impl Reserved {
     #[inline]
     fn insert(self, ops: &Ops<'_>, first_seqno: SeqNo) {
         for (op, seqno) in ops.iter().zip(first_seqno..) {
-            let trailer = Trailer::new(seqno, op.kind);
+            let trailer = op.trailer(seqno);
             match &self {
                 Reserved::One(mem, _) => mem.insert(op.key, trailer, op.value),
                 Reserved::Many(shares) => {
@@ -487,13 +486,15 @@ impl ActiveMemtable {
 impl CommitState {
     /// Reserves memory in the memtables that the operations go to. Also returns what else they need.
     fn reserve(&mut self, ops: &Ops<'_>, durability: Durability) -> Result<(Reserved, Needs), NotReady> {
-        for op in ops.iter().filter(|op| op.kind > Kind::Put) {
-            if op.kind == Kind::RangeDelete {
+        for op in ops.iter().filter(|op| op.range_end().is_some() || op.needs_mark()) {
+            if op.range_end().is_some() {
                 self.check_range_delete(&op)?;
-            } else if needs_mark(op.kind) && !self.log.is_marked {
+            } else if !self.log.is_marked {
                 return Err(NotReady::Unmarked);
-            } else if op.kind == Kind::PutExpiry {
-                self.active_in(op.keyspace)?.keyspace.note_expiring();
+            } else if let Some(millis) = op.entry().and_then(|entry| entry.expires_at()) {
+                let keyspace = &self.active_in(op.keyspace)?.keyspace;
+                keyspace.note_expiring();
+                keyspace.note_expiry(millis);
             }
         }
         let (segment, has_times) = (self.log.segment, self.log.has_times);

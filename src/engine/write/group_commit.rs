@@ -10,6 +10,8 @@
 //!    so far. Threads that arrive during a sync form the next group. So the speed of the device determines the size of
 //!    the groups.
 //!
+//! A pause before each sync, syncs in parallel and direct I/O do not make synced writes faster.
+//!
 //! A position in the log ([`Lsn`]) counts the bytes of records over all segments, and only grows. For segment rotation, see
 //! [`super::rotation`].
 //!

@@ -12,7 +12,7 @@ use crate::memtable::{Gaps, Memtable, entry_bound};
 use crate::operator::MergeOperator;
 use crate::options::KeyspaceOptions;
 use crate::pin::Pinned;
-use crate::read::{Lifetimes, ReadPoint, ReadState, SnapshotGuard};
+use crate::read::{Lifetimes, ReadContext, ReadPoint, ReadState, SnapshotGuard};
 use crate::sync::{Mutex, lock, std_lock};
 use crate::tables::TableCache;
 use esker_table::SeqNo;
@@ -42,11 +42,19 @@ struct Layers {
     /// Oldest first.
     sealed: VecDeque<Sealed>,
     version: Arc<Version>,
-    /// The sequence number of the tables that were ingested last. 0 if none were ingested since the store was opened.
-    ingested: SeqNo,
-    /// The sequence number of the memtable that was flushed last. 0 if none was flushed since the store was opened.
-    flushed: SeqNo,
-    operator: Option<Arc<dyn MergeOperator>>,
+    context: ReadContext,
+}
+
+impl Layers {
+    /// The sealed memtables, newest first.
+    fn sealed_memtables(&self) -> Vec<Arc<Memtable>> {
+        self.sealed.iter().rev().map(|sealed| sealed.mem.clone()).collect()
+    }
+
+    fn read_state(&self, cache: &TableCache, lifetimes: &Arc<Lifetimes>) -> Arc<ReadState> {
+        let state = ReadState::new(self.mem.clone(), self.sealed_memtables(), self.version.clone(), cache);
+        Arc::new(state.within(self.context.clone(), lifetimes))
+    }
 }
 
 /// The options that do not change while the store is open, and so can be read without a lock. For the others, see
@@ -88,6 +96,11 @@ pub(crate) struct KeyspaceState {
     pub(crate) lifetimes: Arc<Lifetimes>,
     /// Whether anything in the keyspace could expire at any time since it was opened. Until then, lookups take a shorter path.
     may_expire: AtomicBool,
+    /// The earliest expiry that writers and the last purge have seen, in milliseconds since 1970. `u64::MAX` if there is none.
+    pub(crate) next_expiry: AtomicU64,
+    /// When background work may next purge expired keys, by the monotonic clock. `None` unless the program has asked for purges.
+    #[allow(dead_code)]
+    pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
     pub(crate) backlog: Backlog,
     pub(crate) droppable: DroppableEntries,
     pub(crate) old_tables: OldTables,
@@ -124,13 +137,13 @@ impl KeyspaceState {
         let keeps_deletes = options.fold.as_ref().is_none_or(|fold| fold.keeps_deletes());
         let gaps = (keeps_deletes && cfg!(not(loom))).then(|| Arc::new(Gaps::new()));
         gaps.iter().for_each(|gaps| mem.join(gaps));
-        let operator = options.merge_operator.clone();
-        let read = ReadState::new(mem.clone(), Vec::new(), version.clone(), &cache);
+        let context = ReadContext { operator: options.merge_operator.clone(), ..ReadContext::default() };
+        let layers = Layers { mem, sealed: VecDeque::new(), version, context };
         let lifetimes = Arc::new(Lifetimes::new(&ages, options.ttl_millis()));
-        let read = Arc::new(read.with_operator(operator.clone()).with_lifetimes(&lifetimes));
+        let read = layers.read_state(&cache, &lifetimes);
         KeyspaceState {
-            backlog: Backlog::new(&version, &options.compaction),
-            old_tables: OldTables::new(&version),
+            backlog: Backlog::new(&layers.version, &options.compaction),
+            old_tables: OldTables::new(&layers.version),
             id,
             name: record.name.clone(),
             options: FixedOptions {
@@ -140,18 +153,13 @@ impl KeyspaceState {
                 collector: options.collector.clone(),
                 had_operator: record.merge_operator.is_some(),
             },
-            operator: operator.clone().map_or_else(OnceLock::new, OnceLock::from),
+            operator: options.merge_operator.clone().map_or_else(OnceLock::new, OnceLock::from),
             current: std::sync::Mutex::new((Arc::new(record), Arc::new(options))),
             cache,
-            layers: Mutex::new(Layers {
-                mem,
-                sealed: VecDeque::new(),
-                version,
-                ingested: 0,
-                flushed: 0,
-                operator,
-            }),
+            layers: Mutex::new(layers),
             may_expire: AtomicBool::new(read.is_timed()),
+            next_expiry: AtomicU64::new(u64::MAX),
+            purge_at: std::sync::Mutex::default(),
             read: Pinned::new(read),
             gaps,
             flushing: std::sync::Mutex::new(()),
@@ -170,7 +178,7 @@ impl KeyspaceState {
         if let Some(operator) = options.merge_operator.as_ref().filter(|_| self.operator.get().is_none()) {
             // Give readers the operator first, so that they can apply every operand that a writer stores.
             let mut layers = lock(&self.layers);
-            layers.operator = Some(operator.clone());
+            layers.context.operator = Some(operator.clone());
             self.show(&layers);
             self.operator.get_or_init(|| operator.clone());
         }
@@ -226,6 +234,14 @@ impl KeyspaceState {
     pub(crate) fn note_expiring(&self) {
         if !self.may_expire() {
             self.may_expire.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Lowers `next_expiry` to `millis`, if that is earlier.
+    pub(crate) fn note_expiry(&self, millis: u64) {
+        // Compare first, so that most writes need not modify the shared atomic.
+        if millis < self.next_expiry.load(Ordering::Relaxed) {
+            self.next_expiry.fetch_min(millis, Ordering::Relaxed);
         }
     }
 
@@ -303,15 +319,15 @@ impl KeyspaceState {
         let mut layers = lock(&self.layers);
         layers.mem = fresh;
         layers.sealed.push_back(sealed);
-        let sealed = layers.sealed.iter().rev().map(|s| s.mem.clone()).collect();
-        self.read.store(Arc::new(self.read.load().with_memtables(layers.mem.clone(), sealed)));
+        let state = self.read.load().with_memtables(layers.mem.clone(), layers.sealed_memtables());
+        self.read.store(Arc::new(state));
     }
 
     /// Publishes a version with ingested tables to readers. Must be called before `seqno`, the tables' sequence number,
     /// becomes visible.
     pub(crate) fn install_ingested(&self, version: Arc<Version>, seqno: SeqNo) {
         self.gaps.iter().for_each(|gaps| gaps.forget(seqno));
-        lock(&self.layers).ingested = seqno;
+        lock(&self.layers).context.ingested = seqno;
         self.install(version, 0);
     }
 
@@ -334,7 +350,7 @@ impl KeyspaceState {
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
         let mut layers = lock(&self.layers);
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
-        layers.flushed = newest.unwrap_or(layers.flushed);
+        layers.context.flushed = newest.unwrap_or(layers.context.flushed);
         layers.version = version.clone();
         self.backlog.note_version(&version, &self.options().compaction);
         self.show(&layers);
@@ -342,11 +358,7 @@ impl KeyspaceState {
 
     /// Builds a read state from `layers` and publishes it to readers.
     fn show(&self, layers: &Layers) {
-        let sealed = layers.sealed.iter().rev().map(|s| s.mem.clone()).collect();
-        let state = ReadState::new(layers.mem.clone(), sealed, layers.version.clone(), &self.cache);
-        let state =
-            state.with_ingested(layers.ingested).with_flushed(layers.flushed).with_lifetimes(&self.lifetimes);
-        self.read.store(Arc::new(state.with_operator(layers.operator.clone())));
+        self.read.store(layers.read_state(&self.cache, &self.lifetimes));
     }
 }
 

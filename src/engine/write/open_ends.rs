@@ -3,12 +3,12 @@
 //! The log, the tables and the change feed know only ranges with an end. The commit chooses it: the shortest series of 0xff bytes
 //! that lies after every key of the keyspace. Usually that is one byte.
 
-use super::batch::{Op, Ops, WriteBatch};
+use super::batch::{Ops, WriteBatch};
 use super::committer::{CommitState, Committer};
 use crate::MAX_KEY_LEN;
+use crate::entry::Entry;
 use crate::manifest::KeyspaceId;
 use crate::read::ReadState;
-use esker_table::Kind;
 use std::collections::BTreeMap;
 
 impl Committer {
@@ -25,14 +25,14 @@ impl Committer {
             let len = lens.entry(op.keyspace).or_insert_with(stored);
             *len = len_after(op.key).max(*len);
             if !op.has_open_end() {
-                closed.add(op);
+                closed.add_op(op);
                 continue;
             }
             let end = vec![0xff; MAX_KEY_LEN.min(*len)];
-            closed.add(Op { value: &end, ..op });
+            closed.add(op.keyspace, op.key, Entry::RangeDelete { end: &end });
             if *len > MAX_KEY_LEN {
                 // No end lies after the greatest possible key.
-                closed.add(Op { kind: Kind::Delete, key: &end, value: &[], ..op });
+                closed.add(op.keyspace, &end, Entry::Delete);
             }
         }
         closed

@@ -6,7 +6,7 @@ use super::range_map::RangeMap;
 use crate::error::{Error, Result};
 use crate::metrics::step;
 use crate::read::{Bounds, Value};
-use esker_table::{Kind, SeqNo, Slice};
+use esker_table::{SeqNo, Slice};
 use std::collections::BTreeSet;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
@@ -94,9 +94,9 @@ impl KeyspaceReads {
 
     /// Fails with `Conflict` if the operation changes something that was read.
     pub(super) fn check_op(&self, op: &Op<'_>) -> Result<()> {
-        let is_changed = match op.kind {
-            Kind::RangeDelete => self.meets(op.key, Some(op.value)),
-            _ => {
+        let is_changed = match op.range_end() {
+            Some(end) => self.meets(op.key, Some(end)),
+            None => {
                 self.found.contains(op.key)
                     || self.missing.contains(op.key)
                     || self.ranges.get(op.key).is_some()

@@ -46,9 +46,7 @@ impl Half {
         let start = self.bytes.len() as u32;
         self.bytes.extend_from_slice(op.key);
         let key = start..self.bytes.len() as u32;
-        if op.kind == Kind::RangeDelete {
-            self.bytes.extend_from_slice(op.value);
-        }
+        self.bytes.extend_from_slice(op.range_end().unwrap_or_default());
         self.ops.push(RecentOp { kind: op.kind, keyspace: op.keyspace, key, end: self.bytes.len() as u32 });
     }
 

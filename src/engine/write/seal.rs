@@ -19,11 +19,8 @@ const WORTH_REMOVING: u64 = 1 << 20;
 impl Committer {
     /// Seals the largest memtable.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
-        let largest = state.active.iter().max_by_key(|(_, active)| active.bytes).map(|(id, _)| *id);
-        if let Some(id) = largest {
-            if let Some(active) = state.active.get(&id) {
-                active.keyspace.note_filled(self.store.env.monotonic());
-            }
+        if let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) {
+            largest.keyspace.note_filled(self.store.env.monotonic());
             self.seal_locked(state, id, 0);
         }
     }

@@ -10,7 +10,7 @@ use crate::options::Durability;
 use crate::sync::{Condvar, Mutex, Ordering, lock, wait};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 /// The pause between two attempts to write while the disk is full.
@@ -199,10 +199,7 @@ impl SyncRequests {
         if state.stopped {
             return true;
         }
-        match self.changed.wait_timeout(state, RETRY_EVERY) {
-            Ok((state, _)) => state.stopped,
-            Err(poisoned) => poisoned.into_inner().0.stopped,
-        }
+        self.changed.wait_timeout(state, RETRY_EVERY).unwrap_or_else(PoisonError::into_inner).0.stopped
     }
 
     /// Ends the sync thread.

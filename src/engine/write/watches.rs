@@ -138,7 +138,7 @@ impl Queue {
 
 /// The watches of all prefixes under which `op` can change a key.
 fn touched<'a>(prefixes: &'a Prefixes, op: &Op<'a>) -> impl Iterator<Item = u64> + 'a {
-    let is_range = op.kind == Kind::RangeDelete;
+    let is_range = op.range_end().is_some();
     let inside = (is_range && op.key < op.value)
         .then(|| prefixes.range::<[u8], _>((Excluded(op.key), Excluded(op.value))).map(|(_, ids)| ids));
     // Each lookup finds a prefix of the key, or shows that no prefix is longer than the part that the two share.

@@ -4,7 +4,7 @@
 //! Dropping a table must not uncover older versions of its keys. So the oldest run is emptied first, and a newer run loses tables
 //! only once all older runs are gone. Within a run, tables do not overlap and are dropped in the order of their creation.
 
-use super::{Choice, InputRun, Pick, PickContext, Reason, by_age, lapsed};
+use super::{InputRun, Pick, PickContext, Reason, by_age, lapsed};
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
@@ -46,15 +46,12 @@ fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
             break;
         }
     }
-    (!inputs.is_empty()).then(|| Pick {
-        choice: Choice::Drop { inputs },
-        reason: Reason::Size,
-        score: (total as f64 / max_bytes.max(1) as f64).clamp(1.0, 1000.0),
-    })
+    Pick::dropping(inputs, Reason::Size, (total as f64 / max_bytes.max(1) as f64).clamp(1.0, 1000.0))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::Choice;
     use super::super::sketch::{Sketch, table};
     use super::*;
     use crate::options::KeyspaceOptions;

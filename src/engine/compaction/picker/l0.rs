@@ -1,7 +1,7 @@
 //! How the leveled strategy handles L0: when its runs are merged down, and what happens to them until then.
 
 use super::leveled::{Parameters, into_level, is_dense, is_movable};
-use super::{Choice, InputRun, Merge, PickContext, TableSpan, below, only_run, similar};
+use super::{Choice, InputRun, Merge, PickContext, TableSpan, only_run, similar};
 use crate::manifest::{SortedRun, Version};
 
 /// While memtables fill up quickly, L0 is merged down only when it has `PATIENCE` times as many runs as the trigger, or when its
@@ -51,22 +51,13 @@ fn join(
         runs.iter().take_while(is_readable).map(SortedRun::bytes).take_while(|&size| size <= max_bytes);
     let sizes: Vec<u64> = sizes.collect();
     let joined = runs.iter().take(similar(&sizes));
-    let inputs: Vec<InputRun> =
-        joined.map(|r| InputRun { level: 0, run: r.id, tables: r.tables.clone() }).collect();
+    let inputs: Vec<InputRun> = joined.map(|r| InputRun::whole(0, r)).collect();
     if inputs.len() < min_runs.max(2) {
         return None;
     }
-    let span = TableSpan::of(inputs.iter().flat_map(|i| &i.tables))?;
-    Some(Choice::Merge(Merge {
-        below: below(version, &inputs, &span),
-        output_level: 0,
-        // Reuse the newest input's id, so that runs flushed during the merge still sort as newer.
-        output_run: inputs.first()?.run,
-        grandparents: Vec::new(),
-        table_bytes: p.table_bytes,
-        max_overlap_bytes: u64::MAX,
-        inputs,
-    }))
+    // Reuse the newest input's id, so that runs flushed during the merge still sort as newer.
+    let to = (0, inputs.first()?.run);
+    Merge::new(version, inputs, to, p.table_bytes).map(Choice::Merge)
 }
 
 /// Moves the oldest runs of L0 into the base level if they can be moved without a rewrite. Otherwise merges all runs
@@ -80,11 +71,11 @@ pub(super) fn pick(
     let l0 = &version.levels[0];
     let mut moved: Vec<InputRun> = Vec::new();
     for run in l0.runs.iter().rev() {
-        let input = InputRun { level: 0, run: run.id, tables: run.tables.clone() };
+        let input = InputRun::whole(0, run);
         let span = TableSpan::of(&input.tables)?;
         let apart =
             moved.iter().flat_map(|m| &m.tables).all(|t| !t.overlaps(Some(&span.start), Some(&span.end)));
-        if !apart || !is_movable(version, context, std::slice::from_ref(&input), base) {
+        if !apart || !is_movable(version, context, &input, base) {
             break;
         }
         moved.push(input);
@@ -93,7 +84,7 @@ pub(super) fn pick(
         moved.reverse();
         return Some(Choice::Move { inputs: moved, to_level: base, to_run: only_run(&version.levels[base]) });
     }
-    let inputs = l0.runs.iter().map(|r| InputRun { level: 0, run: r.id, tables: r.tables.clone() }).collect();
+    let inputs = l0.runs.iter().map(|r| InputRun::whole(0, r)).collect();
     into_level(version, p, inputs, base)
 }
 
@@ -141,7 +132,7 @@ mod tests {
         assert_eq!(numbers(merge.tables()), [1, 10, 11, 12]);
         assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [12, 11, 10, 0]);
         assert_eq!(merge.output_level, 6);
-        assert!(merge.bottommost());
+        assert!(merge.below.is_empty());
     }
 
     #[test]

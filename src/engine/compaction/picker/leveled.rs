@@ -15,8 +15,8 @@
 //! ```
 
 use super::{
-    Choice, InputRun, Merge, Pick, PickContext, Reason, TableSpan, below, l0, must_rewrite_at_bottom,
-    only_run,
+    Choice, InputRun, Merge, Pick, PickContext, Reason, TableSpan, l0, must_rewrite_at_bottom, only_run,
+    same_layout,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
@@ -177,33 +177,17 @@ pub(super) fn is_dense(table: &FileMeta) -> bool {
 /// Merges the runs of a level into one, if another strategy left several there.
 pub(super) fn reshape(version: &Version, p: &Parameters) -> Option<Pick> {
     let level = (1..MAX_LEVELS).find(|&l| version.levels[l].runs.len() > 1)?;
-    let inputs: Vec<InputRun> = version.levels[level]
-        .runs
-        .iter()
-        .map(|r| InputRun { level, run: r.id, tables: r.tables.clone() })
-        .collect();
+    let inputs = version.levels[level].runs.iter().map(|run| InputRun::whole(level, run)).collect();
     let choice = merge(version, p, inputs, level)?;
     Some(Pick { choice, reason: Reason::Reshape, score: 2.0 })
 }
 
-/// Whether the inputs, all from one level, can join the run at `to` without being rewritten.
-pub(super) fn is_movable(
-    version: &Version,
-    context: &PickContext<'_>,
-    inputs: &[InputRun],
-    to: usize,
-) -> bool {
-    let Some(from) = inputs.first().map(|i| i.level) else { return false };
-    if !context.same_layout(from, to) {
-        return false;
-    }
-    let target = &version.levels[to];
-    inputs.iter().all(|input| {
-        let Some(span) = TableSpan::of(&input.tables) else { return false };
-        !target.runs.iter().any(|r| span.meets(r))
-            && (!must_rewrite_at_bottom(context, &input.tables)
-                || version.levels[to + 1..].iter().flat_map(|l| &l.runs).any(|r| span.meets(r)))
-    })
+/// Whether `input` can join the run at `to` without being rewritten.
+pub(super) fn is_movable(version: &Version, context: &PickContext<'_>, input: &InputRun, to: usize) -> bool {
+    let Some(span) = TableSpan::of(&input.tables) else { return false };
+    same_layout(context.options, input.level, to)
+        && !version.levels[to].runs.iter().any(|r| span.meets(r))
+        && (!must_rewrite_at_bottom(context, &input.tables) || span.meets_below(version, to))
 }
 
 /// Moves or merges the table of `level` that causes the least rewriting in the next level.
@@ -248,12 +232,12 @@ pub(super) fn push_down(
     let run = version.levels[level].runs.first()?;
     let input = |tables: &[Arc<FileMeta>]| InputRun { level, run: run.id, tables: tables.to_vec() };
     let to = level + 1;
-    if is_movable(version, context, &[input(&run.tables[index..=index])], to) {
+    if is_movable(version, context, &input(&run.tables[index..=index]), to) {
         // Also move the tables after it, as long as they overlap nothing and the level is above its target size.
         let (mut end, mut moved) = (index + 1, run.tables[index].size);
         while end < run.tables.len()
             && moved < excess
-            && is_movable(version, context, &[input(&run.tables[end..=end])], to)
+            && is_movable(version, context, &input(&run.tables[end..=end]), to)
         {
             moved += run.tables[end].size;
             end += 1;
@@ -301,21 +285,11 @@ pub(super) fn into_level(
 
 /// Builds a merge of `inputs` into the run of level `to`. Unlike `into_level`, it adds no overlapping tables.
 pub(super) fn merge(version: &Version, p: &Parameters, inputs: Vec<InputRun>, to: usize) -> Option<Choice> {
-    let tables = || inputs.iter().flat_map(|i| &i.tables);
-    let span = TableSpan::of(tables())?;
-    let grandparents = match version.levels.get(to + 1).and_then(|l| l.runs.first()) {
-        Some(run) => span.overlapping(run),
-        None => Vec::new(),
-    };
-    Some(Choice::Merge(Merge {
-        below: below(version, &inputs, &span),
-        output_level: to,
-        output_run: only_run(&version.levels[to]),
-        grandparents,
-        table_bytes: p.table_bytes,
-        max_overlap_bytes: p.max_overlap_bytes(),
-        inputs,
-    }))
+    let merge = Merge::new(version, inputs, (to, only_run(&version.levels[to])), p.table_bytes)?;
+    let (span, next) =
+        (TableSpan::of(merge.tables())?, version.levels.get(to + 1).and_then(|l| l.runs.first()));
+    let grandparents = next.map(|run| span.overlapping(run)).unwrap_or_default();
+    Some(Choice::Merge(Merge { grandparents, max_overlap_bytes: p.max_overlap_bytes(), ..merge }))
 }
 
 /// Moves or merges a table with many deletes or with range tombstones one level down. Used when nothing else is due. If no deeper
@@ -328,22 +302,15 @@ fn pick_dense(version: &Version, context: &PickContext<'_>, p: &Parameters, base
     for level in base..MAX_LEVELS {
         let Some(run) = version.levels[level].runs.first() else { continue };
         for (i, table) in run.tables.iter().enumerate() {
-            if table.range_tombstones == 0 && table.deletes == 0 {
+            if !is_dense(table) && table.range_tombstones == 0 {
                 continue;
             }
-            let span = TableSpan::of_table(table);
-            let deeper = version.levels[level + 1..].iter().flat_map(|l| &l.runs).any(|r| span.meets(r));
-            let choice = if deeper {
-                (is_dense(table) || table.range_tombstones > 0)
-                    .then(|| push_down(version, context, p, (level, i), 0))
-                    .flatten()
+            let choice = if TableSpan::of_table(table).meets_below(version, level) {
+                push_down(version, context, p, (level, i), 0)
             } else if context.older_than_snapshots(table.max_seqno) && context.options.fold.is_none() {
                 // Without a fold, the rewrite removes all deletes, so the table is not picked again. A fold may keep
                 // deletes, and the table would then be picked forever.
-                let input = InputRun { level, run: run.id, tables: vec![table.clone()] };
-                (is_dense(table) || table.range_tombstones > 0)
-                    .then(|| merge(version, p, vec![input], level))
-                    .flatten()
+                merge(version, p, vec![InputRun { level, run: run.id, tables: vec![table.clone()] }], level)
             } else {
                 None
             };
@@ -392,7 +359,7 @@ mod tests {
             panic!("a merge is due")
         };
         assert_eq!(numbers(merge.tables()), [2, 5]);
-        assert!(merge.bottommost());
+        assert!(merge.below.is_empty());
     }
 
     #[test]

@@ -42,18 +42,13 @@ impl ManualPlan {
         }
         let choice = match context.options.compaction {
             CompactionStrategy::Leveled { .. } => self.next_leveled(version, context),
-            CompactionStrategy::Tiered { .. } => self.next_tiered(version),
+            CompactionStrategy::Tiered { .. } if version.tables().any(|t| self.is_stale(t)) => {
+                tiered::everything(version)
+            }
+            CompactionStrategy::Tiered { .. } => None,
             CompactionStrategy::Fifo { .. } => return super::pick(version, context),
         }?;
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
-    }
-
-    fn next_tiered(&mut self, version: &Version) -> Option<Choice> {
-        let stale = version.levels.iter().flat_map(|l| &l.runs).any(|r| !self.stale(&r.tables).is_empty());
-        if !stale {
-            return None;
-        }
-        tiered::everything(version)
     }
 
     fn next_leveled(&mut self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
@@ -64,7 +59,7 @@ impl ManualPlan {
         let base = shape(version, &p).base;
         if self.level == 0 {
             // Tables that are flushed meanwhile do not belong to the plan.
-            if version.levels[0].runs.iter().any(|r| !self.stale(&r.tables).is_empty()) {
+            if version.levels[0].tables().any(|t| self.is_stale(t)) {
                 return l0::pick(version, context, &p, base);
             }
             self.level = 1;
@@ -88,12 +83,13 @@ impl ManualPlan {
         level: usize,
     ) -> Option<Choice> {
         let run = version.levels[level].runs.first()?;
-        let tables: Vec<Arc<FileMeta>> = self.meeting(&run.tables).take(TABLES_A_STEP).cloned().collect();
+        let tables: Vec<Arc<FileMeta>> =
+            run.tables.iter().filter(|t| self.meets(t)).take(TABLES_A_STEP).cloned().collect();
         if tables.is_empty() {
             return None;
         }
         let input = InputRun { level, run: run.id, tables };
-        if is_movable(version, context, std::slice::from_ref(&input), level + 1) {
+        if is_movable(version, context, &input, level + 1) {
             let to_run = super::only_run(&version.levels[level + 1]);
             return Some(Choice::Move { inputs: vec![input], to_level: level + 1, to_run });
         }
@@ -116,16 +112,12 @@ impl ManualPlan {
         merge(version, p, vec![InputRun { level, run: run.id, tables }], level)
     }
 
-    fn meeting<'a>(&'a self, tables: &'a [Arc<FileMeta>]) -> impl Iterator<Item = &'a Arc<FileMeta>> {
-        tables.iter().filter(|t| t.overlaps(self.start.as_deref(), self.end.as_deref()))
+    fn meets(&self, table: &FileMeta) -> bool {
+        table.overlaps(self.start.as_deref(), self.end.as_deref())
     }
 
     fn is_stale(&self, table: &FileMeta) -> bool {
-        table.number < self.fresh && table.overlaps(self.start.as_deref(), self.end.as_deref())
-    }
-
-    fn stale<'a>(&'a self, tables: &'a [Arc<FileMeta>]) -> Vec<&'a Arc<FileMeta>> {
-        tables.iter().filter(|t| self.is_stale(t)).collect()
+        table.number < self.fresh && self.meets(table)
     }
 }
 

@@ -79,13 +79,12 @@ impl PickContext<'_> {
     fn has_expired(&self, table: &FileMeta) -> bool {
         self.expired.has_outlived(table.min_seqno)
     }
+}
 
-    /// Whether a table can change its level without being rewritten, because both levels use the same format
-    /// and compression.
-    fn same_layout(&self, from: usize, to: usize) -> bool {
-        self.options.format.at(from) == self.options.format.at(to)
-            && self.options.compression.at(from) == self.options.compression.at(to)
-    }
+/// Whether a table can change its level without being rewritten, because both levels use the same format and compression.
+pub(super) fn same_layout(options: &KeyspaceOptions, from: usize, to: usize) -> bool {
+    options.format.at(from) == options.format.at(to)
+        && options.compression.at(from) == options.compression.at(to)
 }
 
 /// Why something was picked, for events and statistics.
@@ -144,6 +143,10 @@ pub(crate) struct InputRun {
 }
 
 impl InputRun {
+    fn whole(level: usize, run: &SortedRun) -> InputRun {
+        InputRun { level, run: run.id, tables: run.tables.clone() }
+    }
+
     fn bytes(&self) -> u64 {
         self.tables.iter().map(|t| t.size).sum()
     }
@@ -170,10 +173,18 @@ pub(crate) struct Merge {
 }
 
 impl Merge {
-    /// Whether nothing older than the inputs exists in their range.
-    #[cfg(test)]
-    pub(crate) fn bottommost(&self) -> bool {
-        self.below.is_empty()
+    /// A merge of `inputs` into a level and a run, without grandparents. `None` if there are no tables.
+    fn new(version: &Version, inputs: Vec<InputRun>, to: (usize, u64), table_bytes: u64) -> Option<Merge> {
+        let span = TableSpan::of(inputs.iter().flat_map(|input| &input.tables))?;
+        Some(Merge {
+            below: below(version, &inputs, &span),
+            output_level: to.0,
+            output_run: to.1,
+            grandparents: Vec::new(),
+            table_bytes,
+            max_overlap_bytes: u64::MAX,
+            inputs,
+        })
     }
 
     /// All input tables.
@@ -203,15 +214,7 @@ impl Choice {
     pub(crate) fn rewrite(version: &Version, number: u64) -> Option<Choice> {
         let (level, run, table) = version.find(number)?;
         let inputs = vec![InputRun { level, run, tables: vec![table.clone()] }];
-        Some(Choice::Merge(Merge {
-            below: below(version, &inputs, &TableSpan::of_table(table)),
-            output_level: level,
-            output_run: run,
-            grandparents: Vec::new(),
-            table_bytes: u64::MAX,
-            max_overlap_bytes: u64::MAX,
-            inputs,
-        }))
+        Merge::new(version, inputs, (level, run), u64::MAX).map(Choice::Merge)
     }
 
     /// The level that tables go to. For a drop, the uppermost level that loses tables.
@@ -253,12 +256,16 @@ pub(crate) struct Pick {
     pub(crate) score: f64,
 }
 
+impl Pick {
+    /// Drops `inputs`, unless there are none.
+    fn dropping(inputs: Vec<InputRun>, reason: Reason, score: f64) -> Option<Pick> {
+        (!inputs.is_empty()).then_some(Pick { choice: Choice::Drop { inputs }, reason, score })
+    }
+}
+
 /// The next compaction of a keyspace, if it needs one.
 pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    if let Some(drop) = obsolete::pick(version, context) {
-        return Some(drop);
-    }
-    if let Some(drop) = outlived::pick(version, context) {
+    if let Some(drop) = obsolete::pick(version, context).or_else(|| outlived::pick(version, context)) {
         return Some(drop);
     }
     let pick = match context.options.compaction {
@@ -314,6 +321,11 @@ impl TableSpan {
 
     fn meets(&self, run: &SortedRun) -> bool {
         run.overlapping(Some(&self.start), Some(&self.end)).next().is_some()
+    }
+
+    /// Whether a table below `level` overlaps the span.
+    fn meets_below(&self, version: &Version, level: usize) -> bool {
+        version.levels[level + 1..].iter().flat_map(|l| &l.runs).any(|run| self.meets(run))
     }
 }
 

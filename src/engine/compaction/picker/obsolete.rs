@@ -6,7 +6,7 @@
 //! and no snapshot may lie in `min_seqno..t`. It is safe to drop the old table's own range tombstones with it: the newer
 //! tombstones cover the same keys, and every reader that sees an old tombstone also sees the newer ones.
 
-use super::{Choice, InputRun, Pick, PickContext, Reason, TableSpan, by_age, exclusive_end, is_older};
+use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age, exclusive_end, is_older};
 use crate::manifest::{FileMeta, Version};
 use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
@@ -30,11 +30,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
             }
         }
     }
-    (!inputs.is_empty()).then(|| Pick {
-        choice: Choice::Drop { inputs },
-        reason: Reason::Covered,
-        score: f64::from(u16::MAX),
-    })
+    Pick::dropping(inputs, Reason::Covered, f64::from(u16::MAX))
 }
 
 fn add(inputs: &mut Vec<InputRun>, level: usize, run: u64, table: &Arc<FileMeta>) {
@@ -76,6 +72,7 @@ fn is_covered(fragments: &Fragments, table: &FileMeta, snapshots: &[SeqNo]) -> b
 
 #[cfg(test)]
 mod tests {
+    use super::super::Choice;
     use super::super::sketch::{Sketch, table};
     use super::*;
     use esker_table::RangeTombstone;

@@ -5,7 +5,7 @@
 //! stays if it overlaps an older table that stays. The leveled and tiered strategies later move such a table down, and a merge
 //! drops its expired entries.
 
-use super::{Choice, InputRun, Pick, PickContext, Reason, TableSpan, by_age};
+use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age};
 use crate::manifest::{FileMeta, Version};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,15 +31,12 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
             inputs.push(InputRun { level, run: run.id, tables });
         }
     }
-    (!inputs.is_empty()).then(|| Pick {
-        choice: Choice::Drop { inputs },
-        reason: Reason::Expired,
-        score: f64::from(u16::MAX),
-    })
+    Pick::dropping(inputs, Reason::Expired, f64::from(u16::MAX))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::Choice;
     use super::super::sketch::{Sketch, table};
     use super::*;
     use crate::options::{CompactionStrategy, KeyspaceOptions};

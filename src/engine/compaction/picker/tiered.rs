@@ -15,7 +15,9 @@
 //!
 //! The output gets the largest id of its inputs. So newer runs of its level stay above it and older runs below.
 
-use super::{Choice, InputRun, Merge, Pick, PickContext, Reason, TableSpan, below, by_age, similar};
+use super::{
+    Choice, InputRun, Merge, Pick, PickContext, Reason, by_age, must_rewrite_at_bottom, same_layout, similar,
+};
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
@@ -59,18 +61,18 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     let (range, reason, score) = window(&sizes, &p)
         .or_else(|| expired(&runs, context).map(|start| (start..runs.len(), Reason::Expired, 0.5)))
         .or_else(|| deletes_much(&runs).then_some((0..runs.len(), Reason::Tombstones, 0.5)))?;
-    let choice = combine(version, context, &runs, range);
+    let choice = combine(version, context, &runs, range)?;
     Some(Pick { choice, reason, score })
 }
 
 /// Merges everything into one run at the bottom.
 pub(super) fn everything(version: &Version) -> Option<Choice> {
     let runs = inputs_by_age(version);
-    (!runs.is_empty()).then(|| merge(version, &runs, 0..runs.len()))
+    if runs.is_empty() { None } else { merge(version, &runs, 0..runs.len()) }
 }
 
 fn inputs_by_age(version: &Version) -> Vec<InputRun> {
-    by_age(version).map(|(level, r)| InputRun { level, run: r.id, tables: r.tables.clone() }).collect()
+    by_age(version).map(|(level, r)| InputRun::whole(level, r)).collect()
 }
 
 /// Whether there is at least one delete for every two puts, so that a merge may drop about half of the data.
@@ -107,7 +109,8 @@ fn window(sizes: &[u64], p: &Parameters) -> Option<(std::ops::Range<usize>, Reas
             return Some((start..start + similar, Reason::Runs, similar as f64 / p.runs as f64));
         }
     }
-    // Too few runs are similar, but there may be too many runs. Then merge the neighbours with the smallest total size.
+    // No group of similar runs is large enough. But a read searches every run, so their number needs a limit too. Above it, merge
+    // just enough neighbours to get back to the limit, and choose those with the fewest bytes.
     let most = p.runs * MOST_RUNS;
     if count <= most {
         return None;
@@ -122,37 +125,24 @@ fn combine(
     context: &PickContext<'_>,
     runs: &[InputRun],
     range: std::ops::Range<usize>,
-) -> Choice {
+) -> Option<Choice> {
     let (to_level, to_run) = place(runs, &range);
     let inputs = &runs[range.clone()];
     let mut tables: Vec<&Arc<FileMeta>> = inputs.iter().flat_map(|r| &r.tables).collect();
     tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
     let apart = tables.windows(2).all(|pair| pair[0].ends_before(&pair[1].smallest));
-    let plain = context.options.filter.is_none()
-        && context.options.fold.is_none()
-        && tables.iter().all(|t| t.deletes == 0 && t.range_tombstones == 0 && !context.has_expired(t));
-    if apart && plain && inputs.iter().all(|r| context.same_layout(r.level, to_level)) {
-        return Choice::Move { inputs: inputs.to_vec(), to_level, to_run };
+    let is_movable = |input: &InputRun| {
+        same_layout(context.options, input.level, to_level) && !must_rewrite_at_bottom(context, &input.tables)
+    };
+    if apart && inputs.iter().all(is_movable) {
+        return Some(Choice::Move { inputs: inputs.to_vec(), to_level, to_run });
     }
     merge(version, runs, range)
 }
 
-fn merge(version: &Version, runs: &[InputRun], range: std::ops::Range<usize>) -> Choice {
-    let (output_level, output_run) = place(runs, &range);
-    let inputs = runs[range].to_vec();
-    let below = match TableSpan::of(inputs.iter().flat_map(|r| &r.tables)) {
-        Some(span) => below(version, &inputs, &span),
-        None => Vec::new(),
-    };
-    Choice::Merge(Merge {
-        below,
-        output_level,
-        output_run,
-        grandparents: Vec::new(),
-        table_bytes: TABLE_BYTES,
-        max_overlap_bytes: u64::MAX,
-        inputs,
-    })
+fn merge(version: &Version, runs: &[InputRun], range: std::ops::Range<usize>) -> Option<Choice> {
+    let to = place(runs, &range);
+    Merge::new(version, runs[range].to_vec(), to, TABLE_BYTES).map(Choice::Merge)
 }
 
 /// The level and run id of the output. See the head of this file.
@@ -194,7 +184,7 @@ mod tests {
             panic!("a merge is due")
         };
         assert_eq!(merge.inputs.iter().map(|i| i.run).collect::<Vec<_>>(), [13, 12, 11, 10]);
-        assert_eq!((merge.output_level, merge.output_run, merge.bottommost()), (4, 13, false));
+        assert_eq!((merge.output_level, merge.output_run, merge.below.is_empty()), (4, 13, false));
         assert_eq!(debt(&sketch.version, &sketch.options.compaction), 400);
     }
 
@@ -211,7 +201,7 @@ mod tests {
             panic!("a merge is due")
         };
         assert_eq!((merge.inputs.len(), merge.output_level, merge.output_run), (4, 6, 13));
-        assert!(merge.bottommost());
+        assert!(merge.below.is_empty());
     }
 
     #[test]

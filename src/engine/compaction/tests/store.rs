@@ -79,7 +79,7 @@ impl Store {
             ..VersionEdit::default()
         };
         let set = VersionSet::create(env.clone(), dir, first).unwrap();
-        let mut registry = FormatRegistry::empty();
+        let mut registry = FormatRegistry::default();
         formats.into_iter().for_each(|format| registry.register(format).unwrap());
         let registry = Arc::new(registry);
         let metrics = Arc::new(Metrics::default());

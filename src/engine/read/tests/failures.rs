@@ -16,7 +16,8 @@ fn an_error_stays_an_error() {
     let mut version = Version::default();
     version.levels[6].runs.push(deep(&tables, 1000));
     let state = Arc::new(ReadState::new(empty_memtable(), vec![], Arc::new(version), &tables.cache));
-    let new = || Cursor::new(state.clone(), MAX_SEQNO, Bounds::all(), &ReadOptions::default(), None);
+    let new =
+        || Cursor::at(state.clone(), ReadPoint::timeless(MAX_SEQNO), Bounds::all(), &ReadOptions::default());
     for forward in [true, false] {
         let mut cursor = new();
         let step = |c: &mut Cursor| if forward { c.next() } else { c.prev() };
@@ -36,13 +37,8 @@ fn an_error_stays_an_error() {
         assert_eq!(cursor.key(), b"00000500");
         assert!(cursor.next().unwrap() && cursor.prev().unwrap());
     }
-    let mut range = Range::new(
-        state.clone(),
-        ReadPoint::timeless(MAX_SEQNO),
-        Bounds::all(),
-        &ReadOptions::default(),
-        None,
-    );
+    let mut range =
+        Range::new(state.clone(), ReadPoint::timeless(MAX_SEQNO), Bounds::all(), &ReadOptions::default());
     assert!(range.next().unwrap().is_ok());
     tables.files.fail(true);
     let items: Vec<_> = range.by_ref().collect();
@@ -76,7 +72,6 @@ fn a_scan_or_lookup_that_a_failure_meets_says_so() {
                     ReadPoint::timeless(MAX_SEQNO),
                     Bounds::all(),
                     &ReadOptions::default(),
-                    None,
                 );
                 let items: Vec<_> = if reverse { range.rev().collect() } else { range.collect() };
                 let ordered = |i: usize| &expected[if reverse { expected.len() - 1 - i } else { i }];

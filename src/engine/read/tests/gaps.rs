@@ -157,7 +157,8 @@ fn a_reader_that_began_during_an_ingestion_hides_nothing_of_it() {
     let state = core.all_keyspaces()[0].read_state();
     db.ingest(|writer| writer.put(key(5), "new")).unwrap();
     let seqno = core.committer.visible();
-    let mut cursor = Cursor::new(state, seqno, Bounds::all(), &ReadOptions::default(), None);
+    let mut cursor =
+        Cursor::at(state, crate::read::ReadPoint::timeless(seqno), Bounds::all(), &ReadOptions::default());
     assert!(!cursor.seek_first().unwrap(), "it sees the store as it was");
     assert_eq!(db.range(..).count(), 1);
 }

@@ -134,8 +134,7 @@ fn compare_reads(random: &mut Random, state: &Arc<ReadState>, history: &History,
         }
         let bounds = bounds(random, keys);
         let expected = pairs(&map, &bounds);
-        let new_range =
-            || Range::new(state.clone(), ReadPoint::timeless(snapshot), bounds.clone(), &options, None);
+        let new_range = || Range::new(state.clone(), ReadPoint::timeless(snapshot), bounds.clone(), &options);
         let owned = |item: crate::Result<(crate::Slice, crate::Slice)>| {
             item.map(|(k, v)| (k.to_vec(), v.to_vec())).unwrap()
         };
@@ -155,7 +154,7 @@ fn compare_reads(random: &mut Random, state: &Arc<ReadState>, history: &History,
         assert!(both.next().is_none() && both.next_back().is_none());
         front.extend(back.into_iter().rev());
         assert_eq!(front, expected, "from both ends");
-        let mut cursor = Cursor::new(state.clone(), snapshot, bounds, &options, None);
+        let mut cursor = Cursor::at(state.clone(), ReadPoint::timeless(snapshot), bounds, &options);
         walk(random, &mut cursor, &expected, keys, 150);
     }
 }

@@ -65,14 +65,8 @@ fn scanning_over_a_deleted_range_reads_a_few_blocks() {
         }
         let state = Arc::new(ReadState::new(mem, vec![], Arc::new(version), &tables.cache));
         let new = || {
-            Range::new(
-                state.clone(),
-                ReadPoint::timeless(MAX_SEQNO),
-                Bounds::all(),
-                &ReadOptions::default(),
-                None,
-            )
-            .map(|item| item.unwrap())
+            Range::new(state.clone(), ReadPoint::timeless(MAX_SEQNO), Bounds::all(), &ReadOptions::default())
+                .map(|item| item.unwrap())
         };
         assert_eq!(new().count(), 20 + usize::from(kept_somewhere), "{place}");
         for backwards in [false, true] {
@@ -82,7 +76,6 @@ fn scanning_over_a_deleted_range_reads_a_few_blocks() {
                 ReadPoint::timeless(MAX_SEQNO),
                 Bounds::all(),
                 &ReadOptions::default(),
-                None,
             );
             let seen = if backwards { range.rev().count() } else { range.count() };
             assert_eq!(seen, 20 + usize::from(kept_somewhere));
@@ -100,7 +93,7 @@ fn nothing_is_read_beyond_the_bounds() {
     let state = Arc::new(ReadState::new(empty_memtable(), vec![], Arc::new(version), &tables.cache));
     let bounds = Bounds::new(Bound::Included(b"00004990"), Bound::Excluded(b"00005000"));
     let range = |b: &Bounds| {
-        Range::new(state.clone(), ReadPoint::timeless(MAX_SEQNO), b.clone(), &ReadOptions::default(), None)
+        Range::new(state.clone(), ReadPoint::timeless(MAX_SEQNO), b.clone(), &ReadOptions::default())
     };
     assert_eq!(range(&bounds).count(), 10);
     // The upper bound is the start of the third of four tables. So that table is never opened.
@@ -133,7 +126,6 @@ fn many_versions_of_a_key_are_not_stepped_through() {
                 ReadPoint::timeless(snapshot),
                 Bounds::all(),
                 &ReadOptions::default(),
-                None,
             );
             let seen = if backwards { range.rev().count() } else { range.count() };
             assert_eq!(seen, if snapshot == 1 { 2 } else { 3 });
@@ -165,7 +157,8 @@ fn reading_goes_on_while_the_memtable_grows() {
     let state = Arc::new(ReadState::new(mem.clone(), vec![], Arc::new(version), &tables.cache));
     for seed in 0..20 {
         let mut random = Random::new(seed);
-        let mut cursor = Cursor::new(state.clone(), 200, Bounds::all(), &ReadOptions::default(), None);
+        let mut cursor =
+            Cursor::at(state.clone(), ReadPoint::timeless(200), Bounds::all(), &ReadOptions::default());
         cursor.seek_first().unwrap();
         let mut at = 0i64;
         for n in 0..300u64 {
@@ -194,11 +187,12 @@ fn nothing_at_all() {
     let tables = TestTables::new(vec![Arc::new(TinyFormat)]);
     let state =
         Arc::new(ReadState::new(empty_memtable(), vec![], Arc::new(Version::default()), &tables.cache));
-    let mut cursor = Cursor::new(state.clone(), MAX_SEQNO, Bounds::all(), &ReadOptions::default(), None);
+    let mut cursor =
+        Cursor::at(state.clone(), ReadPoint::timeless(MAX_SEQNO), Bounds::all(), &ReadOptions::default());
     assert!(!cursor.next().unwrap() && !cursor.prev().unwrap() && !cursor.seek("x").unwrap());
     assert!(!cursor.seek_first().unwrap() && !cursor.seek_last().unwrap());
     assert!(state.get(&LookupKey::new(b"x", 1), &ReadOptions::default().tables).unwrap().is_none());
     assert_eq!(state.approximate_size(&Bounds::all()).unwrap(), state.active().bytes_used() as u64);
-    let view = Arc::new(LevelView::of(std::iter::empty(), &tables.cache));
+    let view = Arc::new(LevelView::new(&[], &tables.cache));
     assert!(!view.overlaps(None, None));
 }

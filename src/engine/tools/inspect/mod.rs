@@ -1,6 +1,6 @@
 //! [`inspect`]: shows the contents of a store's file as text. It only reads, and the store need not be open.
 
-use crate::expiry;
+use crate::entry::Entry;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, foreign};
 use crate::manifest::{self, StoreState, VersionEdit};
@@ -116,8 +116,10 @@ impl fmt::Display for Inspected<'_> {
             "delete" => write!(f, "delete \"{key}\""),
             "delete-range" => write!(f, "delete \"{key}\"..\"{value}\""),
             "put-expiring" => {
-                let (value, millis) = expiry::split(Trailer::new(0, Kind::PutExpiry), stored);
-                write!(f, "put \"{key}\" = \"{}\" until {}", value.escape_ascii(), millis.unwrap_or(0))
+                let entry =
+                    Entry::decode(Trailer::new(0, Kind::PutExpiry), stored).unwrap_or(Entry::lasting(stored));
+                let (value, millis) = (entry.bytes().unwrap_or_default(), entry.expires_at().unwrap_or(0));
+                write!(f, "put \"{key}\" = \"{}\" until {millis}", value.escape_ascii())
             }
             _ => write!(f, "{kind} \"{key}\" = \"{value}\""),
         }
@@ -288,7 +290,7 @@ fn inspect_segment(
         operations += count;
         if options.entries {
             for (op, seqno) in ops.iter().zip(first..) {
-                out(Inspected::entry(Some(op.keyspace), op.key, Trailer::new(seqno, op.kind), op.value));
+                out(Inspected::entry(Some(op.keyspace), op.key, op.trailer(seqno), op.value));
             }
         }
     }

@@ -8,12 +8,12 @@ use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::KeyspaceId;
 use crate::options::TableIo;
-use crate::record::{Damage, LogKind, Salvage, append_record, needs_mark, segment_features, with_times};
+use crate::record::{Damage, LogKind, Salvage, append_record, segment_features, with_times};
 use crate::remains::{Bounds, Entry};
 use crate::write::batch::{Ops, decode_payload, split_time};
 use crate::{Error, Recovery, Result, wal};
 use esker_table::footer::Features;
-use esker_table::{Kind, RangeTombstone, SeqNo, Slice, Trailer};
+use esker_table::{RangeTombstone, SeqNo, Slice};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -90,7 +90,7 @@ impl OldLog {
         let damage = log.each_commit(env, dir, &mut |number, payload, _, ops| {
             last_used = number;
             keyspaces.extend(ops.iter().map(|op| op.keyspace));
-            is_marked |= ops.iter().any(|op| needs_mark(op.kind));
+            is_marked |= ops.iter().any(|op| op.needs_mark());
             has_times |= split_time(payload).0.is_some();
             Ok(())
         })?;
@@ -159,11 +159,11 @@ impl OldLog {
                 if op.keyspace != keyspace || seqno < seqnos.0 || seqno > seqnos.1 {
                     continue;
                 }
-                if op.kind == Kind::RangeDelete {
-                    let (start, end) = (op.key.to_vec(), op.value.to_vec());
+                if let Some(end) = op.range_end() {
+                    let (start, end) = (op.key.to_vec(), end.to_vec());
                     tombstones.push(RangeTombstone { start, end, seqno });
                 } else if bounds.is_none_or(|bounds| bounds.contain(op.key)) {
-                    let trailer = Trailer::new(seqno, op.kind);
+                    let trailer = op.trailer(seqno);
                     entries.push(Entry { key: op.key.to_vec(), trailer, value: Slice::copy_from(op.value) });
                 }
             }
