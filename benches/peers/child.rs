@@ -1,12 +1,15 @@
 //! What a child process does with one store: it runs a workload and measures it, fills the store, or writes to it and aborts.
 
 use crate::files;
-use crate::latency::{Quantiles, histogram, nanos};
+use crate::latency::Quantiles;
 use crate::measured::Measured;
+use crate::pace::longfill;
 use crate::peer::{Peer, PeerName, Result, Setup};
 use crate::spent::Spent;
-use crate::work::{Done, Scale, work};
+use crate::work::{Scale, work};
 use crate::workload::{Start, Workload};
+use esker_tools::bench::Done;
+use esker_tools::bench::latency::{histogram, nanos};
 use esker_tools::bench::process::MemoryWatch;
 use esker_tools::bench::record::{KEY_LEN, is_value_of, key};
 use std::path::Path;
@@ -30,14 +33,16 @@ pub(crate) fn measure(
         None if workload.start() != Start::Empty => files::warm(dir)?,
         None => {}
     }
+    let data = scale.dataset();
     let before_opening = Spent::now();
     let (store, opened) = open(peer, dir, setup)?;
     let before = if workload == Workload::Reopen { before_opening } else { Spent::now() };
     let syncs_before = store.syncs();
     let watch = MemoryWatch::start();
-    let mut done = match workload {
-        Workload::Reopen => opened,
-        _ => work(&*store, workload, scale)?,
+    let (done, mut long) = match workload {
+        Workload::Reopen => (opened, None),
+        Workload::Longfill => longfill(&*store, scale, &data?).map(|(done, long)| (done, Some(long)))?,
+        _ => (work(&*store, workload, scale, &data?)?, None),
     };
     let syncs = store.syncs().zip(syncs_before).map(|(after, before)| after - before);
     let settling = Instant::now();
@@ -47,12 +52,12 @@ pub(crate) fn measure(
     let settle_s = workload.settles().then(|| settling.elapsed().as_secs_f64());
     let peak = watch.finish();
     let Spent { cpu, device } = Spent::now().since(before);
-    if let Some(long) = &mut done.long {
+    if let Some(long) = &mut long {
         long.read_idle(&*store, scale)?;
     }
     let written = device.filter(|_| workload.settles()).map(|device| device.written);
     let (seconds, latencies) = (done.elapsed.as_secs_f64(), Quantiles::of(&done.latencies));
-    let (paced, series) = done.long.map_or((None, Vec::new()), |long| (Some(long.paced), long.series));
+    let (paced, series) = long.map_or((None, Vec::new()), |long| (Some(long.paced), long.series));
     Ok(Measured {
         peer,
         workload,
@@ -87,14 +92,20 @@ pub(crate) fn measure(
 pub(crate) fn load(peer: PeerName, dir: &Path, setup: Setup, scale: Scale) -> Result<()> {
     let store = peer.open(dir, setup)?;
     // Writes all records, without a time limit.
-    work(&*store, Workload::Fillbatch100, Scale { time: Duration::from_secs(1 << 30), ..scale })?;
+    work(
+        &*store,
+        Workload::Fillbatch100,
+        Scale { time: Duration::from_secs(1 << 30), ..scale },
+        &scale.dataset()?,
+    )?;
     store.settle()
 }
 
 /// Writes records to a store and aborts.
 pub(crate) fn be_killed(peer: PeerName, dir: &Path, setup: Setup, scale: Scale) -> Result<()> {
     let store = peer.open(dir, setup)?;
-    work(&*store, Workload::Fillrandom, Scale { keys: killed_keys(scale), ..scale })?;
+    let scale = Scale { keys: killed_keys(scale), ..scale };
+    work(&*store, Workload::Fillrandom, scale, &scale.dataset()?)?;
     std::process::abort();
 }
 

@@ -1,21 +1,7 @@
 //! [`Quantiles`]: quantiles of latencies in microseconds.
 
-use crate::peer::Result;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
-
-/// The longest latency that is recorded: ten minutes. Longer ones count as this.
-const LONGEST_NANOS: u64 = 600_000_000_000;
-
-/// An empty histogram in nanoseconds.
-pub(crate) fn histogram() -> Result<Histogram<u64>> {
-    Ok(Histogram::new_with_bounds(1, LONGEST_NANOS, 3)?)
-}
-
-pub(crate) fn nanos(latency: Duration) -> u64 {
-    u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX)
-}
 
 /// Quantiles of latencies. All are 0 if there were no operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]

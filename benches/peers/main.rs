@@ -9,8 +9,7 @@
 //! | [`named`] | names of options, for the command line and tables |
 //! | [`peer`] | the compared stores, called peers, behind one trait |
 //! | [`workload`] | the workloads by name, and what each needs |
-//! | [`work`] | runs a workload |
-//! | [`worker`] | one thread of a workload, which checks what it reads |
+//! | [`work`] | runs a workload, with the operations and the runner of `esker_tools::bench` |
 //! | [`pace`] | the workload with paced writes |
 //! | [`late`] | why paced writes were late |
 //! | [`scheduled`] | processor time of a thread |
@@ -60,7 +59,6 @@ mod stolen;
 mod table;
 mod told;
 mod work;
-mod worker;
 mod workload;
 
 use campaign::{Campaign, Outcome};

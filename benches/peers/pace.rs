@@ -15,11 +15,11 @@ use crate::latency::Quantiles;
 use crate::measured::{Paced, Slow};
 use crate::peer::{Peer, Result};
 use crate::series::{Recorder, Sample, Second, seconds};
-use crate::work::{Done, Scale};
-use crate::worker::{Shared, Worker};
+use crate::work::Scale;
 use crate::workload::Workload;
+use esker_tools::bench::{Dataset, Done, Worker};
 use hdrhistogram::Histogram;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -40,27 +40,14 @@ pub(crate) struct Long {
 }
 
 /// Writes at full speed and then at a fixed rate, while another thread reads.
-pub(crate) fn longfill(peer: &dyn Peer, scale: Scale) -> Result<Done> {
-    let shared = Shared::new(scale);
-    let mut writer = Worker::new(peer, Workload::Longfill, scale, &shared, 0, 2)?;
-    let mut reader = Worker::new(peer, Workload::Longfill, scale, &shared, 1, 2)?;
+pub(crate) fn longfill(peer: &dyn Peer, scale: Scale, data: &Dataset) -> Result<(Done, Long)> {
+    let (mut writer, mut reader) = (Thread::new(peer, data, 0), Thread::new(peer, data, 1));
     let began = Instant::now();
     // The reader runs during the fill too. It takes processor time, so without it the measured rate would be too high to sustain.
     let there = AtomicU64::new(0);
-    let (filled, reads) = thread::scope(|scope| {
-        let reader = scope.spawn(|| {
-            let there = || there.load(Ordering::Acquire);
-            let read = read(&mut reader, there, began, |_| shared.stop.load(Ordering::Acquire));
-            shared.stop.store(true, Ordering::Release);
-            read
-        });
-        let filled = fill(&mut writer, began, scale, &there, &shared);
-        shared.stop.store(true, Ordering::Release);
-        (filled, reader.join().unwrap_or_else(|_| Err("the reader panicked".into())))
-    });
-    shared.stop.store(false, Ordering::Release);
-    let (filled, samples, latencies) = filled?;
-    let (read_samples, _) = reads?.finish(Instant::now())?;
+    let ((filled, samples, latencies), reads) =
+        beside_reads(&mut reader, &there, began, |stop| fill(&mut writer, began, scale, &there, stop))?;
+    let (read_samples, _) = reads.finish(Instant::now())?;
     let fill_time = began.elapsed();
     let mut series = seconds(Duration::ZERO, fill_time, false, &samples, &read_samples);
     let present = filled.min(scale.keys);
@@ -68,19 +55,8 @@ pub(crate) fn longfill(peer: &dyn Peer, scale: Scale) -> Result<Done> {
 
     let paced_began = Instant::now();
     let due = Due { began: paced_began, rate, time: scale.time * 2 / 3 };
-    let (writes, reads) = thread::scope(|scope| {
-        let reader = scope.spawn(|| {
-            let read = read(&mut reader, || present, paced_began, |_| shared.stop.load(Ordering::Acquire));
-            // If reads fail, the writer stops too.
-            shared.stop.store(true, Ordering::Release);
-            read
-        });
-        let writes = write(&mut writer, peer, present, due, &shared);
-        shared.stop.store(true, Ordering::Release);
-        (writes, reader.join().unwrap_or_else(|_| Err("the reader panicked".into())))
-    });
-    let (writes, missed, slow) = writes?;
-    let reads = reads?;
+    let ((writes, missed, slow), reads) =
+        beside_reads(&mut reader, &there, paced_began, |stop| write(&mut writer, peer, present, due, stop))?;
     let now = Instant::now();
     let paced_time = now - paced_began;
     let (write_samples, writes) = writes.finish(now)?;
@@ -95,8 +71,48 @@ pub(crate) fn longfill(peer: &dyn Peer, scale: Scale) -> Result<Done> {
         idle_reads: Quantiles::default(),
         slow: Some(slow),
     };
-    let done = Done::new(filled, fill_time, latencies);
-    Ok(Done { user_bytes: writer.user_bytes, long: Some(Long { paced, series, present }), ..done })
+    let done = Done { user_bytes: writer.worker.user_bytes, ..Done::new(filled, fill_time, latencies) };
+    Ok((done, Long { paced, series, present }))
+}
+
+/// The writer or the reader.
+struct Thread<'a> {
+    worker: Worker<'a>,
+    data: &'a Dataset,
+}
+
+impl<'a> Thread<'a> {
+    fn new(peer: &'a dyn Peer, data: &'a Dataset, number: u64) -> Thread<'a> {
+        Thread { worker: Worker::new(peer, data, Workload::Longfill as u64, number), data }
+    }
+
+    /// Runs `operation` on a random one of the first `first` records of the random order.
+    fn among(&mut self, first: u64, operation: fn(&mut Worker<'a>, u64) -> Result<()>) -> Result<()> {
+        let number = self.data.shuffled(self.worker.random.below(first));
+        operation(&mut self.worker, number)
+    }
+}
+
+/// Runs `write` while another thread reads the first `there` records. If reads fail, the flag that `write` gets is set.
+fn beside_reads<T>(
+    reader: &mut Thread<'_>,
+    there: &AtomicU64,
+    began: Instant,
+    write: impl FnOnce(&AtomicBool) -> Result<T>,
+) -> Result<(T, Recorder)> {
+    let stop = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let reader = scope.spawn(|| {
+            let read =
+                read(reader, || there.load(Ordering::Acquire), began, |_| stop.load(Ordering::Acquire));
+            stop.store(true, Ordering::Release);
+            read
+        });
+        let written = write(&stop);
+        stop.store(true, Ordering::Release);
+        let read = reader.join().unwrap_or_else(|_| Err("the reader panicked".into()));
+        Ok((written?, read?))
+    })
 }
 
 impl Long {
@@ -105,8 +121,8 @@ impl Long {
     pub(crate) fn read_idle(&mut self, peer: &dyn Peer, scale: Scale) -> Result<()> {
         let (shortest, longest) = IDLE_SECONDS;
         let time = (scale.time / 6).clamp(Duration::from_secs(shortest), Duration::from_secs(longest));
-        let shared = Shared::new(scale);
-        let mut reader = Worker::new(peer, Workload::Longfill, scale, &shared, 1, 2)?;
+        let data = scale.dataset()?;
+        let mut reader = Thread::new(peer, &data, 1);
         let mut read_for = |time| {
             let began = Instant::now();
             read(&mut reader, || self.present, began, |now| now - began >= time)?.finish(Instant::now())
@@ -119,16 +135,16 @@ impl Long {
 
 /// Writes at full speed for a third of the time, and publishes how many records exist. Returns how many were written.
 fn fill(
-    writer: &mut Worker<'_>,
+    writer: &mut Thread<'_>,
     began: Instant,
     scale: Scale,
     there: &AtomicU64,
-    shared: &Shared,
+    stop: &AtomicBool,
 ) -> Result<(u64, Vec<Sample>, Histogram<u64>)> {
     let mut recorder = Recorder::new(began)?;
     let (mut filled, mut last) = (0, began);
-    while last - began < scale.time / 3 && !shared.stop.load(Ordering::Relaxed) {
-        writer.put_at(filled)?;
+    while last - began < scale.time / 3 && !stop.load(Ordering::Relaxed) {
+        writer.worker.put(writer.data.shuffled(filled))?;
         filled += 1;
         there.store(filled.min(scale.keys), Ordering::Release);
         let now = Instant::now();
@@ -161,17 +177,17 @@ impl Due {
 /// done. Writes that are not done at the end count with the time that they have waited. Returns how many these are, and why
 /// writes were late.
 fn write(
-    writer: &mut Worker<'_>,
+    writer: &mut Thread<'_>,
     peer: &dyn Peer,
     first: u64,
     due: Due,
-    shared: &Shared,
+    stop: &AtomicBool,
 ) -> Result<(Recorder, u64, Slow)> {
     let mut recorder = Recorder::new(due.began)?;
     let mut late = Late::new(peer);
     let (mut number, mut now) = (0, due.began);
     while let Some(at) = due.at(number) {
-        if now - due.began >= due.time || shared.stop.load(Ordering::Relaxed) {
+        if now - due.began >= due.time || stop.load(Ordering::Relaxed) {
             break;
         }
         if now < at {
@@ -183,7 +199,7 @@ fn write(
             thread::sleep(left.max(SHORTEST_SLEEP));
             now = Instant::now();
         }
-        writer.put_among(first)?;
+        writer.among(first, Worker::put)?;
         number += 1;
         now = Instant::now();
         recorder.record(now, now - at)?;
@@ -201,7 +217,7 @@ fn write(
 
 /// Reads some of the first `first` records one at a time, until the end.
 fn read(
-    reader: &mut Worker<'_>,
+    reader: &mut Thread<'_>,
     first: impl Fn() -> u64,
     began: Instant,
     is_over: impl Fn(Instant) -> bool,
@@ -211,7 +227,7 @@ fn read(
     while !is_over(last) {
         match first() {
             0 => thread::yield_now(),
-            first => reader.get_among(first)?,
+            first => reader.among(first, Worker::get)?,
         }
         let now = Instant::now();
         recorder.record(now, now - last)?;
@@ -223,7 +239,7 @@ fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{Order, PeerName, Setup, Visit};
+    use crate::peer::{Order, PeerName, Setup, Store, Visit};
 
     const SETUP: Setup = Setup { cache: 0, write_buffer: 0, synced: false, limited: false, extra: None };
     const SCALE: Scale = Scale { keys: 1000, value_bytes: 100, time: Duration::from_millis(300) };
@@ -232,12 +248,12 @@ mod tests {
     fn writes_that_wait_for_others_count_from_when_they_were_due() {
         let dir = tempfile::tempdir().unwrap();
         let peer = PeerName::Array.open(dir.path(), SETUP).unwrap();
-        let shared = Shared::new(SCALE);
-        let mut writer = Worker::new(&*peer, Workload::Longfill, SCALE, &shared, 0, 1).unwrap();
+        let (data, stop) = (SCALE.dataset().unwrap(), AtomicBool::new(false));
+        let mut writer = Thread::new(&*peer, &data, 0);
         // The first two thirds of the time are already over.
         let began = Instant::now() - Duration::from_millis(200);
         let due = Due { began, rate: 1000.0, time: SCALE.time };
-        let (recorder, missed, slow) = write(&mut writer, &*peer, 1000, due, &shared).unwrap();
+        let (recorder, missed, slow) = write(&mut writer, &*peer, 1000, due, &stop).unwrap();
         let (_, latencies) = recorder.finish(Instant::now()).unwrap();
         // Writes that were due in the last milliseconds may not be done, but their latencies are counted.
         assert!(missed < 90, "{missed}");
@@ -250,7 +266,7 @@ mod tests {
 
         // All of the time is already over.
         let due = Due { began: began - SCALE.time, ..due };
-        let (recorder, missed, slow) = write(&mut writer, &*peer, 1000, due, &shared).unwrap();
+        let (recorder, missed, slow) = write(&mut writer, &*peer, 1000, due, &stop).unwrap();
         assert_eq!(recorder.finish(Instant::now()).unwrap().1.len(), 300);
         assert!(missed >= 299, "{missed}");
         assert_eq!((slow.writes, slow.episodes), (300, 1));
@@ -260,8 +276,8 @@ mod tests {
     fn longfill_finds_the_rate_keeps_to_it_and_reads() {
         let dir = tempfile::tempdir().unwrap();
         let peer = PeerName::Array.open(dir.path(), SETUP).unwrap();
-        let done = longfill(&*peer, SCALE).unwrap();
-        let mut long = done.long.unwrap();
+        let data = SCALE.dataset().unwrap();
+        let (done, mut long) = longfill(&*peer, SCALE, &data).unwrap();
         assert!(done.operations > 1000);
         let per_s = done.operations as f64 / done.elapsed.as_secs_f64();
         assert!((long.paced.due_per_s / per_s - PACE).abs() < 1e-6);
@@ -292,15 +308,11 @@ mod tests {
 
     const NAP: Duration = Duration::from_millis(120);
 
-    impl Peer for Sleeper {
+    impl Store for Sleeper {
         fn put(&self, _: &[u8], _: &[u8]) -> Result<()> {
             if self.puts.fetch_add(1, Ordering::Relaxed) == 1 {
                 thread::sleep(NAP);
             }
-            Ok(())
-        }
-
-        fn put_all(&self, _: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
             Ok(())
         }
 
@@ -313,6 +325,12 @@ mod tests {
         }
 
         fn scan(&self, _: &[u8], _: Order, _: Visit<'_>) -> Result<()> {
+            Ok(())
+        }
+    }
+
+    impl Peer for Sleeper {
+        fn put_all(&self, _: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
             Ok(())
         }
 
@@ -330,10 +348,10 @@ mod tests {
     fn what_a_write_that_was_begun_in_time_waited_for_is_found() {
         for says in [true, false] {
             let peer = Sleeper { puts: AtomicU64::new(0), says };
-            let shared = Shared::new(SCALE);
-            let mut writer = Worker::new(&peer, Workload::Longfill, SCALE, &shared, 0, 1).unwrap();
+            let (data, stop) = (SCALE.dataset().unwrap(), AtomicBool::new(false));
+            let mut writer = Thread::new(&peer, &data, 0);
             let due = Due { began: Instant::now(), rate: 200.0, time: SCALE.time * 3 };
-            let (_, _, slow) = write(&mut writer, &peer, 1000, due, &shared).unwrap();
+            let (_, _, slow) = write(&mut writer, &peer, 1000, due, &stop).unwrap();
             assert!(slow.writes >= 1 && slow.episodes >= 1, "{slow:?}");
             assert!(slow.longest_ms >= 120.0, "{slow:?}");
             assert_eq!(slow.stalled_ms, says.then_some(120.0));

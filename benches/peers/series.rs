@@ -1,7 +1,7 @@
 //! [`Second`]: the operations in one second of a workload. [`Recorder`] collects them for one thread.
 
-use crate::latency::{histogram, nanos};
 use crate::peer::Result;
+use esker_tools::bench::latency::{histogram, nanos};
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};

@@ -1,15 +1,19 @@
-//! Runs the threads of a workload on a store, and collects the results.
+//! Says which operation each workload repeats, and runs it on a store. The operations that `esker bench` lacks are here.
 
-use crate::latency::histogram;
-use crate::pace::{Long, longfill};
 use crate::peer::{Order, Peer, Result};
-use crate::worker::{Shared, Worker};
 use crate::workload::Workload;
+use esker_tools::bench::latency::histogram;
 use esker_tools::bench::record::{is_value_of, key, number_of};
-use hdrhistogram::Histogram;
-use std::sync::atomic::Ordering;
-use std::thread;
+use esker_tools::bench::{Dataset, Done, Meter, Plan, Worker, Ycsb};
 use std::time::{Duration, Instant};
+
+/// Pairs per batch.
+const BATCH: u64 = 100;
+/// The seed of random choices.
+const SEED: u64 = 42;
+
+/// The pairs of a batch. A thread keeps them to reuse their memory.
+type Batch = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The records, and the time limit of a workload.
 #[derive(Clone, Copy, Debug)]
@@ -20,69 +24,123 @@ pub(crate) struct Scale {
     pub(crate) time: Duration,
 }
 
-/// The results of a workload.
-#[derive(Debug)]
-pub(crate) struct Done {
-    /// The number of operations. For a scan of all records, the number of pairs.
-    pub(crate) operations: u64,
-    pub(crate) elapsed: Duration,
-    /// Latencies in nanoseconds of operations or batches. Empty for scans over everything.
-    pub(crate) latencies: Histogram<u64>,
-    /// Bytes of keys and values that were written.
-    pub(crate) user_bytes: u64,
-    /// Operations per second of the additional writing thread in `readwhilewriting`.
-    pub(crate) beside: Option<f64>,
-    /// Further results of `longfill`.
-    pub(crate) long: Option<Long>,
-}
-
-impl Done {
-    /// The results of operations. The fields that only some workloads have stay empty.
-    pub(crate) fn new(operations: u64, elapsed: Duration, latencies: Histogram<u64>) -> Done {
-        Done { operations, elapsed, latencies, user_bytes: 0, beside: None, long: None }
+impl Scale {
+    pub(crate) fn dataset(self) -> Result<Dataset> {
+        if self.keys < BATCH {
+            return Err(format!("there must be {BATCH} records at least").into());
+        }
+        Ok(Dataset::new(self.keys, self.value_bytes, SEED))
     }
 }
 
-/// Runs a workload.
-pub(crate) fn work(peer: &dyn Peer, workload: Workload, scale: Scale) -> Result<Done> {
-    match workload {
-        Workload::Readseq | Workload::Readreverse => return walk(peer, workload, scale),
-        Workload::Longfill => return longfill(peer, scale),
-        _ => {}
+/// Runs any workload but `reopen` and `longfill`.
+pub(crate) fn work(peer: &dyn Peer, workload: Workload, scale: Scale, data: &Dataset) -> Result<Done> {
+    if let Workload::Readseq | Workload::Readreverse = workload {
+        // A clock would take longer than a step, so these have no latencies.
+        let order = if workload == Workload::Readseq { Order::Forwards } else { Order::Backwards };
+        let began = Instant::now();
+        Worker::new(peer, data, 0, 0).walk(0..scale.keys, order, || true)?;
+        return Ok(Done::new(scale.keys, began.elapsed(), histogram()?));
     }
-    let shared = Shared::new(scale);
-    let began = Instant::now();
-    let until = if workload.is_whole() { None } else { Some(began + scale.time) };
-    let threads = workload.threads();
-    let (parts, beside) = thread::scope(|scope| {
-        let start = |workload, thread: u64, of: u64, until| {
-            let worker = Worker::new(peer, workload, scale, &shared, thread, of);
-            scope.spawn(move || worker.and_then(|worker| worker.run(until)))
-        };
-        let workers: Vec<_> = (0..threads).map(|thread| start(workload, thread, threads, until)).collect();
-        let writer = (workload == Workload::Readwhilewriting)
-            .then(|| start(Workload::Overwrite, 1, 1, Some(began + Duration::from_secs(1 << 30))));
-        let join = |worker: thread::ScopedJoinHandle<'_, Result<Done>>| {
-            worker.join().unwrap_or_else(|_| Err("a thread of the workload panicked".into()))
-        };
-        let parts: Vec<Result<Done>> = workers.into_iter().map(join).collect();
-        shared.stop.store(true, Ordering::Release);
-        (parts, writer.map(join))
-    });
-    let mut whole = Done::new(0, began.elapsed(), histogram()?);
-    for part in parts {
-        let part = part?;
-        whole.operations += part.operations;
-        whole.user_bytes += part.user_bytes;
-        whole.latencies.add(part.latencies)?;
-    }
-    if let Some(beside) = beside.transpose()? {
-        whole.beside = Some(beside.operations as f64 / beside.elapsed.as_secs_f64());
-    }
+    let plan = Plan {
+        workload: workload as u64,
+        threads: workload.threads(),
+        // Workloads that do not write every record continue until the time is over.
+        operations: workload.writes_all().map_or(u64::MAX, |times| times * scale.keys),
+        time: (!workload.is_whole()).then_some(scale.time),
+        writer: (workload == Workload::Readwhilewriting).then_some((Workload::Overwrite as u64, 1)),
+        progress: &|_| (),
+    };
+    let done = plan.run(peer, data, &|worker, meter| thread(peer, workload, scale, data, worker, meter))?;
     if workload == Workload::Counters {
-        check_counters(peer, whole.operations)?;
+        check_counters(peer, done.operations)?;
     }
-    Ok(whole)
+    Ok(done)
+}
+
+/// What one thread of a workload does.
+fn thread(
+    peer: &dyn Peer,
+    workload: Workload,
+    scale: Scale,
+    data: &Dataset,
+    worker: &mut Worker<'_>,
+    meter: &mut Meter<'_>,
+) -> Result<()> {
+    use Workload as W;
+    let mut batch = Batch::new();
+    if let W::Fillbatch100 | W::Overwrite3 = workload {
+        while meter.goes_on() {
+            let (first, count) = (meter.share.start, BATCH.min(meter.share.end - meter.share.start));
+            fill(&mut batch, worker, (0..count as usize).map(|n| data.shuffled(first + n as u64)));
+            peer.put_all(&batch)?;
+            meter.record(count);
+        }
+        return Ok(());
+    }
+    meter.repeat(|at| match workload {
+        W::Fillseq => worker.put(at),
+        W::Fillrandom | W::Fillrandom2 => worker.put(data.shuffled(at)),
+        W::Overwrite | W::Syncedputs | W::Syncedputs8 => worker.on_any(Worker::put),
+        W::Deleterandom => worker.delete(data.shuffled(at)),
+        W::Queue => pop(peer, worker, at).and_then(|()| worker.put(scale.keys + at)),
+        W::Readrandom | W::Readrandom2 | W::Readwhilewriting => worker.on_any(Worker::get),
+        W::Readmissing => worker.on_any(Worker::get_missing),
+        W::Seekrandom10 => worker.on_any(|worker, number| worker.scan(number, 10)),
+        W::Seekrandom100 => worker.on_any(|worker, number| worker.scan(number, 100)),
+        W::YcsbA => worker.ycsb(Ycsb::A),
+        W::YcsbB => worker.ycsb(Ycsb::B),
+        W::YcsbC => worker.ycsb(Ycsb::C),
+        W::YcsbD => worker.ycsb(Ycsb::D),
+        W::YcsbE => worker.ycsb(Ycsb::E),
+        W::YcsbF => worker.ycsb(Ycsb::F),
+        W::Counters => peer.count(&key(worker.any())),
+        W::Transactions | W::Transactions2 => replace_two(peer, worker, &mut batch, true),
+        W::Unchecked => replace_two(peer, worker, &mut batch, false),
+        W::Fillbatch100 | W::Overwrite3 | W::Readseq | W::Readreverse | W::Reopen | W::Longfill => {
+            Err(format!("{workload:?} repeats no single operation").into())
+        }
+    })
+}
+
+/// Makes a batch with new values for these records.
+fn fill(batch: &mut Batch, worker: &mut Worker<'_>, numbers: impl ExactSizeIterator<Item = u64>) {
+    batch.resize_with(numbers.len(), Default::default);
+    for (number, (record, value)) in numbers.zip(batch) {
+        worker.fill(number, value);
+        record.clear();
+        record.extend_from_slice(&key(number));
+    }
+}
+
+fn is_record(key: &[u8], value: &[u8]) -> bool {
+    number_of(key).is_some_and(|number| is_value_of(number, value))
+}
+
+/// Reads two random records, and writes both.
+fn replace_two(peer: &dyn Peer, worker: &mut Worker<'_>, batch: &mut Batch, is_atomic: bool) -> Result<()> {
+    let numbers = [worker.any(), worker.any()];
+    fill(batch, worker, numbers.into_iter());
+    if !is_atomic {
+        numbers.into_iter().try_for_each(|number| worker.get(number))?;
+        return peer.put_all(batch);
+    }
+    let mut is_right = true;
+    peer.replace_all(batch, &mut |key, value| is_right &= value.is_some_and(|value| is_record(key, value)))?;
+    if is_right { Ok(()) } else { Err(format!("one of the records {numbers:?} is missing or wrong").into()) }
+}
+
+/// Reads and deletes the first record, which must be this one.
+fn pop(peer: &dyn Peer, worker: &mut Worker<'_>, number: u64) -> Result<()> {
+    let mut is_right = false;
+    peer.scan(&key(0), Order::Forwards, &mut |key, value| {
+        is_right = number_of(key) == Some(number) && is_value_of(number, value);
+        false
+    })?;
+    if !is_right {
+        return Err(format!("record {number} is the first, and was not found as that").into());
+    }
+    worker.delete(number)
 }
 
 /// Fails unless the counters add up to `sum`.
@@ -95,27 +153,30 @@ fn check_counters(peer: &dyn Peer, sum: u64) -> Result<()> {
     if found == sum { Ok(()) } else { Err(format!("the counters add up to {found}, not to {sum}").into()) }
 }
 
-/// Reads every record in order.
-fn walk(peer: &dyn Peer, workload: Workload, scale: Scale) -> Result<Done> {
-    let backwards = workload == Workload::Readreverse;
-    let (order, from) = match backwards {
-        true => (Order::Backwards, scale.keys.saturating_sub(1)),
-        false => (Order::Forwards, 0),
-    };
-    let (mut visited, mut wrong) = (0, None);
-    let began = Instant::now();
-    peer.scan(&key(from), order, &mut |key, value| {
-        let expected = if backwards { from - visited } else { visited };
-        if number_of(key) != Some(expected) || !is_value_of(expected, value) {
-            wrong = Some(format!("record {expected} is not where it is to be, or not what was written"));
-            return false;
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::{PeerName, Setup};
+    use crate::workload::Start;
+    use clap::ValueEnum as _;
+
+    #[test]
+    fn every_workload_passes_its_checks_on_esker() {
+        let scale = Scale { keys: 250, value_bytes: 30, time: Duration::from_millis(10) };
+        for &workload in Workload::value_variants() {
+            if let Workload::Reopen | Workload::Longfill = workload {
+                continue;
+            }
+            let (dir, data) = (tempfile::tempdir().unwrap(), scale.dataset().unwrap());
+            let extra = workload.extra();
+            let setup = Setup { cache: 8 << 20, write_buffer: 4 << 20, synced: false, limited: false, extra };
+            let peer = PeerName::Esker.open(dir.path(), setup).unwrap();
+            if workload.start() != Start::Empty {
+                assert_eq!(work(&*peer, Workload::Overwrite3, scale, &data).unwrap().operations, 750);
+            }
+            let done = work(&*peer, workload, scale, &data).unwrap_or_else(|e| panic!("{workload:?}: {e}"));
+            assert!(done.operations >= 64, "{workload:?}");
+            assert_eq!(done.beside.is_some(), workload == Workload::Readwhilewriting);
         }
-        visited += 1;
-        visited < scale.keys
-    })?;
-    let elapsed = began.elapsed();
-    match wrong {
-        None if visited == scale.keys => Ok(Done::new(visited, elapsed, histogram()?)),
-        wrong => Err(wrong.unwrap_or_else(|| format!("only {visited} records are there")).into()),
     }
 }

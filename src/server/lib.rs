@@ -8,7 +8,6 @@
 mod access;
 mod addresses;
 mod backup;
-pub mod bench;
 mod cli;
 mod clients;
 mod config;
@@ -29,6 +28,11 @@ mod serving;
 mod tasks;
 mod tls;
 mod warnings;
+
+/// The generators and gauges of the benchmarks, from `esker-tools`.
+pub mod bench {
+    pub use esker_tools::bench::{choice, process, record};
+}
 
 pub use cli::main;
 pub use resp::fuzz_requests;

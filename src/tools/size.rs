@@ -62,7 +62,10 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 }
 
 /// Returns a parser for a command-line flag that accepts a count from `least` to `most`, inclusive.
-pub fn count_within<T: TryFrom<u64>>(least: u64, most: u64) -> impl Fn(&str) -> Result<T, String> + Clone {
+pub(crate) fn count_within<T: TryFrom<u64>>(
+    least: u64,
+    most: u64,
+) -> impl Fn(&str) -> Result<T, String> + Clone {
     move |text| {
         let count = parse_count(text)?;
         let within = (least..=most).contains(&count).then(|| T::try_from(count).ok()).flatten();

@@ -3,7 +3,7 @@
 //! This measures the cost of the workload, the checks and memory access. Only keys of records can exist, and nothing survives a
 //! crash.
 
-use super::{Order, Peer, Result, Visit};
+use super::{Order, Peer, Result, Store, Visit};
 use esker_tools::bench::record::{KEY_LEN, key, number_of};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -72,13 +72,9 @@ impl Array {
     }
 }
 
-impl Peer for Array {
+impl Store for Array {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         self.write(std::iter::once((key, Some(value))))
-    }
-
-    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
-        self.write(pairs.iter().map(|(key, value)| (&key[..], Some(&value[..]))))
     }
 
     fn delete(&self, key: &[u8]) -> Result<()> {
@@ -107,6 +103,12 @@ impl Peer for Array {
             }
         }
         Ok(())
+    }
+}
+
+impl Peer for Array {
+    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
+        self.write(pairs.iter().map(|(key, value)| (&key[..], Some(&value[..]))))
     }
 
     fn settle(&self) -> Result<()> {

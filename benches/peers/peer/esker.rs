@@ -1,8 +1,9 @@
 //! Esker. Its memory budget is the size of the other stores' cache and of two write buffers.
 
-use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Visit};
+use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use esker::operator::Counter;
-use esker::{ByLevel, Db, Durability, Event, Keyspace, KeyspaceOptions, WriteBatch};
+use esker::{ByLevel, Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
+use esker_tools::bench::Engine;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -10,8 +11,7 @@ use std::time::Duration;
 
 pub(super) struct Esker {
     db: Db,
-    keyspace: Keyspace,
-    durability: Durability,
+    engine: Engine,
     /// Running compactions.
     compactions: Arc<AtomicI64>,
 }
@@ -38,45 +38,35 @@ impl Esker {
         if setup.extra == Some(Extra::Counters) {
             keyspace.set_options(KeyspaceOptions::new().merge_operator(Arc::new(Counter)))?;
         }
-        Ok(Esker { db, keyspace, durability, compactions })
+        Ok(Esker { db, engine: Engine { keyspace, write: WriteOptions::new(durability) }, compactions })
+    }
+}
+
+impl Store for Esker {
+    fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
+        self.engine.put(key, value)
+    }
+
+    fn delete(&self, key: &[u8]) -> Result<()> {
+        self.engine.delete(key)
+    }
+
+    fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool> {
+        self.engine.get(key, found)
+    }
+
+    fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()> {
+        self.engine.scan(from, order, visit)
     }
 }
 
 impl Peer for Esker {
-    fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
-        Ok(self.keyspace.put(key, value)?)
-    }
-
     fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
         let mut batch = WriteBatch::new();
         for (key, value) in pairs {
-            self.keyspace.put_to(&mut batch, key, value);
+            self.engine.keyspace.put_to(&mut batch, key, value);
         }
-        Ok(self.db.write(batch, self.durability)?)
-    }
-
-    fn delete(&self, key: &[u8]) -> Result<()> {
-        Ok(self.keyspace.delete(key)?)
-    }
-
-    fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool> {
-        let value = self.keyspace.get(key)?;
-        Ok(value.map(|value| found(&value)).is_some())
-    }
-
-    fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()> {
-        let mut cursor = self.keyspace.cursor()?;
-        let mut valid = match order {
-            Order::Forwards => cursor.seek(from)?,
-            Order::Backwards => cursor.seek_for_prev(from)?,
-        };
-        while valid && visit(cursor.key(), cursor.value()) {
-            valid = match order {
-                Order::Forwards => cursor.next()?,
-                Order::Backwards => cursor.prev()?,
-            };
-        }
-        Ok(())
+        Ok(self.db.write_with(&batch, self.engine.write)?)
     }
 
     fn settle(&self) -> Result<()> {
@@ -92,7 +82,7 @@ impl Peer for Esker {
     }
 
     fn count(&self, key: &[u8]) -> Result<()> {
-        Ok(self.keyspace.merge(key, Counter::encode(1))?)
+        Ok(self.engine.keyspace.merge(key, Counter::encode(1))?)
     }
 
     fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {

@@ -1,6 +1,6 @@
 //! fjall.
 
-use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Visit};
+use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use fjall::config::{
     BlockSizePolicy, BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry,
 };
@@ -46,18 +46,9 @@ impl Fjall {
     }
 }
 
-impl Peer for Fjall {
+impl Store for Fjall {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         self.keyspace.insert(key, value)?;
-        self.persist()
-    }
-
-    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
-        let mut batch = self.db.batch();
-        for (key, value) in pairs {
-            batch.insert(&self.keyspace, key.as_slice(), value.as_slice());
-        }
-        batch.commit()?;
         self.persist()
     }
 
@@ -85,6 +76,17 @@ impl Peer for Fjall {
             Order::Forwards => visit_all(&mut self.keyspace.range(from..)),
             Order::Backwards => visit_all(&mut self.keyspace.range(..=from).rev()),
         }
+    }
+}
+
+impl Peer for Fjall {
+    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
+        let mut batch = self.db.batch();
+        for (key, value) in pairs {
+            batch.insert(&self.keyspace, key.as_slice(), value.as_slice());
+        }
+        batch.commit()?;
+        self.persist()
     }
 
     fn replace_all(&self, pairs: &[(Vec<u8>, Vec<u8>)], found: Found<'_>) -> Result<()> {

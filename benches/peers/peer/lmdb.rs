@@ -8,7 +8,7 @@
 
 #![expect(unsafe_code, reason = "heed's open is unsafe")]
 
-use super::{Order, Peer, Result, Setup, Visit};
+use super::{Order, Peer, Result, Setup, Store, Visit};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvFlags, EnvOpenOptions};
 use std::ops::Bound;
@@ -42,18 +42,10 @@ impl Lmdb {
     }
 }
 
-impl Peer for Lmdb {
+impl Store for Lmdb {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         let mut transaction = self.env.write_txn()?;
         self.pairs.put(&mut transaction, key, value)?;
-        Ok(transaction.commit()?)
-    }
-
-    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
-        let mut transaction = self.env.write_txn()?;
-        for (key, value) in pairs {
-            self.pairs.put(&mut transaction, key, value)?;
-        }
         Ok(transaction.commit()?)
     }
 
@@ -90,6 +82,16 @@ impl Peer for Lmdb {
             }
         }
         Ok(())
+    }
+}
+
+impl Peer for Lmdb {
+    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
+        let mut transaction = self.env.write_txn()?;
+        for (key, value) in pairs {
+            self.pairs.put(&mut transaction, key, value)?;
+        }
+        Ok(transaction.commit()?)
     }
 
     fn settle(&self) -> Result<()> {

@@ -23,21 +23,11 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
-pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) use esker_tools::bench::{Order, Result, Store, Visit};
 
 /// Background work is done if none was running at this many checks in a row, with this pause between them.
 const QUIET_LOOKS: u32 = 20;
 const LOOK: Duration = Duration::from_millis(50);
-
-/// The direction of a scan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    Forwards,
-    Backwards,
-}
-
-/// Takes a pair of a scan, and returns whether it wants more.
-pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
 
 /// Takes a key, and its value if it has one.
 pub(crate) type Found<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>);
@@ -49,20 +39,10 @@ pub(crate) enum Extra {
     Transactions,
 }
 
-/// A store.
-pub(crate) trait Peer: Sync {
-    fn put(&self, key: &[u8], value: &[u8]) -> Result<()>;
-
+/// A store, with what only the workloads of this program need.
+pub(crate) trait Peer: Store {
     /// Writes pairs in one batch.
     fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()>;
-
-    fn delete(&self, key: &[u8]) -> Result<()>;
-
-    /// Passes the value of a key to `found`. Returns whether the key exists.
-    fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool>;
-
-    /// Passes the pairs from this key on to `visit`: forwards those at or after it, backwards those at or before it.
-    fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()>;
 
     /// Waits until everything is in files and background work is done.
     fn settle(&self) -> Result<()>;

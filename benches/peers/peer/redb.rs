@@ -1,6 +1,6 @@
 //! redb. Writes that are not synced are in no file, so they are lost if the process is killed.
 
-use super::{Order, Peer, Result, Setup, Visit};
+use super::{Order, Peer, Result, Setup, Store, Visit};
 use redb::{Database, Durability, ReadableDatabase, TableDefinition, WriteTransaction};
 use std::path::Path;
 
@@ -32,20 +32,10 @@ impl Redb {
     }
 }
 
-impl Peer for Redb {
+impl Store for Redb {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         self.write(|transaction| {
             transaction.open_table(PAIRS)?.insert(key, value)?;
-            Ok(())
-        })
-    }
-
-    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
-        self.write(|transaction| {
-            let mut table = transaction.open_table(PAIRS)?;
-            for (key, value) in pairs {
-                table.insert(key.as_slice(), value.as_slice())?;
-            }
             Ok(())
         })
     }
@@ -83,6 +73,18 @@ impl Peer for Redb {
             }
         }
         Ok(())
+    }
+}
+
+impl Peer for Redb {
+    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
+        self.write(|transaction| {
+            let mut table = transaction.open_table(PAIRS)?;
+            for (key, value) in pairs {
+                table.insert(key.as_slice(), value.as_slice())?;
+            }
+            Ok(())
+        })
     }
 
     fn settle(&self) -> Result<()> {

@@ -1,6 +1,6 @@
 //! RocksDB.
 
-use super::{Extra, Found, Order, Peer, Result, Setup, Visit};
+use super::{Extra, Found, Order, Peer, Result, Setup, Store, Visit};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, OptimisticTransactionDB,
     OptimisticTransactionOptions, Options, WaitForCompactOptions, WriteBatch, WriteOptions,
@@ -54,17 +54,9 @@ impl Rocks {
     }
 }
 
-impl Peer for Rocks {
+impl Store for Rocks {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         Ok(self.plain()?.put_opt(key, value, &self.write())?)
-    }
-
-    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
-        let mut batch = WriteBatch::default();
-        for (key, value) in pairs {
-            batch.put(key, value);
-        }
-        Ok(self.plain()?.write_opt(batch, &self.write())?)
     }
 
     fn delete(&self, key: &[u8]) -> Result<()> {
@@ -95,6 +87,16 @@ impl Peer for Rocks {
             }
         }
         Ok(iterator.status()?)
+    }
+}
+
+impl Peer for Rocks {
+    fn put_all(&self, pairs: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
+        let mut batch = WriteBatch::default();
+        for (key, value) in pairs {
+            batch.put(key, value);
+        }
+        Ok(self.plain()?.write_opt(batch, &self.write())?)
     }
 
     fn count(&self, key: &[u8]) -> Result<()> {

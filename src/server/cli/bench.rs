@@ -1,12 +1,13 @@
 //! `esker bench`: measures a store with named workloads.
 
-use super::failure::{Failure, Outcome, RunResult};
-use super::output::{Output, say};
+use super::failure::{Failure, Outcome, RunResult, advice};
+use super::output::{print_line, say};
+use super::progress;
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location};
-use crate::bench::run::{BenchError, BenchPlan, Report, Runner};
-use crate::bench::workload::Workload;
 use clap::Args;
-use esker_tools::size::count_within;
+use esker::WriteOptions;
+use esker_tools::bench::{self, Engine, Report, Session, Settings, Workload, Wrong};
+use std::error::Error;
 
 /// Run workloads one after the other and measure them. Each checks the data that it reads. Exit status 1 if any of it is wrong.
 ///
@@ -18,18 +19,8 @@ pub(crate) struct Bench {
     location: Location,
     #[command(flatten)]
     layout: Layout,
-    /// Number of records, and of operations per workload, for all threads together.
-    #[arg(long, default_value_t = 1_000_000, value_parser = count_within::<u64>(1, 1_000_000_000_000))]
-    num: u64,
-    /// Bytes of a value. Half of them are compressible.
-    #[arg(long, value_name = "B", default_value_t = 100, value_parser = count_within::<u32>(0, 64 << 20))]
-    value_size: u32,
-    /// Threads that share the operations.
-    #[arg(long, value_name = "T", default_value_t = 1, value_parser = count_within::<u16>(1, 1024))]
-    threads: u16,
-    /// Seed of the random choices.
-    #[arg(long, value_name = "S", default_value_t = 42)]
-    seed: u64,
+    #[command(flatten)]
+    settings: Settings,
     /// When a write is acknowledged.
     #[arg(long, value_enum, default_value_t)]
     durability: DurabilityChoice,
@@ -48,42 +39,38 @@ impl Bench {
     pub(crate) fn run(&self) -> RunResult {
         let keyspace = KeyspaceName { keyspace: KEYSPACE.to_owned() };
         let (db, keyspace) = self.layout.open_keyspace(&self.location, &keyspace, true)?;
-        let plan = BenchPlan {
-            num: self.num,
-            value_size: self.value_size as usize,
-            threads: u64::from(self.threads),
-            seed: self.seed,
-            durability: self.durability.into(),
-        };
-        let runner = Runner::new(db, keyspace, &self.location.db, plan, &self.workloads)?;
+        let engine = Engine { keyspace, write: WriteOptions::new(self.durability.into()) };
+        let mut session = Session::new(&db, &self.location.db, engine, &self.settings, &self.workloads)?;
         for (i, workload) in self.workloads.iter().enumerate() {
-            let report = match runner.run(*workload) {
-                Ok(report) => report,
-                Err(BenchError::Wrong(what)) => {
-                    say(format_args!(
-                        "esker: {}: {what}; run `esker verify` to see whether a file is damaged",
-                        workload.name()
-                    ));
-                    return Ok(Outcome::Negative);
-                }
-                Err(BenchError::Failed(Failure::Said(what))) => {
-                    return Err(Failure::new(format!("{}: {what}", workload.name())));
-                }
-                Err(BenchError::Failed(failure)) => return Err(failure),
-            };
-            // Each report is flushed before the next workload starts.
-            let mut out = Output::new();
-            if self.json {
-                out.line(report.json().to_string())?;
-            } else {
-                if i == 0 {
-                    out.line(Report::heading())?;
-                }
-                out.line(report.row())?;
+            match self.measure(&mut session, *workload) {
+                Ok(report) if self.json => print_line(report.json().to_string())?,
+                Ok(report) if i == 0 => print_line(format!("{}\n{}", Report::HEADING, report.row()))?,
+                Ok(report) => print_line(report.row())?,
+                Err(error) => return failed(&workload.name(), error),
             }
-            out.finish()?;
         }
-        runner.close()?;
+        db.close()?;
         Ok(Outcome::Done)
     }
+
+    fn measure(&self, session: &mut Session<'_>, workload: Workload) -> bench::Result<Report> {
+        if session.lacks_records(workload)? {
+            say(format_args!("esker: {} needs records: filling in order first", workload.name()));
+            let bar = progress::steps(&Workload::FillSeq.name(), self.settings.num);
+            session.fill(&|done| bar.inc(done))?;
+            bar.finish_and_clear();
+        }
+        let bar = progress::steps(&workload.name(), self.settings.num);
+        session.run(workload, &|done| bar.inc(done)).inspect(|_| bar.finish_and_clear())
+    }
+}
+
+/// Wrong data is a negative result. Everything else that ends a workload is an error.
+fn failed(workload: &str, error: Box<dyn Error + Send + Sync>) -> RunResult {
+    if error.is::<Wrong>() {
+        say(format_args!("esker: {workload}: {error}; run `esker verify` to see whether a file is damaged"));
+        return Ok(Outcome::Negative);
+    }
+    let advice = error.downcast_ref().map_or("", advice);
+    Err(Failure::new(format!("{workload}: {error}{advice}")))
 }

@@ -1,7 +1,6 @@
 //! How a command ends: [`Outcome`], [`Failure`], and the exit status of each.
 
 use super::output::say;
-use esker_tools::pairs::Malformed;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -73,29 +72,24 @@ impl Failure {
 }
 
 impl From<esker::Error> for Failure {
-    /// Uses the engine's error message, which usually says what to do. Appends advice for the errors whose message does not.
     fn from(error: esker::Error) -> Failure {
-        let mut sentence = error.to_string();
-        let advice = match &error {
-            esker::Error::Corruption { .. } if !sentence.contains("esker repair") => {
-                "; restore a checkpoint, or run `esker repair` to keep the intact data"
-            }
-            esker::Error::Locked { .. } => IF_A_NODE_RUNS,
-            esker::Error::Io { source, .. } => match source.kind() {
-                io::ErrorKind::PermissionDenied => "; check the owner and the permissions of the directory",
-                io::ErrorKind::ReadOnlyFilesystem => "; write to another place, or make this one writable",
-                _ => "",
-            },
-            _ => "",
-        };
-        sentence.push_str(advice);
-        Failure::Said(sentence)
+        Failure::Said(format!("{error}{}", advice(&error)))
     }
 }
 
-impl From<Malformed> for Failure {
-    fn from(malformed: Malformed) -> Failure {
-        Failure::Said(malformed.to_string())
+/// The engine's error message usually says what to do. Returns the advice for the errors whose message does not.
+pub(super) fn advice(error: &esker::Error) -> &'static str {
+    match error {
+        esker::Error::Corruption { .. } if !error.to_string().contains("esker repair") => {
+            "; restore a checkpoint, or run `esker repair` to keep the intact data"
+        }
+        esker::Error::Locked { .. } => IF_A_NODE_RUNS,
+        esker::Error::Io { source, .. } => match source.kind() {
+            io::ErrorKind::PermissionDenied => "; check the owner and the permissions of the directory",
+            io::ErrorKind::ReadOnlyFilesystem => "; write to another place, or make this one writable",
+            _ => "",
+        },
+        _ => "",
     }
 }
 

@@ -30,13 +30,9 @@ mod store;
 mod subscriptions;
 mod verify;
 
-pub(crate) use failure::Failure;
-pub(crate) use output::say;
-pub(crate) use progress::steps;
-
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueHint};
-use failure::RunResult;
+use failure::{Failure, RunResult};
 use std::ffi::OsString;
 use std::process::ExitCode;
 

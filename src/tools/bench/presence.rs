@@ -3,17 +3,14 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A bitmap with one bit per record. `Records` has two such bitmaps:
-///
-/// - In `present`, a set bit means that the record must exist. It is set after a write, and cleared before a delete.
-/// - In `absent`, a set bit means that the record must not exist. It is set after a delete, and cleared before a write.
-pub(crate) struct Presence {
+/// A bitmap with one bit per record.
+pub(super) struct Presence {
     words: Vec<AtomicU64>,
 }
 
 impl Presence {
     /// Creates a bitmap for `capacity` records, with the first `present` bits set.
-    pub(crate) fn new(capacity: u64, present: u64) -> Presence {
+    pub(super) fn new(capacity: u64, present: u64) -> Presence {
         let words = (0..capacity.div_ceil(64))
             .map(|w| {
                 AtomicU64::new(match present.saturating_sub(w * 64) {
@@ -31,32 +28,26 @@ impl Presence {
     }
 
     /// Whether the bit of a record is set.
-    pub(crate) fn has(&self, number: u64) -> bool {
+    pub(super) fn has(&self, number: u64) -> bool {
         self.place(number).is_some_and(|(word, bit)| word.load(Ordering::Acquire) & bit != 0)
     }
 
     /// Sets the bit of a record.
-    pub(crate) fn set(&self, number: u64) {
+    pub(super) fn set(&self, number: u64) {
         if let Some((word, bit)) = self.place(number) {
             word.fetch_or(bit, Ordering::AcqRel);
         }
     }
 
     /// Clears the bit of a record.
-    pub(crate) fn clear(&self, number: u64) {
+    pub(super) fn clear(&self, number: u64) {
         if let Some((word, bit)) = self.place(number) {
             word.fetch_and(!bit, Ordering::AcqRel);
         }
     }
 
-    /// How many bits are set.
-    #[cfg(test)]
-    pub(crate) fn count(&self) -> u64 {
-        self.words.iter().map(|w| u64::from(w.load(Ordering::Acquire).count_ones())).sum()
-    }
-
     /// Returns the first record at or after `number` whose bit is set.
-    pub(crate) fn first_from(&self, number: u64) -> Option<u64> {
+    pub(super) fn first_from(&self, number: u64) -> Option<u64> {
         let start = usize::try_from(number / 64).ok()?;
         for (i, word) in self.words.iter().enumerate().skip(start) {
             let mut bits = word.load(Ordering::Acquire);
@@ -74,6 +65,13 @@ impl Presence {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Presence {
+        /// How many bits are set.
+        fn count(&self) -> u64 {
+            self.words.iter().map(|w| u64::from(w.load(Ordering::Acquire).count_ones())).sum()
+        }
+    }
 
     #[test]
     fn bits_are_set_cleared_and_found() {
