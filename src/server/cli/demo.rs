@@ -1,17 +1,17 @@
-//! `esker demo`: starts a cluster on this machine, and kills one of its nodes.
+//! `esker demo`: shows the embedded store, then starts a cluster on this machine and kills one of its nodes.
 
 use super::failure::{Failure, Outcome, RunResult};
 use super::output::{print_line, say};
 use crate::demo::{DemoError, Nodes, run_scenario};
 use clap::Args;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// Start a cluster of real processes on this machine, load data, kill a node under load, and bring it back.
+/// Use an embedded store; then start a cluster of real processes on this machine, kill a node under load, and bring it back.
 ///
 /// This takes about twenty seconds. At the end, also after an error, all processes are stopped and the temporary directory is
 /// removed.
@@ -41,9 +41,7 @@ impl Demo {
                 dir.display()
             )));
         }
-        let nodes = Nodes::new(&dir, usize::from(self.nodes))
-            .map_err(|error| Failure::new(format!("the demonstration cannot begin: {error}")))?;
-        let nodes = Arc::new(nodes);
+        let nodes = Arc::new(Nodes::new(&dir, usize::from(self.nodes)).map_err(no_system)?);
         let ended = self.show(&nodes, &dir);
         let kept = self.keep && matches!(ended, Ok(Outcome::Done));
         if !kept {
@@ -57,7 +55,6 @@ impl Demo {
 
     /// Runs the demonstration in a separate thread, so that a signal can end it at any point.
     fn show(&self, nodes: &Arc<Nodes>, dir: &Path) -> RunResult {
-        let no_system = |error: io::Error| Failure::new(format!("the demonstration cannot begin: {error}"));
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_system)?;
         let (result, end) = oneshot::channel();
@@ -66,12 +63,7 @@ impl Demo {
             let mut interrupt = signal(SignalKind::interrupt()).map_err(no_system)?;
             let mut terminate = signal(SignalKind::terminate()).map_err(no_system)?;
             let mut hangup = signal(SignalKind::hangup()).map_err(no_system)?;
-            let telling = move || {
-                let _ = result.send(run_scenario(&teller, &mut |line| {
-                    let mut out = io::stdout().lock();
-                    writeln!(out, "{line}").and_then(|()| out.flush())
-                }));
-            };
+            let telling = move || drop(result.send(run_scenario(&teller)));
             std::thread::Builder::new().spawn(telling).map_err(no_system)?;
             tokio::select! {
                 end = end => match end {
@@ -111,6 +103,10 @@ impl Demo {
         ))?;
         Ok(Outcome::Done)
     }
+}
+
+fn no_system(error: io::Error) -> Failure {
+    Failure::new(format!("the demonstration cannot begin: {error}"))
 }
 
 fn interrupted() -> Outcome {

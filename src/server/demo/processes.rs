@@ -58,12 +58,24 @@ impl Nodes {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn unless_over(&self) -> Result<MutexGuard<'_, Running>, String> {
+        Some(self.running())
+            .filter(|running| !running.over)
+            .ok_or_else(|| "the demonstration is over".to_owned())
+    }
+
+    /// Runs `work` in the directory of the nodes. [`Nodes::end`] waits for it, so nothing writes there afterwards.
+    pub(super) fn in_directory<T>(&self, work: impl FnOnce(&Path) -> T) -> Result<T, String> {
+        self.unless_over().map(|_running| work(&self.dir))
+    }
+
     fn port(&self, node: usize) -> Result<Ports, String> {
         self.ports.get(node).copied().ok_or_else(|| format!("there is no node {}", node + 1))
     }
 
     /// Starts `node`. Every node except node 0 joins the cluster through node 0.
     pub(super) fn start(&self, node: usize) -> Result<(), String> {
+        let mut running = self.unless_over()?;
         let (ports, first) = (self.port(node)?, self.port(0)?);
         let log = self.log_of(node);
         let error_text = |error: io::Error| format!("node {} does not start: {error}", node + 1);
@@ -92,10 +104,6 @@ impl Nodes {
             .stdout(log.try_clone().map_err(error_text)?)
             .stderr(log)
             .process_group(0);
-        let mut running = self.running();
-        if running.over {
-            return Err("the demonstration is over".to_owned());
-        }
         let child = command.spawn().map_err(error_text)?;
         if let Some(slot) = running.children.get_mut(node) {
             *slot = Some(child);

@@ -1,10 +1,14 @@
 //! The steps of the demonstration, and what they print.
 
-use super::{Client, LoadClients, LoadStats, Nodes, Reply};
+use super::client::{Client, Reply};
+use super::embedded;
+use super::load::{LoadClients, LoadStats};
+use super::narrator::{DemoError, Narrator, StepResult};
+use super::processes::Nodes;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 /// The demo data: one line per Unicode character, with its code point, a tab, and its name and properties.
@@ -21,60 +25,33 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The index of the node that is killed.
 const VICTIM: usize = 1;
 
-/// Why the demonstration ended early.
-#[derive(Debug)]
-pub(crate) enum DemoError {
-    /// Something did not work.
-    Wrong(String),
-    /// The output was closed.
-    Output(io::Error),
-}
-
-impl From<String> for DemoError {
-    fn from(what: String) -> DemoError {
-        DemoError::Wrong(what)
-    }
-}
-
-type StepResult<T> = Result<T, DemoError>;
-
-/// Prints a line.
-pub(crate) type PrintLine<'a> = &'a mut dyn FnMut(&str) -> io::Result<()>;
-
 /// Runs the demonstration. The nodes are still running afterwards.
-pub(crate) fn run_scenario(nodes: &Nodes, say: PrintLine<'_>) -> StepResult<()> {
-    let mut scenario = Scenario { nodes, say, steps: 0 };
+pub(crate) fn run_scenario(nodes: &Nodes) -> StepResult<()> {
+    let pairs: Vec<(&str, &str)> = CHARACTERS.lines().filter_map(|line| line.split_once('\t')).collect();
+    let mut say = Narrator::default();
+    nodes.in_directory(|dir| embedded::show(&dir.join("embedded"), &pairs, &mut say))??;
+    let mut scenario = Scenario { nodes, say };
     scenario.form()?;
-    let keys = Arc::new(scenario.load()?);
+    scenario.load(&pairs)?;
     scenario.siblings()?;
-    let written = scenario.outage(&keys)?;
+    let written = scenario.outage(&Arc::new(pairs.iter().map(|(key, _)| (*key).to_owned()).collect()))?;
     scenario.comeback(&written)
 }
 
 struct Scenario<'a> {
     nodes: &'a Nodes,
-    say: PrintLine<'a>,
-    steps: u32,
+    say: Narrator,
 }
 
 fn members(status: &Value) -> &[Value] {
     status.get("members").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
-fn is(member: &Value, name: &str, wanted: &str) -> bool {
-    member.get(name).and_then(Value::as_str) == Some(wanted)
+fn has_members(status: &Value) -> bool {
+    !members(status).is_empty()
 }
 
 impl Scenario<'_> {
-    fn line(&mut self, line: &str) -> StepResult<()> {
-        (self.say)(&format!("   {line}")).map_err(DemoError::Output)
-    }
-
-    fn step(&mut self, heading: &str) -> StepResult<()> {
-        self.steps += 1;
-        (self.say)(&format!("\n{}. {heading}", self.steps)).map_err(DemoError::Output)
-    }
-
     fn count(&self) -> usize {
         self.nodes.ports.len()
     }
@@ -88,70 +65,70 @@ impl Scenario<'_> {
             .map_err(|error| DemoError::Wrong(format!("node {} cannot be reached: {error}", node + 1)))
     }
 
+    /// Whether a node's status shows all members alive.
+    fn is_whole(&self, status: &Value) -> bool {
+        members(status).iter().filter(|member| member["liveness"] == "alive").count() == self.count()
+    }
+
+    /// A field of what a node's status says of the node that is killed.
+    fn of_victim<'v>(&self, status: &'v Value, field: &str) -> Option<&'v Value> {
+        let peer = format!("127.0.0.1:{}", self.nodes.ports.get(VICTIM)?.peer);
+        members(status).iter().find(|member| member["peer"] == peer)?.get(field)
+    }
+
     fn form(&mut self) -> StepResult<()> {
-        self.step(&format!("{} nodes start, each a process with a directory of its own", self.count()))?;
+        self.say.step(&format!(
+            "Esker is also a cluster: {} nodes start, each a process with a directory of its own",
+            self.count()
+        ))?;
         let began = Instant::now();
         self.nodes.start(0)?;
-        self.nodes.until(0, |status| !members(status).is_empty())?;
+        self.nodes.until(0, has_members)?;
         for node in 1..self.count() {
             self.nodes.start(node)?;
         }
-        let count = self.count();
-        let formed =
-            |status: &Value| members(status).iter().filter(|m| is(m, "liveness", "alive")).count() == count;
-        for node in 0..count {
-            self.nodes.until(node, formed)?;
+        for node in 0..self.count() {
+            self.nodes.until(node, |status| self.is_whole(status))?;
         }
-        for node in 0..count {
+        for node in 0..self.count() {
             let port = self.resp(node);
-            self.line(&format!("node {}   redis-cli -p {port}", node + 1))?;
+            self.say.line(&format!("node {}   redis-cli -p {port}", node + 1))?;
         }
-        self.line(&format!(
+        self.say.line(&format!(
             "They found each other in {:.1} s. Any of them answers for all; nobody is the master.",
             began.elapsed().as_secs_f64()
         ))
     }
 
-    /// Writes the Unicode data through all nodes concurrently, and reads one key back. Returns all keys.
-    fn load(&mut self) -> StepResult<Vec<String>> {
-        self.step("The characters of Unicode are written, by way of all nodes at once")?;
-        let pairs: Vec<(&str, &str)> = CHARACTERS.lines().filter_map(|line| line.split_once('\t')).collect();
+    /// Writes the Unicode data through all nodes concurrently, and reads one key back.
+    fn load(&mut self, pairs: &[(&str, &str)]) -> StepResult<()> {
+        self.say.step("The characters of Unicode are written, by way of all nodes at once")?;
         let batches: Vec<&[(&str, &str)]> = pairs.chunks(PAIRS_AT_ONCE).collect();
         let (began, count) = (Instant::now(), self.count());
-        let ports: Vec<u16> = (0..count).map(|node| self.resp(node)).collect();
-        let write = |node: usize, port: u16| -> io::Result<()> {
-            let mut client = Client::connect(port)?;
+        let write = |node: usize| -> io::Result<()> {
+            let mut client = Client::connect(self.resp(node))?;
             for batch in batches.iter().skip(node).step_by(count) {
                 let words = batch.iter().flat_map(|(key, value)| [*key, *value]);
                 client.ask(&std::iter::once("MSET").chain(words).collect::<Vec<_>>())?;
             }
             Ok(())
         };
-        let written: Vec<io::Result<()>> = std::thread::scope(|scope| {
-            let write = &write;
-            let threads: Vec<_> = ports
-                .iter()
-                .enumerate()
-                .map(|(node, &port)| {
-                    std::thread::Builder::new().spawn_scoped(scope, move || write(node, port))
-                })
-                .collect();
-            threads
-                .into_iter()
-                .map(|thread| thread?.join().unwrap_or_else(|_| Err(io::Error::other("it panicked"))))
-                .collect()
+        let written = std::thread::scope(|scope| {
+            let start = |node| std::thread::Builder::new().spawn_scoped(scope, move || write(node));
+            let threads = (0..count).map(start).collect::<io::Result<Vec<_>>>()?;
+            let mut outcomes =
+                threads.into_iter().map(ScopedJoinHandle::join).collect::<Vec<_>>().into_iter();
+            outcomes.try_for_each(|outcome| outcome.unwrap_or_else(|_| Err(io::Error::other("it panicked"))))
         });
-        for outcome in written {
-            outcome.map_err(|error| format!("the characters could not be written: {error}"))?;
-        }
+        written.map_err(|error| format!("the characters could not be written: {error}"))?;
         let (took, copies) = (began.elapsed().as_secs_f64(), count.min(3));
-        self.line(&format!(
+        self.say.line(&format!(
             "{} pairs in {took:.1} s, {:.0} a second: each on {copies} nodes, and synced to the disks of {} of",
             pairs.len(),
             pairs.len() as f64 / took,
             copies / 2 + 1
         ))?;
-        self.line("them before it was acknowledged (level QUORUM).")?;
+        self.say.line("them before it was acknowledged (level QUORUM).")?;
         let key = "U+01F600";
         let found = self.ask(count - 1, &["GET", key])?.text();
         if !found.starts_with("GRINNING FACE") {
@@ -159,8 +136,7 @@ impl Scenario<'_> {
                 "`GET {key}` should give the GRINNING FACE and gave {found}"
             )));
         }
-        self.line(&format!("node {count}> GET {key}   {found}"))?;
-        Ok(pairs.into_iter().map(|(key, _)| key.to_owned()).collect())
+        self.say.line(&format!("node {count}> GET {key}   {found}"))
     }
 
     fn ask(&self, node: usize, words: &[&str]) -> StepResult<Reply> {
@@ -169,34 +145,34 @@ impl Scenario<'_> {
         self.connect(node)?.ask(words).map_err(failed)
     }
 
+    /// The context of the cart, and its siblings.
+    fn carts(&self, node: usize) -> StepResult<(String, Vec<String>)> {
+        let mut read = self.ask(node, &["EK.GET", "cart"])?.items().into_iter().map(|item| item.text());
+        Ok((read.next().unwrap_or_default(), read.collect()))
+    }
+
     /// Shows siblings: two clients write the same key, and neither has seen the other's write. The cluster keeps both
     /// values until a client that has read both writes again.
     fn siblings(&mut self) -> StepResult<()> {
-        self.step("Two clients change the same cart at the same time, and neither change is lost")?;
+        self.say.step("Two clients change the same cart at the same time, and neither change is lost")?;
         self.ask(0, &["EK.SET", "cart", "milk"])?;
-        let mut read = self.ask(0, &["EK.GET", "cart"])?.items().into_iter();
-        let seen = read.next().map(|context| context.text()).unwrap_or_default();
-        self.line(&format!(
-            "node 1> EK.GET cart   {}",
-            read.map(|v| v.text()).collect::<Vec<_>>().join(", ")
-        ))?;
-        self.line(&format!("        the answer brings a context, {seen}: what this reader has seen"))?;
+        let (seen, carts) = self.carts(0)?;
+        self.say.line(&format!("node 1> EK.GET cart   {}", carts.join(", ")))?;
+        self.say.line(&format!("        the answer brings a context, {seen}: what this reader has seen"))?;
         for (node, cart) in [(0, "milk, eggs"), (2, "milk, bread")] {
             self.ask(node, &["EK.SET", "cart", cart, "CTX", &seen])?;
-            self.line(&format!("node {}> EK.SET cart \"{cart}\" CTX (that context)", node + 1))?;
+            self.say.line(&format!("node {}> EK.SET cart \"{cart}\" CTX (that context)", node + 1))?;
         }
-        let mut read = self.ask(1, &["EK.GET", "cart"])?.items().into_iter();
-        let seen = read.next().map(|context| context.text()).unwrap_or_default();
-        let carts: Vec<String> = read.map(|value| value.text()).collect();
+        let (seen, carts) = self.carts(1)?;
         if carts.len() != 2 {
             return Err(DemoError::Wrong(format!("the cart should have two siblings and has {carts:?}")));
         }
-        self.line(&format!("node 2> EK.GET cart   \"{}\"", carts.join("\" and \"")))?;
-        self.line("        two siblings, since neither writer had seen the other's cart")?;
+        self.say.line(&format!("node 2> EK.GET cart   \"{}\"", carts.join("\" and \"")))?;
+        self.say.line("        two siblings, since neither writer had seen the other's cart")?;
         self.ask(1, &["EK.SET", "cart", "milk, eggs, bread", "CTX", &seen])?;
         let resolved = self.ask(2, &["GET", "cart"])?.text();
-        self.line("node 2> EK.SET cart \"milk, eggs, bread\" CTX (the context of both)")?;
-        self.line(&format!("node 3> GET cart   {resolved}"))?;
+        self.say.line("node 2> EK.SET cart \"milk, eggs, bread\" CTX (the context of both)")?;
+        self.say.line(&format!("node 3> GET cart   {resolved}"))?;
         if resolved != "milk, eggs, bread" {
             return Err(DemoError::Wrong("the cart does not hold what was written last".to_owned()));
         }
@@ -206,7 +182,7 @@ impl Scenario<'_> {
     /// Kills a node while clients write and read. Returns the pairs that were acknowledged in the meantime.
     fn outage(&mut self, keys: &Arc<Vec<String>>) -> StepResult<Vec<(String, String)>> {
         let victim = VICTIM + 1;
-        self.step(&format!("Node {victim} is killed with SIGKILL, while two clients write and read"))?;
+        self.say.step(&format!("Node {victim} is killed with SIGKILL, while two clients write and read"))?;
         let traffic = LoadClients::start(&[self.resp(0), self.resp(2)], keys)
             .map_err(|error| format!("the clients cannot begin: {error}"))?;
         for second in 1..=BEFORE {
@@ -224,19 +200,17 @@ impl Scenario<'_> {
         let written = traffic.stop();
         let failed = all.failures.len();
         let asked = all.writes + all.reads + failed;
-        self.line(&format!(
+        self.say.line(&format!(
             "Of {asked} requests without node {victim}, {failed} failed; the slowest took {:.1} ms.",
             millis(all.quantile(1.0))
         ))?;
         if let Some(why) = all.failures.first() {
-            self.line(&format!("The first failure: {why}"))?;
+            self.say.line(&format!("The first failure: {why}"))?;
         }
         let hints = self.hints();
-        let peer = self.nodes.ports.get(VICTIM).map(|p| format!("127.0.0.1:{}", p.peer)).unwrap_or_default();
-        let status = self.nodes.until(0, |status| !members(status).is_empty())?;
-        let member = members(&status).iter().find(|member| is(member, "peer", &peer));
-        let liveness = member.and_then(|m| m.get("liveness")).and_then(Value::as_str).unwrap_or("unknown");
-        self.line(&format!(
+        let status = self.nodes.until(0, has_members)?;
+        let liveness = self.of_victim(&status, "liveness").and_then(Value::as_str).unwrap_or("unknown");
+        self.say.line(&format!(
             "Node 1 says that node {victim} is {liveness}. {hints} hints are kept: which writes it missed."
         ))?;
         Ok(written)
@@ -244,7 +218,7 @@ impl Scenario<'_> {
 
     fn second(&mut self, when: &str, mut second: LoadStats) -> StepResult<()> {
         let (median, slow) = (millis(second.quantile(0.5)), millis(second.quantile(0.99)));
-        self.line(&format!(
+        self.say.line(&format!(
             "{when}: {:>5} writes, {:>5} reads, {} failed; half within {median:.1} ms, 99 % within {slow:.1} ms",
             second.writes,
             second.reads,
@@ -254,33 +228,24 @@ impl Scenario<'_> {
 
     /// How many hints the other nodes have for the killed node.
     fn hints(&self) -> u64 {
-        let Some(peer) = self.nodes.ports.get(VICTIM).map(|ports| format!("127.0.0.1:{}", ports.peer)) else {
-            return 0;
-        };
         let others = (0..self.count()).filter(|node| *node != VICTIM);
-        let kept = |status: &Value| {
-            let member = members(status).iter().find(|member| is(member, "peer", &peer));
-            member.and_then(|m| m.get("hints_for_it")).and_then(Value::as_u64).unwrap_or(0)
-        };
-        others.filter_map(|node| self.nodes.status(node)).map(|status| kept(&status)).sum()
+        others.filter_map(|node| self.of_victim(&self.nodes.status(node)?, "hints_for_it")?.as_u64()).sum()
     }
 
     /// Restarts the killed node, and checks that it gets the writes that it missed.
     fn comeback(&mut self, written: &[(String, String)]) -> StepResult<()> {
         let victim = VICTIM + 1;
-        self.step(&format!("Node {victim} starts again, and is given what it missed"))?;
+        self.say.step(&format!("Node {victim} starts again, and is given what it missed"))?;
         let began = Instant::now();
         self.nodes.start(VICTIM)?;
-        let count = self.count();
-        let back =
-            |status: &Value| members(status).iter().filter(|m| is(m, "liveness", "alive")).count() == count;
-        self.nodes.until(VICTIM, |status| !members(status).is_empty())?;
-        self.line(&format!("It answers after {:.1} s.", began.elapsed().as_secs_f64()))?;
+        self.nodes.until(VICTIM, has_members)?;
+        self.say.line(&format!("It answers after {:.1} s.", began.elapsed().as_secs_f64()))?;
         let mut last = u64::MAX;
         while began.elapsed() < Duration::from_secs(60) && last > 0 {
             let hints = self.hints();
             if hints != last {
-                self.line(&format!("{:>4.1} s: {hints} hints wait for it", began.elapsed().as_secs_f64()))?;
+                self.say
+                    .line(&format!("{:>4.1} s: {hints} hints wait for it", began.elapsed().as_secs_f64()))?;
             }
             last = hints;
             if last > 0 {
@@ -292,19 +257,20 @@ impl Scenario<'_> {
                 "after a minute {last} hints still wait for node {victim}"
             )));
         }
-        self.nodes.until(0, back)?;
+        self.nodes.until(0, |status| self.is_whole(status))?;
         let alone = self.missing(VICTIM, "ONE", written)?;
         let all = written.len();
         // With more than three nodes, the node does not own every key and has to ask others.
-        let whose = if count == 3 { "has" } else { "or one it asks has" };
-        self.line(&format!(
+        let whose = if self.count() == 3 { "has" } else { "or one it asks has" };
+        self.say.line(&format!(
             "Asked at level ONE, node {victim} {whose} {} of the {all} pairs that were written around its death.",
             all - alone
         ))?;
         let missing = self.missing(0, "QUORUM", written)?;
-        self.line(&format!("Read at QUORUM: {} of {all} acknowledged writes are there.", all - missing))?;
+        self.say
+            .line(&format!("Read at QUORUM: {} of {all} acknowledged writes are there.", all - missing))?;
         match missing {
-            0 => self.line("Nothing that was acknowledged was lost."),
+            0 => self.say.line("Nothing that was acknowledged was lost."),
             n => Err(DemoError::Wrong(format!("{n} acknowledged writes are not there"))),
         }
     }
@@ -314,13 +280,12 @@ impl Scenario<'_> {
         let failed = |error: io::Error| DemoError::Wrong(format!("node {} does not read: {error}", node + 1));
         let mut client = self.connect(node)?;
         client.ask(&["EK.LEVEL", level]).map_err(failed)?;
-        let wanted: BTreeMap<&str, &str> = written.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect();
-        let pairs: Vec<(&str, &str)> = wanted.into_iter().collect();
         let mut missing = 0;
-        for some in pairs.chunks(PAIRS_AT_ONCE) {
-            let words: Vec<&str> = std::iter::once("MGET").chain(some.iter().map(|(key, _)| *key)).collect();
+        for some in written.chunks(PAIRS_AT_ONCE) {
+            let words: Vec<&str> =
+                std::iter::once("MGET").chain(some.iter().map(|(key, _)| key.as_str())).collect();
             let values = client.ask(&words).map_err(failed)?.items();
-            let same = |(reply, (_, value)): &(Reply, &(&str, &str))| {
+            let same = |(reply, (_, value)): &(Reply, &(String, String))| {
                 *reply == Reply::Bytes(Some(value.as_bytes().to_vec()))
             };
             missing += some.len() - values.into_iter().zip(some).filter(same).count();

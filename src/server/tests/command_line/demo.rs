@@ -1,7 +1,7 @@
 //! Tests of `esker demo`: its output, and that it leaves nothing behind.
 
 use crate::node::signal;
-use crate::process::{Scratch, command, esker};
+use crate::process::{Scratch, command, data_set, esker};
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -29,6 +29,11 @@ fn the_demonstration_loses_a_node_and_nothing_else() {
     let text = ended.text(0);
     println!("{text}");
     for said in [
+        "the 34924 characters of Unicode, one by one",
+        "U+01F60 has 16 keys, in order: GRINNING FACE to SMIRKING FACE",
+        "two threads count 1831 capital letters",
+        "Every value was as it was written, and the counter lost no update.",
+        "2. Esker is also a cluster",
         "They found each other",
         "34924 pairs in",
         "GRINNING FACE",
@@ -49,6 +54,12 @@ fn the_demonstration_loses_a_node_and_nothing_else() {
     // The directories are stores that can be used afterwards.
     assert!(
         esker(&["get", "--db", &format!("{dir}/node-2"), "U+01F600"]).text(0).starts_with("GRINNING FACE")
+    );
+    let embedded = format!("{dir}/embedded");
+    assert_eq!(esker(&["scan", "--db", &embedded]).text(0), std::fs::read_to_string(data_set()).unwrap());
+    assert_eq!(
+        esker(&["get", "--db", &embedded, "--keyspace", "counts", "capital letters"]).text(0),
+        "1831\n"
     );
     assert!(esker(&["demo", "--dir", &dir]).sentence(2).contains("is not empty"));
 }
@@ -82,5 +93,16 @@ fn an_interrupted_demonstration_leaves_nothing_behind() {
     drop(out);
     assert_eq!(child.wait().unwrap().code(), Some(0));
     until_gone(&ports);
+    assert_eq!(std::fs::read_dir(scratch.dir.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_demonstration_that_is_interrupted_while_the_embedded_store_writes_leaves_nothing_behind() {
+    let scratch = Scratch::new();
+    let mut child = command(&["demo"]).env("TMPDIR", scratch.dir.path()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().starts_with("1. Esker is a library")));
+    signal("INT", child.id());
+    assert_eq!(child.wait().unwrap().code(), Some(130));
     assert_eq!(std::fs::read_dir(scratch.dir.path()).unwrap().count(), 0);
 }
