@@ -1,7 +1,7 @@
 //! Tests of `examples/kubernetes`. They parse the pod's flags as `esker serve` does. `tests/kubernetes/run` runs the pods.
 
 use super::{Command, parse};
-use crate::config::{self, Config};
+use crate::config::{Config, Sources};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::ffi::OsString;
@@ -49,7 +49,7 @@ fn config_of(pod: &str) -> Config {
     };
     // Without labels and secrets, these variables are empty or missing.
     let environment = [("ESKER_ZONE".to_owned(), String::new())];
-    config::load(None, environment.into_iter(), serve.options().iter().cloned()).unwrap()
+    Sources { file: None, environment: environment.into(), flags: serve.options }.load().unwrap()
 }
 
 fn port(address: &str) -> u64 {

@@ -34,7 +34,7 @@ pub(crate) struct Get {
 
 impl Get {
     pub(crate) fn run(&self) -> RunResult {
-        let key = if self.raw { self.key.raw().to_vec() } else { self.key.bytes()? };
+        let key = self.key.bytes_or_raw(self.raw)?;
         let values = PairSource::open(&self.location, &self.keyspace)?.get(&key)?;
         if values.is_empty() {
             say(format_args!(
@@ -114,11 +114,7 @@ pub(crate) struct Put {
 
 impl Put {
     pub(crate) fn run(&self) -> RunResult {
-        let (key, value) = if self.raw {
-            (self.key.raw().to_vec(), self.value.raw().to_vec())
-        } else {
-            (self.key.bytes()?, self.value.bytes()?)
-        };
+        let (key, value) = (self.key.bytes_or_raw(self.raw)?, self.value.bytes_or_raw(self.raw)?);
         self.target.write(true, |keyspace, batch| {
             keyspace.put_to(batch, &key, &value);
         })
@@ -140,7 +136,7 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) fn run(&self) -> RunResult {
-        let key = if self.raw { self.key.raw().to_vec() } else { self.key.bytes()? };
+        let key = self.key.bytes_or_raw(self.raw)?;
         self.target.write(false, |keyspace, batch| {
             keyspace.delete_to(batch, &key);
         })
@@ -207,31 +203,19 @@ impl Keyspaces {
     pub(crate) fn run(&self) -> RunResult {
         let db = super::store::open_for_reading(&self.location)?;
         let names = if self.all { db.keyspaces() } else { keyspaces_of_users(&db)? };
-        if self.json && !self.options {
-            print_line(serde_json::Value::from(names).to_string())?;
-            return Ok(Outcome::Done);
-        }
-        if !self.options {
-            // Shell scripts read each line as a name, so names are escaped.
-            let mut out = Output::new();
-            names.iter().try_for_each(|name| out.line(escaped(name.as_bytes())))?;
-            out.finish()?;
-            return Ok(Outcome::Done);
-        }
-        let keyspaces = names
-            .iter()
-            .map(|name| Ok((name, stored_in(&db, name)?)))
-            .collect::<Result<Vec<_>, Failure>>()?;
+        let options = |name: &String| self.options.then(|| stored_in(&db, name)).transpose();
+        let keyspaces = names.iter().zip(names.iter().map(options).collect::<Result<Vec<_>, _>>()?);
         if self.json {
-            let objects: Vec<_> = keyspaces.iter().map(|(name, keyspace)| object(name, keyspace)).collect();
-            print_line(serde_json::Value::from(objects).to_string())?;
+            let all =
+                keyspaces.map(|(name, keyspace)| keyspace.map_or(name.as_str().into(), |k| object(name, &k)));
+            print_line(all.collect::<serde_json::Value>().to_string())?;
             return Ok(Outcome::Done);
         }
-        let mut out = Output::new();
         for (name, keyspace) in keyspaces {
-            out.line(format!("{}\t{}", escaped(name.as_bytes()), all_options(&keyspace)))?;
+            let options = keyspace.map(|keyspace| format!("\t{}", all_options(&keyspace)));
+            // Shell scripts read each line as a name, so names are escaped.
+            print_line(escaped(name.as_bytes()) + &options.unwrap_or_default())?;
         }
-        out.finish()?;
         Ok(Outcome::Done)
     }
 }

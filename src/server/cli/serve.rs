@@ -16,7 +16,8 @@ const VISIBLE_PASSWORD: &str = "other users of this machine can see --password i
 #[derive(Debug)]
 pub(crate) struct Serve {
     config: Option<PathBuf>,
-    options: Vec<(String, String)>,
+    /// The options that were given as flags.
+    pub(super) options: Vec<(String, String)>,
 }
 
 impl FromArgMatches for Serve {
@@ -87,12 +88,6 @@ fn placeholder(kind: &str) -> &'static str {
 }
 
 impl Serve {
-    /// The options that were given as flags.
-    #[cfg(test)]
-    pub(super) fn options(&self) -> &[(String, String)] {
-        &self.options
-    }
-
     pub(crate) fn run(&self) -> RunResult {
         let environment = std::env::vars_os()
             .filter_map(|(name, text)| Some((name.into_string().ok()?, text.into_string().ok()?)));

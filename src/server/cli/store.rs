@@ -186,15 +186,14 @@ impl Text {
 
     /// The bytes, with the escapes of `load` and `scan` decoded.
     pub(crate) fn bytes(&self) -> Result<Vec<u8>, Failure> {
-        let text = self.raw();
-        match esker_tools::pairs::escape::unescape(text) {
+        match esker_tools::pairs::escape::unescape(self.0.as_encoded_bytes()) {
             Ok(bytes) => Ok(bytes.into_owned()),
             Err(e) => Err(Failure::new(format!("in the argument `{}`: {e}", self.0.to_string_lossy()))),
         }
     }
 
-    /// The bytes as they were given.
-    pub(crate) fn raw(&self) -> &[u8] {
-        self.0.as_encoded_bytes()
+    /// The bytes as they were given if `is_raw`, and otherwise decoded.
+    pub(crate) fn bytes_or_raw(&self, is_raw: bool) -> Result<Vec<u8>, Failure> {
+        if is_raw { Ok(self.0.as_encoded_bytes().to_vec()) } else { self.bytes() }
     }
 }

@@ -17,8 +17,6 @@ mod value;
 pub(crate) use maxmemory::show_policy;
 pub(crate) use options::OPTIONS;
 pub(crate) use sources::Sources;
-#[cfg(test)]
-pub(crate) use sources::load;
 pub(crate) use value::{Siblings, conflicts as parse_conflicts, path, show_conflicts};
 
 use crate::tls::{Port, TlsFiles};

@@ -2,7 +2,6 @@
 
 use super::value::{self, InvalidValue};
 use super::{Config, maxmemory};
-use std::fmt;
 
 /// The value of an option, from one of the sources.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,12 +54,6 @@ impl OptionInfo {
     }
 }
 
-impl fmt::Debug for OptionInfo {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "option {}", self.name)
-    }
-}
-
 macro_rules! option {
     ($name:literal, $kind:literal, $what:expr, $set:expr, $show:expr) => {
         OptionInfo { name: $name, kind: $kind, what: $what, set: $set, show: $show }
@@ -77,10 +70,7 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "data",
         "directory",
         "The directory of the store, created if it is missing. Required.",
-        |c, v| {
-            c.data = v.text()?.into();
-            Ok(())
-        },
+        |c, v| v.text().map(|text| c.data = text.into()),
         |c| c.data.display().to_string()
     ),
     option!(
@@ -139,20 +129,14 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "zone",
         "name",
         "The failure domain of the node, such as its rack. Replicas of a key go to different zones if possible.",
-        |c, v| {
-            c.zone = v.text()?.to_owned();
-            Ok(())
-        },
+        |c, v| v.text().map(|text| c.zone = text.to_owned()),
         |c| c.zone.clone()
     ),
     option!(
         "dc",
         "name",
         "The data centre of the node, for levels that count by data centre.",
-        |c, v| {
-            c.dc = v.text()?.to_owned();
-            Ok(())
-        },
+        |c, v| v.text().map(|text| c.dc = text.to_owned()),
         |c| c.dc.clone()
     ),
     option!(
@@ -198,8 +182,8 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "error, newest or auto",
         "What `GET` returns for a key with several siblings. `auto` means `newest`, but `error` in clusters that \
          0.1.0 created.",
-        |c, v| value::siblings(v.text()?).map(|s| c.siblings = s),
-        |c| value::show_siblings(c.siblings)
+        |c, v| value::choose(v.text()?, &value::SIBLINGS).map(|s| c.siblings = s),
+        |c| value::name_of(&c.siblings, &value::SIBLINGS)
     ),
     option!(
         "databases",
@@ -217,8 +201,8 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "durability",
         "synced or buffered",
         "What an acknowledged write survives: `synced` a power loss, `buffered` a killed process.",
-        |c, v| value::durability(v.text()?).map(|d| c.durability = d),
-        |c| value::show_durability(c.durability)
+        |c, v| value::choose(v.text()?, &value::DURABILITY).map(|d| c.durability = d),
+        |c| value::name_of(&c.durability, &value::DURABILITY)
     ),
     option!(
         "memory-budget",
@@ -324,8 +308,8 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "log",
         "error, warn, info, debug or trace",
         "The least important messages that are logged to standard error.",
-        |c, v| value::log_level(v.text()?).map(|l| c.log = l),
-        |c| value::show_log_level(c.log)
+        |c, v| value::choose(v.text()?, &value::LOG).map(|l| c.log = l),
+        |c| value::name_of(&c.log, &value::LOG)
     ),
     option!(
         "password",
@@ -351,30 +335,21 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         "tls-cert",
         "file",
         "The node's certificate. With it, ports take only TLS.",
-        |c, v| {
-            c.tls.certificate = v.text()?.into();
-            Ok(())
-        },
+        |c, v| v.text().map(|text| c.tls.certificate = text.into()),
         |c| c.tls.certificate.display().to_string()
     ),
     option!(
         "tls-key",
         "file",
         "The private key of `tls-cert`.",
-        |c, v| {
-            c.tls.key = v.text()?.into();
-            Ok(())
-        },
+        |c, v| v.text().map(|text| c.tls.key = text.into()),
         |c| c.tls.key.display().to_string()
     ),
     option!(
         "tls-ca",
         "file",
         "The authority that signs all nodes' certificates.",
-        |c, v| {
-            c.tls.authority = v.text()?.into();
-            Ok(())
-        },
+        |c, v| v.text().map(|text| c.tls.authority = text.into()),
         |c| c.tls.authority.display().to_string()
     ),
     option!(

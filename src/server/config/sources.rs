@@ -7,8 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// Where an option was set.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+enum Origin {
     File(String),
     Variable(String),
     Flag(String),
@@ -37,39 +36,27 @@ impl Sources {
     /// # Errors
     /// Returns a message that describes the first mistake in the options.
     pub(crate) fn load(&self) -> Result<Config, ConfigError> {
-        load(self.file.as_deref(), self.environment.iter().cloned(), self.flags.iter().cloned())
-    }
-}
-
-/// Builds the configuration from a file, the environment and flags.
-///
-/// # Errors
-/// Returns a message that describes the first mistake in the options.
-pub(crate) fn load(
-    file: Option<&Path>,
-    environment: impl Iterator<Item = (String, String)>,
-    flags: impl Iterator<Item = (String, String)>,
-) -> Result<Config, ConfigError> {
-    let mut config = Config::default();
-    if let Some(path) = file {
-        add_file(&mut config, &path.display().to_string(), &read(path)?)?;
-    }
-    let mut unknown = Vec::new();
-    for (name, text) in environment {
-        match OPTIONS.iter().find(|option| option.variable() == name) {
-            Some(option) => set(&mut config, option, &OptionValue::Text(text), &Origin::Variable(name))?,
-            None if is_meant_for_us(&name, &text) => unknown.push(name),
-            None => {}
+        let mut config = Config::default();
+        if let Some(path) = &self.file {
+            add_file(&mut config, &path.display().to_string(), &read(path)?)?;
         }
+        let mut unknown = Vec::new();
+        for (name, text) in self.environment.iter().cloned() {
+            match OPTIONS.iter().find(|option| option.variable() == name) {
+                Some(option) => set(&mut config, option, &OptionValue::Text(text), &Origin::Variable(name))?,
+                None if is_meant_for_us(&name, &text) => unknown.push(name),
+                None => {}
+            }
+        }
+        for (name, text) in self.flags.iter().cloned() {
+            let option = find(&name, &Origin::Flag(name.clone()))?;
+            set(&mut config, option, &OptionValue::Text(text), &Origin::Flag(name))?;
+        }
+        refuse_unknown_secrets(&config, &unknown)?;
+        config.unknown_variables = unknown.iter().map(|name| no_option(name)).collect();
+        config.check()?;
+        Ok(config)
     }
-    for (name, text) in flags {
-        let option = find(&name, &Origin::Flag(name.clone()))?;
-        set(&mut config, option, &OptionValue::Text(text), &Origin::Flag(name))?;
-    }
-    refuse_unknown_secrets(&config, &unknown)?;
-    config.unknown_variables = unknown.iter().map(|name| no_option(name)).collect();
-    config.check()?;
-    Ok(config)
 }
 
 /// Reads a text file. Some editors save it with a byte-order mark, or in UTF-16.
@@ -273,9 +260,8 @@ mod tests {
         let own = |list: &[(&str, &str)]| -> Vec<(String, String)> {
             list.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect()
         };
-        let data = [("data".to_owned(), "d".to_owned())];
-        let flags = own(flags).into_iter().chain(data);
-        load(Some(&path), own(environment).into_iter(), flags).map_err(|e| e.to_string())
+        let flags = own(&[flags, &[("data", "d")]].concat());
+        Sources { file: Some(path), environment: own(environment), flags }.load().map_err(|e| e.to_string())
     }
 
     #[test]
@@ -338,7 +324,7 @@ mod tests {
         assert_eq!(config.request_timeout, Duration::from_millis(500));
         assert!(config.users[0].read_only);
         let data = [("data".to_owned(), "~/x".to_owned())];
-        let config = load(None, std::iter::empty(), data.into_iter()).unwrap();
+        let config = Sources { file: None, environment: Vec::new(), flags: data.into() }.load().unwrap();
         assert_eq!(config.data, std::env::home_dir().unwrap().join("x"));
     }
 
@@ -350,14 +336,15 @@ mod tests {
         let utf16 = |order: fn(u16) -> [u8; 2]| -> Vec<u8> {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(order).collect()
         };
+        let sources = Sources { file: Some(path.clone()), environment: Vec::new(), flags: Vec::new() };
         let marked = format!("\u{feff}{text}").into_bytes();
         for bytes in [text.into(), marked, utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             std::fs::write(&path, bytes).unwrap();
-            let config = load(Some(&path), std::iter::empty(), std::iter::empty()).unwrap();
+            let config = sources.load().unwrap();
             assert_eq!(config.dc, "z\u{fc}rich");
         }
         std::fs::write(&path, b"data = \"d\"\ndc = \"z\xfcrich\"\n").unwrap();
-        let sentence = load(Some(&path), std::iter::empty(), std::iter::empty()).unwrap_err().to_string();
+        let sentence = sources.load().unwrap_err().to_string();
         assert!(sentence.contains("line 2 of") && sentence.contains("UTF-8"), "{sentence}");
     }
 

@@ -72,48 +72,24 @@ pub(crate) fn show_conflicts(mode: ConflictMode) -> String {
     name_of(&mode, &CONFLICTS)
 }
 
-const SIBLINGS: [(&str, Siblings); 3] =
+pub(super) const SIBLINGS: [(&str, Siblings); 3] =
     [("error", Siblings::Error), ("newest", Siblings::Newest), ("auto", Siblings::ByCluster)];
 
-pub(super) fn siblings(text: &str) -> Result<Siblings, InvalidValue> {
-    choose(text, &SIBLINGS)
-}
-
-pub(super) fn show_siblings(siblings: Siblings) -> String {
-    name_of(&siblings, &SIBLINGS)
-}
-
-const DURABILITY: [(&str, Durability); 2] =
+pub(super) const DURABILITY: [(&str, Durability); 2] =
     [("synced", Durability::Synced), ("buffered", Durability::Buffered)];
-
-pub(super) fn durability(text: &str) -> Result<Durability, InvalidValue> {
-    choose(text, &DURABILITY)
-}
-
-pub(super) fn show_durability(durability: Durability) -> String {
-    name_of(&durability, &DURABILITY)
-}
 
 /// Parses the name of a port: `resp`, `peer` or `http`.
 pub(super) fn port(text: &str) -> Result<Port, InvalidValue> {
     choose(text, &[Port::Resp, Port::Peer, Port::Http].map(|port| (port.name(), port)))
 }
 
-const LOG: [(&str, tracing::Level); 5] = [
+pub(super) const LOG: [(&str, tracing::Level); 5] = [
     ("error", tracing::Level::ERROR),
     ("warn", tracing::Level::WARN),
     ("info", tracing::Level::INFO),
     ("debug", tracing::Level::DEBUG),
     ("trace", tracing::Level::TRACE),
 ];
-
-pub(super) fn log_level(text: &str) -> Result<tracing::Level, InvalidValue> {
-    choose(text, &LOG)
-}
-
-pub(super) fn show_log_level(level: tracing::Level) -> String {
-    name_of(&level, &LOG)
-}
 
 /// Checks that `text` has the form HOST:PORT. The host is not resolved until the address is used.
 pub(super) fn address(text: &str) -> Result<String, InvalidValue> {
