@@ -6,86 +6,84 @@
 //!                            marks                                    the known marks of the members
 //!                            condition                                the directory info
 //!                            settlement                               the progress towards settled periods
-//!                            promises                                 a ballot above all promises; see `votes.rs`
+//!                            promises                                 a ballot above all promises; see `votes`
 //!                            left                                     empty: the node has left its cluster
-//!                            gained                                   leaves that may lack earlier writes; see `gained.rs`
+//!                            gained                                   leaves that may lack earlier writes; see `watermark`
 //!                            dirty/ ‖ target 8 ‖ bucket 2             empty: hints for this part of the ring did not fit
 //!   esker.hints              target 8 ‖ keyspace 4 ‖ storage key      a hint
 //!   NAME.heads               storage key = token 8 ‖ user key         the record of the key, with short values
 //!   NAME.bodies              storage key ‖ actor 8 ‖ counter 8        a longer value
-//!                            cleared, untidy, deleted                 the clears of the keyspace; see `clear.rs`
+//!                            cleared, untidy, deleted                 the clears of the keyspace; see `replicated`
 //! ```
-//! Numbers in keys are big-endian. `RECORD.md` describes the encoding of a record:
+//! Numbers in keys are big-endian.
+//!
+//! [`Store`] holds the parts below. Each imports only from those above it in this table.
+//!
+//! | part | its type | purpose |
+//! |---|---|---|
+//! | `engine` | `Engine` | the ways to read and write the engine |
+//! | `record` | `HeadRecord` | the bytes of a record, and scans that pass damage |
+//! | `watermark` | `Watermark` | which tombstones and expired values no replica needs |
+//! | `identity` | `Author`, `Marks` | who the store is, and the dots of its writes |
+//! | `digests` | `RangeDigests` | digests of key ranges, for comparing replicas |
+//! | `replicated` | `ReplicatedKeyspace` | an open keyspace: reads without locks, clears, the count of keys |
+//! | `keys` | `Records` | the locks of keys, and every write of a record |
+//! | `hints` | `Hints` | writes for absent replicas |
+//! | `votes` | `Acceptor` | Paxos for linearizable keyspaces |
+//! | `progress` | `Progress` | moves the watermark |
+//! | `placement` | `Placement` | the keyspaces and leaves that the cluster state gives the store |
+//! | `damage` | `Mender` | brings back damaged records and tables |
+//!
+//! `RECORD.md` describes the encoding of a record:
 //!
 #![doc = include_str!("RECORD.md")]
-//!
-//! The keys are divided into *stripes*, with one lock each. A write locks the stripe of its key before it reads the record,
-//! and unlocks it once the engine has the new record. So each read-modify-write is atomic. The new record may not be durable
-//! yet when the stripe is unlocked.
 
-mod clear;
+mod config;
+mod damage;
 mod digests;
-mod directory_info;
+mod engine;
+mod execute;
 mod failure;
-mod fold;
-mod gained;
-mod given_up;
-mod head_record;
-mod heal;
-mod hint_record;
 mod hints;
 mod identity;
-pub(crate) mod journal;
-mod key_count;
+mod keys;
 mod keyspace;
-mod keyspace_options;
 mod layout;
-mod left;
-mod marks;
-mod mending;
-mod multi_key;
-mod newest;
+mod lock;
 mod offline;
-mod open;
 mod operation;
-mod pages;
-mod put_all;
-mod reader;
-mod records;
-mod registry;
+mod placement;
+mod progress;
+mod record;
 mod replicated;
-mod settlement;
-mod single_key;
-mod size;
+mod single_copy;
 #[allow(clippy::module_inception, reason = "the main type has the name of its module")]
 mod store;
-mod sweep;
 #[cfg(test)]
 mod tests;
 mod votes;
+mod watermark;
 
+pub use config::StoreConfig;
 pub use digests::{
-    DIGEST_COLLECTOR_NAME, DigestRange, FANOUT, KeyDigest, KeyList, LAST_DEPTH, LEAVES, LISTED_KEYS, Parts,
+    DIGEST_COLLECTOR_NAME, DigestRange, FANOUT, KeyDigest, KeyList, LAST_DEPTH, LISTED_KEYS, Parts,
 };
-pub use fold::PREV_FOLD_NAME;
-pub use gained::{KeyspaceLeaves, add_leaves};
+pub use failure::{OpenError, StoreFailure};
 pub use identity::{Continuity, Identity};
 pub use keyspace::{KeyspaceDefinition, KeyspaceId};
-pub use layout::{INTERNAL_KIND, MAX_USER_KEY_LEN, REPLICATED_KIND, is_internal, options_for};
-pub use multi_key::{KeyVersion, Seen, Value};
+pub(crate) use layout::first_key;
+pub use layout::{INTERNAL_KIND, LEAVES, MAX_USER_KEY_LEN, REPLICATED_KIND, is_internal};
 pub use offline::{DirectoryOptions, Offline};
-pub use open::{OpenError, StoreConfig};
+pub(crate) use operation::sibling_of;
 pub use operation::{
-    Change, CopiedLeaves, Copy, Hint, HintKey, Page, Record, StoreFailure, StoreOperation, StoreOutcome,
+    Change, CopiedLeaves, Copy, Hint, HintKey, Page, Record, StoreOperation, StoreOutcome, Vote,
 };
-pub use pages::Keys;
-pub(crate) use pages::{COPIED_RECORDS, PAGE_BYTES, first_key};
-pub use put_all::Pair;
-pub(crate) use records::sibling_of;
-pub use settlement::Settlement;
-pub use single_key::Update;
-pub use size::DataSize;
+pub use replicated::Value;
+pub use replicated::options::options_for;
+pub use replicated::pages::Keys;
+pub(crate) use replicated::pages::{COPIED_RECORDS, PAGE_BYTES};
+pub use replicated::size::DataSize;
+pub use single_copy::{KeyVersion, Pair, Seen, Swept, Update};
 pub use store::Store;
-pub use sweep::Swept;
-pub(crate) use votes::MAX_ATOMIC_BYTES;
-pub use votes::Vote;
+pub(crate) use votes::{MAX_ATOMIC_BYTES, journal};
+pub use watermark::{KeyspaceLeaves, PREV_FOLD_NAME, Settlement, add_leaves};

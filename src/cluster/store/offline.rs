@@ -1,20 +1,17 @@
 //! Access to the data directory of a stopped node. [`Offline`] reads its replicated keyspaces. [`DirectoryOptions`] provides the
 //! engine options for compacting it.
 
-use super::clear::Cleared;
-use super::directory_info::{CONDITION_KEY, DirectoryInfo};
-use super::gained::Gained;
+use super::engine::existing;
+use super::failure::{self, OpenError, StoreFailure};
+use super::identity::{CONDITION_KEY, DirectoryInfo};
 use super::keyspace::KeyspaceDefinition;
-use super::open::OpenError;
-use super::operation::{Record, StoreFailure};
-use super::pages::record_of;
-use super::records::{fill_bodies, read_head};
-use super::replicated::{KEYSPACES_KEY, ReplicatedKeyspace};
-use super::settlement::{Settlement, Watermark};
-use super::{failure, layout, registry};
+use super::layout;
+use super::operation::Record;
+use super::replicated::{KEYSPACES_KEY, Registry, ReplicatedKeyspace, options, pages};
+use super::watermark::{Gained, Settlement, Watermark};
 use crate::causality::{Periods, SiblingSet};
 use crate::ring::Token;
-use esker::{Db, Error, Keyspace, KeyspaceOptions, Range, ReadOptions, Snapshot};
+use esker::{Db, KeyspaceOptions, ReadOptions};
 use std::sync::Arc;
 
 /// Read-only access to the replicated keyspaces of a data directory. Writes are not offered, because the cluster would not know
@@ -35,25 +32,15 @@ impl Offline {
         let mut offline = Offline { db: db.clone(), is_node: false, keyspaces: Vec::new() };
         let Some(node) = existing(db, layout::NODE)? else { return Ok(offline) };
         offline.is_node = true;
-        let Some(bytes) = node.get(KEYSPACES_KEY)? else { return Ok(offline) };
+        if !node.contains_key(KEYSPACES_KEY)? {
+            return Ok(offline);
+        }
         let watermark = Arc::new(Watermark::new(Periods::default(), Settlement::load(&node)?));
-        let damaged = || OpenError::Damaged { entry: format!("`{KEYSPACES_KEY}`") };
-        for definition in registry::decode(&bytes).ok_or_else(damaged)? {
+        for definition in Registry::load(&node)? {
             let heads = existing(db, &layout::heads_of(&definition.name))?;
             let bodies = existing(db, &layout::bodies_of(&definition.name))?;
-            if let (Some(heads), Some(bodies)) = (heads, bodies) {
-                let cleared = Cleared::load(db, &bodies)?;
-                let (key_counter, digests) = Default::default();
-                let watermark = watermark.clone();
-                offline.keyspaces.push(ReplicatedKeyspace {
-                    definition,
-                    heads,
-                    bodies,
-                    cleared,
-                    key_counter,
-                    digests,
-                    watermark,
-                });
+            if let Some(both) = heads.zip(bodies) {
+                offline.keyspaces.push(ReplicatedKeyspace::new(db, definition, both, &watermark)?);
             }
         }
         Ok(offline)
@@ -88,10 +75,9 @@ impl Offline {
     /// `Unreadable` if the record or a value is damaged; `Engine` for other errors of the engine.
     pub fn get(&self, name: &str, key: &[u8]) -> Result<SiblingSet, StoreFailure> {
         let Some(keyspace) = self.named(name) else { return Ok(SiblingSet::new()) };
-        let mut storage_key = Vec::new();
-        layout::storage_key(&mut storage_key, Token::of_key(key), key);
-        let mut set = read_head(keyspace, &storage_key)?.set;
-        fill_bodies(keyspace, &storage_key, &mut set, &ReadOptions::new())?;
+        let storage_key = layout::storage_key_of(Token::of_key(key), key);
+        let mut set = keyspace.read_head(&storage_key)?;
+        keyspace.fill_bodies(&storage_key, &mut set, &ReadOptions::new())?;
         Ok(set)
     }
 
@@ -99,10 +85,12 @@ impl Offline {
     /// no such keyspace.
     pub fn records(&self, name: &str) -> impl DoubleEndedIterator<Item = Result<Record, StoreFailure>> + '_ {
         let snapshot = self.db.snapshot();
-        self.named(name).into_iter().flat_map(move |keyspace| Records {
-            range: snapshot.range_in(&keyspace.heads, ..),
-            snapshot: snapshot.clone(),
-            keyspace,
+        self.named(name).into_iter().flat_map(move |keyspace| {
+            let snapshot = snapshot.clone();
+            snapshot.range_in(&keyspace.heads, ..).map(move |entry| {
+                let (storage_key, head) = entry.map_err(failure::of_read)?;
+                pages::record_of(keyspace, &snapshot, &storage_key, &head, true)
+            })
         })
     }
 }
@@ -117,7 +105,7 @@ pub struct DirectoryOptions(Arc<Watermark>);
 impl DirectoryOptions {
     /// The options of a keyspace with a reserved name.
     pub fn of_keyspace(&self, name: &str) -> Option<KeyspaceOptions> {
-        layout::options_with(name, &self.0)
+        options::options_with(name, &self.0)
     }
 
     /// Loads the watermark from `db`, which tells compaction which records no replica needs. Before this call, and if the store
@@ -133,42 +121,5 @@ impl DirectoryOptions {
             self.0.set(Settlement::load(&node)?);
         }
         Ok(())
-    }
-}
-
-/// Iterates over the records of a keyspace.
-struct Records<'a> {
-    keyspace: &'a ReplicatedKeyspace,
-    snapshot: Snapshot,
-    range: Range,
-}
-
-impl Records<'_> {
-    fn record(&self, entry: esker::Result<(esker::Slice, esker::Slice)>) -> Result<Record, StoreFailure> {
-        let (storage_key, head) = entry.map_err(failure::of_read)?;
-        record_of(self.keyspace, &self.snapshot, &storage_key, &head, true)
-    }
-}
-
-impl Iterator for Records<'_> {
-    type Item = Result<Record, StoreFailure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let entry = self.range.next()?;
-        Some(self.record(entry))
-    }
-}
-
-impl DoubleEndedIterator for Records<'_> {
-    fn next_back(&mut self) -> Option<Self::Item> {
-        let entry = self.range.next_back()?;
-        Some(self.record(entry))
-    }
-}
-
-fn existing(db: &Db, name: &str) -> esker::Result<Option<Keyspace>> {
-    match db.keyspace(name) {
-        Err(Error::NoSuchKeyspace { .. }) => Ok(None),
-        found => found.map(Some),
     }
 }

@@ -5,15 +5,14 @@
 //! runs one read-modify-write of a key at a time.
 
 use super::digests::{DigestRange, KeyList, Parts};
+use super::failure::StoreFailure;
 use super::keyspace::KeyspaceId;
-use super::settlement::Settlement;
-use super::votes::Vote;
-use crate::causality::{Context, Dot, Period, Periods, SiblingSet, VectorClock};
-use crate::consensus::Ballot;
+use super::watermark::Settlement;
+use crate::causality::{Context, Dot, Period, Periods, Sibling, SiblingSet, VectorClock};
+use crate::consensus::{Ballot, Group};
 use crate::id::NodeId;
 use crate::ring::Token;
-use esker::{Durability, Slice};
-use std::fmt;
+use esker::{Commit, Durability, Slice};
 use std::ops::Range;
 
 /// A range of leaves (small ranges of keys) that a node asks to copy from another node.
@@ -46,6 +45,45 @@ impl Change {
         match self {
             Change::Put { value, .. } => value.len(),
             Change::Delete => 0,
+        }
+    }
+}
+
+/// Creates the sibling that stores `change` under `dot`.
+pub(crate) fn sibling_of(change: Change, dot: Dot) -> Sibling {
+    match change {
+        Change::Put { value, expires_at } => Sibling::value(dot, value, expires_at),
+        Change::Delete => Sibling::tombstone(dot),
+    }
+}
+
+/// A proposer's request to a replica. The keys are distinct and belong to one [`Group`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Vote {
+    /// Reads keys. The outcome is a [`StoreOutcome::Page`] with a record for each key, in the same order.
+    Prepare {
+        /// The ballot that the replica must promise. `None` for a plain read.
+        ballot: Option<Ballot>,
+        /// The keys.
+        keys: Vec<Slice>,
+    },
+    /// Stores writes, all or none, and promises the next ballot. The outcome is [`StoreOutcome::Accepted`].
+    Accept {
+        /// The ballot of the proposal.
+        ballot: Ballot,
+        /// The keys and their changes.
+        writes: Vec<(Slice, Change)>,
+        /// For each key, the dot of the write that the key must still hold. Set only for the proposer's own store.
+        expected: Option<Vec<Option<Dot>>>,
+    },
+}
+
+impl Vote {
+    /// Returns the group of the vote's keys, or `None` if they are not all in one group.
+    pub(crate) fn group(&self) -> Option<Group> {
+        match self {
+            Vote::Prepare { keys, .. } => Group::of_all(keys.iter().map(|key| &key[..])),
+            Vote::Accept { writes, .. } => Group::of_all(writes.iter().map(|(key, _)| &key[..])),
         }
     }
 }
@@ -438,68 +476,10 @@ pub enum StoreOutcome {
     Failed(StoreFailure),
 }
 
-/// Why a store operation failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum StoreFailure {
-    /// The record or a value is damaged. Or a file of the engine is missing, so the store does not know whether the key has a
-    /// record.
-    Unreadable(String),
-    /// The store is read-only: the disk is full, a write or sync failed, or the store was closed.
-    ReadOnly(String),
-    /// The key already has as many siblings as allowed. To replace them, read the key and write with the returned context.
-    TooManySiblings {
-        /// The number of siblings.
-        siblings: usize,
-    },
-    /// The writer's context lists a write as unseen (an *exception*), and this store does not know that write. The store must
-    /// fetch the write first.
-    BehindContext {
-        /// The unknown write.
-        missing: Dot,
-    },
-    /// A counter is too far in the future.
-    ClockTooFarAhead {
-        /// How far, in milliseconds.
-        lead_millis: u64,
-    },
-    /// The engine's background work is so far behind that the write would have to wait, or digests cannot be compared yet.
-    Busy(String),
-    /// The store refuses a ballot. A proposer may try again with a ballot above this one.
-    Outvoted(Ballot),
-    /// The store does not know this keyspace.
-    NoSuchKeyspace(KeyspaceId),
-    /// A key, a value or a batch is too large for the engine.
-    TooLong(String),
-    /// Any other failure, in most cases an error of the engine. The text says what failed.
-    Engine(String),
-}
+/// The outcome of an operation, and the commit that makes its writes durable.
+pub(crate) type Executed = Result<(StoreOutcome, Option<Commit>), StoreFailure>;
 
-impl fmt::Display for StoreFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StoreFailure::Unreadable(what) => write!(f, "the record cannot be read: {what}"),
-            StoreFailure::ReadOnly(why) => write!(f, "the store takes no writes: {why}"),
-            StoreFailure::TooManySiblings { siblings } => write!(
-                f,
-                "the key has {siblings} siblings, as many as it may have: read them, and write with the context of that read"
-            ),
-            StoreFailure::BehindContext { missing } => write!(
-                f,
-                "the context stands beside the write {missing:?}, which this store does not know: read the key, and write with the \
-                 context of that read"
-            ),
-            StoreFailure::ClockTooFarAhead { lead_millis } => write!(
-                f,
-                "a counter lies {lead_millis} ms in the future of this node's clock: set the clocks of the nodes"
-            ),
-            StoreFailure::Outvoted(_) => f.write_str("a later request for the key came first"),
-            StoreFailure::NoSuchKeyspace(id) => write!(f, "this node does not know the keyspace {id}"),
-            StoreFailure::Busy(what) | StoreFailure::TooLong(what) | StoreFailure::Engine(what) => {
-                f.write_str(what)
-            }
-        }
-    }
+/// The result of a join. Even if it changed nothing it needs a commit, because an earlier write may not be durable yet.
+pub(crate) fn joined(changed: bool, commit: Commit) -> Executed {
+    Ok((StoreOutcome::Joined { changed }, Some(commit)))
 }
-
-impl std::error::Error for StoreFailure {}

@@ -27,15 +27,15 @@
 //! A store that meets another version or period length recomputes the digests from its records. So the layout can change without
 //! a new name for the collector.
 
-use super::super::newest::{self, RecordDot};
-use super::super::reader::{Reader, put_varint};
-use super::super::settlement::Watermark;
-use super::super::store::locked;
-use super::{LEAVES, leaf_of, share_of};
+use super::tree::share_of;
+use crate::bytes::{Reader, put_varint};
 use crate::causality::{Period, Periods};
+use crate::store::layout::{LEAVES, leaf_of};
+use crate::store::record::{RecordDot, newest};
+use crate::store::watermark::Watermark;
 use esker::{Collector, CollectorFactory, EntryCount};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The name of the collector. The engine stores it with every keyspace of records.
 pub const DIGEST_COLLECTOR_NAME: &str = "esker.digests/1";
@@ -87,15 +87,7 @@ impl CollectorFactory for TableDigests {
     }
 
     fn collector(&self) -> Box<dyn Collector> {
-        Box::new(TableDigest {
-            periods: self.watermark.periods(),
-            items: Vec::new(),
-            flags: 0,
-            written: 0,
-            leaf: 0,
-            sums: Vec::new(),
-            ends: BTreeMap::new(),
-        })
+        Box::new(TableDigest { periods: self.watermark.periods(), ..TableDigest::default() })
     }
 
     fn droppable(&self, collected: &[u8]) -> Option<EntryCount> {
@@ -134,41 +126,8 @@ impl CollectorFactory for TableDigests {
     }
 }
 
-/// Tracks for each engine keyspace whether the digests in its tables can be trusted.
-#[derive(Debug, Default)]
-pub(in crate::store) struct DigestTrust {
-    /// The keyspaces whose tables have correct digests.
-    trusted: Mutex<BTreeSet<String>>,
-    /// Leaves for which a table had wrong digests.
-    wrong: Mutex<BTreeMap<String, BTreeSet<u16>>>,
-}
-
-impl DigestTrust {
-    /// Records whether the tables of the engine keyspace `heads` have correct digests.
-    pub(in crate::store) fn set(&self, heads: &str, are_right: bool) {
-        let mut trusted = locked(&self.trusted);
-        if are_right {
-            trusted.insert(heads.to_owned());
-        } else {
-            trusted.remove(heads);
-        }
-    }
-
-    fn trusts(&self, heads: &str) -> bool {
-        locked(&self.trusted).contains(heads)
-    }
-
-    fn note_wrong(&self, heads: &str, leaves: &[u16]) {
-        locked(&self.wrong).entry(heads.to_owned()).or_default().extend(leaves);
-    }
-
-    /// Takes the leaves for which a table of the keyspace had wrong digests.
-    pub(in crate::store) fn take_wrong(&self, heads: &str) -> BTreeSet<u16> {
-        locked(&self.wrong).remove(heads).unwrap_or_default()
-    }
-}
-
 /// The collector for one table. It holds the digests of the entries added so far.
+#[derive(Default)]
 struct TableDigest {
     periods: Periods,
     items: Vec<u8>,
@@ -253,14 +212,12 @@ fn header(property: &[u8], periods: Periods) -> Option<Header<'_>> {
         return None;
     }
     let mut items = Reader::new(rest);
-    let count = items.count(2)?;
-    let end = |_| Some((Period(u32::try_from(items.varint()?).ok()?), items.varint()?));
-    let ends = (0..count).map(end).collect::<Option<_>>()?;
+    let ends = items.list(usize::MAX, 2, |items| Some((Period(items.number()?), items.varint()?)))?;
     Some(Header { flags: *flags, ends, items })
 }
 
 /// Calls `visit` with the sums of a table. Returns `false` if the property does not include all entries, or cannot be read.
-pub(super) fn each_sum(
+pub(crate) fn each_sum(
     property: &[u8],
     periods: Periods,
     mut visit: impl FnMut(u16, Option<Period>, u64),
@@ -268,8 +225,8 @@ pub(super) fn each_sum(
     let Some(Header { flags, items: mut reader, .. }) = header(property, periods) else { return false };
     let mut leaf = 0u16;
     let mut item = |reader: &mut Reader<'_>| {
-        leaf = leaf.checked_add(u16::try_from(reader.varint()?).ok()?)?;
-        let end = u32::try_from(reader.varint()?).ok()?;
+        leaf = leaf.checked_add(reader.number()?)?;
+        let end = reader.number()?;
         visit(leaf, (end != 0).then_some(Period(end)), reader.u64()?);
         Some(())
     };
@@ -283,11 +240,11 @@ pub(super) fn each_sum(
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::head_record::{ReplacedDot, encode};
-    use super::super::super::settlement::Settlement;
-    use super::super::hash_of;
+    use super::super::tree::hash_of;
     use super::*;
     use crate::causality::{Actor, Dot, Sibling, SiblingSet};
+    use crate::store::record::{ReplacedDot, encode};
+    use crate::store::watermark::Settlement;
 
     fn dot(actor: u64) -> Dot {
         Dot { actor: Actor(actor), counter: 1 }

@@ -16,142 +16,42 @@
 //! | file | holds |
 //! |---|---|
 //! | `mod` | the digests of an open keyspace |
+//! | `tree` | the ranges, and the hashes of dots |
 //! | `sums` | the sums, by leaf and by period |
 //! | `collector` | the digests in a table |
-//! | `recount` | reads records, to list the keys of leaves and to recompute digests |
+//! | `recount` | recomputes digests from the records |
+//! | `key_list` | lists the keys of leaves |
 
 mod collector;
+mod key_list;
 mod recount;
 mod sums;
+mod tree;
 
 pub use collector::DIGEST_COLLECTOR_NAME;
-pub(super) use collector::{DigestTrust, TableDigests};
-use recount::{ChunkCount, Uncounted};
-pub use recount::{KeyDigest, KeyList, LISTED_KEYS};
-use sums::Sums;
+pub(crate) use collector::TableDigests;
+pub use key_list::{KeyDigest, KeyList, LISTED_KEYS};
+pub(crate) use tree::{DigestChange, hash_of};
+pub use tree::{DigestRange, FANOUT, LAST_DEPTH, Parts};
 
-use super::head_record::ReplacedDot;
-use super::newest::{self, RecordDot};
-use super::settlement::Settlement;
-use super::store::locked;
-use crate::causality::{Dot, Period, Periods, SiblingSet};
-use crate::ring::MAX_PARTITIONS;
+use crate::causality::{Period, Periods};
+use crate::store::engine::Engine;
+use crate::store::failure::Result;
+use crate::store::layout::leaf_of;
+use crate::store::lock::locked;
+use crate::store::record::newest;
+use crate::store::watermark::Settlement;
 use esker::{Keyspace, View};
+use recount::{ChunkCount, Uncounted};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use xxhash_rust::xxh3::xxh3_64;
-
-/// The number of leaves. A leaf is never larger than a partition, so a replica stores either all of it or nothing.
-pub const LEAVES: u32 = 1 << 16;
-const _: () = assert!(LEAVES >= MAX_PARTITIONS);
-
-/// The binary logarithm of [`FANOUT`].
-const FANOUT_BITS: u32 = 4;
-/// The number of ranges into which a range is divided.
-pub const FANOUT: usize = 1 << FANOUT_BITS;
-
-/// The depth of the ranges that consist of [`FANOUT`] leaves.
-pub const LAST_DEPTH: u8 = 3;
-
-/// The number of leaves whose digests are allocated together.
-const CHUNK: usize = 256;
-
-/// A range of leaves: an inner node of the tree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DigestRange {
-    /// The depth of the range in the tree: 0 for the root, which has all leaves, and [`LAST_DEPTH`] for the smallest ranges.
-    pub depth: u8,
-    /// The position of the range among those of its depth.
-    pub index: u16,
-}
-
-impl DigestRange {
-    /// All leaves.
-    pub const ALL: DigestRange = DigestRange { depth: 0, index: 0 };
-
-    /// Returns child number `at` of this range. The children of a range at [`LAST_DEPTH`] are single leaves.
-    pub fn part(self, at: usize) -> DigestRange {
-        DigestRange { depth: self.depth + 1, index: self.index << FANOUT_BITS | at as u16 }
-    }
-
-    /// Returns whether `depth` and `index` are within the bounds of the tree.
-    pub fn is_valid(self) -> bool {
-        self.depth <= LAST_DEPTH && u32::from(self.index) < 1 << (u32::from(self.depth) * FANOUT_BITS)
-    }
-
-    fn leaves(self) -> Range<u32> {
-        let len = LEAVES >> (u32::from(self.depth) * FANOUT_BITS);
-        let start = u32::from(self.index) * len;
-        start..start + len
-    }
-}
-
-/// The digests of the 16 equal parts of a range.
-pub type Parts = [u64; FANOUT];
-
-/// The leaf of a storage key.
-pub(super) fn leaf_of(storage_key: &[u8]) -> u16 {
-    match storage_key {
-        [first, second, ..] => u16::from_be_bytes([*first, *second]),
-        _ => 0,
-    }
-}
-
-/// Returns the amount that `dot` adds to a digest. The hash does not include the key, because a dot belongs to only one key.
-fn hash_of(dot: Dot) -> u64 {
-    let mut bytes = [0; 16];
-    bytes[..8].copy_from_slice(&dot.actor.0.to_le_bytes());
-    bytes[8..].copy_from_slice(&dot.counter.to_le_bytes());
-    xxh3_64(&bytes)
-}
-
-/// Returns which sum `dot` belongs to, and the amount to add to that sum. The sum is identified by the first period after the
-/// sibling's delete or expiry, or by `None` for a value that never expires. The amount is negated for a replaced dot.
-fn share_of(dot: RecordDot, periods: Periods) -> (Option<Period>, u64) {
-    let (replaced, is_held) = match dot {
-        RecordDot::Held(held) => (held, true),
-        RecordDot::Replaced(replaced) => (replaced, false),
-    };
-    let hash = hash_of(replaced.dot);
-    (replaced.end(periods), if is_held { hash } else { hash.wrapping_neg() })
-}
-
-/// The amounts by which writing one record changes the digest sums of its leaf.
-#[derive(Clone, Debug, Default)]
-pub(super) struct DigestChange {
-    leaf: u16,
-    /// The change of the sum over values that never expire.
-    lasting: u64,
-    /// The changes of the sums over tombstones and expiring values, by period.
-    ending: Vec<(Period, u64)>,
-}
-
-impl DigestChange {
-    /// Computes the change for replacing a record that has the dots `before` with a record that has the siblings of `after`.
-    pub(super) fn new(
-        storage_key: &[u8],
-        before: &[ReplacedDot],
-        after: &SiblingSet,
-        periods: Periods,
-    ) -> DigestChange {
-        let mut change = DigestChange { leaf: leaf_of(storage_key), ..DigestChange::default() };
-        after.siblings().iter().for_each(|held| change.add(RecordDot::Held(held.into()), periods));
-        before.iter().for_each(|replaced| change.add(RecordDot::Replaced(*replaced), periods));
-        change
-    }
-
-    fn add(&mut self, dot: RecordDot, periods: Periods) {
-        match share_of(dot, periods) {
-            (None, by) => self.lasting = self.lasting.wrapping_add(by),
-            (Some(end), by) => self.ending.push((end, by)),
-        }
-    }
-}
+use sums::Sums;
+use tree::{CHUNK, share_of};
 
 /// The digests of a replicated keyspace.
 #[derive(Debug, Default)]
-pub(super) struct RangeDigests {
+pub(crate) struct RangeDigests {
     sums: Sums,
     /// The chunks of leaves whose digests must be recomputed. Lock this last, because a thread that holds a stripe may lock it.
     uncounted: Mutex<Uncounted>,
@@ -168,7 +68,7 @@ impl RangeDigests {
     ///
     /// `doubtful` also marks all digests. It means that records were removed instead of overwritten. The sums in tables may then
     /// be wrong: compaction may have merged an engine delete into a newer record, while older records of the key remain.
-    pub(super) fn of(
+    pub(crate) fn of(
         heads: &Keyspace,
         doubtful: bool,
         settlement: Settlement,
@@ -204,19 +104,19 @@ impl RangeDigests {
     }
 
     /// Returns whether all digests are correct, that is, no recount is pending or running.
-    pub(super) fn are_complete(&self) -> bool {
+    pub(crate) fn are_complete(&self) -> bool {
         let uncounted = locked(&self.uncounted);
         uncounted.chunks.is_empty() && !uncounted.counting
     }
 
     /// Notes that the digest of a leaf may be wrong. [`StoreOperation::Recount`](super::StoreOperation::Recount) corrects
     /// it.
-    pub(super) fn count_again(&self, leaf: u16) {
+    pub(crate) fn count_again(&self, leaf: u16) {
         locked(&self.uncounted).chunks.insert((usize::from(leaf) / CHUNK) as u8);
     }
 
     /// Like [`count_again`](Self::count_again), for several leaves.
-    pub(super) fn count_range_again(&self, leaves: &RangeInclusive<u16>) {
+    pub(crate) fn count_range_again(&self, leaves: &RangeInclusive<u16>) {
         let chunk = |leaf: u16| (usize::from(leaf) / CHUNK) as u8;
         locked(&self.uncounted).chunks.extend(chunk(*leaves.start())..=chunk(*leaves.end()));
     }
@@ -225,25 +125,56 @@ impl RangeDigests {
         locked(&self.uncounted).chunks.extend(0..=u8::MAX);
     }
 
+    /// Runs one step of the recount: reads the next records of the marked leaves, and recomputes their digests. Writes continue
+    /// during a recount, except while the guard of `stop_writes` lives. If all digests are correct now, calls `complete` and
+    /// returns `true`.
+    ///
+    /// The digest leaves out records that cannot be read. So it differs from that of a replica which can read them, and the
+    /// comparison finds the keys.
+    pub(crate) fn recount<Guard>(
+        &self,
+        engine: &Engine,
+        heads: &Keyspace,
+        stop_writes: impl FnOnce() -> Guard,
+        complete: impl FnOnce() -> Result<()>,
+    ) -> Result<bool> {
+        let mut count = locked(&self.count);
+        // `uncounted` must not be locked while this thread locks the stripes.
+        let next = if count.is_none() { locked(&self.uncounted).begin() } else { None };
+        if let Some(chunk) = next {
+            // A write holds its stripe until it is visible and the digests include it.
+            let _stripes = stop_writes();
+            *count = Some(ChunkCount::begin(chunk, &self.sums, engine.db.snapshot()));
+        }
+        if let Some(chunk) = &mut *count
+            && chunk.step(&self.sums, heads, engine.config.periods)
+        {
+            chunk.correct(&self.sums, || self.doubt_files());
+            *count = None;
+            locked(&self.uncounted).counting = false;
+        }
+        if self.are_complete() { complete().map(|()| true) } else { Ok(false) }
+    }
+
     /// Notes that the digests in the tables may be wrong.
-    pub(super) fn doubt_files(&self) {
+    pub(crate) fn doubt_files(&self) {
         self.files_agree.store(false, Ordering::Relaxed);
     }
 
     /// Returns whether the recount confirmed the digests in the tables, and resets the flag. Call this after all digests were
     /// recomputed.
-    pub(super) fn take_agreement(&self) -> bool {
+    pub(crate) fn take_agreement(&self) -> bool {
         self.files_agree.swap(false, Ordering::Relaxed)
     }
 
     /// Releases the snapshot from which digests are being recomputed, which would keep the engine open.
-    pub(super) fn stop_counting(&self) {
+    pub(crate) fn stop_counting(&self) {
         *locked(&self.count) = None;
     }
 
     /// Removes the tombstones and expired values from before the period `settled` from the digests. `present` is the current
     /// period.
-    pub(super) fn settle(&self, settled: Period, present: Period) {
+    pub(crate) fn settle(&self, settled: Period, present: Period) {
         if !self.sums.settle(settled) {
             self.count_all_again();
         }
@@ -251,18 +182,18 @@ impl RangeDigests {
     }
 
     /// Returns the last settled period. The digests leave out tombstones and expired values from before it.
-    pub(super) fn settled(&self) -> Period {
+    pub(crate) fn settled(&self) -> Period {
         self.sums.settled()
     }
 
     /// Returns the earliest period for which the digests still count a tombstone or an expiring value.
-    pub(super) fn oldest_end(&self) -> Option<Period> {
+    pub(crate) fn oldest_end(&self) -> Option<Period> {
         self.sums.oldest_end()
     }
 
     /// Adds a change. A writer does this after its write is visible and before it releases the stripe of the key. So a
     /// recount, which locks all stripes, sees both the write and the change, or neither.
-    pub(super) fn add(&self, change: &DigestChange) {
+    pub(crate) fn add(&self, change: &DigestChange) {
         self.sums.add(change.leaf, None, change.lasting);
         for (end, by) in &change.ending {
             self.sums.add(change.leaf, Some(*end), *by);
@@ -270,7 +201,7 @@ impl RangeDigests {
     }
 
     /// Returns the digests of the 16 parts of `range`. Counts only the leaves in `shared`, which must be in ascending order.
-    pub(super) fn parts(&self, range: DigestRange, shared: &[Range<u32>]) -> Parts {
+    pub(crate) fn parts(&self, range: DigestRange, shared: &[Range<u32>]) -> Parts {
         let leaves = range.leaves();
         let part_len = (leaves.end - leaves.start) / FANOUT as u32;
         let mut parts = Parts::default();
@@ -287,21 +218,7 @@ impl RangeDigests {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ranges_divide_all_leaves() {
-        let mut range = DigestRange::ALL;
-        assert_eq!(range.leaves(), 0..LEAVES);
-        for at in [3, 15, 0] {
-            let (outer, part) = (range.leaves(), range.part(at));
-            let len = (outer.end - outer.start) / FANOUT as u32;
-            assert_eq!(part.leaves(), outer.start + at as u32 * len..outer.start + (at as u32 + 1) * len);
-            assert!(part.is_valid());
-            range = part;
-        }
-        assert_eq!((range.depth, range.part(7).index), (LAST_DEPTH, 0x3f07));
-        assert!(!range.part(7).is_valid() && !DigestRange { depth: 1, index: 16 }.is_valid());
-    }
+    use crate::store::LEAVES;
 
     #[test]
     fn parts_count_only_shared_leaves() {

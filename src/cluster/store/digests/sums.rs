@@ -4,12 +4,14 @@
 //! In this file, a tombstone or an expiring value *ends in* the first period that begins after the delete or the expiry; see
 //! [`Periods::first_after_end`](crate::causality::Periods::first_after_end).
 
-use super::{CHUNK, LEAVES};
+use super::tree::CHUNK;
 use crate::causality::Period;
+use crate::store::layout::LEAVES;
+use crate::store::lock::{read_locked, write_locked};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{OnceLock, PoisonError, RwLock};
+use std::sync::{OnceLock, RwLock};
 
 /// Sums older than this many periods are merged into one. This limits the memory while a replica is absent and no period is
 /// settled, because each period needs up to 512 KiB.
@@ -84,7 +86,7 @@ impl Sums {
             return;
         }
         let Some(end) = end else { return self.lasting.add(leaf, by) };
-        let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
+        let ending = read_locked(&self.ending);
         if end <= ending.settled {
             return;
         }
@@ -95,7 +97,7 @@ impl Sums {
             return sums.add(leaf, by);
         }
         drop(ending);
-        let mut ending = self.ending.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ending = write_locked(&self.ending);
         if end > ending.settled {
             let end = end.max(ending.merged);
             ending.by_period.entry(end).or_default().add(leaf, by);
@@ -104,37 +106,39 @@ impl Sums {
 
     /// Calls `visit` with the sums of each leaf. The digest of a leaf is the total of its sums.
     pub(super) fn each(&self, leaves: Range<u32>, mut visit: impl FnMut(u32, u64)) {
-        let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
+        let ending = read_locked(&self.ending);
         self.lasting.each(leaves.clone(), &mut visit);
         ending.by_period.values().for_each(|sums| sums.each(leaves.clone(), &mut visit));
     }
 
     /// Returns a copy of the sums of the chunk that begins at the leaf `first`.
     pub(super) fn chunk(&self, first: u16) -> ChunkSums {
-        let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
+        let ending = read_locked(&self.ending);
         let of = |sums: &LeafSums| {
             let (mut chunk, first) = ([0; CHUNK], u32::from(first));
             sums.each(first..first + CHUNK as u32, |leaf, sum| chunk[(leaf - first) as usize] = sum);
             chunk
         };
-        let by_period = ending.by_period.iter().map(|(end, sums)| (Some(*end), of(sums)));
-        by_period.chain([(None, of(&self.lasting))]).collect()
+        let mut chunk = ChunkSums::new();
+        chunk.extend(ending.by_period.iter().map(|(end, sums)| (Some(*end), of(sums))));
+        chunk.insert(None, of(&self.lasting));
+        chunk
     }
 
     /// Returns the period under which the sums for `end` are kept: `end` itself, or the period into which it was merged. Returns
     /// `None` if `end` is settled and no longer counted.
     pub(super) fn counted_in(&self, end: Period) -> Option<Period> {
-        let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
+        let ending = read_locked(&self.ending);
         (end > ending.settled).then_some(end.max(ending.merged))
     }
 
     pub(super) fn settled(&self) -> Period {
-        self.ending.read().unwrap_or_else(PoisonError::into_inner).settled
+        read_locked(&self.ending).settled
     }
 
     /// Returns the earliest period for which the sums still count a tombstone or an expiring value.
     pub(super) fn oldest_end(&self) -> Option<Period> {
-        let ending = self.ending.read().unwrap_or_else(PoisonError::into_inner);
+        let ending = read_locked(&self.ending);
         let has_any = |sums: &LeafSums| {
             let mut any = false;
             sums.each(0..LEAVES, |_, sum| any |= sum != 0);
@@ -148,7 +152,7 @@ impl Sums {
     /// Drops the sums of the periods up to `settled`. Returns `false` if this leaves the sums wrong. That happens if a merged sum
     /// covers periods on both sides of `settled`, because it cannot be split.
     pub(super) fn settle(&self, settled: Period) -> bool {
-        let mut ending = self.ending.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ending = write_locked(&self.ending);
         if settled <= ending.settled {
             return true;
         }
@@ -163,19 +167,15 @@ impl Sums {
     /// Merges the sums of old periods. `present` is the current period.
     pub(super) fn merge_old(&self, present: Period) {
         let old = Period(present.0.saturating_sub(SEPARATE_PERIODS));
-        let mut ending = self.ending.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ending = write_locked(&self.ending);
         if old <= ending.merged {
             return;
         }
         ending.merged = old;
         let later = ending.by_period.split_off(&Period(old.0 + 1));
         let earlier = std::mem::replace(&mut ending.by_period, later);
-        if earlier.is_empty() {
-            return;
-        }
-        if let Some((first, _)) = earlier.first_key_value() {
-            ending.oldest.fetch_min(first.0, Ordering::Relaxed);
-        }
+        let Some((first, _)) = earlier.first_key_value() else { return };
+        ending.oldest.fetch_min(first.0, Ordering::Relaxed);
         let merged = LeafSums::default();
         for sums in earlier.values() {
             sums.each(0..LEAVES, |leaf, sum| {

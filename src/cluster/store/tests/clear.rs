@@ -88,10 +88,7 @@ fn concurrent_writes_stay_and_cleared_ones_do_not_return() {
     assert_eq!((tidied(&other), other.count(CAUSAL, NOW).unwrap().0), (1, 1));
     let bodies = |store: &Store| {
         let bodies = store.db().keyspace("causal.bodies").unwrap();
-        bodies
-            .range(..)
-            .filter(|pair| !super::super::clear::is_clear_entry(&pair.as_ref().unwrap().0))
-            .count()
+        bodies.range(..).filter(|pair| !is_clear_entry(&pair.as_ref().unwrap().0)).count()
     };
     assert_eq!((bodies(&store), bodies(&other)), (1, 0));
     assert_eq!(read(&other, "alone").siblings(), alone.siblings());

@@ -1,7 +1,7 @@
 //! Tests that the digests depend only on the records, and not on flushes, compactions or restarts.
 
 use super::super::digests::Parts;
-use super::super::fold::PrevFold;
+use super::super::watermark::PrevFold;
 use super::*;
 use crate::ring::Token;
 use esker::{Db, KeyspaceOptions};
@@ -88,7 +88,7 @@ fn digests_are_those_of_the_records_whatever_happens_to_the_files() {
         });
         assert_eq!(digests(&store) == digests(&other), equal, "round {round}");
         assert_eq!(keys(&store) == keys(&other), equal, "round {round}");
-        let wrong = store.watermark.table_digests.take_wrong("causal.heads");
+        let wrong = store.progress.watermark.table_digests.take_wrong("causal.heads");
         assert!(wrong.is_empty(), "correct compactions changed the digests of {wrong:?}");
         differed += u64::from(!equal);
         if round % 20 == 0 {
@@ -105,7 +105,7 @@ fn copy_without_digests(store: &Store) -> SimEnv {
     let options = |name: &str| {
         let without =
             KeyspaceOptions::new().kind(REPLICATED_KIND).fold(Arc::new(PrevFold::new(name, Arc::default())));
-        if name.ends_with(".heads") { Some(without) } else { layout::options_for(name) }
+        if name.ends_with(".heads") { Some(without) } else { options_for(name) }
     };
     let db = Db::builder().env(Arc::new(env.clone())).keyspace_options_by(options).open("node").unwrap();
     for name in ["esker.node", "esker.hints", "causal.heads", "causal.bodies", "lww.heads", "lww.bodies"] {
@@ -121,7 +121,7 @@ fn copy_without_digests(store: &Store) -> SimEnv {
 }
 
 #[test]
-fn a_store_of_the_first_release_is_counted_once() {
+fn a_store_of_0_1_0_is_counted_once() {
     let store = open(&SimEnv::new(), 1);
     for key in 0..100 {
         create_version(&store, &format!("k{key}"), put("value"), None);
@@ -190,8 +190,8 @@ fn a_writer_notes_wrong_digests_while_others_are_counted() {
             }
         });
         for leaf in 0..5000 {
-            let _stripe = store.lock_key(b"k");
-            store.replicated(CAUSAL).unwrap().digests.count_again(leaf);
+            let _stripe = store.records.stripes.lock_key(b"k");
+            store.records.keyspaces.get(CAUSAL).unwrap().digests.count_again(leaf);
         }
         is_over.store(true, std::sync::atomic::Ordering::Relaxed);
     });

@@ -37,7 +37,7 @@ fn spoil_body(store: &Store, key: &str, dot: Dot) {
 
 fn bodies(store: &Store) -> usize {
     let entries = store.db().keyspace("causal.bodies").unwrap().range(..);
-    entries.filter_map(Result::ok).filter(|(key, _)| !super::super::clear::is_clear_entry(key)).count()
+    entries.filter_map(Result::ok).filter(|(key, _)| !is_clear_entry(key)).count()
 }
 
 #[test]

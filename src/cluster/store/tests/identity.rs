@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::causality::{HybridClock, LEASE_MILLIS, millis_of};
+use crate::store::replicated::registry;
 use esker::Env as _;
 use esker::testing::CrashMode;
 

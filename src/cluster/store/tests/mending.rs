@@ -68,7 +68,7 @@ fn a_table_of_records_is_given_up_once_a_later_period_is_verified() {
     assert_eq!(digests::digests(&store), None, "the range is counted again");
     assert_ne!(digests::counted(&store), same, "what cannot be read does not count");
     // A verification that began before the damage was found does not count.
-    let present = store.config.periods.at(NOW);
+    let present = store.engine.config.periods.at(NOW);
     let settlement = Settlement { promised: present, verified: present, settled: Period::default() };
     store.execute(StoreOperation::Settle { settlement, wall_millis: NOW });
     assert_eq!(store.settlement().verified, Period::default());

@@ -154,3 +154,8 @@ pub(super) fn context(set: &SiblingSet) -> Context {
 }
 
 pub(super) const TARGET: NodeId = NodeId(0xabc);
+
+/// Whether `key`, a key in `NAME.bodies`, records the state of the clears instead of holding a value.
+pub(super) fn is_clear_entry(key: &[u8]) -> bool {
+    replicated::MARKS.contains(&key)
+}

@@ -78,7 +78,7 @@ fn a_node_that_copies_leaves_gets_only_those_that_it_lacks() {
         all.into_iter().partition(|record| is_in(&parts[0], &record.key));
     assert!(first.len() > 5 && second.len() > 5);
     for Record { key, set } in first {
-        copier.join(CAUSAL, &key, &set, Durability::Buffered, 0).unwrap();
+        copier.records.join(CAUSAL, &key, &set, Durability::Buffered, 0).unwrap();
     }
     let sum = super::digests::digests(&copier).unwrap().into_iter().fold(0, u64::wrapping_add);
     assert_eq!(copied([sum, 0], 7), second);

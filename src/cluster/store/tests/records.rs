@@ -1,7 +1,7 @@
 //! The encoding of records: round trips and malformed input.
 
-use super::super::head_record::{self, HeadRecord, ReplacedDot};
-use super::super::hint_record::{CopyWriter, HintRecord};
+use super::super::hints::hint_record::{CopyWriter, HintRecord};
+use super::super::record::{self, HeadRecord, ReplacedDot};
 use super::*;
 use crate::causality::{Actor, Dot};
 
@@ -34,7 +34,7 @@ fn random_record(dice: &mut Dice) -> HeadRecord {
 
 fn bytes_of(record: &HeadRecord) -> Vec<u8> {
     let mut bytes = Vec::new();
-    head_record::encode(&mut bytes, &record.set, &record.prev, |_| false);
+    record::encode(&mut bytes, &record.set, &record.prev, |_| false);
     bytes
 }
 
@@ -48,7 +48,7 @@ fn records_round_trip_and_have_one_encoding() {
         assert_eq!(decoded, record);
         assert_eq!(bytes_of(&decoded), *bytes);
         let mut separate = Vec::new();
-        head_record::encode(&mut separate, &record.set, &record.prev, |sibling| sibling.dot.counter % 2 == 0);
+        record::encode(&mut separate, &record.set, &record.prev, |sibling| sibling.dot.counter % 2 == 0);
         let decoded = HeadRecord::decode(&Slice::from(separate)).unwrap();
         for (mine, theirs) in decoded.set.siblings().iter().zip(record.set.siblings()) {
             assert_eq!(mine.bytes(), theirs.bytes().filter(|_| theirs.dot.counter % 2 != 0));
@@ -96,7 +96,7 @@ fn damaged_and_random_bytes_never_panic() {
 /// Encodes a decoded record again. Values that were stored separately stay separate.
 fn bytes_of_read(record: &HeadRecord) -> Vec<u8> {
     let mut bytes = Vec::new();
-    head_record::encode(&mut bytes, &record.set, &record.prev, |sibling| sibling.bytes().is_none());
+    record::encode(&mut bytes, &record.set, &record.prev, |sibling| sibling.bytes().is_none());
     bytes
 }
 

@@ -151,11 +151,12 @@ fn removed_keys_leave_nothing_and_are_not_counted() {
             assert_eq!(store.count(CAUSAL, NOW + round).unwrap().0, walked(NOW + round), "round {round}");
         }
         if round == 1500 {
-            let StoreOutcome::Known { clock, next: None } = store.known_clock(CAUSAL, &[], 100).unwrap()
+            let StoreOutcome::Known { clock, next: None } =
+                store.records.known_clock(CAUSAL, &[], 100).unwrap()
             else {
                 panic!("there are not so many")
             };
-            store.clear(CAUSAL, &clock, NOW).unwrap();
+            store.records.clear(CAUSAL, &clock, NOW).unwrap();
             assert_eq!((store.count(CAUSAL, NOW).unwrap().0, walked(NOW)), (0, 0));
         }
     }
@@ -165,10 +166,10 @@ fn removed_keys_leave_nothing_and_are_not_counted() {
         create_version(&store, &key, put("all"), None);
         store.update(CAUSAL, key.as_bytes(), NOW, durability, |_, _| (Update::Delete, ())).unwrap();
     }
-    store.tidy(CAUSAL, &[], 100).unwrap();
+    store.records.tidy(CAUSAL, &[], 100).unwrap();
     assert_eq!(store.db().keyspace("causal.heads").unwrap().range(..).count(), 0);
     let mut notes = store.db().keyspace("causal.bodies").unwrap().range(..).map(Result::unwrap);
-    assert!(notes.all(|(key, _)| super::super::clear::is_clear_entry(&key)));
+    assert!(notes.all(|(key, _)| is_clear_entry(&key)));
 }
 
 #[test]

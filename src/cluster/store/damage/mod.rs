@@ -1,0 +1,7 @@
+//! Brings back what a damaged disk has lost. [`heal`] replaces one unreadable record, and [`Mender`] a damaged table.
+
+mod healing;
+mod mending;
+
+pub(crate) use healing::heal;
+pub(crate) use mending::{Mended, Mender};

@@ -1,0 +1,286 @@
+//! [`Records`]: the operations on records that need the locks of their keys: reading, creating versions, joining, tidying.
+
+mod batch;
+mod stripes;
+
+pub(crate) use batch::RecordBatch;
+pub(crate) use stripes::Stripes;
+
+use crate::causality::{ConflictMode, Content, Context, Dot, Sibling, SiblingSet, VectorClock};
+use crate::consensus::without_vote;
+use crate::ring::Token;
+use crate::store::engine::{Engine, deferred, no_stall};
+use crate::store::failure::{self, Result, StoreFailure};
+use crate::store::identity::Author;
+use crate::store::keyspace::KeyspaceId;
+use crate::store::layout;
+use crate::store::operation::{Change, Executed, StoreOutcome, joined, sibling_of};
+use crate::store::record::{each_intact, each_record, newest};
+use crate::store::replicated::{CLEARED, DELETED, PreviousRecord, Registry, ReplicatedKeyspace, UNTIDY};
+use esker::{Commit, Durability, ReadOptions, Slice, WriteOptions};
+use stripes::Stripe;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The records that a store keeps as a replica, with all that a write needs: the engine, a keyspace, a lock and a dot.
+pub(crate) struct Records {
+    pub(crate) engine: Engine,
+    pub(crate) keyspaces: Registry,
+    pub(crate) stripes: Stripes,
+    pub(crate) author: Author,
+}
+
+impl Records {
+    pub(crate) fn new(engine: Engine, author: Author) -> Records {
+        let (keyspaces, stripes) = (Registry::default(), Stripes::new(&engine.config));
+        Records { engine, keyspaces, stripes, author }
+    }
+
+    /// Reads what this store knows of a key.
+    pub(crate) fn read(&self, id: KeyspaceId, key: &[u8], bodies: bool) -> Result<SiblingSet> {
+        self.read_at(&*self.keyspaces.get(id)?, &layout::storage_key_of(Token::of_key(key), key), bodies)
+    }
+
+    /// Reads a record, and its separate values if `bodies` is set. The first attempt takes no lock, so it fails if another thread
+    /// replaces a value after the record was read. The second attempt holds the key's lock.
+    pub(crate) fn read_at(
+        &self,
+        replicated: &ReplicatedKeyspace,
+        storage_key: &[u8],
+        bodies: bool,
+    ) -> Result<SiblingSet> {
+        let mut set = replicated.read_head(storage_key)?;
+        if !bodies || replicated.fill_bodies(storage_key, &mut set, &ReadOptions::new()).is_ok() {
+            return Ok(set);
+        }
+        let _stripe = self.stripes.lock(Stripes::index_of(layout::token(storage_key)));
+        let mut set = replicated.read_head(storage_key)?;
+        replicated.fill_bodies(storage_key, &mut set, &ReadOptions::new())?;
+        Ok(set)
+    }
+
+    /// Creates a new version of a key.
+    pub(crate) fn create_version(
+        &self,
+        id: KeyspaceId,
+        key: &[u8],
+        change: Change,
+        seen: Option<&Context>,
+        durability: Durability,
+        wall_millis: u64,
+    ) -> Executed {
+        let replicated = self.keyspaces.for_key(id, key)?;
+        seen.map_or(Ok(()), |seen| self.author.check_clock_lead(seen.clock(), wall_millis))?;
+        let mut stripe = self.stripes.lock_key(key);
+        let (before, mut set) = replicated.read_previous(&stripe.storage_key)?;
+        let mode = replicated.definition.mode;
+        let (truncated, context) = match seen {
+            None => {
+                (self.replace_all(&mut set, change, mode, wall_millis)?, Context::from(set.clock().clone()))
+            }
+            Some(seen) => {
+                self.check_siblings(&set, seen, mode)?;
+                // In last-write-wins mode the new version is the latest, so no other sibling stays.
+                let stays = |old: &&Sibling| mode == ConflictMode::Causal && !seen.covers(old.dot);
+                let rest = set.siblings().iter().filter(stays).cloned().collect();
+                set = SiblingSet::from_parts(set.clock().clone(), rest);
+                replicated.fill_bodies(&stripe.storage_key, &mut set, &ReadOptions::new())?;
+                let dot = self.author.dot_after(&set, seen.clock(), mode, wall_millis)?;
+                set.put(seen, sibling_of(change, dot), mode);
+                let context = Context::after_write(dot, &set);
+                (set.truncate_clock(self.engine.config.max_clock_entries), context)
+            }
+        };
+        let commit = self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?;
+        Ok((StoreOutcome::Minted { set, context, truncated }, Some(commit)))
+    }
+
+    /// Replaces all siblings of `set` with a new version, and does not write it. Returns the number of entries that were truncated
+    /// from the clock.
+    pub(crate) fn replace_all(
+        &self,
+        set: &mut SiblingSet,
+        change: Change,
+        mode: ConflictMode,
+        wall_millis: u64,
+    ) -> Result<usize> {
+        let known = Context::from(set.clock().clone());
+        let dot = self.author.dot_after(&SiblingSet::new(), known.clock(), mode, wall_millis)?;
+        set.put(&known, sibling_of(change, dot), mode);
+        Ok(set.truncate_clock(self.engine.config.max_clock_entries))
+    }
+
+    /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many siblings. Also fails if
+    /// `seen` has an exception (a write that the client has not seen) that this store does not know.
+    pub(crate) fn check_siblings(&self, set: &SiblingSet, seen: &Context, mode: ConflictMode) -> Result<()> {
+        if let Some(missing) = set.unknown_to(seen).filter(|_| mode == ConflictMode::Causal) {
+            return Err(StoreFailure::BehindContext { missing });
+        }
+        let staying = set.siblings().iter().filter(|old| !seen.covers(old.dot)).count();
+        if mode == ConflictMode::Causal && staying >= self.engine.config.max_siblings {
+            return Err(StoreFailure::TooManySiblings { siblings: staying });
+        }
+        Ok(())
+    }
+
+    /// Joins a sibling set from another store into the record of a key.
+    pub(crate) fn join(
+        &self,
+        id: KeyspaceId,
+        key: &[u8],
+        other: &SiblingSet,
+        durability: Durability,
+        wall_millis: u64,
+    ) -> Executed {
+        let replicated = self.keyspaces.for_key(id, key)?;
+        self.check_foreign(other, wall_millis)?;
+        let other = &*without_vote(other);
+        let mut stripe = self.stripes.lock_key(key);
+        let (mut before, mut set) = replicated.read_previous(&stripe.storage_key)?;
+        // A repair of the engine may have lost the bytes of a value, but not the record that refers to it. If `other` has the
+        // bytes, they are written again.
+        let brought = other.siblings().iter().filter(|sibling| sibling.bytes().is_some());
+        let is_lost = |dot: &Dot| {
+            before.separate.contains(dot) && replicated.is_damaged(&stripe.storage_key, &set, *dot)
+        };
+        let lost: Vec<Dot> = brought.map(|sibling| sibling.dot).filter(is_lost).collect();
+        before.separate.retain(|dot| !lost.contains(dot));
+        if !set.join(other, replicated.definition.mode) && lost.is_empty() {
+            drop(stripe);
+            return joined(false, self.engine.barrier(durability)?);
+        }
+        joined(true, self.write(&replicated, &mut stripe, &before, &set, deferred(durability))?)
+    }
+
+    /// Validates a sibling set from another store. Fails if a counter is too far in the future, or if the bytes of a value are
+    /// missing or do not match their length and hash.
+    pub(crate) fn check_foreign(&self, set: &SiblingSet, wall_millis: u64) -> Result<()> {
+        self.author.check_clock_lead(set.clock(), wall_millis)?;
+        for sibling in set.siblings() {
+            let Content::Value { hash, len, .. } = &sibling.content else { continue };
+            let whole = sibling
+                .bytes()
+                .is_some_and(|bytes| bytes.len() as u64 == u64::from(*len) && xxh3_64(bytes) == *hash);
+            if !whole {
+                let dot = sibling.dot;
+                let what = format!(
+                    "malformed: the value {dot:?} came without its bytes, or with others; send it again"
+                );
+                return Err(StoreFailure::Engine(what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the record `before` of the key for which `stripe` was locked.
+    pub(crate) fn write(
+        &self,
+        replicated: &ReplicatedKeyspace,
+        stripe: &mut Stripe,
+        before: &PreviousRecord,
+        set: &SiblingSet,
+        options: WriteOptions,
+    ) -> Result<Commit> {
+        stripe.batch.clear().put(replicated, &stripe.storage_key, before, set);
+        let commit = stripe.batch.submit(&self.engine, replicated, options);
+        stripe.batch.shrink();
+        commit
+    }
+
+    /// Removes a record and its separate values. Keyspaces with several replicas keep a tombstone instead, so that all replicas
+    /// learn of the delete. With one replica a tombstone is not necessary, and would slow down scans.
+    pub(crate) fn remove(
+        &self,
+        replicated: &ReplicatedKeyspace,
+        stripe: &mut Stripe,
+        before: &PreviousRecord,
+        durability: Durability,
+    ) -> Result<Commit> {
+        stripe.batch.clear().remove(replicated, &stripe.storage_key, before);
+        let commit = stripe.batch.submit_or_wait(&self.engine, replicated, no_stall(durability))?;
+        stripe.removals += 1;
+        Ok(commit)
+    }
+
+    /// If `leaf` is given, marks its digest as possibly wrong. Otherwise runs one step of the recount. Returns whether all digests
+    /// are correct.
+    pub(crate) fn recount(&self, id: KeyspaceId, leaf: Option<u16>) -> Result<bool> {
+        let replicated = self.keyspaces.get(id)?;
+        if let Some(leaf) = leaf {
+            replicated.digests.count_again(leaf);
+            return Ok(false);
+        }
+        let trust_files = || replicated.trust_files(&self.engine);
+        replicated.digests.recount(&self.engine, &replicated.heads, || self.stripes.lock_all(), trust_files)
+    }
+
+    /// Runs one step of building a clock that covers every write that this store has as a replica. Reads up to `records` records,
+    /// starting at the storage key `from`, which is empty in the first step. Returns the clock of this step, and the storage key
+    /// at which the next step begins.
+    pub(crate) fn known_clock(&self, id: KeyspaceId, from: &[u8], records: usize) -> Result<StoreOutcome> {
+        let (replicated, mut clock) = (self.keyspaces.get(id)?, VectorClock::new());
+        if from.is_empty()
+            && let Some(dot) = self.author.last_dot()
+        {
+            clock.insert(dot);
+        }
+        let next = each_intact(&replicated.heads, from, records, |storage_key, head| {
+            newest::know_clock(head, &mut clock).map(|()| true).map_err(|error| error.at(storage_key))
+        })?;
+        Ok(StoreOutcome::Known { clock, next })
+    }
+
+    /// Clears all writes that `clock` covers.
+    pub(crate) fn clear(&self, id: KeyspaceId, clock: &VectorClock, wall_millis: u64) -> Executed {
+        self.author.check_clock_lead(clock, wall_millis)?;
+        let (replicated, _stripes) = (self.keyspaces.get(id)?, self.stripes.lock_all());
+        replicated.clear(&self.engine, clock)
+    }
+
+    /// Removes cleared writes from up to `records` records, from the storage key `from` on. Returns where to continue.
+    pub(crate) fn tidy(&self, id: KeyspaceId, from: &[u8], records: usize) -> Result<Option<Vec<u8>>> {
+        let (replicated, mut stripes) = (self.keyspaces.get(id)?, self.stripes.lock_all());
+        let Some(cleared) = replicated.cleared.get() else { return Ok(None) };
+        if replicated.bodies.get(UNTIDY).map_err(failure::of_read)?.is_none() {
+            return Ok(None);
+        }
+        let (mut batch, mut seen, mut result) = (RecordBatch::new(&self.engine.config), 0, Ok(()));
+        let is_cleared = |dot| cleared.clock().covers(dot);
+        let visit = |storage_key: &Slice, head: Option<&Slice>| {
+            if seen == records || result.is_err() {
+                return false;
+            }
+            seen += 1;
+            // What cannot be read stays until it is healed.
+            if head.is_some_and(|head| newest::has_any(head, is_cleared).unwrap_or(false)) {
+                match replicated.read_previous(storage_key) {
+                    Ok((before, set)) => batch.put(&replicated, storage_key, &before, &set),
+                    Err(StoreFailure::Unreadable(_)) => {}
+                    Err(failure) => result = Err(failure),
+                }
+            }
+            true
+        };
+        let next = each_record(&replicated.heads, &self.engine.db.snapshot(), from.to_vec(), visit);
+        result?;
+        // The count of keys has left out the cleared writes since the clear.
+        batch.counts.clear();
+        // If the store is alone, no other replica can bring a cleared write back.
+        let forgets = self.author.identity().alone && next.is_none();
+        if next.is_none() {
+            replicated.bodies.delete_to(&mut batch.writes, UNTIDY);
+        }
+        if forgets {
+            replicated.bodies.delete_to(&mut batch.writes, CLEARED);
+            replicated.bodies.delete_to(&mut batch.writes, DELETED);
+        }
+        batch.submit_or_wait(&self.engine, &replicated, no_stall(Durability::Buffered))?;
+        if next.is_none() {
+            replicated.cleared.set_untidy(false);
+        }
+        if forgets {
+            replicated.cleared.replace(SiblingSet::new());
+            stripes.iter_mut().for_each(|stripe| stripe.removals += 1);
+        }
+        Ok(next)
+    }
+}

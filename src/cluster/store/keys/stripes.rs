@@ -1,0 +1,65 @@
+//! [`Stripes`]: the locks of the keys.
+//!
+//! The keys are divided into *stripes*, with one lock each. A write locks the stripe of its key before it reads the record,
+//! and unlocks it once the engine has the new record. So each read-modify-write is atomic. The new record may not be durable
+//! yet when the stripe is unlocked.
+
+use super::batch::RecordBatch;
+use crate::ring::Token;
+use crate::store::config::StoreConfig;
+use crate::store::layout;
+use crate::store::lock::locked;
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard};
+
+const STRIPES: usize = 256;
+
+/// The state of a stripe (the keys that share a lock), and buffers for the thread that holds the lock.
+pub(crate) struct Stripe {
+    pub(crate) storage_key: Vec<u8>,
+    pub(crate) batch: RecordBatch,
+    /// Grows when records of the stripe are removed without a trace: neither a tombstone nor the clock of a clear remains.
+    pub(crate) removals: u64,
+}
+
+/// Locks for keys and their hints, chosen by token. Lock several in ascending order, so that two threads cannot deadlock.
+pub(crate) struct Stripes(Box<[Mutex<Stripe>]>);
+
+impl Stripes {
+    pub(super) fn new(config: &StoreConfig) -> Stripes {
+        let stripe = || Stripe { storage_key: Vec::new(), batch: RecordBatch::new(config), removals: 0 };
+        Stripes((0..STRIPES).map(|_| Mutex::new(stripe())).collect())
+    }
+
+    pub(crate) fn index_of(token: Token) -> usize {
+        // Use lower bits of the token. The top bits are the Redis Cluster slot, which is the same for all keys with one hash tag.
+        (token.0 >> 20) as usize % STRIPES
+    }
+
+    pub(crate) fn lock(&self, index: usize) -> MutexGuard<'_, Stripe> {
+        locked(&self.0[index])
+    }
+
+    /// Locks the stripe of `key`, and writes the key's storage key into the stripe's `storage_key` buffer.
+    pub(crate) fn lock_key(&self, key: &[u8]) -> MutexGuard<'_, Stripe> {
+        let token = Token::of_key(key);
+        let mut stripe = self.lock(Stripes::index_of(token));
+        layout::storage_key(&mut stripe.storage_key, token, key);
+        stripe
+    }
+
+    /// Locks the stripes of `keys`. Returns them with their indexes, in ascending order.
+    pub(crate) fn lock_keys<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Vec<(usize, MutexGuard<'_, Stripe>)> {
+        let mut indexes = BTreeSet::new();
+        indexes.extend(keys.map(|key| Stripes::index_of(Token::of_key(key))));
+        indexes.into_iter().map(|index| (index, self.lock(index))).collect()
+    }
+
+    /// Locks all stripes. No write is then between reading its record and replacing it.
+    pub(crate) fn lock_all(&self) -> Vec<MutexGuard<'_, Stripe>> {
+        self.0.iter().map(locked).collect()
+    }
+}
