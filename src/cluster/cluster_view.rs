@@ -96,6 +96,10 @@ pub(crate) struct ClusterView {
     /// Whether the cluster has recorded another address for this node. Its data directory may then be a copy of one that is in
     /// use at that address, so the node does not act as the member.
     pub(crate) address_mismatch: bool,
+    /// Whether this node creates no new versions, because it is leaving the cluster. The replicas that stay create them.
+    pub(crate) retires: bool,
+    /// How far this node's clock is ahead of most others, in milliseconds, if it is too far.
+    pub(crate) clock_lead: Option<u64>,
     pub(crate) ring: Option<Ring>,
     /// See [`ClusterState::other_ring`](crate::ClusterState::other_ring).
     pub(crate) other_ring: Option<Ring>,
@@ -143,6 +147,16 @@ impl ClusterView {
         self.members.get(&self.me).map_or("", |member| member.dc.as_str())
     }
 
+    /// The members except this node.
+    pub(crate) fn others(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members.keys().copied().filter(|node| *node != self.me)
+    }
+
+    /// The members that are reachable and have all their data.
+    pub(crate) fn readable(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members.keys().copied().filter(|node| self.is_readable(*node))
+    }
+
     pub(crate) fn address(&self, node: NodeId) -> Option<&Address> {
         self.members.get(&node).map(|member| &member.address)
     }
@@ -172,10 +186,7 @@ impl ClusterView {
 
     /// Whether all other members support clearing a keyspace in one step.
     pub(crate) fn all_support_clear(&self) -> bool {
-        let can = |node: &NodeId| {
-            self.clear_digests.get(node).is_some_and(|clear_digests| clear_digests & SUPPORTS_CLEAR != 0)
-        };
-        self.members.keys().all(|node| *node == self.me || can(node))
+        self.others().all(|node| self.clear_digests.get(&node).is_some_and(|said| said & SUPPORTS_CLEAR != 0))
     }
 
     /// The generation of a member. `None` if it is unknown, or if the member may have restarted.
@@ -239,8 +250,26 @@ impl ClusterView {
         (self.other_ring.is_some() || self.resize.is_some()) && !self.is_copying
     }
 
+    /// Takes the rings and the keyspaces from `state`.
+    pub(crate) fn follow(&mut self, state: &ClusterState) {
+        if self.epoch == state.epoch {
+            return;
+        }
+        self.note_former(state);
+        (self.is_decided, self.is_agreed, self.may_remove) = (false, false, false);
+        self.epoch = state.epoch;
+        self.keyspaces.clone_from(&state.keyspaces);
+        self.ring.clone_from(&state.ring);
+        self.other_ring.clone_from(&state.other_ring);
+        (self.joining, self.leaving) = (state.joining(), state.leaving());
+        (self.resize, self.has_lost) = (state.resize, state.lost().is_some());
+        self.absent.clear();
+        self.is_copying = state.is_copying();
+        self.update_shared_leaves();
+    }
+
     /// Saves the ring that goes out of use in `former_ring`, if the state `next` ends or cancels a move of keys.
-    pub(crate) fn note_former(&mut self, next: &ClusterState) {
+    fn note_former(&mut self, next: &ClusterState) {
         if !self.is_moving() {
             return;
         }

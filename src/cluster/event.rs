@@ -66,7 +66,7 @@ pub enum Event {
         address: String,
     },
     /// An operator changes a keyspace. Fields that are `None` stay unchanged. Has no effect if the cluster cannot make the change
-    /// now, for example because a member is down or runs an earlier release.
+    /// now, for example because a member is down or runs 0.1.0.
     ChangeKeyspace {
         /// Its name.
         name: String,

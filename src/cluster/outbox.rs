@@ -3,33 +3,67 @@
 use crate::component::{Component, with_component};
 use crate::event::{Effect, Moment, Notice, RequestId, Ticket};
 use crate::id::{Address, NodeId};
-use crate::message::{Envelope, Message, QuestionId};
+use crate::message::{Envelope, Message, QuestionId, WantedChange};
 use crate::request::Response;
 use crate::store::StoreOperation;
 use std::collections::VecDeque;
 
-/// This node, as the sender of messages.
-#[derive(Clone, Debug)]
+/// The number of low bits in an operation number that count within one generation. The generation is in the bits above. No
+/// generation exhausts this range.
+const GENERATION_BITS: u32 = 40;
+
+/// This node, as the source of effects: what an [`Outbox`] keeps from step to step.
+#[derive(Debug)]
 pub(crate) struct Sender {
     pub(crate) cluster: u128,
     pub(crate) me: NodeId,
     pub(crate) reply_to: Address,
+    /// Messages to the node itself.
+    pub(crate) local: VecDeque<Message>,
+    pub(crate) last_number: u64,
+    /// Why the node has stopped.
+    pub(crate) stopped: Option<String>,
 }
 
-/// Collects the effects of one step. Messages to the node itself go to `local`.
+impl Sender {
+    pub(crate) fn new(cluster: u128, me: NodeId, reply_to: &str) -> Sender {
+        Sender {
+            cluster,
+            me,
+            reply_to: reply_to.into(),
+            local: VecDeque::new(),
+            last_number: 0,
+            stopped: None,
+        }
+    }
+
+    /// Numbers of questions and operations must not repeat those of an earlier generation.
+    pub(crate) fn begin_generation(&mut self, generation: u64) {
+        self.last_number = self.last_number.max(generation << GENERATION_BITS);
+    }
+
+    /// Asks for a change of the cluster. The node handles the request like one from another member.
+    pub(crate) fn want(&mut self, change: WantedChange) {
+        self.local.push_back(Message::Wanted(change));
+    }
+
+    pub(crate) fn outbox<'a>(&'a mut self, now: Moment, effects: &'a mut Vec<Effect>) -> Outbox<'a> {
+        Outbox { now, sender: self, effects }
+    }
+}
+
+/// Collects the effects of one step.
 pub(crate) struct Outbox<'a> {
     pub(crate) now: Moment,
-    pub(crate) sender: &'a Sender,
-    pub(crate) effects: &'a mut Vec<Effect>,
-    pub(crate) local: &'a mut VecDeque<Message>,
-    pub(crate) last_number: &'a mut u64,
+    pub(crate) sender: &'a mut Sender,
+    effects: &'a mut Vec<Effect>,
 }
 
 impl Outbox<'_> {
     /// A number that this node has never used before, not even before a restart.
     fn number(&mut self, component: Component) -> u64 {
-        *self.last_number += 1;
-        with_component(*self.last_number, component)
+        self.sender.last_number += 1;
+        with_component(self.sender.last_number, component)
     }
 
     /// Returns a new id for a request to another node. The answer will be routed to `component`.
@@ -47,19 +81,14 @@ impl Outbox<'_> {
     /// Sends a message.
     pub(crate) fn send(&mut self, to: &Address, message: Message) {
         if *to == self.sender.reply_to {
-            self.local.push_back(message);
-            return;
+            self.sender.local.push_back(message);
+        } else {
+            self.pass_on(to, self.sender.reply_to.clone(), message);
         }
-        let envelope = Envelope {
-            cluster: self.sender.cluster,
-            from: self.sender.me,
-            reply_to: self.sender.reply_to.clone(),
-            message,
-        };
-        self.effects.push(Effect::Send { to: to.clone(), envelope });
     }
 
-    /// Forwards another node's message to `to`. The answer goes to `reply_to`, the address of the original sender.
+    /// Sends a message whose answer goes to `reply_to`. That is another node, if this one only passes the message on.
+    #[inline]
     pub(crate) fn pass_on(&mut self, to: &Address, reply_to: Address, message: Message) {
         let Sender { cluster, me, .. } = *self.sender;
         let envelope = Envelope { cluster, from: me, reply_to, message };
@@ -69,6 +98,12 @@ impl Outbox<'_> {
     /// Answers a client.
     pub(crate) fn respond(&mut self, id: RequestId, response: Response) {
         self.effects.push(Effect::Respond { id, response });
+    }
+
+    /// Stops the node, for this reason.
+    pub(crate) fn stop(&mut self, why: String) {
+        self.notice(Notice::Fatal(why.clone()));
+        self.sender.stopped = Some(why);
     }
 
     /// Informs the operator.

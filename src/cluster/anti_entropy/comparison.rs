@@ -1,7 +1,7 @@
 //! [`Comparison`]: compares one keyspace with one replica.
 
+use super::AntiEntropyCounters;
 use super::transfers::{Transfer, Transfers};
-use super::{AntiEntropyCounters, UnreadableRecord};
 use crate::causality::Period;
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -9,6 +9,7 @@ use crate::event::Ticket;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId};
 use crate::outbox::Outbox;
+use crate::replica::DamagedRecord;
 use crate::ring::Token;
 use crate::store::{
     DigestRange, FANOUT, KeyDigest, KeyList, KeyspaceId, LAST_DEPTH, LISTED_KEYS, Parts, StoreOperation,
@@ -159,7 +160,7 @@ impl Comparison {
     }
 
     /// The unreadable records that were found since the last call.
-    pub(super) fn take_unreadable(&mut self) -> Vec<UnreadableRecord> {
+    pub(super) fn take_unreadable(&mut self) -> Vec<DamagedRecord> {
         std::mem::take(&mut self.transfers.unreadable)
     }
 

@@ -93,20 +93,12 @@ mod tests {
     use crate::NodeId;
     use crate::event::Moment;
     use crate::outbox::Sender;
-    use std::collections::VecDeque;
 
     #[test]
     fn a_removal_ends_with_its_epoch() {
-        let sender = Sender { cluster: 1, me: NodeId(1), reply_to: "n1:1".into() };
-        let (mut effects, mut local, mut last_number) = (Vec::new(), VecDeque::new(), 0);
+        let (mut sender, mut effects) = (Sender::new(1, NodeId(1), "n1:1"), Vec::new());
         let now = Moment { monotonic: Duration::from_secs(1), wall_millis: 0 };
-        let mut out = Outbox {
-            now,
-            sender: &sender,
-            effects: &mut effects,
-            local: &mut local,
-            last_number: &mut last_number,
-        };
+        let mut out = sender.outbox(now, &mut effects);
         let removal = Removal { keyspace: KeyspaceId(1), leaves: vec![0..4, 8..9], from: Vec::new() };
         let mut given_up = GivenUp { epoch: 7, removals: vec![removal], ..GivenUp::default() };
         given_up.tick(7, &mut out);

@@ -38,10 +38,10 @@ use crate::event::Ticket;
 use crate::id::{Address, NodeId};
 use crate::message::Message;
 use crate::outbox::Outbox;
+use crate::replica::DamagedRecord;
 use crate::ring::Token;
 use crate::store::{KeyspaceId, StoreOperation, StoreOutcome};
 use comparison::{Comparison, Progress};
-use esker::Slice;
 use given_up::GivenUp;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -58,14 +58,6 @@ const MOST_ROUNDS: u8 = 5;
 const REMOVAL_PAUSE: Duration = Duration::from_millis(10);
 /// Recomputing digests takes at most 1/`RECOUNT_SHARE` of the node's time, so that other work continues.
 const RECOUNT_SHARE: u32 = 4;
-
-/// A record that a replica cannot read.
-#[derive(Debug)]
-pub(crate) struct UnreadableRecord {
-    pub(crate) keyspace: KeyspaceId,
-    pub(crate) key: Slice,
-    pub(crate) node: NodeId,
-}
 
 /// A leaf (a small range of keys) whose digests differ, and which was not examined yet.
 #[derive(Clone, Copy, Debug)]
@@ -383,11 +375,11 @@ impl AntiEntropy {
         outcome: StoreOutcome,
         view: &ClusterView,
         out: &mut Outbox<'_>,
-    ) -> Vec<UnreadableRecord> {
+    ) -> Vec<DamagedRecord> {
         if let StoreOutcome::Removed { oldest, unreadable, more } = outcome {
             self.oldest_delete = oldest;
             self.next_removal = more.then(|| out.now.monotonic + REMOVAL_PAUSE);
-            let here = |(keyspace, key)| UnreadableRecord { keyspace, key, node: view.me };
+            let here = |(keyspace, key)| DamagedRecord { keyspace, key, node: view.me };
             return unreadable.into_iter().map(here).collect();
         }
         if self.given_up.on_store_outcome(ticket, &outcome, out.now.monotonic) {
@@ -415,7 +407,7 @@ impl AntiEntropy {
         answer: Message,
         view: &ClusterView,
         out: &mut Outbox<'_>,
-    ) -> Vec<UnreadableRecord> {
+    ) -> Vec<DamagedRecord> {
         let Some(comparison) = &mut self.comparison else { return Vec::new() };
         let progress = comparison.on_answer(answer, view, &mut self.counters, out);
         let unreadable = comparison.take_unreadable();
@@ -513,15 +505,9 @@ mod tests {
 
     /// Runs one round without other replicas. Returns whether the repair then reports both `done` and `exchanged`.
     fn exchanged(anti_entropy: &mut AntiEntropy) -> bool {
-        let sender = Sender { cluster: 1, me: NodeId(1), reply_to: "n1:1".into() };
-        let (mut effects, mut local, mut last_number) = (Vec::new(), VecDeque::new(), 0);
-        let mut out = Outbox {
-            now: Moment { monotonic: Duration::from_secs(1), wall_millis: 0 },
-            sender: &sender,
-            effects: &mut effects,
-            local: &mut local,
-            last_number: &mut last_number,
-        };
+        let (mut sender, mut effects) = (Sender::new(1, NodeId(1), "n1:1"), Vec::new());
+        let mut out =
+            sender.outbox(Moment { monotonic: Duration::from_secs(1), wall_millis: 0 }, &mut effects);
         anti_entropy.tick(&ClusterView::default(), &mut out);
         anti_entropy.repair_status().is_some_and(|repair| repair.done && repair.exchanged)
     }

@@ -1,6 +1,6 @@
 //! [`Transfers`]: sends keys to another replica, and fetches keys from it.
 
-use super::{AntiEntropyCounters, UnreadableRecord};
+use super::AntiEntropyCounters;
 use crate::causality::Sibling;
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -8,6 +8,7 @@ use crate::event::Ticket;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
+use crate::replica::DamagedRecord;
 use crate::ring::Token;
 use crate::store::{KeyspaceId, Page, Record, StoreFailure, StoreOperation, StoreOutcome};
 use esker::Slice;
@@ -80,7 +81,7 @@ pub(super) struct Transfers {
     record_bytes: usize,
     /// The highest counter of writes that are settled.
     watermark: u64,
-    pub(super) unreadable: Vec<UnreadableRecord>,
+    pub(super) unreadable: Vec<DamagedRecord>,
 }
 
 impl Transfers {
@@ -218,6 +219,6 @@ impl Transfers {
     }
 
     fn is_damaged(&mut self, key: Slice, node: NodeId) {
-        self.unreadable.push(UnreadableRecord { keyspace: self.keyspace, key, node });
+        self.unreadable.push(DamagedRecord { keyspace: self.keyspace, key, node });
     }
 }

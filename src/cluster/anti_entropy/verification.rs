@@ -48,10 +48,11 @@ impl Verification {
 
     /// Whether all leaves are verified, for each other replica.
     pub(super) fn is_done(&self, view: &ClusterView) -> bool {
-        let others = view.members.keys().filter(|node| **node != view.me);
-        others.flat_map(|node| view.keyspaces.iter().map(|keyspace| (*node, keyspace.id))).all(|subject| {
-            view.shared_leaves(subject.1, subject.0).is_empty()
-                || self.differing.get(&subject).is_some_and(BTreeSet::is_empty)
-        })
+        view.others().flat_map(|node| view.keyspaces.iter().map(move |keyspace| (node, keyspace.id))).all(
+            |subject| {
+                view.shared_leaves(subject.1, subject.0).is_empty()
+                    || self.differing.get(&subject).is_some_and(BTreeSet::is_empty)
+            },
+        )
     }
 }

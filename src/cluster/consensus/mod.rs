@@ -39,3 +39,7 @@ pub(crate) use ballot::{has_voted, is_of_ballot, vote_for, without_vote};
 pub use group::{Group, MAX_KEYS, is_journal};
 pub(crate) use promises::Promises;
 pub(crate) use tally::Tally;
+
+/// How long other proposals for a group wait, so that a client whose conditions failed can retry first. This time is multiplied
+/// by the square of the number of the client's earlier failures.
+pub const KEPT_TURN: std::time::Duration = std::time::Duration::from_millis(5);

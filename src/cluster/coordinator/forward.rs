@@ -52,9 +52,8 @@ impl ForwardTask {
         let mut task = ForwardTask { requester, request, remaining, asked: None, deadline };
         env.counters.forwarded += 1;
         if !task.forward_next(env) {
-            let what =
-                "no replica of the key can be reached that takes writes and has been heard of".to_owned();
-            env.respond(&task.requester, Response::Rejected(Rejection::NotReady(what)));
+            let what = "no replica of the key can be reached that takes writes and has been heard of";
+            env.respond(&task.requester, Response::not_ready(what));
             return None;
         }
         Some(task)
@@ -104,7 +103,7 @@ impl ForwardTask {
                 if self.forward_next(env) {
                     return Progress::Waiting;
                 }
-                Response::Rejected(Rejection::NotReady("no replica of the key can be reached".to_owned()))
+                Response::not_ready("no replica of the key can be reached")
             }
             Reply::Forward(response) => response,
             _ => Response::Unknown {
@@ -117,9 +116,6 @@ impl ForwardTask {
     }
 
     pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        if env.now() < self.deadline {
-            return Progress::Waiting;
-        }
         if let Some(node) = self.asked {
             env.latencies.record_overdue(node);
         }

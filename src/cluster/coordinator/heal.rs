@@ -10,21 +10,11 @@ use super::task::{Progress, TaskEnv};
 use crate::causality::{ConflictMode, SiblingSet};
 use crate::id::NodeId;
 use crate::message::Message;
-use crate::store::KeyspaceId;
-use esker::Slice;
+use crate::replica::DamagedRecord;
 use std::time::Duration;
 
 /// The timeout for the reads, and separately for the write that follows them.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A record that cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct DamagedRecord {
-    pub(crate) keyspace: KeyspaceId,
-    pub(crate) key: Slice,
-    /// The replica whose record is damaged.
-    pub(crate) node: NodeId,
-}
 
 /// The healing of one record.
 #[derive(Debug)]
@@ -125,9 +115,6 @@ impl HealTask {
     /// At the deadline the task continues without slow replicas. If the damaged replica itself does not answer, the
     /// task ends; the next read that meets the damage starts another one.
     pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        if env.now() < self.deadline {
-            return Progress::Waiting;
-        }
         self.waiting.clear();
         if self.sent { Progress::Done } else { self.send(env) }
     }

@@ -28,18 +28,16 @@ mod task;
 mod tests;
 mod write;
 
-pub(crate) use heal::DamagedRecord;
 pub(crate) use task::Requester;
 
 use crate::causality::{Context, SiblingSet};
 use crate::cluster_view::ClusterView;
 use crate::config::{NodeConfig, protected};
-use crate::event::RequestId;
 use crate::handoff::Handoff;
 use crate::id::{Address, NodeId};
-use crate::message::{QuestionId, Refusal};
+use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::replica::{Replica, VersionResult};
+use crate::replica::{DamagedRecord, Replica, VersionResult};
 use crate::request::{Operation, Rejection, Request, Response};
 use crate::store::{Page, StoreFailure};
 use clear::ClearTask;
@@ -128,7 +126,8 @@ enum Reply {
 }
 
 /// The other parts of the node that a coordinator works with.
-pub(crate) struct NodeEnv<'a> {
+pub(crate) struct NodeEnv<'a, 'b> {
+    pub(crate) out: &'a mut Outbox<'b>,
     pub(crate) config: &'a NodeConfig,
     pub(crate) view: &'a ClusterView,
     pub(crate) replica: &'a mut Replica,
@@ -171,15 +170,10 @@ struct Shared {
 
 impl Shared {
     /// Builds the environment in which the task `id` runs.
-    fn task_env<'a, 'b>(
-        &'a mut self,
-        id: TaskId,
-        node_env: &'a mut NodeEnv<'_>,
-        out: &'a mut Outbox<'b>,
-    ) -> TaskEnv<'a, 'b> {
+    fn task_env<'a, 'b>(&'a mut self, id: TaskId, node_env: &'a mut NodeEnv<'_, 'b>) -> TaskEnv<'a, 'b> {
         TaskEnv {
             id,
-            out,
+            out: node_env.out,
             config: node_env.config,
             view: node_env.view,
             replica: node_env.replica,
@@ -226,27 +220,21 @@ impl Coordinator {
     }
 
     /// Begins a request.
-    pub(crate) fn request(
-        &mut self,
-        requester: Requester,
-        request: Request,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
+    pub(crate) fn request(&mut self, requester: Requester, request: Request, node_env: &mut NodeEnv<'_, '_>) {
         self.shared.counters.requests += 1;
         if self.open >= node_env.config.max_requests || self.tasks.len() >= 4 * node_env.config.max_requests {
             self.shared.counters.shed += 1;
-            requester.answer(Response::Rejected(Rejection::Overloaded), out);
+            requester.answer(Response::Rejected(Rejection::Overloaded), node_env.out);
             return;
         }
         if let Err(rejection) = check(&request, node_env) {
-            requester.answer(Response::Rejected(rejection), out);
+            requester.answer(Response::Rejected(rejection), node_env.out);
             return;
         }
         self.last_task += 1;
         let id = TaskId(self.last_task);
         self.open += 1;
-        let mut env = self.shared.task_env(id, node_env, out);
+        let mut env = self.shared.task_env(id, node_env);
         let begun = match request.operation {
             Operation::Atomic { .. } => linearizable::begin(requester, request, &mut env),
             Operation::Get { .. } | Operation::Write { .. } | Operation::Clear
@@ -266,19 +254,19 @@ impl Coordinator {
         if let Some(task) = begun {
             self.insert_task(id, Box::new(task));
         }
-        self.wake_proposals(node_env, out);
-        self.begin_healing(node_env, out);
+        self.wake_proposals(node_env);
+        self.begin_healing(node_env);
     }
 
     /// Begins to heal a record that a replica cannot read.
-    pub(crate) fn heal(&mut self, damaged: DamagedRecord, node_env: &mut NodeEnv<'_>, out: &mut Outbox<'_>) {
+    pub(crate) fn heal(&mut self, damaged: DamagedRecord, node_env: &mut NodeEnv<'_, '_>) {
         self.shared.damaged.push(damaged);
-        self.begin_healing(node_env, out);
+        self.begin_healing(node_env);
     }
 
     /// Starts healing the records that were reported as damaged. Skips records beyond `MAX_HEALING`: the next read reports them
     /// again.
-    fn begin_healing(&mut self, node_env: &mut NodeEnv<'_>, out: &mut Outbox<'_>) {
+    fn begin_healing(&mut self, node_env: &mut NodeEnv<'_, '_>) {
         for damaged in std::mem::take(&mut self.shared.damaged) {
             if !protected!(node_env.config, Healing)
                 || self.healing.len() >= MAX_HEALING
@@ -288,7 +276,7 @@ impl Coordinator {
             }
             self.last_task += 1;
             let id = TaskId(self.last_task);
-            let mut env = self.shared.task_env(id, node_env, out);
+            let mut env = self.shared.task_env(id, node_env);
             if let Some(task) = HealTask::begin(damaged.clone(), &mut env) {
                 self.healing.insert(damaged);
                 self.insert_task(id, Box::new(Task::Heal(task)));
@@ -304,15 +292,8 @@ impl Coordinator {
     }
 
     /// Passes a reply to its task.
-    fn deliver(
-        &mut self,
-        id: TaskId,
-        node: NodeId,
-        reply: Reply,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
-        self.run_task(id, node_env, out, |task, env| match task {
+    fn deliver(&mut self, id: TaskId, node: NodeId, reply: Reply, node_env: &mut NodeEnv<'_, '_>) {
+        self.step_task(id, node_env, |task, env| match task {
             Task::Read(task) => task.on_reply(node, reply, env),
             Task::Write(task) => task.on_reply(node, reply, env),
             Task::Forward(task) => task.on_reply(node, reply, env),
@@ -323,23 +304,13 @@ impl Coordinator {
             Task::EarlyPromise(task) => task.on_reply(reply, env),
             Task::Proposal(task) => task.on_reply(node, reply, env),
         });
+        self.wake_proposals(node_env);
     }
 
-    /// Runs one step of a task, and then the proposals that have reached the front of their queue.
-    fn run_task(
-        &mut self,
-        id: TaskId,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-        step: impl FnOnce(&mut Task, &mut TaskEnv<'_, '_>) -> Progress,
-    ) {
-        self.step_task(id, node_env, out, step);
-        self.wake_proposals(node_env, out);
-    }
-
-    fn wake_proposals(&mut self, node_env: &mut NodeEnv<'_>, out: &mut Outbox<'_>) {
+    /// Runs the proposals that have reached the front of their queue. Call it after each step of a task.
+    fn wake_proposals(&mut self, node_env: &mut NodeEnv<'_, '_>) {
         while let Some(id) = self.shared.proposer.next_woken() {
-            self.step_task(id, node_env, out, |task, env| match task {
+            self.step_task(id, node_env, |task, env| match task {
                 Task::Proposal(task) => task.on_turn(env),
                 _ => Progress::Waiting,
             });
@@ -349,12 +320,11 @@ impl Coordinator {
     fn step_task(
         &mut self,
         id: TaskId,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
+        node_env: &mut NodeEnv<'_, '_>,
         step: impl FnOnce(&mut Task, &mut TaskEnv<'_, '_>) -> Progress,
     ) {
         let Some(ScheduledTask { task, wake_at }) = self.tasks.get_mut(&id) else { return };
-        let mut env = self.shared.task_env(id, node_env, out);
+        let mut env = self.shared.task_env(id, node_env);
         let progress = step(task, &mut env);
         if env.answered {
             self.open -= 1;
@@ -384,74 +354,32 @@ impl Coordinator {
                 }
             }
         }
-        self.begin_healing(node_env, out);
+        self.begin_healing(node_env);
     }
 
     /// Passes an answer to the task that asked. Answers to finished tasks are dropped.
-    fn answer(
-        &mut self,
-        question: QuestionId,
-        reply: Reply,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
+    pub(crate) fn on_answer(&mut self, answer: Message, node_env: &mut NodeEnv<'_, '_>) {
+        let (question, reply) = match answer {
+            Message::ReadAnswer { question, result } => (question, Reply::Read(result)),
+            Message::WriteAnswer { question, result } => (question, Reply::Write(result)),
+            Message::ForwardAnswer { question, response } => (question, Reply::Forward(response)),
+            Message::PageAnswer { question, result, .. } => (question, Reply::Page(result)),
+            _ => return,
+        };
         let Some(asked) = self.shared.questions.remove(&question) else { return };
         // Only key reads measure a replica's response time. A write also waits for the disk, a forwarded request waits for other
         // nodes, and clearing a keyspace reads all records.
         let is_clear = |scheduled: &ScheduledTask| matches!(*scheduled.task, Task::Clear(_));
         if matches!(reply, Reply::Read(Ok(_))) && !self.tasks.get(&asked.task).is_some_and(is_clear) {
-            self.shared.latencies.record_answer(asked.node, out.now.monotonic.saturating_sub(asked.at));
+            self.shared
+                .latencies
+                .record_answer(asked.node, node_env.out.now.monotonic.saturating_sub(asked.at));
         }
-        self.deliver(asked.task, asked.node, reply, node_env, out);
-    }
-
-    pub(crate) fn read_answer(
-        &mut self,
-        question: QuestionId,
-        result: Result<SiblingSet, Refusal>,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
-        self.answer(question, Reply::Read(result), node_env, out);
-    }
-
-    pub(crate) fn write_answer(
-        &mut self,
-        question: QuestionId,
-        result: Result<(), Refusal>,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
-        self.answer(question, Reply::Write(result), node_env, out);
-    }
-
-    pub(crate) fn forward_answer(
-        &mut self,
-        question: QuestionId,
-        response: Response,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
-        self.answer(question, Reply::Forward(response), node_env, out);
-    }
-
-    pub(crate) fn page_answer(
-        &mut self,
-        question: QuestionId,
-        result: Result<Page, Refusal>,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
-        self.answer(question, Reply::Page(result), node_env, out);
+        self.deliver(asked.task, asked.node, reply, node_env);
     }
 
     /// Handles the local store's result of creating a version. The result arrives before the version is durable.
-    pub(crate) fn on_version_result(
-        &mut self,
-        result: VersionResult,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
+    pub(crate) fn on_version_result(&mut self, result: VersionResult, node_env: &mut NodeEnv<'_, '_>) {
         let (question, reply) = match result {
             VersionResult::Created { question, set, context, truncated } => {
                 self.shared.counters.clock_truncated += truncated as u64;
@@ -466,16 +394,11 @@ impl Coordinator {
         if matches!(reply, Reply::VersionFailed(_)) {
             self.shared.questions.remove(&question);
         }
-        self.deliver(task, node, reply, node_env, out);
+        self.deliver(task, node, reply, node_env);
     }
 
     /// Handles a lost connection. Fails the open questions to the node at `address`, because their answers will not arrive.
-    pub(crate) fn on_connection_lost(
-        &mut self,
-        address: &Address,
-        node_env: &mut NodeEnv<'_>,
-        out: &mut Outbox<'_>,
-    ) {
+    pub(crate) fn on_connection_lost(&mut self, address: &Address, node_env: &mut NodeEnv<'_, '_>) {
         let view = node_env.view;
         let gone: Vec<QuestionId> = self
             .shared
@@ -486,18 +409,18 @@ impl Coordinator {
             .collect();
         for question in gone {
             if let Some(asked) = self.shared.questions.remove(&question) {
-                self.deliver(asked.task, asked.node, Reply::ConnectionLost, node_env, out);
+                self.deliver(asked.task, asked.node, Reply::ConnectionLost, node_env);
             }
         }
     }
 
-    /// Runs the timers that are due.
-    pub(crate) fn tick(&mut self, node_env: &mut NodeEnv<'_>, out: &mut Outbox<'_>) {
+    /// Runs the timers that are due. A task's `on_timer` is never called before its `next_timer`.
+    pub(crate) fn tick(&mut self, node_env: &mut NodeEnv<'_, '_>) {
         while let Some(&(at, id)) = self.timers.first() {
-            if at > out.now.monotonic {
+            if at > node_env.out.now.monotonic {
                 break;
             }
-            self.run_task(id, node_env, out, |task, env| match task {
+            self.step_task(id, node_env, |task, env| match task {
                 Task::Read(task) => task.on_timer(env),
                 Task::Write(task) => task.on_timer(env),
                 Task::Forward(task) => task.on_timer(env),
@@ -508,9 +431,10 @@ impl Coordinator {
                 Task::EarlyPromise(task) => task.on_timer(env),
                 Task::Proposal(task) => task.on_timer(env),
             });
+            self.wake_proposals(node_env);
         }
-        self.shared.proposer.forget_old(out.now.monotonic);
-        let horizon = out.now.monotonic.saturating_sub(MAX_ANSWER_TIME);
+        self.shared.proposer.forget_old(node_env.out.now.monotonic);
+        let horizon = node_env.out.now.monotonic.saturating_sub(MAX_ANSWER_TIME);
         // Question numbers grow with time, so the oldest questions come first.
         while self.shared.questions.first_key_value().is_some_and(|(_, asked)| asked.at < horizon) {
             self.shared.questions.pop_first();
@@ -528,7 +452,7 @@ const MAX_HEALING: usize = 64;
 pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Rejects invalid requests before anything is done.
-fn check(request: &Request, node_env: &NodeEnv<'_>) -> Result<(), Rejection> {
+fn check(request: &Request, node_env: &NodeEnv<'_, '_>) -> Result<(), Rejection> {
     if node_env.view.keyspace(request.keyspace).is_none() {
         let what = format!("there is no replicated keyspace {} in this cluster", request.keyspace);
         return Err(Rejection::Invalid(what));
@@ -547,11 +471,4 @@ fn check(request: &Request, node_env: &NodeEnv<'_>) -> Result<(), Rejection> {
         return Err(Rejection::PairTooLarge { bytes, limit });
     }
     Ok(())
-}
-
-impl Requester {
-    /// A request of a client of this node.
-    pub(crate) fn client(id: RequestId) -> Requester {
-        Requester::Client(id)
-    }
 }

@@ -13,7 +13,7 @@ use crate::causality::{ConflictMode, SiblingSet};
 use crate::consensus::is_journal;
 use crate::id::NodeId;
 use crate::message::Message;
-use crate::request::{Level, Operation, Rejection, Request, Response};
+use crate::request::{Operation, Request, Response};
 use crate::ring::Token;
 use crate::store::{KeyspaceId, Page, Record};
 use esker::Slice;
@@ -25,21 +25,17 @@ use std::time::Duration;
 pub(super) struct ScanTask {
     requester: Requester,
     keyspace: KeyspaceId,
-    level: Level,
     mode: ConflictMode,
     /// The epoch that the coverage belongs to.
     epoch: u64,
     from: Vec<u8>,
     limit: usize,
     values: bool,
-    waiting: Vec<NodeId>,
-    answered: Vec<NodeId>,
     coverage: Coverage,
     /// Joined records, by storage key.
     joined: BTreeMap<Vec<u8>, (Slice, SiblingSet)>,
     /// The smallest key at which a page ended.
     end: Option<Vec<u8>>,
-    last_refusal: String,
     deadline: Duration,
 }
 
@@ -56,47 +52,30 @@ impl ScanTask {
         request: Request,
         env: &mut TaskEnv<'_, '_>,
     ) -> Option<ScanTask> {
-        let Operation::Scan { from, limit, values } = request.operation else { return None };
-        let readable: Vec<NodeId> =
-            env.view.members.keys().copied().filter(|&node| env.view.is_readable(node)).collect();
-        let mode = env.view.conflict_mode(request.keyspace);
-        let mut task = ScanTask {
+        let mut coverage =
+            Coverage::new(&request, env.view).map_err(|no| env.respond(&requester, no)).ok()?;
+        let Request { keyspace, operation: Operation::Scan { from, limit, values }, timeout, .. } = request
+        else {
+            return None;
+        };
+        let records = u32::try_from(limit).unwrap_or(u32::MAX).max(1);
+        coverage.waiting.retain(|&node| {
+            let (from, bodies, replica) = (from.clone(), values, None);
+            env.ask(node, |question| Message::Page { question, keyspace, from, records, bodies, replica })
+        });
+        Some(ScanTask {
             requester,
-            keyspace: request.keyspace,
-            level: request.level,
-            mode,
+            keyspace,
+            mode: env.view.conflict_mode(keyspace),
             epoch: env.view.epoch,
             from,
             limit,
             values,
-            waiting: readable,
-            answered: Vec::new(),
-            coverage: Coverage::new(request.keyspace, env.view),
+            coverage,
             joined: BTreeMap::new(),
             end: None,
-            last_refusal: "the others are down, unreachable, or being rebuilt".to_owned(),
-            deadline: env.now() + request.timeout,
-        };
-        if !task.coverage.is_met(task.level, &task.waiting, env.view) {
-            task.reject(env);
-            return None;
-        }
-        let records = u32::try_from(limit).unwrap_or(u32::MAX).max(1);
-        for node in task.waiting.clone() {
-            let (keyspace, from) = (task.keyspace, task.from.clone());
-            let sent = env.ask(node, |question| Message::Page {
-                question,
-                keyspace,
-                from,
-                records,
-                bodies: values,
-                replica: None,
-            });
-            if !sent {
-                task.waiting.retain(|id| *id != node);
-            }
-        }
-        Some(task)
+            deadline: env.now() + timeout,
+        })
     }
 
     pub(super) fn next_timer(&self) -> Duration {
@@ -107,16 +86,16 @@ impl ScanTask {
         if self.epoch != env.view.epoch {
             let operation =
                 Operation::Scan { from: self.from.clone(), limit: self.limit, values: self.values };
-            let request = env.request_until(self.deadline, self.keyspace, self.level, operation);
+            let request = env.request_until(self.deadline, self.keyspace, self.coverage.level, operation);
             return env.begin_again(self.requester.clone(), request);
         }
-        self.waiting.retain(|id| *id != node);
+        self.coverage.waiting.retain(|id| *id != node);
         match reply {
             Reply::Page(Ok(page)) => {
                 if page.is_whole() {
-                    self.answered.push(node);
+                    self.coverage.answered.push(node);
                 } else {
-                    self.last_refusal = "a replica has records that it cannot read".to_owned();
+                    self.coverage.last_refusal = "a replica has records that it cannot read".to_owned();
                 }
                 for key in &page.unreadable {
                     env.heal(self.keyspace, key, node);
@@ -139,11 +118,11 @@ impl ScanTask {
                     (a, b) => a.or(b),
                 };
             }
-            Reply::Page(Err(refusal)) => self.last_refusal = refusal_text(&refusal),
+            Reply::Page(Err(refusal)) => self.coverage.last_refusal = refusal_text(&refusal),
             _ => {}
         }
-        let is_enough = self.coverage.is_met(self.level, &self.answered, env.view);
-        if !self.waiting.is_empty() && !is_enough {
+        let is_enough = self.coverage.is_met(env.view);
+        if !self.coverage.waiting.is_empty() && !is_enough {
             return Progress::Waiting;
         }
         self.finish(env);
@@ -151,8 +130,8 @@ impl ScanTask {
     }
 
     fn finish(&mut self, env: &mut TaskEnv<'_, '_>) {
-        if !self.coverage.is_met(self.level, &self.answered, env.view) {
-            self.reject(env);
+        if !self.coverage.is_met(env.view) {
+            env.respond(&self.requester, self.coverage.rejection(env.view));
             return;
         }
         let wall = env.out.now.wall_millis;
@@ -168,19 +147,9 @@ impl ScanTask {
         env.respond(&self.requester, Response::Scanned { pairs, next: end });
     }
 
-    fn reject(&self, env: &mut TaskEnv<'_, '_>) {
-        let have = self.answered.len() as u32;
-        let need = env.view.members.len() as u32;
-        let rejection = Rejection::Unavailable { have, need, why: self.last_refusal.clone() };
-        env.respond(&self.requester, Response::Rejected(rejection));
-    }
-
     /// At the deadline the task continues without the nodes that have not answered.
     pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        if env.now() < self.deadline {
-            return Progress::Waiting;
-        }
-        self.waiting.clear();
+        self.coverage.waiting.clear();
         self.finish(env);
         Progress::Done
     }

@@ -1,6 +1,5 @@
 //! What all tasks share: the requester, open questions, and the [`TaskEnv`].
 
-use super::heal::DamagedRecord;
 use super::latency::Latencies;
 use super::linearizable::Proposer;
 use super::read::ReadTask;
@@ -15,7 +14,7 @@ use crate::handoff::Handoff;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId};
 use crate::outbox::Outbox;
-use crate::replica::Replica;
+use crate::replica::{DamagedRecord, Replica};
 use crate::request::{Level, Operation, Quota, Rejection, Request, Response};
 use crate::store::KeyspaceId;
 use esker::{Durability, Slice};

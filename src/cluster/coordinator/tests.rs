@@ -3,14 +3,13 @@
 use super::*;
 use crate::causality::{Actor, ConflictMode, Dot, Sibling, VectorClock};
 use crate::cluster_view::MemberView;
-use crate::event::{Effect, Moment};
+use crate::event::{Effect, Moment, RequestId};
 use crate::message::Message;
 use crate::outbox::Sender;
 use crate::request::Level;
 use crate::ring::{Ring, RingMember};
 use crate::store::{Change, Copy, KeyspaceDefinition, KeyspaceId, StoreOperation, StoreOutcome};
 use esker::{Durability, Slice};
-use std::collections::VecDeque;
 
 pub(super) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 pub(super) const ME: NodeId = NodeId(1);
@@ -22,10 +21,8 @@ pub(super) struct Bench {
     pub(super) view: ClusterView,
     replica: Replica,
     handoff: Handoff,
-    sender: Sender,
+    pub(super) sender: Sender,
     effects: Vec<Effect>,
-    pub(super) local: VecDeque<Message>,
-    last_number: u64,
     pub(super) now: Duration,
 }
 
@@ -72,10 +69,8 @@ impl Bench {
             view,
             replica,
             handoff: Handoff::default(),
-            sender: Sender { cluster: 1, me: ME, reply_to: address(1) },
+            sender: Sender::new(1, ME, &address(1)),
             effects: Vec::new(),
-            local: VecDeque::new(),
-            last_number: 0,
             now: Duration::from_secs(100),
         }
     }
@@ -87,25 +82,17 @@ impl Bench {
     }
 
     /// Runs `step` and returns its effects.
-    pub(super) fn run(
-        &mut self,
-        step: impl FnOnce(&mut Coordinator, &mut NodeEnv<'_>, &mut Outbox<'_>),
-    ) -> Vec<Effect> {
+    pub(super) fn run(&mut self, step: impl FnOnce(&mut Coordinator, &mut NodeEnv<'_, '_>)) -> Vec<Effect> {
+        let now = Moment { monotonic: self.now, wall_millis: 1_700_000_000_000 };
         let mut node_env = NodeEnv {
+            out: &mut self.sender.outbox(now, &mut self.effects),
             config: &self.config,
             view: &self.view,
             replica: &mut self.replica,
             handoff: &mut self.handoff,
             may_create_versions: true,
         };
-        let mut out = Outbox {
-            now: Moment { monotonic: self.now, wall_millis: 1_700_000_000_000 },
-            sender: &self.sender,
-            effects: &mut self.effects,
-            local: &mut self.local,
-            last_number: &mut self.last_number,
-        };
-        step(&mut self.coordinator, &mut node_env, &mut out);
+        step(&mut self.coordinator, &mut node_env);
         std::mem::take(&mut self.effects)
     }
 
@@ -118,8 +105,8 @@ impl Bench {
             durability: Durability::Synced,
             timeout: Duration::from_secs(1),
         };
-        self.run(|coordinator, node_env, out| {
-            coordinator.request(Requester::client(RequestId(1)), request, node_env, out);
+        self.run(|coordinator, node_env| {
+            coordinator.request(Requester::Client(RequestId(1)), request, node_env);
         })
     }
 
@@ -137,14 +124,12 @@ impl Bench {
         let mut result = None;
         let view = std::mem::take(&mut self.view);
         let replica = &mut result;
-        self.run(|_, node_env, out| {
-            *replica = node_env.replica.on_store_outcome(asked.unwrap(), outcome, &view, out)
+        self.run(|_, node_env| {
+            *replica = node_env.replica.on_store_outcome(asked.unwrap(), outcome, &view, node_env.out)
         });
         self.view = view;
         match result {
-            Some(result) => {
-                self.run(|coordinator, node_env, out| coordinator.on_version_result(result, node_env, out))
-            }
+            Some(result) => self.run(|coordinator, node_env| coordinator.on_version_result(result, node_env)),
             None => Vec::new(),
         }
     }
@@ -192,10 +177,17 @@ fn a_scan_waits_only_for_the_replicas_that_its_level_needs() {
     let mut bench = Bench::new(3);
     let scan = Operation::Scan { from: Vec::new(), limit: 10, values: true };
     let asked = bench.request(Level::Quorum, scan);
-    let (own, other) = (question(&bench.local.pop_front().unwrap()), question(sent(&asked)[0].1));
-    let first = bench.run(|c, node_env, out| c.page_answer(own, Ok(Page::default()), node_env, out));
+    let (own, other) = (question(&bench.sender.local.pop_front().unwrap()), question(sent(&asked)[0].1));
+    let first = bench.run(|c, node_env| {
+        c.on_answer(Message::PageAnswer { question: own, ready: true, result: Ok(Page::default()) }, node_env)
+    });
     assert!(response(&first).is_none(), "one of three is no quorum");
-    let second = bench.run(|c, node_env, out| c.page_answer(other, Ok(Page::default()), node_env, out));
+    let second = bench.run(|c, node_env| {
+        c.on_answer(
+            Message::PageAnswer { question: other, ready: true, result: Ok(Page::default()) },
+            node_env,
+        )
+    });
     assert!(matches!(response(&second), Some(Response::Scanned { .. })), "two are");
 }
 
@@ -205,15 +197,20 @@ fn a_node_with_an_incomplete_page_does_not_count_and_is_healed() {
     let key = bench.key(true);
     let scan = Operation::Scan { from: Vec::new(), limit: 10, values: true };
     let asked = bench.request(Level::Quorum, scan);
-    let own = question(&bench.local.pop_front().unwrap());
+    let own = question(&bench.sender.local.pop_front().unwrap());
     let others: Vec<(u64, QuestionId)> =
         sent(&asked).iter().map(|(node, message)| (*node, question(message))).collect();
-    bench.run(|c, node_env, out| c.page_answer(own, Ok(Page::default()), node_env, out));
+    bench.run(|c, node_env| {
+        c.on_answer(Message::PageAnswer { question: own, ready: true, result: Ok(Page::default()) }, node_env)
+    });
     let page = Page { unreadable: vec![key.clone()], ..Page::default() };
-    let healing = bench.run(|c, node_env, out| c.page_answer(others[0].1, Ok(page), node_env, out));
+    let healing = bench.run(|c, node_env| {
+        c.on_answer(Message::PageAnswer { question: others[0].1, ready: true, result: Ok(page) }, node_env)
+    });
     assert!(response(&healing).is_none());
     // The coordinator reads the two other replicas, and sends the joined result to the damaged one.
     let reads: Vec<QuestionId> = bench
+        .sender
         .local
         .drain(..)
         .map(|m| question(&m))
@@ -221,12 +218,18 @@ fn a_node_with_an_incomplete_page_does_not_count_and_is_healed() {
         .collect();
     assert_eq!(reads.len(), 2);
     assert!(sent(&healing).iter().all(|(node, _)| *node == others[1].0));
-    bench.run(|c, node_env, out| c.read_answer(reads[0], Ok(set(&[dot(7, 1)])), node_env, out));
-    let both = bench.run(|c, node_env, out| c.read_answer(reads[1], Ok(set(&[dot(8, 2)])), node_env, out));
+    bench.run(|c, node_env| {
+        c.on_answer(Message::ReadAnswer { question: reads[0], result: Ok(set(&[dot(7, 1)])) }, node_env)
+    });
+    let both = bench.run(|c, node_env| {
+        c.on_answer(Message::ReadAnswer { question: reads[1], result: Ok(set(&[dot(8, 2)])) }, node_env)
+    });
     let (to, write) = sent(&both)[0];
     let Message::Write { heals: true, set: known, key: of, .. } = write else { panic!("{write:?}") };
     assert_eq!((to, of, known), (others[0].0, &key, &set(&[dot(7, 1), dot(8, 2)])));
-    let done = bench.run(|c, node_env, out| c.write_answer(question(write), Ok(()), node_env, out));
+    let done = bench.run(|c, node_env| {
+        c.on_answer(Message::WriteAnswer { question: question(write), result: Ok(()) }, node_env)
+    });
     assert!(done.is_empty());
     assert_eq!(bench.coordinator.counters().healed, 1);
 }
@@ -237,8 +240,8 @@ fn one_other_replica_of_three_is_not_enough_to_heal() {
     let key = bench.key(true);
     bench.view.members.get_mut(&NodeId(3)).unwrap().ready = false;
     let damaged = DamagedRecord { keyspace: KEYSPACE, key, node: NodeId(2) };
-    let effects = bench.run(|c, node_env, out| c.heal(damaged, node_env, out));
-    assert!(effects.is_empty() && bench.local.is_empty());
+    let effects = bench.run(|c, node_env| c.heal(damaged, node_env));
+    assert!(effects.is_empty() && bench.sender.local.is_empty());
 }
 
 #[test]
@@ -253,7 +256,7 @@ fn a_forwarded_write_keeps_its_clients_deadline() {
     let Message::Forward { life: 5, request, .. } = message else { panic!("{message:?}") };
     assert!(request.timeout < Duration::from_millis(400), "{:?}", request.timeout);
     bench.now += Duration::from_millis(400);
-    let over = bench.run(|coordinator, node_env, out| coordinator.tick(node_env, out));
+    let over = bench.run(|coordinator, node_env| coordinator.tick(node_env));
     assert!(matches!(response(&over), Some(Response::Unknown { .. })));
 }
 
@@ -270,20 +273,24 @@ fn a_fallback_that_coordinates_waits_for_all_its_copies() {
     };
     let created = StoreOutcome::Minted { set: set(&[dot(9, 1)]), context: Context::default(), truncated: 0 };
     bench.stored(&creating, created);
-    let copies: Vec<QuestionId> = bench.local.drain(..).map(|message| question(&message)).collect();
+    let copies: Vec<QuestionId> = bench.sender.local.drain(..).map(|message| question(&message)).collect();
     assert_eq!(copies.len(), 2, "of three replicas");
-    let answered = bench.run(|c, node_env, out| c.write_answer(copies[0], Ok(()), node_env, out));
+    let answered = bench.run(|c, node_env| {
+        c.on_answer(Message::WriteAnswer { question: copies[0], result: Ok(()) }, node_env)
+    });
     let Some(Response::Written { acks: 0, fallbacks: 1, .. }) = response(&answered) else {
         panic!("{answered:?}")
     };
     let ticket = *ticket;
-    bench.run(|_, node_env, out| node_env.replica.on_durable(ticket, Ok(()), out));
-    let Some(Message::WriteAnswer { question: own, .. }) = bench.local.pop_front() else {
+    bench.run(|_, node_env| node_env.replica.on_durable(ticket, Ok(()), node_env.out));
+    let Some(Message::WriteAnswer { question: own, .. }) = bench.sender.local.pop_front() else {
         panic!("no answer")
     };
-    bench.run(|c, node_env, out| c.write_answer(own, Ok(()), node_env, out));
+    bench.run(|c, node_env| c.on_answer(Message::WriteAnswer { question: own, result: Ok(()) }, node_env));
     assert_eq!(bench.coordinator.tasks.len(), 1, "one copy is not durable yet");
-    bench.run(|c, node_env, out| c.write_answer(copies[1], Ok(()), node_env, out));
+    bench.run(|c, node_env| {
+        c.on_answer(Message::WriteAnswer { question: copies[1], result: Ok(()) }, node_env)
+    });
     assert!(bench.coordinator.tasks.is_empty());
 }
 
@@ -299,15 +306,20 @@ fn unknown_exceptions_are_fetched_before_the_version_is_created() {
     let asking = bench.stored(&creating, behind.clone());
     let reads: Vec<QuestionId> = sent(&asking).iter().map(|(_, message)| question(message)).collect();
     assert_eq!(reads.len(), 2);
-    bench.run(|c, node_env, out| c.read_answer(reads[0], Ok(SiblingSet::new()), node_env, out));
-    assert!(bench.local.is_empty(), "that one knows of nothing");
+    bench.run(|c, node_env| {
+        c.on_answer(Message::ReadAnswer { question: reads[0], result: Ok(SiblingSet::new()) }, node_env)
+    });
+    assert!(bench.sender.local.is_empty(), "that one knows of nothing");
     let known = set(&[beside, dot(7, 5)]);
-    bench.run(|c, node_env, out| c.read_answer(reads[1], Ok(known.clone()), node_env, out));
-    let Some(Message::Write { question: result, set: learned, .. }) = bench.local.pop_front() else {
+    bench.run(|c, node_env| {
+        c.on_answer(Message::ReadAnswer { question: reads[1], result: Ok(known.clone()) }, node_env)
+    });
+    let Some(Message::Write { question: result, set: learned, .. }) = bench.sender.local.pop_front() else {
         panic!("this store is told")
     };
     assert_eq!(learned, known);
-    let again = bench.run(|c, node_env, out| c.write_answer(result, Ok(()), node_env, out));
+    let again = bench
+        .run(|c, node_env| c.on_answer(Message::WriteAnswer { question: result, result: Ok(()) }, node_env));
     assert!(
         matches!(&again[..], [Effect::Store { operation: StoreOperation::Mint { .. }, .. }]),
         "{again:?}"
@@ -327,15 +339,17 @@ fn a_context_with_exceptions_that_no_replica_knows_is_rejected() {
         let mut last = Vec::new();
         for &read in reads.iter().take(answers) {
             assert!(response(&last).is_none());
-            last = bench.run(|c, node_env, out| c.read_answer(read, Ok(SiblingSet::new()), node_env, out));
+            last = bench.run(|c, node_env| {
+                c.on_answer(Message::ReadAnswer { question: read, result: Ok(SiblingSet::new()) }, node_env)
+            });
         }
         if answers < 2 {
             bench.now += Duration::from_secs(1);
-            last = bench.run(|coordinator, node_env, out| coordinator.tick(node_env, out));
+            last = bench.run(|coordinator, node_env| coordinator.tick(node_env));
         }
         let Some(Response::Rejected(Rejection::NotReady(why))) = response(&last) else { panic!("{last:?}") };
         assert!(why.contains("context of that read"), "{why}");
-        assert!(bench.coordinator.tasks.is_empty() && bench.local.is_empty());
+        assert!(bench.coordinator.tasks.is_empty() && bench.sender.local.is_empty());
     }
 }
 

@@ -104,7 +104,7 @@ pub(super) fn begin(requester: Requester, request: Request, env: &mut TaskEnv<'_
     }
     let why =
         "this node cannot take the write: its store is being rebuilt, takes no writes, or is not a replica";
-    env.respond(&requester, Response::Rejected(Rejection::NotReady(why.to_owned())));
+    env.respond(&requester, Response::not_ready(why));
     None
 }
 
@@ -374,7 +374,7 @@ impl WriteTask {
     fn reject_unknown_writes(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let why = "the context stands beside a write that no replica which can be reached knows of: read the key, and write with \
                    the context of that read";
-        env.respond(&self.requester, Response::Rejected(Rejection::NotReady(why.to_owned())));
+        env.respond(&self.requester, Response::not_ready(why));
         Progress::Done
     }
 
@@ -419,9 +419,6 @@ impl WriteTask {
     /// Handles the timer. It is due at the client's deadline or, if the client has its answer, `hint_after` after that answer.
     /// Replicas that have not acknowledged by then get a hint.
     pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        if env.now() < self.deadline {
-            return Progress::Waiting;
-        }
         if self.catch_up.is_some() {
             return self.reject_unknown_writes(env);
         }

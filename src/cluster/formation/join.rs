@@ -22,15 +22,14 @@ impl Formation {
         self.joins_from = self.joins_from.max(until);
     }
 
-    /// Handles a node's request to join. The answer goes to `reply_to`.
+    /// Handles a node's request to join. The answer goes to `reply_to`. `known` says whether a member is alive, and returns
+    /// its last known generation.
     pub(crate) fn join(
         &mut self,
         info: MemberInfo,
         reply_to: Address,
         from: NodeId,
-        me: NodeId,
-        alive: impl Fn(NodeId) -> bool,
-        generation_of: impl Fn(NodeId) -> u64,
+        known: &dyn Fn(NodeId) -> (bool, u64),
         out: &mut Outbox<'_>,
     ) {
         let Some(state) = &self.state else {
@@ -39,7 +38,7 @@ impl Formation {
             return;
         };
         let at_address = state.members.iter().find(|member| member.peer_address == info.peer);
-        let is_new = state.joining() == Some(info.id) && generation_of(info.id) == 0;
+        let is_new = state.joining() == Some(info.id) && known(info.id).1 == 0;
         if is_new && !self.is_state_decided() {
             // Do not answer until a majority has stored the new member, because a new leader might not know it. The node will ask
             // again.
@@ -48,10 +47,10 @@ impl Formation {
         // A node that lost its directory gets its old identity back. Before the ring is sealed, this applies only to the founder,
         // because no other node can seal the ring.
         let returning = at_address.filter(|member| {
-            (state.ring.is_some() || member.id == state.founder) && member.id != me && !is_new
+            (state.ring.is_some() || member.id == state.founder) && member.id != out.sender.me && !is_new
         });
         let answer = if let Some(member) = returning {
-            Some(restore_identity(state, member, &info, alive(member.id), generation_of(member.id)))
+            Some(restore_identity(state, member, &info, known(member.id)))
         } else if let Some(why) = reason_to_refuse(state, &info) {
             Some(Err(why))
         } else if at_address == Some(&record_of(&info)) {
@@ -62,21 +61,14 @@ impl Formation {
         };
         match answer {
             Some(answer) => out.send(&reply_to, Message::Joined(answer)),
-            None => self.add_member(info, reply_to, from, me, out),
+            None => self.add_member(info, reply_to, from, out),
         }
     }
 
     /// Queues the change that adds a member. A node that does not lead passes the request on to the leader, if the request came
     /// from the new node itself.
-    fn add_member(
-        &mut self,
-        info: MemberInfo,
-        reply_to: Address,
-        from: NodeId,
-        me: NodeId,
-        out: &mut Outbox<'_>,
-    ) {
-        if self.acts(me) {
+    fn add_member(&mut self, info: MemberInfo, reply_to: Address, from: NodeId, out: &mut Outbox<'_>) {
+        if self.acts(out.sender.me) {
             let now = out.now.monotonic;
             self.asking.retain(|_, asked| now.saturating_sub(*asked) <= REQUEST_EXPIRY);
             self.asking.insert(info.peer.clone(), now);
@@ -91,19 +83,13 @@ impl Formation {
                 self.queue.push_back(StateChange::Join { info: Box::new(info), reply_to });
             }
         } else if from == info.id {
-            self.pass_to_leader(info, reply_to, me, out);
+            self.pass_to_leader(info, reply_to, out);
         }
     }
 
     /// Passes a request to join on to the leader, if another node leads. The leader answers the joining node directly.
-    pub(crate) fn pass_to_leader(
-        &self,
-        info: MemberInfo,
-        reply_to: Address,
-        me: NodeId,
-        out: &mut Outbox<'_>,
-    ) {
-        if let Some(leader) = self.acting_address(me).filter(|_| !self.acts(me)) {
+    pub(crate) fn pass_to_leader(&self, info: MemberInfo, reply_to: Address, out: &mut Outbox<'_>) {
+        if let Some(leader) = self.acting_address(out.sender.me).filter(|_| !self.acts(out.sender.me)) {
             out.pass_on(&leader, reply_to, Message::Join(info));
         }
     }
@@ -122,8 +108,7 @@ fn restore_identity(
     state: &ClusterState,
     member: &MemberRecord,
     info: &MemberInfo,
-    is_alive: bool,
-    last_generation: u64,
+    (is_alive, last_generation): (bool, u64),
 ) -> Result<JoinAnswer, String> {
     if is_alive && member.id != info.id {
         return Err(format!(

@@ -12,7 +12,9 @@
 //! This is Paxos for a single value, with the epoch as ballot number. The state is small, changes rarely and is always sent
 //! whole. So a Raft-style log of changes would only add snapshots and a second way to catch up. User data needs no such log
 //! either, because each key is an independent value. With Raft, each partition would need a log in addition to the engine's, and
-//! every write would go to both logs.
+//! every write would go to both logs. Each partition would also need snapshots and a leader. With the Paxos of
+//! [`consensus`](crate::consensus), an accepted value is an ordinary record, so repair and the movement of data apply to it as they
+//! are. That is why Esker uses no Raft library, such as the crate `raft`.
 //!
 //! **No committed state is lost.** A state is committed once a majority has stored it, and only then does the leader create the
 //! next state. That majority shares a member with any majority that promises a later claim. The shared member stored the state
@@ -27,7 +29,7 @@
 //! sent it their promises and states, or an operator accepts the loss. The answers reveal every claim, because each candidate
 //! first promises its own claim.
 //!
-//! Before the ring is sealed there is no data yet, and only the founder leads. Members that run earlier releases do not understand
+//! Before the ring is sealed there is no data yet, and only the founder leads. Members that run 0.1.0 do not understand
 //! claims and make no promises. So a claim needs a majority without them.
 
 use super::kept::Decisions;
@@ -104,7 +106,7 @@ struct Claim {
 }
 
 /// Returns the first epoch of the next term (range of epochs with one leader). The result is never `epoch + 1`, because a leader
-/// of an earlier release knows no terms and may create that epoch without a claim.
+/// of 0.1.0 knows no terms and may create that epoch without a claim.
 fn next_term(epoch: u64) -> u64 {
     (epoch.saturating_add(1) / TERM + 1).saturating_mul(TERM)
 }
@@ -158,17 +160,15 @@ impl Formation {
 
     /// The highest epoch that this node has stored, promised or heard of.
     pub(super) fn highest_epoch(&self) -> u64 {
-        let stored = self.state.as_ref().map_or(0, |state| state.epoch);
-        stored.max(self.leadership.promise.epoch).max(self.leadership.highest)
+        self.epoch().max(self.leadership.promise.epoch).max(self.leadership.highest)
     }
 
     /// Returns this node's status as a voter on cluster states.
     pub(crate) fn vote(&self) -> Vote {
-        let epoch = self.state.as_ref().map_or(0, |state| state.epoch);
         match self.leadership.promise {
             _ if !self.is_sealed() => Vote::Follows,
             Promise { is_forgetful: true, .. } => Vote::Lost,
-            promise if promise.epoch > epoch => Vote::Promised,
+            promise if promise.epoch > self.epoch() => Vote::Promised,
             _ => Vote::Follows,
         }
     }
@@ -203,7 +203,8 @@ impl Formation {
     /// Handles a request to change the cluster. A node that does not lead sends its own requests to the leader, and drops
     /// requests from other nodes. Otherwise two nodes that each consider the other the leader would pass a request back and forth
     /// forever.
-    pub(crate) fn on_wanted(&mut self, change: WantedChange, from: NodeId, me: NodeId, out: &mut Outbox<'_>) {
+    pub(crate) fn on_wanted(&mut self, change: WantedChange, from: NodeId, out: &mut Outbox<'_>) {
+        let me = out.sender.me;
         if !self.acts(me) {
             // Skip the leader's recorded address if this node itself runs there, because the request would come straight back.
             let knows_wanted = self.leadership.knows_wanted;

@@ -174,9 +174,14 @@ impl Formation {
         self.state.as_ref()
     }
 
+    /// The epoch of the state. 0 without one.
+    pub(crate) fn epoch(&self) -> u64 {
+        self.state.as_ref().map_or(0, |state| state.epoch)
+    }
+
     /// Whether client requests are taken: the ring is sealed and a majority is known to have it.
     pub(crate) fn is_open(&self) -> bool {
-        self.confirmed && self.state.as_ref().is_some_and(|state| state.ring.is_some())
+        self.confirmed && self.is_sealed()
     }
 
     /// Whether this node knows the ring to be sealed.
@@ -213,12 +218,15 @@ impl Formation {
     }
 
     /// Asks for the ring to be sealed, because a request waits for it.
-    pub(crate) fn want_seal(&mut self, me: NodeId, out: &mut Outbox<'_>) {
+    pub(crate) fn want_seal(&mut self, out: &mut Outbox<'_>) {
         if !self.seal_wanted {
             self.seal_wanted = true;
             self.next_try = out.now.monotonic;
         }
-        if self.is_founder(me) && !self.is_sealed() && !self.is_pending(|c| matches!(c, StateChange::Seal)) {
+        if self.is_founder(out.sender.me)
+            && !self.is_sealed()
+            && !self.is_pending(|c| matches!(c, StateChange::Seal))
+        {
             self.queue.push_back(StateChange::Seal);
         }
     }
@@ -284,17 +292,16 @@ impl Formation {
     /// Begins the next change, and repeats unanswered messages.
     pub(crate) fn tick(
         &mut self,
-        me: NodeId,
         mine: &MemberInfo,
         config: &NodeConfig,
-        others: impl Fn(&ClusterState) -> OtherStates,
+        known: &OtherStates,
         out: &mut Outbox<'_>,
     ) {
+        let me = mine.id;
         if self.is_sealed() && self.pending.is_none() && !self.stored_by.contains(&me) {
             // This node counts as having stored its state: a state is used only once it is durable, even one loaded after a
             // restart.
-            let epoch = self.state.as_ref().map_or(0, |state| state.epoch);
-            self.on_stored_by(me, epoch);
+            self.on_stored_by(me, self.epoch());
         }
         self.contact_join_addresses(mine, config, out);
         if self.state.is_none() && self.is_idle() {
@@ -303,20 +310,19 @@ impl Formation {
         if self.must_skip_epoch(me) && !self.is_pending(|change| matches!(change, StateChange::SkipEpoch)) {
             self.queue.push_front(StateChange::SkipEpoch);
         }
-        let known = self.state.as_ref().map(&others).unwrap_or_default();
         self.tick_address_changes(me, config, out);
-        self.tick_leadership(me, &known, out);
+        self.tick_leadership(me, known, out);
         if self.acts(me) && self.is_sealed() {
-            self.queue_ring_change(&known);
+            self.queue_ring_change(known);
         }
         while self.pending.is_none() {
             let may_create = self.leads(me, known.vote)
-                && self.may_create_epoch(&known)
+                && self.may_create_epoch(known)
                 && (!known.address_mismatch || self.is_moving(me));
             let next = self.queue.iter().position(|change| may_create || !change.creates_epoch());
             self.waits_for_members = next.is_none() && !self.queue.is_empty();
             let Some(change) = next.and_then(|at| self.queue.remove(at)) else { break };
-            self.store_change(change, mine, config, &known, out);
+            self.store_change(change, mine, config, known, out);
         }
         if out.now.monotonic >= self.next_try {
             self.repeat_messages(me, out);
@@ -333,7 +339,7 @@ impl Formation {
             self.next_try = out.now.monotonic + RETRY_INTERVAL;
             match self.acting_address(me) {
                 Some(leader) => out.send(&leader, Message::SealWanted),
-                None => self.want_seal(me, out),
+                None => self.want_seal(out),
             }
         }
     }
@@ -402,7 +408,7 @@ impl Formation {
         out: &mut Outbox<'_>,
     ) {
         let Some(next) = self.next_state(&change, mine, config, known, out) else {
-            return self.blocked.note(&change, self.state.as_ref().map_or(0, |state| state.epoch), known);
+            return self.blocked.note(&change, self.epoch(), known);
         };
         let promise = self.promise_after(&change, mine);
         let undecided = self.undecided_in(&next).len().min(usize::from(u8::MAX)) as u8;
@@ -461,10 +467,10 @@ impl Formation {
         &mut self,
         ticket: Ticket,
         outcome: StoreOutcome,
-        me: NodeId,
         out: &mut Outbox<'_>,
     ) -> Option<StateUpdate> {
         let pending = self.pending.take_if(|pending| pending.ticket == ticket)?;
+        let me = out.sender.me;
         let PendingChange { change, state, promise, losses, .. } = pending;
         if let StoreOutcome::Failed(failure) = outcome {
             self.on_store_failure(&failure, out);

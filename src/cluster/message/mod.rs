@@ -280,7 +280,7 @@ impl Message {
     /// Whether the message belongs to a client request: it is a kind of request that coordinators send, or an answer for this
     /// node's coordinator. This is true for most messages.
     pub(crate) fn is_of_a_request(&self) -> bool {
-        let question = match self {
+        match self {
             Message::Read { .. }
             | Message::Write { .. }
             | Message::Forward { .. }
@@ -289,14 +289,23 @@ impl Message {
             | Message::Page { .. }
             | Message::CopyLeaves { .. }
             | Message::Known { .. }
-            | Message::Clear { .. } => return true,
+            | Message::Clear { .. } => true,
+            Message::CompareAnswer { .. } | Message::KeyList { .. } => false,
+            _ => self.asker() == Some(Component::Coordinator),
+        }
+    }
+
+    /// The component that waits for this message, if it answers a question about records.
+    pub(crate) fn asker(&self) -> Option<Component> {
+        match self {
             Message::ReadAnswer { question, .. }
             | Message::WriteAnswer { question, .. }
             | Message::ForwardAnswer { question, .. }
-            | Message::PageAnswer { question, .. } => *question,
-            _ => return false,
-        };
-        component_of(question.0) == Component::Coordinator
+            | Message::PageAnswer { question, .. }
+            | Message::CompareAnswer { question, .. }
+            | Message::KeyList { question, .. } => Some(component_of(question.0)),
+            _ => None,
+        }
     }
 }
 

@@ -8,9 +8,9 @@
 //! without it refuses its requests until it has caught up. The node does so before it compares its data. Every write that such a
 //! member had acknowledged is on one of the others, so their comparisons carry it to the new replicas.
 
-use super::Node;
+use super::peers::Peers;
+use crate::cluster_view::ClusterView;
 use crate::id::NodeId;
-use crate::membership::Liveness;
 use crate::state::ClusterState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,31 +37,29 @@ impl Absence {
     pub(super) fn for_leader(&self, state: &ClusterState, absent: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         if state.has_running_change() { absent.clone() } else { self.long_down.clone() }
     }
-}
-
-impl Node {
-    pub(super) fn is_down(&self, node: NodeId) -> bool {
-        self.membership.as_ref().and_then(|membership| membership.liveness(node)) == Some(Liveness::Down)
-    }
 
     /// Updates `ClusterView::absent`.
-    pub(super) fn tick_absence(&mut self, now: Duration) {
-        let Some(state) = self.formation.state().filter(|state| state.ring.is_some()) else { return };
-        let since = |node| (node, self.absence.down_since.get(&node).copied().unwrap_or(now));
-        let down: BTreeMap<_, _> = state.voters().filter(|node| self.is_down(*node)).map(since).collect();
+    pub(super) fn tick(
+        &mut self,
+        state: &ClusterState,
+        peers: &Peers,
+        view: &mut ClusterView,
+        now: Duration,
+    ) {
+        let since = |node| (node, self.down_since.get(&node).copied().unwrap_or(now));
+        let down: BTreeMap<_, _> = state.voters().filter(|node| peers.is_down(*node)).map(since).collect();
         let long_down =
             down.iter().filter(|(_, since)| now >= **since + ABSENT_AFTER).map(|(node, _)| *node).collect();
-        self.absence.down_since = down;
-        if long_down != self.absence.long_down || self.absence.epoch != self.view.epoch {
-            self.view.absent =
-                if state.can_do_without(&long_down) { long_down.clone() } else { BTreeSet::new() };
-            (self.absence.long_down, self.absence.epoch) = (long_down, self.view.epoch);
+        self.down_since = down;
+        if long_down != self.long_down || self.epoch != view.epoch {
+            view.absent = if state.can_do_without(&long_down) { long_down.clone() } else { BTreeSet::new() };
+            (self.long_down, self.epoch) = (long_down, view.epoch);
         }
     }
 
     /// Whether `node` may use a ring that this node has left behind.
-    pub(super) fn is_behind(&self, node: NodeId) -> bool {
-        let epoch = self.view.members.get(&node).and_then(|member| member.epoch);
-        node != self.view.me && epoch.unwrap_or(0) < self.absence.least_epoch
+    pub(super) fn is_behind(&self, node: NodeId, view: &ClusterView) -> bool {
+        let epoch = view.members.get(&node).and_then(|member| member.epoch);
+        node != view.me && epoch.unwrap_or(0) < self.least_epoch
     }
 }

@@ -1,4 +1,4 @@
-//! How a node verifies its own identity after a start.
+//! [`OwnIdentity`]: how a node verifies its own identity after a start, and changes it.
 //!
 //! The data directory may have been replaced in place by an older copy. Other members can detect that: they remember this node's
 //! generation and the *mark* of its store, a number that grows with each write. Until the members have reported both numbers, the
@@ -12,29 +12,37 @@
 //! | some, and the others are unreachable or silent for `settle_after` | with a new actor, since the silent ones may remember more |
 //! | none, for `settle_after` | with a new actor, and *isolated*: it takes no part in reads of other nodes until it hears from one |
 
-use super::{GENERATION_BITS, Node, outbox};
+use super::cluster::Cluster;
 use crate::causality::Actor;
 use crate::component::{Component, component_of};
-use crate::config::protected;
-use crate::event::{Effect, Moment, Notice, Ticket};
-use crate::id::{Address, NodeId};
-use crate::membership::{Conflict, Liveness};
+use crate::config::{NodeConfig, protected};
+use crate::event::{Notice, Ticket};
+use crate::id::NodeId;
+use crate::membership::{Conflict, Membership};
 use crate::message::Message;
 use crate::outbox::Outbox;
+use crate::random::Random;
+use crate::replica::Replica;
 use crate::state::ClusterState;
-use crate::store::{Identity, StoreFailure, StoreOperation, StoreOutcome};
-use std::collections::BTreeSet;
+use crate::store::{Identity, StoreOperation, StoreOutcome};
 use std::time::Duration;
 
-/// The progress of verifying and changing this node's identity.
-#[derive(Debug, Default)]
-pub(super) struct IdentityCheck {
+/// This node's identity, and the progress of verifying and changing it.
+#[derive(Debug)]
+pub(super) struct OwnIdentity {
+    /// The identity that the store has, and that the node uses.
+    pub(super) stored: Identity,
     /// The identity that is being stored.
     adopting: Option<(Ticket, Identity)>,
     /// The identity to store after `adopting`.
     next: Option<Identity>,
-    /// Members that have gossiped with this node since it started.
-    heard_from: BTreeSet<NodeId>,
+    /// The source of new actors, and of the seeds of other parts.
+    pub(super) random: Random,
+    /// The deadline for other members to report the generation and the write counter that they remember for this node.
+    pub(super) verify_until: Duration,
+    /// The generations under which this process has run. Gossip can force a running node to take a higher generation. The skipped
+    /// generations may belong to other processes.
+    generations: Vec<u64>,
     /// Whether this node continued without hearing from any other member.
     isolated: bool,
     /// Whether the store was rebuilt since this node started. If so, it has all the writes that other members remember it having.
@@ -51,127 +59,125 @@ pub(super) struct IdentityCheck {
     pub(super) open_conflict: Option<Conflict>,
 }
 
-impl Node {
-    /// Handles a conflict: two nodes use one id.
-    pub(super) fn on_conflict(&mut self, now: Moment, conflict: &Conflict, effects: &mut Vec<Effect>) {
-        effects.push(Effect::Notice(Notice::Warning(conflict.to_string())));
-        if conflict.known.id != self.identity.node {
-            return;
+impl OwnIdentity {
+    pub(super) fn new(stored: Identity, seed: u64, verify_until: Duration) -> OwnIdentity {
+        OwnIdentity {
+            generations: vec![stored.generation],
+            stored,
+            adopting: None,
+            next: None,
+            random: Random::new(seed),
+            verify_until,
+            isolated: false,
+            rebuilt: false,
+            store_is_old: false,
+            announced: 0,
+            pending_mark: None,
+            mark_at: Duration::ZERO,
+            open_conflict: None,
         }
-        let recorded = self.formation.state().and_then(|state| {
-            state
-                .members
-                .iter()
-                .find(|member| member.id == self.identity.node)
-                .map(|m| m.peer_address.clone())
-        });
-        let mine = self.config.peer_address.as_str();
-        let is_my_past = conflict.other.peer == mine;
-        if !is_my_past && recorded.as_deref() != Some(mine) {
-            // The cluster has recorded another address for this member, so this node runs on a copy of the directory.
-            let why = conflict.to_string();
-            effects.push(Effect::Notice(Notice::Fatal(why.clone())));
-            self.stopped = Some(why);
-            return;
-        }
-        if !is_my_past && conflict.other.status.ring_epoch > self.view.epoch {
-            // The other node may have replaced this one. If this node raised its generation, all members would ignore the
-            // replacement.
-            self.identity_check.open_conflict = Some(conflict.clone());
-            return;
-        }
-        let mut identity = self.next_identity().clone();
-        identity.generation = conflict.other.generation.max(identity.generation) + 1;
-        if is_my_past && protected!(self.config, Incarnations) {
-            // The other members remember a later generation at this address, so the data directory is an older copy of
-            // itself.
-            identity.actor = Actor(self.random.next_u64());
-            identity.ready = false;
-            self.formation.set_directory_lost();
-        }
-        self.replica.ready = identity.ready;
-        self.adopt(now, identity, effects);
+    }
+
+    fn new_actor(&mut self) -> Actor {
+        Actor(self.random.next_u64())
+    }
+
+    /// Returns an error message if the node cannot start, because its store has lost the cluster state and there are no `join`
+    /// addresses to fetch the state from.
+    pub(super) fn missing_state_reason(&self, cluster: &Cluster) -> Option<String> {
+        let lost = cluster.state().is_none() && self.stored.cluster != 0 && !self.stored.alone;
+        (lost && cluster.config.join.is_empty()).then(|| {
+            format!(
+                "this store was a member of the cluster {:032x} and has lost what it knew of it: start it again with `join` and the peer \
+                 address of another member",
+                self.stored.cluster
+            )
+        })
     }
 
     /// The identity that this node will have when all pending changes are stored.
-    pub(super) fn next_identity(&self) -> &Identity {
-        let adopting = self.identity_check.adopting.as_ref().map(|(_, identity)| identity);
-        self.identity_check.next.as_ref().or(adopting).unwrap_or(&self.identity)
+    pub(super) fn latest(&self) -> &Identity {
+        let adopting = self.adopting.as_ref().map(|(_, identity)| identity);
+        self.next.as_ref().or(adopting).unwrap_or(&self.stored)
     }
 
     /// Whether an identity is being stored.
     pub(super) fn is_adopting(&self) -> bool {
-        self.identity_check.adopting.is_some()
+        self.adopting.is_some()
     }
 
     /// Writes `identity` to the store. If another identity is being written, queues this one behind it.
-    pub(super) fn adopt(&mut self, now: Moment, identity: Identity, effects: &mut Vec<Effect>) {
+    pub(super) fn adopt(&mut self, identity: Identity, out: &mut Outbox<'_>) {
         if self.is_adopting() {
-            self.identity_check.next = Some(identity);
+            self.next = Some(identity);
             return;
         }
-        let mut out = outbox!(self, now, effects);
         let ticket = out.store(Component::Formation, StoreOperation::Adopt(identity.clone()));
-        self.identity_check.adopting = Some((ticket, identity));
+        self.adopting = Some((ticket, identity));
     }
 
-    /// Handles the outcome of storing an identity. Returns false if the ticket belongs to something else.
-    pub(super) fn on_identity_stored(
-        &mut self,
-        now: Moment,
-        ticket: Ticket,
-        outcome: &StoreOutcome,
-        effects: &mut Vec<Effect>,
-    ) -> bool {
-        let Some((_, identity)) = self.identity_check.adopting.take_if(|(expected, _)| *expected == ticket)
-        else {
-            return false;
-        };
-        if let StoreOutcome::Failed(failure) = outcome {
-            let why = format!("the identity of this node cannot be stored: {failure}");
-            effects.push(Effect::Notice(Notice::Fatal(why.clone())));
-            self.stopped = Some(why);
-            return true;
-        }
-        if self.is_dissolving() {
-            self.finish_dissolving(now, identity, effects);
-            return true;
-        }
-        self.use_identity(now, identity, effects);
-        if let Some(next) = self.identity_check.next.take() {
-            self.adopt(now, next, effects);
-        }
-        true
+    /// Returns the identity that the operation `ticket` stores, if it stores one. Pass it to [`take_up`](Self::take_up).
+    pub(super) fn adopted_by(&mut self, ticket: Ticket) -> Option<Identity> {
+        Some(self.adopting.take_if(|(expected, _)| *expected == ticket)?.1)
     }
 
-    fn use_identity(&mut self, now: Moment, identity: Identity, effects: &mut Vec<Effect>) {
-        let joined = self.membership.is_none() || identity.node != self.identity.node;
-        self.identity = identity;
-        if joined {
+    /// Begins to use `identity`, which the store has now. Returns whether the node has joined a cluster with it.
+    pub(super) fn take_up(&mut self, identity: Identity, list: Option<&mut Membership>) -> bool {
+        let list = list.filter(|_| identity.node == self.stored.node);
+        let Identity { generation, actor, .. } = identity;
+        self.stored = identity;
+        let Some(list) = list else {
             // Another process may have accepted writes under this id, so forget the generations from before the join.
-            self.generations.clear();
+            self.generations = vec![generation];
+            return true;
+        };
+        if !self.is_this_life(generation) {
+            self.generations.push(generation);
         }
-        if !self.is_this_life(self.identity.generation) {
-            self.generations.push(self.identity.generation);
-        }
-        // Numbers of questions and operations must not repeat those of an earlier generation.
-        self.last_number = self.last_number.max(self.identity.generation << GENERATION_BITS);
-        self.replica.ready = self.identity.ready || !protected!(self.config, Incarnations);
-        self.replica.identity_verified |= self.identity.vouched;
-        if joined {
-            self.membership = None;
-            self.apply_state(now, effects);
-        } else if let Some(membership) = &mut self.membership
-            && self.identity.generation > membership.me().generation
-            && !membership.renew(self.identity.generation, self.identity.actor.0)
-        {
+        if generation > list.me().generation && !list.renew(generation, actor.0) {
             // Others remember an even later generation, and would ignore this one.
-            let later = membership.remembered().map_or(0, |info| info.generation);
-            let generation = self.next_identity().generation.max(later) + 1;
-            let identity = Identity { generation, ..self.next_identity().clone() };
-            self.identity_check.next = Some(identity);
+            let later = list.remembered().map_or(0, |info| info.generation);
+            let generation = self.latest().generation.max(later) + 1;
+            self.next = Some(Identity { generation, ..self.latest().clone() });
         }
-        self.update_view();
+        false
+    }
+
+    /// Stores the identity that was queued behind the last one.
+    pub(super) fn adopt_next(&mut self, out: &mut Outbox<'_>) {
+        if let Some(next) = self.next.take() {
+            self.adopt(next, out);
+        }
+    }
+
+    /// Stores the identity that this node has in `state`, as the member `you`. Returns false if it has that identity already.
+    pub(super) fn adopt_for(
+        &mut self,
+        state: &ClusterState,
+        you: NodeId,
+        generation: u64,
+        out: &mut Outbox<'_>,
+    ) -> bool {
+        let mut identity =
+            Identity { cluster: state.cluster, alone: state.members.len() == 1, ..self.latest().clone() };
+        if you != identity.node || identity.cluster != self.latest().cluster {
+            identity.node = you;
+            identity.generation = generation.max(identity.generation);
+            // A node that joins a cluster with data has none of it.
+            identity.ready = state.ring.is_none() || identity.alone;
+            identity.empty = !identity.ready;
+        }
+        let differs = identity != *self.latest();
+        if differs {
+            self.adopt(identity, out);
+        }
+        differs
+    }
+
+    /// Stores that the rebuild has given the store all its data.
+    pub(super) fn on_rebuilt(&mut self, out: &mut Outbox<'_>) {
+        self.rebuilt = true;
+        self.adopt(Identity { ready: true, empty: false, ..self.latest().clone() }, out);
     }
 
     /// Whether the current process has run under `generation`.
@@ -179,39 +185,80 @@ impl Node {
         self.generations.contains(&generation)
     }
 
-    /// Checks, after gossip from `from`, whether other members remember a higher mark (write counter) than this store has. If so,
+    /// Handles a conflict: two nodes use one id.
+    pub(super) fn on_conflict(
+        &mut self,
+        conflict: &Conflict,
+        cluster: &mut Cluster,
+        replica: &mut Replica,
+        out: &mut Outbox<'_>,
+    ) {
+        out.notice(Notice::Warning(conflict.to_string()));
+        if conflict.known.id != self.stored.node {
+            return;
+        }
+        let recorded = cluster.state().and_then(|state| state.member(self.stored.node));
+        let mine = cluster.config.peer_address.as_str();
+        let is_my_past = conflict.other.peer == mine;
+        if !is_my_past && recorded.is_none_or(|member| member.peer_address != mine) {
+            // The cluster has recorded another address for this member, so this node runs on a copy of the directory.
+            return out.stop(conflict.to_string());
+        }
+        if !is_my_past && conflict.other.status.ring_epoch > cluster.view.epoch {
+            // The other node may have replaced this one. If this node raised its generation, all members would ignore the
+            // replacement.
+            self.open_conflict = Some(conflict.clone());
+            return;
+        }
+        let mut identity = self.latest().clone();
+        identity.generation = conflict.other.generation.max(identity.generation) + 1;
+        if is_my_past && protected!(cluster.config, Incarnations) {
+            // The other members remember a later generation at this address, so the data directory is an older copy of
+            // itself.
+            identity.actor = self.new_actor();
+            identity.ready = false;
+            cluster.formation.set_directory_lost();
+        }
+        replica.ready = identity.ready;
+        self.adopt(identity, out);
+    }
+
+    /// Checks, after gossip from a member, whether other members remember a higher mark (write counter) than this store has. If so,
     /// the store is an older copy, and the node takes a new identity and rebuilds.
-    pub(super) fn check_remembered_mark(&mut self, now: Moment, from: NodeId, effects: &mut Vec<Effect>) {
-        self.identity_check.heard_from.insert(from);
-        self.identity_check.isolated = false;
-        let Some(membership) = &self.membership else { return };
-        let (remembered, identity) = (membership.mark(self.identity.node), self.next_identity().clone());
-        if remembered <= identity.claim.max(self.identity_check.announced) {
+    pub(super) fn check_remembered_mark(
+        &mut self,
+        cluster: &mut Cluster,
+        replica: &mut Replica,
+        out: &mut Outbox<'_>,
+    ) {
+        self.isolated = false;
+        let Some(membership) = &cluster.peers.list else { return };
+        let (remembered, identity) = (membership.mark(self.stored.node), self.latest().clone());
+        if remembered <= identity.claim.max(self.announced) {
             return;
         }
-        let protections = [protected!(self.config, Incarnations), protected!(self.config, Marks)];
-        if protections.contains(&false) {
+        if !protected!(cluster.config, Incarnations) || !protected!(cluster.config, Marks) {
             return;
         }
-        if self.identity_check.rebuilt {
-            self.adopt(now, Identity { claim: remembered, ..identity }, effects);
+        if self.rebuilt {
+            self.adopt(Identity { claim: remembered, ..identity }, out);
             return;
         }
         if identity.ready {
             let what =
                 "others remember more of this store than it has: its directory is an older copy of itself";
-            effects.push(Effect::Notice(Notice::Warning(what.to_owned())));
+            out.notice(Notice::Warning(what.to_owned()));
         }
         let identity = Identity {
-            actor: Actor(self.random.next_u64()),
+            actor: self.new_actor(),
             generation: identity.generation + 1,
             claim: remembered,
             ready: false,
             ..identity
         };
-        (self.replica.ready, self.identity_check.store_is_old) = (false, true);
-        self.formation.set_directory_lost();
-        self.adopt(now, identity, effects);
+        (replica.ready, self.store_is_old) = (false, true);
+        cluster.formation.set_directory_lost();
+        self.adopt(identity, out);
     }
 
     /// Whether to ignore `message` because it is part of a read across nodes and this node is *isolated*: it has heard from no
@@ -225,128 +272,83 @@ impl Node {
             Message::PageAnswer { question, .. } => component_of(question.0) == Component::Coordinator,
             _ => false,
         };
-        of_reads && self.identity_check.isolated
+        of_reads && self.isolated
     }
 
     /// Checks whether the verification of this node's identity is complete, and stores the result.
-    pub(super) fn verify_identity(&mut self, now: Moment, effects: &mut Vec<Effect>) {
-        if self.is_adopting() || self.membership.is_none() {
+    pub(super) fn verify(&mut self, cluster: &Cluster, replica: &mut Replica, out: &mut Outbox<'_>) {
+        if self.is_adopting() || cluster.peers.list.is_none() {
             return;
         }
-        let identity = self.identity.clone();
-        if self.replica.ready && !identity.ready && protected!(self.config, Incarnations) {
-            self.adopt(now, Identity { ready: true, empty: false, ..identity }, effects);
+        let identity = self.stored.clone();
+        if replica.ready && !identity.ready && protected!(cluster.config, Incarnations) {
+            self.adopt(Identity { ready: true, empty: false, ..identity }, out);
             return;
         }
         if identity.vouched {
             return;
         }
-        let me = identity.node;
-        let silent: Vec<(NodeId, &Address)> = self
-            .view
-            .members
-            .iter()
-            .filter(|(node, _)| **node != me && !self.identity_check.heard_from.contains(node))
-            .map(|(node, entry)| (*node, &entry.address))
-            .collect();
-        if self.replica.identity_verified || silent.is_empty() {
-            self.replica.identity_verified = true;
-            self.adopt(now, Identity { vouched: true, ..identity }, effects);
+        let silent = || cluster.view.members.iter().filter(|(node, _)| !cluster.has_heard(**node));
+        if replica.identity_verified || silent().next().is_none() {
+            replica.identity_verified = true;
+            self.adopt(Identity { vouched: true, ..identity }, out);
             return;
         }
-        let is_gone = |(node, address): &(NodeId, &Address)| {
-            let liveness = self.membership.as_ref().and_then(|membership| membership.liveness(*node));
-            self.view.unreachable.contains(*address) || liveness == Some(Liveness::Down)
+        let are_gone = || {
+            silent().all(|(node, member)| {
+                cluster.view.unreachable.contains(&member.address) || cluster.peers.is_down(*node)
+            })
         };
-        let heard_nobody = self.identity_check.heard_from.is_empty();
-        if now.monotonic >= self.verify_until || (!heard_nobody && silent.iter().all(is_gone)) {
-            self.identity_check.isolated = heard_nobody;
-            let (actor, generation) = (Actor(self.random.next_u64()), identity.generation + 1);
-            self.adopt(now, Identity { actor, generation, vouched: true, ..identity }, effects);
+        let heard_nobody = cluster.peers.heard_from.is_empty();
+        if out.now.monotonic >= self.verify_until || (!heard_nobody && are_gone()) {
+            self.isolated = heard_nobody;
+            let (actor, generation) = (self.new_actor(), identity.generation + 1);
+            self.adopt(Identity { actor, generation, vouched: true, ..identity }, out);
         }
     }
 
     /// Periodically stores the known marks (write counters) of all members. The store replies with its own current mark.
-    pub(super) fn tick_marks(&mut self, now: Moment, effects: &mut Vec<Effect>) {
-        let Some(membership) = &self.membership else { return };
-        if self.identity_check.pending_mark.is_some()
-            || now.monotonic < self.identity_check.mark_at
-            || self.replica.read_only.is_some()
-        {
+    pub(super) fn tick_marks(&mut self, cluster: &Cluster, replica: &Replica, out: &mut Outbox<'_>) {
+        let Some(membership) = &cluster.peers.list else { return };
+        if self.pending_mark.is_some() || out.now.monotonic < self.mark_at || replica.read_only.is_some() {
             return;
         }
-        self.identity_check.mark_at = now.monotonic + self.config.gossip_interval;
+        self.mark_at = out.now.monotonic + cluster.config.gossip_interval;
         let operation = StoreOperation::KeepMarks(membership.all_marks());
-        let ticket = outbox!(self, now, effects).store(Component::Marks, operation);
-        self.identity_check.pending_mark = Some((ticket, 0));
+        let ticket = out.store(Component::Marks, operation);
+        self.pending_mark = Some((ticket, 0));
     }
 
     /// Records the mark (write counter) that the store returned. It is announced once it is durable.
     pub(super) fn on_mark(&mut self, ticket: Ticket, outcome: &StoreOutcome) {
-        if let Some((_, mark)) =
-            self.identity_check.pending_mark.as_mut().filter(|(expected, _)| *expected == ticket)
-        {
+        if let Some((_, mark)) = self.pending_mark.as_mut().filter(|(expected, _)| *expected == ticket) {
             match outcome {
                 StoreOutcome::Mark(number) => *mark = *number,
-                _ => self.identity_check.pending_mark = None,
+                _ => self.pending_mark = None,
             }
         }
     }
 
-    /// The number of members heard from since this node started.
-    pub(super) fn members_heard(&self) -> usize {
-        self.identity_check.heard_from.len()
-    }
-
-    /// Whether `node` is this one, or has sent gossip to it since it started.
-    pub(super) fn has_heard(&self, node: NodeId) -> bool {
-        node == self.identity.node || self.identity_check.heard_from.contains(&node)
-    }
-
-    /// Whether all other members have reported what they remember.
-    fn has_heard_all(&self) -> bool {
-        self.view.members.keys().all(|node| self.has_heard(*node))
-    }
-
-    /// Whether this node must first empty its identity before it may adopt `state`, because it lacks partitions that it has there.
-    /// If so, begins that. The store's watermark would make it take every old write of those partitions for a replaced one.
-    pub(super) fn must_rebuild_for(
-        &mut self,
-        now: Moment,
-        state: &ClusterState,
-        effects: &mut Vec<Effect>,
-    ) -> bool {
-        let is_ahead =
-            |mine: &ClusterState| mine.epoch < state.epoch && state.has_missed_gains(mine, self.view.me);
-        if self.identity.empty && self.next_identity().empty || !self.formation.state().is_some_and(is_ahead)
-        {
-            return false;
-        }
-        if !self.next_identity().empty {
-            (self.replica.ready, self.rebuild) = (false, None);
-            self.anti_entropy.verify_again();
-            self.settling.verify_again();
-            self.adopt(now, Identity { ready: false, empty: true, ..self.next_identity().clone() }, effects);
-        }
-        true
-    }
-
     /// Publishes this store's mark (write counter) in gossip, now that all writes up to the mark are durable.
-    pub(super) fn on_mark_durable(&mut self, ticket: Ticket, result: &Result<(), StoreFailure>) {
-        let Some((_, mark)) = self.identity_check.pending_mark.take_if(|(expected, _)| *expected == ticket)
-        else {
+    pub(super) fn on_mark_durable(&mut self, ticket: Ticket, is_durable: bool, cluster: &mut Cluster) {
+        let Some((_, mark)) = self.pending_mark.take_if(|(expected, _)| *expected == ticket) else {
             return;
         };
         // Wait until all other members have reported, because a new mark could hide the older mark that they remember. A node at
         // an unrecorded address may run on a copy, and must announce nothing.
-        if result.is_ok()
-            && self.identity.vouched
-            && self.has_heard_all()
-            && !self.view.address_mismatch
-            && let Some(membership) = &mut self.membership
+        if is_durable
+            && self.stored.vouched
+            && cluster.view.others().all(|node| cluster.has_heard(node))
+            && !cluster.view.address_mismatch
+            && let Some(membership) = &mut cluster.peers.list
         {
-            membership.note_mark(self.identity.node, mark);
-            self.identity_check.announced = self.identity_check.announced.max(mark);
+            membership.note_mark(self.stored.node, mark);
+            self.announced = self.announced.max(mark);
         }
     }
+}
+
+/// Whether a store with `identity` has all its data.
+pub(super) fn is_ready(identity: &Identity, config: &NodeConfig) -> bool {
+    identity.ready || !protected!(config, Incarnations)
 }

@@ -1,46 +1,53 @@
-//! How a node dispatches messages: each goes to the module that handles it.
+//! How a node dispatches messages: each goes to the part that handles it. Gossip concerns many parts, and is handled here.
 
-use super::{FORWARDED_FOR, Node, ReportedEpoch, node_env, outbox};
-use crate::cluster_view::{ClusterView, SUPPORTS_CLEAR};
-use crate::component::{Component, component_of};
+use super::Node;
+use super::address::{is_fenced, on_moved_member};
+use super::cluster::Cluster;
+use super::peers::{AWAITS_LOSS, MENDS};
+use super::report::join_delay_text;
+use super::strangers::send_notice;
 use crate::config::protected;
-use crate::coordinator::{DamagedRecord, NodeEnv, Requester};
-use crate::event::Notice;
-use crate::event::{Effect, Moment};
+use crate::coordinator::Requester;
+use crate::event::{Effect, Moment, Notice};
 use crate::id::{Address, NodeId};
-use crate::membership::{Entry, Gossip, Liveness, MemberInfo, Status};
+use crate::membership::{Change, Entry, Gossip, Note, Status, Target};
 use crate::message::{Envelope, Message, Refusal};
-use crate::outbox::Outbox;
-use crate::replica::Replica;
-use crate::request::{Rejection, Response};
-use crate::store::{Copy, HintKey, KeyspaceId, Vote};
+use crate::request::Response;
+use crate::store::{KeyspaceId, Vote};
+use std::time::Duration;
+
+/// How long a node that asks to join waits for the previous process at its address to count as down.
+const JOIN_PATIENCE: Duration = Duration::from_secs(120);
 
 impl Node {
     pub(super) fn receive(&mut self, now: Moment, envelope: Envelope, effects: &mut Vec<Effect>) {
-        let is_of_mine = envelope.cluster == self.sender.cluster && envelope.cluster != 0;
-        let screened = if is_of_mine { Some(envelope) } else { self.screen(now, envelope, effects) };
-        let Some(Envelope { cluster, from, reply_to, message }) = screened else { return };
-        if self.is_blocked_by_isolation(&message) {
+        let (cluster, out) = (&mut self.cluster, &mut self.sender.outbox(now, effects));
+        let screened = match envelope.cluster == out.sender.cluster && envelope.cluster != 0 {
+            true => Some(envelope),
+            false => self.strangers.screen(envelope, cluster, &mut self.identity, out),
+        };
+        let Some(Envelope { cluster: theirs, from, reply_to, message }) = screened else { return };
+        if self.identity.is_blocked_by_isolation(&message) {
             return;
         }
         // A message that arrives shows that its sender can be reached.
-        self.view.unreachable.remove(&reply_to);
-        self.formation.on_message(from, &reply_to, now.monotonic);
+        cluster.view.unreachable.remove(&reply_to);
+        cluster.formation.on_message(from, &reply_to, now.monotonic);
         if let Message::Join(info) = &message
             // A joining node may have moved before it learned that it is a member.
-            && (cluster != 0 || self.formation.is_joining(info.id))
-            && self.on_moved_member(now, info)
+            && (theirs != 0 || cluster.formation.is_joining(info.id))
+            && on_moved_member(cluster, info, now.monotonic)
         {
-            if cluster == 0 {
+            if theirs == 0 {
                 // Such a node knows only its `join` addresses, which may lack the leader's.
-                let mut out = outbox!(self, now, effects);
-                self.formation.pass_to_leader(info.clone(), reply_to, self.identity.node, &mut out);
+                cluster.formation.pass_to_leader(info.clone(), reply_to, out);
             }
             return;
         }
         match &message {
-            Message::Join(info) if cluster == 0 && *info.peer == *reply_to => {
-                self.send_notice(now, &reply_to, self.join_delay_text(), effects);
+            Message::Join(info) if theirs == 0 && *info.peer == *reply_to => {
+                let why = join_delay_text(&self.seen());
+                send_notice(&reply_to, why, &self.cluster, &mut self.sender.outbox(now, effects));
             }
             // The sender repeats the state.
             Message::State(state) | Message::ClaimAnswer { state, .. }
@@ -61,193 +68,74 @@ impl Node {
         message: Message,
         effects: &mut Vec<Effect>,
     ) {
+        let (cluster, data, out) = (&mut self.cluster, &mut self.data, &mut self.sender.outbox(now, effects));
         match message {
             Message::Gossip(gossip) => self.on_gossip(now, &gossip, effects),
-            Message::Join(_)
-            | Message::Joined(_)
-            | Message::SealWanted
-            | Message::State(_)
-            | Message::StateKept { .. }
-            | Message::SealProbe { .. }
-            | Message::NotSealed { .. }
-            | Message::Claim { .. }
-            | Message::ClaimAnswer { .. }
-            | Message::Wanted(_)
-            | Message::StateWanted => self.on_formation_message(now, from, &reply_to, message, effects),
-            Message::Forward { question, life, .. } if !self.is_this_life(life) => {
+            Message::Forward { question, life, .. } if !self.identity.is_this_life(life) => {
                 let why = "the write was handed to another life of this node".to_owned();
                 let response = Response::Unknown { acks: 0, why };
-                outbox!(self, now, effects).send(&reply_to, Message::ForwardAnswer { question, response });
+                out.send(&reply_to, Message::ForwardAnswer { question, response });
             }
             Message::Forward { question, request, .. } => {
-                // The network may deliver a message twice; the write must be executed once.
-                if self.forwarded.insert((reply_to.clone(), question)) {
-                    self.forwarded_at.push_back((now.monotonic, (reply_to.clone(), question)));
-                    let requester = Requester::Peer { address: reply_to, question };
-                    if self.leaving {
-                        // Nothing was done, so another replica can take the write.
-                        let why = "the node is being stopped: ask another one".to_owned();
-                        let response = Response::Rejected(Rejection::NotReady(why));
-                        requester.answer(response, &mut outbox!(self, now, effects));
-                        return;
-                    }
-                    self.request(now, requester, request, effects);
+                let is_new = self.forwarded.insert(&reply_to, question, now.monotonic);
+                let requester = Requester::Peer { address: reply_to, question };
+                if is_new && self.departure.stops {
+                    // Nothing was done, so another replica can take the write.
+                    requester.answer(Response::not_ready("the node is being stopped: ask another one"), out);
+                } else if is_new {
+                    self.queue.request(requester, request, cluster, data, out);
                 }
             }
-            question @ (Message::Read { .. }
+            Message::Read { .. }
             | Message::Write { .. }
             | Message::Page { .. }
             | Message::CopyLeaves { .. }
             | Message::Known { .. }
-            | Message::Clear { .. }) => {
+            | Message::Clear { .. } => {
                 let is_own_copy =
-                    matches!(question, Message::Write { stands_in_for: None, .. } | Message::Clear { .. });
-                let is_fenced = self.is_fenced(from, &reply_to) || is_own_copy && self.may_have_twin();
-                let limit = self.config.max_questions;
-                let mut out = outbox!(self, now, effects);
-                answer_question(
-                    question,
-                    is_fenced,
-                    &reply_to,
-                    limit,
-                    &self.view,
-                    &mut self.replica,
-                    &mut out,
-                );
+                    matches!(message, Message::Write { stands_in_for: None, .. } | Message::Clear { .. });
+                let is_fenced = is_fenced(cluster, from, &reply_to)
+                    || is_own_copy && self.ring_change.may_have_twin(&cluster.view, data.replica.ready);
+                let refusal =
+                    data.replica.refusal(&message, is_fenced, cluster.config.max_questions, &cluster.view);
+                data.replica.answer(message, reply_to, refusal, out);
             }
             Message::Vote { question, keyspace, epoch, vote } => {
-                let refusal = self.vote_refusal(self.is_fenced(from, &reply_to), keyspace, epoch, &vote);
-                if self.view.address(from) == Some(&reply_to) {
-                    self.coordinator.early_promises().on_vote_wanted(from, question);
+                let refusal =
+                    vote_refusal(cluster, is_fenced(cluster, from, &reply_to), keyspace, epoch, &vote);
+                let refusal = refusal
+                    .or((data.replica.len() >= cluster.config.max_questions).then_some(Refusal::Overloaded));
+                if cluster.view.address(from) == Some(&reply_to) {
+                    data.coordinator.early_promises().on_vote_wanted(from, question);
                 }
-                let mut out = outbox!(self, now, effects);
-                self.replica.vote(&reply_to, question, keyspace, vote, refusal, &mut out);
+                data.replica.vote(reply_to, question, keyspace, vote, refusal, out);
             }
-            Message::EarlyPromise(_) if self.is_fenced(from, &reply_to) => {}
+            Message::EarlyPromise(_) if is_fenced(cluster, from, &reply_to) => {}
             Message::EarlyPromise(promise) => {
-                self.coordinator.early_promises().receive(from, promise, now.monotonic)
+                data.coordinator.early_promises().receive(from, promise, now.monotonic)
             }
-            Message::PromiseWanted { question } => {
-                self.coordinator.early_promises().on_rebuild();
-                self.replica.highest_promise(&reply_to, question, &mut outbox!(self, now, effects));
+            Message::PromiseWanted { .. } => {
+                data.coordinator.early_promises().on_rebuild();
+                data.replica.answer(message, reply_to, None, out);
             }
-            Message::Promised { question, ballot } => {
-                if let Some(rebuild) = &mut self.rebuild {
-                    rebuild.on_promised(question, ballot, &mut outbox!(self, now, effects));
+            Message::Compare { .. } | Message::ListKeys { .. } => {
+                if let Message::ListKeys { keyspace, leaves, .. } = &message {
+                    data.anti_entropy.examined_by(from, *keyspace, leaves);
                 }
+                data.replica.compare(reply_to, from, message, &cluster.view, out);
             }
-            question @ (Message::Compare { .. } | Message::ListKeys { .. }) => {
-                if let Message::ListKeys { keyspace, leaves, .. } = &question {
-                    self.anti_entropy.examined_by(from, *keyspace, leaves);
-                }
-                let mut out = outbox!(self, now, effects);
-                self.replica.compare(&reply_to, from, question, &self.view, &mut out);
-            }
-            answer => self.on_answer(now, answer, effects),
+            Message::ReadAnswer { .. }
+            | Message::WriteAnswer { .. }
+            | Message::ForwardAnswer { .. }
+            | Message::PageAnswer { .. }
+            | Message::CompareAnswer { .. }
+            | Message::KeyList { .. }
+            | Message::Promised { .. } => data.on_answer(message, cluster, out),
+            _ => self.on_formation_message(now, from, &reply_to, message, effects),
         }
     }
 
-    /// The reason why this node refuses to vote. `None` if it can vote.
-    fn vote_refusal(
-        &self,
-        is_fenced: bool,
-        keyspace: KeyspaceId,
-        epoch: u64,
-        vote: &Vote,
-    ) -> Option<Refusal> {
-        let view = &self.view;
-        let is_replica = || vote.group().is_some_and(|group| view.answers_for(keyspace, group.key()));
-        let shares_ring = || epoch == view.epoch && !is_fenced && is_replica();
-        if view.address_mismatch {
-            Some(Refusal::NotReady)
-        } else if protected!(self.config, VoteEpochs) && !shares_ring() {
-            Some(Refusal::NotReplica)
-        } else {
-            (self.replica.len() >= self.config.max_questions).then_some(Refusal::Overloaded)
-        }
-    }
-
-    pub(super) fn on_gossip(&mut self, now: Moment, gossip: &Gossip, effects: &mut Vec<Effect>) {
-        let Some(membership) = &mut self.membership else { return };
-        let mut out = Vec::new();
-        let received = membership.receive(now.monotonic, now.wall_millis, gossip, &mut out);
-        if let Some(member) = self.view.members.get_mut(&gossip.from.info.id) {
-            let note = membership.note(gossip.from.info.id);
-            member.periods = note.and_then(|note| note.periods);
-            member.empty = !member.ready && note.is_none_or(|note| note.empty);
-        }
-        match received {
-            Ok(changes) => {
-                self.send_gossip(now, out, effects);
-                self.on_membership_changes(now, changes, effects);
-            }
-            Err(e) => effects.push(Effect::Notice(Notice::Warning(e.to_string()))),
-        }
-        self.view.maybe_restarted.remove(&gossip.from.info.id);
-        if self.view.members.contains_key(&gossip.from.info.id) {
-            self.check_remembered_mark(now, gossip.from.info.id, effects);
-            self.compare_clear_digest(now, gossip, effects);
-        }
-        let info = &gossip.from.info;
-        let (me, actor) = (self.identity.node, self.identity.actor);
-        let knows = |entry: &Entry| entry.info.id == me && entry.info.incarnation == actor.0;
-        if self.view.members.contains_key(&info.id) && gossip.members.iter().any(knows) {
-            let reported = ReportedEpoch { epoch: info.status.ring_epoch, known_actor: actor };
-            self.reported_epochs.insert(info.id, reported);
-        }
-        let epoch = self.formation.state().map_or(0, |state| state.epoch);
-        let mut out = outbox!(self, now, effects);
-        if info.status.sealed {
-            self.formation.on_stored_by(info.id, info.status.ring_epoch);
-        }
-        if info.status.ring_epoch > epoch {
-            out.send(&Address::from(info.peer.as_str()), Message::StateWanted);
-        }
-        self.compare_states(info, epoch, effects);
-    }
-
-    /// Compares the sender's clear digest with this node's. The digest is a hash of the whole-keyspace deletions that a node
-    /// knows, and travels in `Gossip::marks` under id 0. If the digests differ, one node has missed a clear, so this node sends
-    /// all of its own.
-    fn compare_clear_digest(&mut self, now: Moment, gossip: &Gossip, effects: &mut Vec<Effect>) {
-        let (from, mut marks) = (gossip.from.info.id, gossip.marks.iter());
-        let said = marks.find(|(id, _)| *id == NodeId::default()).map_or(0, |(_, said)| *said);
-        self.view.clear_digests.insert(from, said);
-        let mut out = outbox!(self, now, effects);
-        if said & SUPPORTS_CLEAR != 0
-            && self.view.ring.is_some()
-            && !self.view.address_mismatch
-            && said != self.replica.clear_digest(&mut out)
-            && let Some(address) = self.view.address(from).filter(|_| from != self.view.me)
-        {
-            self.replica.tell_cleared(address, &mut out);
-        }
-    }
-
-    /// Checks that an epoch has only one state. If this node and another one have different states of the same epoch,
-    /// their keyspace numbers may mean different keyspaces. The leader's state is the valid one.
-    fn compare_states(&mut self, info: &MemberInfo, epoch: u64, effects: &mut Vec<Effect>) {
-        let Some(state) = self.formation.state() else { return };
-        let Status { ring_epoch, ring_digest, .. } = info.status;
-        let is_other = ring_digest != 0 && ring_digest != self.formation.digest();
-        let is_member = state.members.iter().any(|member| member.id == info.id);
-        if ring_epoch != epoch || !is_other || !is_member || info.id == self.identity.node {
-            return;
-        }
-        let (leader, other) = (state.founder, info.id);
-        effects.push(Effect::Notice(Notice::Divided { epoch, other }));
-        if other == leader {
-            let why = format!(
-                "this node and {leader}, which leads the cluster, keep different states of the cluster as epoch {epoch}: {leader} lost its \
-                 directory, and gave the number again. Start this node with an empty directory, to have what {leader} \
-                 has; if keyspaces are missing there that this node knows, copy them from its directory first, with `esker scan`"
-            );
-            effects.push(Effect::Notice(Notice::Fatal(why.clone())));
-            self.stopped = Some(why);
-        }
-    }
-
-    pub(super) fn on_formation_message(
+    fn on_formation_message(
         &mut self,
         now: Moment,
         from: NodeId,
@@ -255,180 +143,192 @@ impl Node {
         message: Message,
         effects: &mut Vec<Effect>,
     ) {
-        let me = self.identity.node;
-        let mut out = outbox!(self, now, effects);
+        let (Cluster { formation, peers, view, config, .. }, identity) = (&mut self.cluster, &self.identity);
+        let out = &mut self.sender.outbox(now, effects);
         match message {
             Message::Join(info) => {
-                let membership = self.membership.as_ref();
-                let alive = |node| membership.is_some_and(|m| m.liveness(node) == Some(Liveness::Alive));
-                let generation =
-                    |node| membership.and_then(|m| m.info(node)).map_or(0, |info| info.generation);
-                self.formation.join(info, reply_to.clone(), from, me, alive, generation, &mut out);
+                let known = |node| (peers.is_alive(node), peers.info(node).map_or(0, |info| info.generation));
+                formation.join(info, reply_to.clone(), from, &known, out);
             }
             Message::Joined(Ok(answer)) => {
-                self.formation.on_accepted(answer, &self.config, &self.view.unreachable, now.monotonic);
+                formation.on_accepted(answer, config, &view.unreachable, now.monotonic);
             }
-            Message::Joined(Err(why)) if self.formation.state().is_none() => {
+            Message::Joined(Err(why)) if formation.state().is_none() => {
                 // The previous process at this address may not count as down yet. Then this node asks again.
-                let is_early = why.contains("is alive") && now.monotonic < self.verify_until + FORWARDED_FOR;
+                let is_early =
+                    why.contains("is alive") && now.monotonic < identity.verify_until + JOIN_PATIENCE;
                 if !is_early {
-                    let why = format!("this node cannot join: {why}");
-                    out.notice(Notice::Fatal(why.clone()));
-                    self.stopped = Some(why);
+                    out.stop(format!("this node cannot join: {why}"));
                 }
             }
-            Message::SealWanted => self.formation.want_seal(me, &mut out),
+            Message::SealWanted => formation.want_seal(out),
             Message::StateWanted => {
-                if let Some(state) = self.formation.state() {
+                if let Some(state) = formation.state() {
                     out.send(reply_to, Message::State(state.clone()));
                 }
             }
             Message::State(state) => {
-                self.formation.on_state_of(from, &state, me);
-                self.formation.on_state(state);
+                formation.on_state_of(from, &state, view.me);
+                formation.on_state(state);
             }
-            Message::SealProbe { probe } if !self.formation.is_sealed() => {
+            Message::SealProbe { probe } if !formation.is_sealed() => {
                 out.send(reply_to, Message::NotSealed { probe });
             }
-            Message::NotSealed { probe } if probe == self.probe => {
-                self.unsealed.insert(from);
-            }
-            Message::StateKept { epoch } => self.formation.on_stored_by(from, epoch),
+            Message::NotSealed { probe } => self.queue.on_not_sealed(from, probe),
+            Message::StateKept { epoch } => formation.on_stored_by(from, epoch),
             // A node that may run on a copy of a member's directory makes no promises. Once its new address is ready to be
             // recorded, it does answer claims with epoch 0, which only ask for its existing promises.
             Message::Claim { epoch, state }
-                if self.identity.vouched
-                    && (!self.view.address_mismatch || epoch == 0 && self.formation.is_moving(me)) =>
+                if identity.stored.vouched
+                    && (!view.address_mismatch || epoch == 0 && formation.is_moving(view.me)) =>
             {
-                self.formation.on_claim(from, reply_to, (epoch, state), &mut out);
+                formation.on_claim(from, reply_to, (epoch, state), out);
             }
             Message::ClaimAnswer { epoch, granted, promised, state } => {
-                self.formation.on_claim_answer(from, (epoch, granted, promised), state);
+                formation.on_claim_answer(from, (epoch, granted, promised), state);
             }
-            Message::Wanted(change) => self.formation.on_wanted(change, from, me, &mut out),
+            Message::Wanted(change) => formation.on_wanted(change, from, out),
             _ => {}
         }
     }
 
-    /// Passes an answer to the component that asked the question.
-    pub(super) fn on_answer(&mut self, now: Moment, answer: Message, effects: &mut Vec<Effect>) {
-        let mut out = outbox!(self, now, effects);
-        let component = match &answer {
-            Message::ReadAnswer { question, .. }
-            | Message::WriteAnswer { question, .. }
-            | Message::ForwardAnswer { question, .. }
-            | Message::PageAnswer { question, .. }
-            | Message::CompareAnswer { question, .. }
-            | Message::KeyList { question, .. } => component_of(question.0),
-            _ => return,
-        };
-        match (component, answer) {
-            (Component::Coordinator, Message::ReadAnswer { question, result }) => {
-                self.coordinator.read_answer(question, result, &mut node_env!(self), &mut out);
-            }
-            (Component::Coordinator, Message::WriteAnswer { question, result }) => {
-                self.coordinator.write_answer(question, result, &mut node_env!(self), &mut out);
-            }
-            (Component::Coordinator, Message::ForwardAnswer { question, response }) => {
-                self.coordinator.forward_answer(question, response, &mut node_env!(self), &mut out);
-            }
-            (Component::Coordinator, Message::PageAnswer { question, result, .. }) => {
-                self.coordinator.page_answer(question, result, &mut node_env!(self), &mut out);
-            }
-            (Component::Handoff, Message::WriteAnswer { question, result }) => {
-                if let Some(HintKey { target, keyspace, key }) =
-                    self.handoff.on_answer(question, result, &mut out)
-                {
-                    let damaged = DamagedRecord { keyspace, key, node: target };
-                    self.coordinator.heal(damaged, &mut node_env!(self), &mut out);
-                }
-            }
-            (Component::Handoff, Message::ForwardAnswer { question, response }) => {
-                let taken = matches!(response, Response::Written { .. });
-                let result = if taken { Ok(()) } else { Err(Refusal::NotReady) };
-                self.handoff.on_answer(question, result, &mut out);
-            }
-            (Component::Rebuild, Message::PageAnswer { question, ready, result }) => {
-                if let Some(rebuild) = &mut self.rebuild {
-                    rebuild.on_page(question, ready, result, &mut out);
-                }
-            }
-            (Component::AntiEntropy, answer) => {
-                let unreadable = self.anti_entropy.on_answer(answer, &self.view, &mut out);
-                self.heal_records(now, unreadable, effects);
-            }
-            // No component waits for this answer: it is late or invalid.
-            _ => {}
+    fn on_gossip(&mut self, now: Moment, gossip: &Gossip, effects: &mut Vec<Effect>) {
+        let (Some(list), info) = (&mut self.cluster.peers.list, &gossip.from.info) else { return };
+        let mut answers = Vec::new();
+        let received = list.receive(now.monotonic, now.wall_millis, gossip, &mut answers);
+        if let Some(member) = self.cluster.view.members.get_mut(&info.id) {
+            let note = list.note(info.id);
+            member.periods = note.and_then(|note| note.periods);
+            member.empty = !member.ready && note.is_none_or(|note| note.empty);
         }
+        match received {
+            Ok(changes) => self.on_round(now, answers, changes, effects),
+            Err(e) => effects.push(Effect::Notice(Notice::Warning(e.to_string()))),
+        }
+        let (cluster, out) = (&mut self.cluster, &mut self.sender.outbox(now, effects));
+        cluster.view.maybe_restarted.remove(&info.id);
+        if cluster.view.members.contains_key(&info.id) {
+            cluster.peers.heard_from.insert(info.id);
+            self.identity.check_remembered_mark(cluster, &mut self.data.replica, out);
+            self.data.compare_clear_digest(gossip, &mut cluster.view, out);
+            let (me, actor) = (cluster.view.me, self.identity.stored.actor);
+            let knows = |entry: &Entry| entry.info.id == me && entry.info.incarnation == actor.0;
+            if gossip.members.iter().any(knows) {
+                cluster.peers.reported_epochs.insert(info.id, (info.status.ring_epoch, actor));
+            }
+        }
+        if info.status.sealed {
+            cluster.formation.on_stored_by(info.id, info.status.ring_epoch);
+        }
+        if info.status.ring_epoch > cluster.formation.epoch() {
+            out.send(&Address::from(info.peer.as_str()), Message::StateWanted);
+        }
+        cluster.compare_states(info, out);
+    }
+
+    /// Gives gossip this node's current status, and runs its timers.
+    pub(super) fn tick_gossip(&mut self, now: Moment, effects: &mut Vec<Effect>) {
+        let Node { cluster, data, departure, ring_change, identity, .. } = self;
+        let (ready, writable) = (data.replica.ready, data.replica.read_only.is_none());
+        let status = Status {
+            // A stopping node reports itself as unavailable, but finishes the requests that it has begun.
+            ready: ready && !departure.stops,
+            writable: writable && !departure.stops,
+            sealed: cluster.formation.is_sealed(),
+            ring_epoch: cluster.formation.epoch(),
+            ring_digest: cluster.formation.digest(),
+            hints_waiting: data.handoff.waiting().map(|(_, waiting)| waiting).sum(),
+        };
+        let has_done_its_part = ring_change.has_done_its_part(cluster, data, departure);
+        let note = Note {
+            empty: identity.stored.empty,
+            periods: Some(data.settling.report()),
+            grows: true,
+            shrinks: true,
+            resizes: true,
+            leaves: departure.wants_to_give_up(cluster),
+            drained: ring_change.is_drained(cluster, data),
+            compared: if has_done_its_part { status.ring_epoch } else { 0 },
+            vote: cluster.vote(&identity.stored),
+            copying: data.copying.progress,
+        };
+        let awaits_loss = data.copying.obstacle().is_some() || cluster.forgotten_text().is_some();
+        let Some(list) = &mut cluster.peers.list else { return };
+        list.update_me(|mine| *mine = status);
+        list.tell(note);
+        list.tell_traits(cluster.peers.drivers_traits | MENDS | if awaits_loss { AWAITS_LOSS } else { 0 });
+        let mut gossip = Vec::new();
+        let changes = list.tick(now.monotonic, now.wall_millis, &mut gossip);
+        self.on_round(now, gossip, changes, effects);
+        if let Some(entry) = self.cluster.view.members.get_mut(&self.sender.me) {
+            (entry.ready, entry.writable) = (ready, writable);
+        }
+    }
+
+    /// Tells the other members that this node is about to stop.
+    pub(super) fn leave(&mut self, now: Moment, effects: &mut Vec<Effect>) {
+        self.departure.stops = true;
+        self.tick_gossip(now, effects);
+        let Some(list) = &mut self.cluster.peers.list else { return };
+        let mut gossip = Vec::new();
+        list.tell_all(now.monotonic, now.wall_millis, &mut gossip);
+        self.on_round(now, gossip, Vec::new(), effects);
+    }
+
+    /// Sends the gossip that the membership list has produced, and handles the changes in the list.
+    fn on_round(
+        &mut self,
+        now: Moment,
+        gossip: Vec<(Target, Gossip)>,
+        changes: Vec<Change>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (cluster, out) = (&mut self.cluster, &mut self.sender.outbox(now, effects));
+        cluster.send_gossip(gossip, &mut self.data.replica, out);
+        if changes.is_empty() {
+            return;
+        }
+        let stirs = |change: &Change| !matches!(change, Change::Updated(_) | Change::Forgotten(_));
+        if changes.iter().any(stirs) {
+            cluster.peers.changed_at = now.monotonic;
+        }
+        for change in changes {
+            let what = match change {
+                Change::Down(node) => format!("node {node} is down"),
+                Change::Alive(node) => format!("node {node} is alive"),
+                Change::Restarted(node) => {
+                    // The lost connection belonged to the process before the restart.
+                    if let Some(address) = cluster.view.address(node).cloned() {
+                        cluster.view.unreachable.remove(&address);
+                    }
+                    format!("node {node} was started again")
+                }
+                Change::Conflict(conflict) => {
+                    self.identity.on_conflict(&conflict, cluster, &mut self.data.replica, out);
+                    continue;
+                }
+                _ => continue,
+            };
+            out.notice(Notice::Info(what));
+        }
+        self.update_view();
     }
 }
 
-/// Passes another node's request for records (read, write, page or clear) to the replica, or refuses the request.
-fn answer_question(
-    question: Message,
+/// The reason why this node is the wrong one to vote. `None` if it is not.
+fn vote_refusal(
+    cluster: &Cluster,
     is_fenced: bool,
-    reply_to: &Address,
-    limit: usize,
-    view: &ClusterView,
-    replica: &mut Replica,
-    out: &mut Outbox<'_>,
-) {
-    let is_mine = |keyspace, key: &[u8]| view.answers_for(keyspace, key);
-    let busy = replica.len() >= limit;
-    let unknown = view.ring.is_none() || view.address_mismatch || is_fenced;
-    match question {
-        Message::Read { question, keyspace, key, bodies } => {
-            let refusal = if unknown {
-                Some(Refusal::NotReady)
-            } else if busy {
-                Some(Refusal::Overloaded)
-            } else {
-                (!is_mine(keyspace, &key)).then_some(Refusal::NotReplica)
-            };
-            match refusal {
-                Some(refusal) => out.send(reply_to, Message::ReadAnswer { question, result: Err(refusal) }),
-                None => replica.read(reply_to, question, (keyspace, key), bodies, out),
-            }
-        }
-        Message::Write { question, keyspace, key, set, durability, stands_in_for, heals } => {
-            let refusal = if unknown {
-                Some(Refusal::NotReady)
-            } else if busy {
-                Some(Refusal::Overloaded)
-            } else {
-                (stands_in_for.is_none() && !is_mine(keyspace, &key)).then_some(Refusal::NotReplica)
-            };
-            if let Some(refusal) = refusal {
-                out.send(reply_to, Message::WriteAnswer { question, result: Err(refusal) });
-                return;
-            }
-            if heals && stands_in_for.is_none() {
-                replica.heal(reply_to, question, (keyspace, key), set, out);
-                return;
-            }
-            let copy = stands_in_for.map_or(Copy::Own, Copy::For);
-            replica.write(reply_to, question, (keyspace, key), set, durability, copy, out);
-        }
-        Message::Page { question, .. } | Message::CopyLeaves { question, .. } if unknown || busy => {
-            let refusal = if busy { Refusal::Overloaded } else { Refusal::NotReady };
-            out.send(reply_to, Message::PageAnswer { question, ready: false, result: Err(refusal) });
-        }
-        Message::Page { question, keyspace, from, records, bodies, replica: of } => {
-            replica.page(reply_to, question, keyspace, from, records, bodies, of, out);
-        }
-        Message::CopyLeaves { question, keyspace, leaves, from, records } => {
-            replica.copy_leaves(reply_to, question, keyspace, leaves, from, records, out);
-        }
-        Message::Known { question, .. } if unknown => {
-            out.send(reply_to, Message::ReadAnswer { question, result: Err(Refusal::NotReady) });
-        }
-        Message::Clear { question, .. } if unknown => {
-            out.send(reply_to, Message::WriteAnswer { question, result: Err(Refusal::NotReady) });
-        }
-        Message::Known { question, keyspace } => replica.known_clock(reply_to, question, keyspace, out),
-        Message::Clear { question, keyspace, clock } => {
-            replica.clear(reply_to, question, keyspace, clock, out);
-        }
-        _ => {}
+    keyspace: KeyspaceId,
+    epoch: u64,
+    vote: &Vote,
+) -> Option<Refusal> {
+    let view = &cluster.view;
+    let is_replica = || vote.group().is_some_and(|group| view.answers_for(keyspace, group.key()));
+    let shares_ring = || epoch == view.epoch && !is_fenced && is_replica();
+    if view.address_mismatch {
+        Some(Refusal::NotReady)
+    } else {
+        (protected!(cluster.config, VoteEpochs) && !shares_ring()).then_some(Refusal::NotReplica)
     }
 }

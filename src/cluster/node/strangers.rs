@@ -1,14 +1,15 @@
-//! What a node does about nodes of another cluster.
+//! [`Strangers`]: what a node does about nodes of another cluster.
 //!
 //! A founder that loses its directory and has no `join` starts a second cluster, and new nodes may join that one. The members of
 //! the first cluster still send gossip to the founder's address: they *claim* it. A cluster without data then dissolves, and its
 //! nodes join the first one. A cluster with data never does: its claimed node is not ready, and takes no new node.
 //!
 //! A node of a cluster with data answers strangers with a *notice*: a sentence that says why they get nothing else. It travels as
-//! the answer to a forwarded request with the number 0, which earlier releases ignore.
+//! the answer to a forwarded request with the number 0, which 0.1.0 and 0.1.1 ignore.
 
-use super::{Node, outbox};
-use crate::event::{Effect, Moment, Notice};
+use super::cluster::Cluster;
+use super::identity::OwnIdentity;
+use crate::event::Notice;
 use crate::id::Address;
 use crate::membership::Gossip;
 use crate::message::{Envelope, Message, QuestionId};
@@ -28,28 +29,29 @@ pub(super) struct Strangers {
     /// The cluster with data that last claimed this node's address, when it did, and from where.
     claim: Option<(u128, Duration, Address)>,
     /// An address in `join` that belongs to another cluster.
-    pub(super) joined: Option<Address>,
+    joined: Option<Address>,
     /// Set while this node gives up its cluster: the address of the one to join.
     dissolves: Option<Address>,
     /// Whether this process has given up a cluster before.
     has_dissolved: bool,
 }
 
-impl Node {
+impl Strangers {
     /// Handles a message whose cluster is not this node's. Either of the two may have none yet. Returns the message if it is a
     /// request to join, or the answer to one, that this node should handle.
     pub(super) fn screen(
         &mut self,
-        now: Moment,
         envelope: Envelope,
-        effects: &mut Vec<Effect>,
+        cluster: &mut Cluster,
+        identity: &mut OwnIdentity,
+        out: &mut Outbox<'_>,
     ) -> Option<Envelope> {
-        let Envelope { cluster, ref reply_to, ref message, .. } = envelope;
-        let is_members = self.view.members.values().any(|member| member.address == *reply_to);
-        match (self.sender.cluster, message) {
-            (_, Message::Join(_)) if cluster == 0 => return Some(envelope),
+        let Envelope { cluster: theirs, ref reply_to, ref message, .. } = envelope;
+        let is_members = cluster.view.members.values().any(|member| member.address == *reply_to);
+        match (out.sender.cluster, message) {
+            (_, Message::Join(_)) if theirs == 0 => return Some(envelope),
             (0, Message::Joined(_)) => return Some(envelope),
-            (0, Message::Gossip(_)) => self.formation.on_invited(reply_to),
+            (0, Message::Gossip(_)) => cluster.formation.on_invited(reply_to),
             (
                 0,
                 Message::ForwardAnswer {
@@ -57,35 +59,34 @@ impl Node {
                     response: Response::Rejected(Rejection::NotReady(why)),
                 },
             ) => {
-                self.formation.on_join_delayed(cluster, reply_to.clone(), why.clone(), now.monotonic);
+                cluster.formation.on_join_delayed(theirs, reply_to.clone(), why.clone(), out.now.monotonic);
             }
             // A member may mistake this empty node for the leader, and pass on a request to join. A refusal would stop its sender.
             (0, _) => {}
-            (_, _) if cluster == 0 => {}
+            (_, _) if theirs == 0 => {}
             (mine, Message::Join(_)) => {
-                let why = format!("the node belongs to cluster {cluster:032x}, and this one is {mine:032x}");
-                outbox!(self, now, effects).send(reply_to, Message::Joined(Err(why)));
+                let why = format!("the node belongs to cluster {theirs:032x}, and this one is {mine:032x}");
+                out.send(reply_to, Message::Joined(Err(why)));
             }
             (_, Message::Gossip(gossip)) => {
-                self.send_notice(now, reply_to, "this node is of another cluster".to_owned(), effects);
-                self.on_claim(now, cluster, reply_to, gossip, effects);
+                send_notice(reply_to, "this node is of another cluster".to_owned(), cluster, out);
+                self.on_claim((theirs, reply_to), gossip, cluster, identity, out);
             }
             // The founder has gone to a cluster with data, and nobody else can seal this one.
             (_, Message::ForwardAnswer { question: NOTICE, .. })
-                if self.founder_address() == Some(reply_to) =>
+                if cluster.state().and_then(|state| cluster.view.address(state.founder))
+                    == Some(reply_to) =>
             {
-                self.dissolve(now, reply_to, effects);
+                self.dissolve(reply_to, cluster, identity, out);
             }
             // A refusal from a member's address shows that this member is in the wrong cluster, not this node.
             (_, Message::Joined(Err(_))) if !is_members => {
-                if !self.strangers.has_dissolved {
-                    self.dissolve(now, reply_to, effects);
+                if !self.has_dissolved {
+                    self.dissolve(reply_to, cluster, identity, out);
                 }
-                if self.strangers.dissolves.is_none() && self.config.join.iter().any(|at| **at == **reply_to)
-                {
-                    self.strangers.joined = Some(reply_to.clone());
-                    effects
-                        .extend(self.foreign_join_text().map(|what| Effect::Notice(Notice::Warning(what))));
+                if self.dissolves.is_none() && cluster.config.join.iter().any(|at| **at == **reply_to) {
+                    self.joined = Some(reply_to.clone());
+                    out.notice(Notice::Warning(self.foreign_join_text(out.sender.cluster)?));
                 }
             }
             _ => {}
@@ -93,97 +94,87 @@ impl Node {
         None
     }
 
-    fn founder_address(&self) -> Option<&Address> {
-        self.view.address(self.formation.state()?.founder)
-    }
-
-    /// Tells the node at `to` why it gets no other answer, if this node's cluster has data.
-    pub(super) fn send_notice(&mut self, now: Moment, to: &Address, why: String, effects: &mut Vec<Effect>) {
-        if self.formation.is_sealed() {
-            let response = Response::Rejected(Rejection::NotReady(why));
-            outbox!(self, now, effects).send(to, Message::ForwardAnswer { question: NOTICE, response });
-        }
-    }
-
     /// Handles gossip from another cluster. Members send it only to the addresses of members.
     fn on_claim(
         &mut self,
-        now: Moment,
-        cluster: u128,
-        from: &Address,
+        (theirs, from): (u128, &Address),
         gossip: &Gossip,
-        effects: &mut Vec<Effect>,
+        cluster: &mut Cluster,
+        identity: &mut OwnIdentity,
+        out: &mut Outbox<'_>,
     ) {
-        let (has_data, founded_at) = (gossip.from.info.status.sealed, self.formation.founded_at());
-        let what = format!("a node at {from} is of another cluster, {cluster:032x}: it is not listened to");
-        if !self.formation.is_sealed() && (has_data || founded_at.is_some()) {
-            return self.dissolve(now, from, effects);
+        let (has_data, founded_at) = (gossip.from.info.status.sealed, cluster.formation.founded_at());
+        let what = format!("a node at {from} is of another cluster, {theirs:032x}: it is not listened to");
+        if !cluster.formation.is_sealed() && (has_data || founded_at.is_some()) {
+            return self.dissolve(from, cluster, identity, out);
         }
-        effects.push(Effect::Notice(Notice::Warning(what)));
-        if !has_data || gossip.members.iter().all(|entry| entry.info.peer != self.config.peer_address) {
+        out.notice(Notice::Warning(what));
+        if !has_data || gossip.members.iter().all(|entry| entry.info.peer != cluster.config.peer_address) {
             return;
         }
-        self.strangers.claim = Some((cluster, now.monotonic, from.clone()));
-        self.formation.hold_joins(now.monotonic + CLAIM_LASTS);
+        self.claim = Some((theirs, out.now.monotonic, from.clone()));
+        cluster.formation.hold_joins(out.now.monotonic + CLAIM_LASTS);
         // Clients would take this node for the member, and find nothing.
-        if founded_at.is_some_and(|at| self.view.members.len() == 1 || now.monotonic < at + CLAIM_LASTS) {
-            self.stop(self.claim_text(now.monotonic).unwrap_or_default(), effects);
+        if founded_at
+            .is_some_and(|at| cluster.view.members.len() == 1 || out.now.monotonic < at + CLAIM_LASTS)
+        {
+            out.stop(self.claim_text(out.sender.cluster, out.now.monotonic).unwrap_or_default());
         }
     }
 
     /// A message for the operator if a cluster with data claims this node's address.
-    pub(super) fn claim_text(&self, now: Duration) -> Option<String> {
-        let (cluster, _, from) =
-            self.strangers.claim.as_ref().filter(|(_, at, _)| now < *at + CLAIM_LASTS)?;
+    pub(super) fn claim_text(&self, mine: u128, now: Duration) -> Option<String> {
+        let (cluster, _, from) = self.claim.as_ref().filter(|(_, at, _)| now < *at + CLAIM_LASTS)?;
         Some(format!(
-            "this node is of the cluster {:032x}, but the cluster {cluster:032x} has a member at its address. If this node stands for that \
+            "this node is of the cluster {mine:032x}, but the cluster {cluster:032x} has a member at its address. If this node stands for that \
              member and began a cluster of its own by mistake, save its writes with `esker scan`, and start it with an empty directory and \
-             `--join {from}`. Otherwise remove that member from its cluster, with `esker cluster forget`",
-            self.sender.cluster
+             `--join {from}`. Otherwise remove that member from its cluster, with `esker cluster forget`"
         ))
     }
 
     /// A message for the operator if an address in `join` belongs to another cluster.
-    pub(super) fn foreign_join_text(&self) -> Option<String> {
-        let address = self.strangers.joined.as_ref()?;
+    pub(super) fn foreign_join_text(&self, mine: u128) -> Option<String> {
+        let address = self.joined.as_ref()?;
         Some(format!(
-            "`join` names {address}, which is of another cluster. This node stays in its own, {:032x}, and keeps its data: take the \
-             address out of `join`",
-            self.sender.cluster
+            "`join` names {address}, which is of another cluster. This node stays in its own, {mine:032x}, and keeps its data: take the \
+             address out of `join`"
         ))
     }
 
     /// Begins to give up this node's cluster in order to join the one at `address`. Does nothing if the cluster has data, or is
     /// about to change.
-    fn dissolve(&mut self, now: Moment, address: &Address, effects: &mut Vec<Effect>) {
-        if self.formation.is_sealed() || !self.formation.is_idle() || self.is_adopting() {
+    fn dissolve(
+        &mut self,
+        address: &Address,
+        cluster: &Cluster,
+        identity: &mut OwnIdentity,
+        out: &mut Outbox<'_>,
+    ) {
+        if cluster.formation.is_sealed() || !cluster.formation.is_idle() || identity.is_adopting() {
             return;
         }
         let what =
             format!("this node's cluster has no data: the node gives it up, and joins the one at {address}");
-        effects.push(Effect::Notice(Notice::Warning(what)));
-        self.strangers.dissolves = Some(address.clone());
-        let identity = Identity { cluster: 0, alone: false, ..self.identity.clone() };
-        self.adopt(now, identity, effects);
+        out.notice(Notice::Warning(what));
+        self.dissolves = Some(address.clone());
+        identity.adopt(Identity { cluster: 0, alone: false, ..identity.stored.clone() }, out);
     }
 
     /// Whether this node only waits until it has stored that it has no cluster.
     pub(super) fn is_dissolving(&self) -> bool {
-        self.strangers.dissolves.is_some()
+        self.dissolves.is_some()
     }
 
-    /// Begins anew without a cluster, now that `identity` is stored.
-    pub(super) fn finish_dissolving(&mut self, now: Moment, identity: Identity, effects: &mut Vec<Effect>) {
-        let (config, seed) = (self.config.clone(), self.random.next_u64());
-        let new = Node::new(config, identity, None, Default::default(), Vec::new(), seed, now);
-        let old = std::mem::replace(self, new);
-        (self.last_number, self.traits, self.strangers.has_dissolved) = (old.last_number, old.traits, true);
-        old.strangers.dissolves.iter().for_each(|address| self.formation.on_invited(address));
-        for queued in old.queued {
-            let why = "this node joins another cluster; ask again later".to_owned();
-            queued
-                .requester
-                .answer(Response::Rejected(Rejection::NotReady(why)), &mut outbox!(self, now, effects));
-        }
+    /// Returns what the node knows of strangers once it has begun anew, and makes it ask the cluster that it is to join.
+    pub(super) fn after_dissolving(self, cluster: &mut Cluster) -> Strangers {
+        self.dissolves.iter().for_each(|address| cluster.formation.on_invited(address));
+        Strangers { has_dissolved: true, ..Strangers::default() }
+    }
+}
+
+/// Tells the node at `to` why it gets no other answer, if this node's cluster has data.
+pub(super) fn send_notice(to: &Address, why: String, cluster: &Cluster, out: &mut Outbox<'_>) {
+    if cluster.formation.is_sealed() {
+        out.send(to, Message::ForwardAnswer { question: NOTICE, response: Response::not_ready(why) });
     }
 }

@@ -3,16 +3,17 @@
 use super::*;
 use crate::causality::ConflictMode;
 use crate::formation::keep;
-use crate::id::NodeId;
+use crate::id::Address;
 use crate::membership::{Entry, Gossip, MemberInfo, Status};
-use crate::message::Envelope;
-use crate::request::{Level, Operation};
+use crate::message::{Envelope, Message, QuestionId};
+use crate::request::{Level, Operation, Request};
 use crate::ring::{Ring, RingMember};
 use crate::state::MemberRecord;
 use crate::store::{Change, Continuity, KeyspaceDefinition, KeyspaceId, Store, StoreConfig, StoreOperation};
 use crate::{RequestId, Ticket};
 use esker::testing::SimEnv;
 use esker::{Durability, Slice};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 const CLUSTER: u128 = 5;
@@ -144,7 +145,7 @@ impl Bench {
 
     /// Returns this node's entry as another member would gossip it, with the current actor (incarnation) of this node's store.
     fn itself(&self) -> Vec<Entry> {
-        let identity = &self.node.identity;
+        let identity = &self.node.identity.stored;
         let mut known = entry(identity.node.0, identity.generation, 1, Status::default());
         Arc::make_mut(&mut known.info).incarnation = identity.actor.0;
         vec![known]
@@ -243,22 +244,23 @@ fn changes_that_arrive_while_an_identity_is_stored_are_not_lost() {
     let after = bench.store.identity();
     assert!(!after.ready && after.claim == 1 << 40, "{after:?}");
     assert!(after.generation > before.generation + 50 && after.actor != before.actor, "{after:?}");
-    let told = bench.node.membership.as_ref().map(|membership| membership.me().generation);
+    let told = bench.node.cluster.peers.list.as_ref().map(|membership| membership.me().generation);
     assert_eq!(told, Some(after.generation), "and said to others");
 }
 
 #[test]
 fn a_node_whose_state_differs_from_the_founders_stops_with_a_reason() {
     let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
-    let status = Status { ring_epoch: 4, ring_digest: bench.node.formation.digest(), ..Status::default() };
+    let status =
+        Status { ring_epoch: 4, ring_digest: bench.node.cluster.formation.digest(), ..Status::default() };
     bench.receive_gossip(2, status, &[], Vec::new());
     bench.receive_gossip(3, Status { ring_digest: 7, ..status }, &[], Vec::new());
     let divided = |bench: &Bench, node: u64| {
         bench.notices.contains(&crate::Notice::Divided { epoch: 4, other: NodeId(node) })
     };
-    assert!(!divided(&bench, 2) && divided(&bench, 3) && bench.node.stopped.is_none());
+    assert!(!divided(&bench, 2) && divided(&bench, 3) && bench.node.sender.stopped.is_none());
     bench.receive_gossip(2, Status { ring_digest: 8, ..status }, &[], Vec::new());
-    assert!(divided(&bench, 2) && bench.node.stopped.is_some());
+    assert!(divided(&bench, 2) && bench.node.sender.stopped.is_some());
     assert!(matches!(bench.write(), Some(Response::Rejected(_))));
 }
 
@@ -392,7 +394,7 @@ fn a_founder_that_lost_its_directory_before_the_seal_gets_its_identity_back() {
 fn a_forwarded_write_that_arrives_twice_is_executed_once() {
     let env = SimEnv::new();
     let mut bench = Bench::start(&env, &state(2, 4), 1);
-    let life = bench.node.identity.generation;
+    let life = bench.node.identity.stored.generation;
     let handed = Message::Forward { question: QuestionId(8), life, request: request() };
     let unknown = |(_, message): &(Address, Message)| {
         matches!(message, Message::ForwardAnswer { response: Response::Unknown { .. }, .. })
@@ -411,7 +413,7 @@ fn a_forwarded_write_that_arrives_twice_is_executed_once() {
     // executed.
     let later = entry(1, life + 50, 3, Status { ready: true, ..Status::default() });
     bench.receive_gossip(2, Status::default(), &[], vec![later]);
-    assert!(bench.node.identity.generation > life + 50);
+    assert!(bench.node.identity.stored.generation > life + 50);
     assert_eq!(taken(&mut bench), 0);
     // The node cannot know which writes the other process with that generation executed.
     bench.sent.clear();
@@ -431,10 +433,10 @@ fn a_forwarded_write_that_arrives_twice_is_executed_once() {
 fn a_member_with_data_only_reports_a_join_address_of_another_cluster() {
     for (sender, reports) in [(2, false), (9, true)] {
         let mut bench = Bench::start(&SimEnv::new(), &state(2, 4), 1);
-        bench.node.config.join = vec![address(sender)];
+        bench.node.cluster.config.join = vec![address(sender)];
         let (reply_to, message) = (address(sender).as_str().into(), Message::Joined(Err("no".to_owned())));
         bench.step(Event::Received(Envelope { cluster: CLUSTER + 1, from: NodeId(77), reply_to, message }));
-        assert!(bench.node.stopped.is_none() && bench.store.identity().cluster == CLUSTER);
+        assert!(bench.node.sender.stopped.is_none() && bench.store.identity().cluster == CLUSTER);
         assert_eq!(bench.problem("other_cluster", Level::Quorum).is_some(), reports);
     }
 }
@@ -497,7 +499,7 @@ fn a_store_without_its_data_acknowledges_no_write_until_all_members_know_the_epo
             bench.receive_gossip(member, Status { ring_epoch, ..Status::default() }, &[], Vec::new());
         }
         bench.run_for(Duration::from_millis(100));
-        bench.node.replica.ready = false;
+        bench.node.data.replica.ready = false;
         let set = crate::causality::SiblingSet::new();
         bench.receive(2, Message::known(QuestionId(8), KeyspaceId(0), Slice::from("k"), set, false));
         let is_stored = |(_, message): &(Address, Message)| {
@@ -536,7 +538,7 @@ fn to_forget_warns_of_every_quorum_that_may_have_had_the_only_copies_of_a_write(
     // A member that rebuilds counts like one that is gone.
     bench.receive_gossip(5, Status { ready: false, ..current() }, &[], Vec::new());
     assert!(warns(&bench, &[4]) && !warns(&bench, &[3]));
-    bench.node.replica.ready = false;
+    bench.node.data.replica.ready = false;
     assert!(warns(&bench, &[3]));
 }
 

@@ -1,7 +1,7 @@
 //! Rebuild: a store that lost data fetches all its data from the other replicas.
 //!
 //! Until the rebuild is done, the store creates no versions, and only other rebuilds may read it. It takes writes of other
-//! coordinators once all members know its address; see `node/address.rs`.
+//! coordinators once all members know its address; see `node/ring_change.rs`.
 //!
 //! A partition is done when the rebuild has read enough of its other replicas to find every write that a quorum acknowledged.
 //! That takes N − Q + 1 complete replicas, where Q is a quorum of N. The rebuild must also have read every member that answers
@@ -142,10 +142,9 @@ pub(crate) struct Rebuild {
 impl Rebuild {
     /// Begins a rebuild.
     pub(crate) fn begin(view: &ClusterView) -> Rebuild {
-        let others = view.members.keys().filter(|node| **node != view.me);
         Rebuild {
             keyspaces: view.keyspaces.iter().map(|keyspace| keyspace.id).collect(),
-            sources: others.map(|node| (*node, SourceProgress::default())).collect(),
+            sources: view.others().map(|node| (node, SourceProgress::default())).collect(),
             ..Rebuild::default()
         }
     }
@@ -159,7 +158,7 @@ impl Rebuild {
             keyspaces: keyspaces.into_iter().collect(),
             is_of_gained: true,
             sources: sources_of(gained),
-            senders: senders(view),
+            senders: view.readable().collect(),
             ..Rebuild::default()
         }
     }
@@ -171,8 +170,7 @@ impl Rebuild {
         let first = Rebuild::of_gained(state, view);
         let all: KeyspaceLeaves =
             first.keyspaces.iter().map(|id| (*id, iter::once(0..LEAVES).collect())).collect();
-        let others = view.members.keys().filter(|node| **node != view.me && view.joins_all());
-        let rest = others.map(|node| (*node, all.clone())).collect();
+        let rest = view.others().filter(|_| view.joins_all()).map(|node| (node, all.clone())).collect();
         let keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
         Rebuild { keyspaces, is_of_gained: false, rest, ..first }
     }
@@ -185,7 +183,7 @@ impl Rebuild {
         unread().map(|(node, _)| node).chain(self.rest.keys()).any(is_gone)
             || !self.reads_rest
                 && unread().any(|(node, _)| !view.is_readable(*node))
-                && self.senders != senders(view)
+                && !view.readable().eq(self.senders.iter().copied())
     }
 
     /// Returns whether this rebuild copies only newly gained leaves into a store that is already serving requests.
@@ -262,6 +260,7 @@ impl Rebuild {
                 // copy from it.
                 let is_leaver = self.is_of_gained && view.is_copied_from(node);
                 let copies = if is_leaver { view.members.len() - 1 } else { unread };
+                // Smaller pages with longer pauses make a change up to four times as long, and do not lower the clients' p99.
                 source.pause = copy_pause.saturating_mul(if is_urgent { 1 } else { copies as u32 });
             }
         }
@@ -272,8 +271,8 @@ impl Rebuild {
     fn follow_members(&mut self, view: &ClusterView) {
         if self.sources.values().any(|source| source.gained.is_none()) {
             self.sources.retain(|node, source| source.done || view.members.contains_key(node));
-            for node in view.members.keys().filter(|node| **node != view.me && view.joining != Some(**node)) {
-                self.sources.entry(*node).or_default();
+            for node in view.others().filter(|node| view.joining != Some(*node)) {
+                self.sources.entry(node).or_default();
             }
         }
     }
@@ -391,11 +390,6 @@ impl Rebuild {
             }
         }
     }
-}
-
-/// The members that are up and have all their data.
-fn senders(view: &ClusterView) -> BTreeSet<NodeId> {
-    view.members.keys().copied().filter(|node| view.is_readable(*node)).collect()
 }
 
 /// Creates the initial progress for each source in `gained`, which maps a member to the leaves to copy from it.

@@ -3,12 +3,12 @@
 //! Both read all records, in steps, so that other operations can run in between.
 
 use super::Replica;
-use super::pending::{OperationKind, PendingOperation, internal_operation};
+use super::pending::{OperationKind, PendingOperation};
 use crate::causality::VectorClock;
 use crate::cluster_view::SUPPORTS_CLEAR;
 use crate::component::Component;
 use crate::id::Address;
-use crate::message::{Message, QuestionId, Refusal};
+use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::store::{KeyspaceId, StoreOperation};
 use std::collections::BTreeMap;
@@ -20,59 +20,31 @@ const CLOCK_RECORDS: usize = 10_000;
 /// The number of records in one step of removing cleared records. The step blocks all writers, and takes a few milliseconds.
 const TIDY_RECORDS: usize = 1000;
 
+/// The step that begins at the key `from`, in collecting a clock that covers every write that this store has as a replica in a
+/// keyspace.
+pub(super) fn collect_clock(
+    keyspace: KeyspaceId,
+    clock: VectorClock,
+    from: Vec<u8>,
+) -> (OperationKind, StoreOperation) {
+    let operation = StoreOperation::Known { keyspace, from, records: CLOCK_RECORDS };
+    (OperationKind::CollectClock(keyspace, clock), operation)
+}
+
 impl Replica {
-    /// Answers with a clock that covers every write that this store has as a replica in a keyspace.
-    pub(crate) fn known_clock(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        keyspace: KeyspaceId,
-        out: &mut Outbox<'_>,
-    ) {
-        if !self.answers_reads() {
-            out.send(reply_to, Message::ReadAnswer { question, result: Err(Refusal::NotReady) });
-            return;
+    pub(super) fn on_clears_read(&mut self, cleared: &[(KeyspaceId, VectorClock)], out: &Outbox<'_>) {
+        for (keyspace, clock) in cleared {
+            self.note_cleared(*keyspace, clock);
+            // The process may have ended before all cleared records were removed.
+            self.tidy(*keyspace, Vec::new(), out);
         }
-        self.collect_clock(reply_to.clone(), question, (keyspace, VectorClock::new()), Vec::new());
-    }
-
-    /// Queues the next step of collecting the clock for [`known_clock`](Self::known_clock).
-    pub(super) fn collect_clock(
-        &mut self,
-        reply_to: Address,
-        question: QuestionId,
-        (keyspace, clock): (KeyspaceId, VectorClock),
-        from: Vec<u8>,
-    ) {
-        let operation = StoreOperation::Known { keyspace, from, records: CLOCK_RECORDS };
-        let kind = OperationKind::CollectClock(keyspace, clock);
-        self.steps.push_back((operation, PendingOperation { reply_to, question, kind, stands_in_for: None }));
-    }
-
-    /// Deletes all writes of a keyspace that a clock covers.
-    pub(crate) fn clear(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        keyspace: KeyspaceId,
-        clock: VectorClock,
-        out: &mut Outbox<'_>,
-    ) {
-        let wall_millis = out.now.wall_millis;
-        let operation = StoreOperation::Clear { keyspace, clock: clock.clone(), wall_millis };
-        let ticket = out.store(Component::Replica, operation);
-        self.clearing += 1;
-        let kind = OperationKind::Clear(keyspace, clock);
-        self.pending.insert(
-            ticket,
-            PendingOperation { reply_to: reply_to.clone(), question, kind, stands_in_for: None },
-        );
     }
 
     /// Queues the next step of removing cleared records.
     pub(super) fn tidy(&mut self, keyspace: KeyspaceId, from: Vec<u8>, out: &Outbox<'_>) {
         let operation = StoreOperation::Tidy { keyspace, from, records: TIDY_RECORDS };
-        self.steps.push_back((operation, internal_operation(OperationKind::RemoveCleared(keyspace), out)));
+        self.steps
+            .push_back((operation, PendingOperation::internal(OperationKind::RemoveCleared(keyspace), out)));
     }
 
     /// Returns this node's *clear digest* for gossip: the `SUPPORTS_CLEAR` bit, which announces support for [`Message::Clear`],
@@ -81,8 +53,11 @@ impl Replica {
     pub(crate) fn clear_digest(&mut self, out: &mut Outbox<'_>) -> u64 {
         let Some(cleared) = &self.cleared else {
             self.cleared = Some(BTreeMap::new());
-            let ticket = out.store(Component::Replica, StoreOperation::Cleared);
-            self.pending.insert(ticket, internal_operation(OperationKind::ReadClears, out));
+            self.begin(
+                StoreOperation::Cleared,
+                PendingOperation::internal(OperationKind::ReadClears, out),
+                out,
+            );
             return SUPPORTS_CLEAR;
         };
         let mut bytes = Vec::new();

@@ -8,9 +8,8 @@
 //! - A record that cannot be read never counts as missing. A read of its key is refused, and a page reports it.
 
 mod clear;
-mod comparison;
 mod pending;
-mod votes;
+mod questions;
 
 pub(crate) use pending::{NewVersion, VersionResult};
 
@@ -18,17 +17,24 @@ use crate::causality::{Sibling, SiblingSet, VectorClock};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::{Notice, Ticket};
-use crate::id::{Address, NodeId};
-use crate::message::{Message, QuestionId, Refusal};
+use crate::id::NodeId;
+use crate::message::{Message, Refusal};
 use crate::outbox::Outbox;
-use crate::store::{
-    CopiedLeaves, Copy, KeyspaceId, PAGE_BYTES, Page, Record, StoreFailure, StoreOperation, StoreOutcome,
-};
-use esker::{Durability, Slice};
+use crate::store::{Copy, KeyspaceId, Page, Record, StoreFailure, StoreOperation, StoreOutcome};
+use esker::Slice;
 use pending::{OperationKind, PageReader, PendingOperation, UndurableWrites, WaitingAnswer};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 type Key = (KeyspaceId, Slice);
+
+/// A record that a replica cannot read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DamagedRecord {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) key: Slice,
+    /// The replica whose record is damaged.
+    pub(crate) node: NodeId,
+}
 
 /// Counts the records sent to other nodes that copy data: nodes that join, take over partitions, rebuild, or lack single keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,193 +98,39 @@ impl Replica {
         self.pending.len()
     }
 
-    pub(crate) fn read(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        key: Key,
-        bodies: bool,
-        out: &mut Outbox<'_>,
-    ) {
-        if !self.answers_reads() {
-            out.send(reply_to, Message::ReadAnswer { question, result: Err(Refusal::NotReady) });
-            return;
-        }
-        if self.failed_keys.contains(&key) {
-            let why = self.read_only.clone().unwrap_or_default();
-            let refusal = Refusal::Store(StoreFailure::ReadOnly(why));
-            out.send(reply_to, Message::ReadAnswer { question, result: Err(refusal) });
-            return;
-        }
-        self.served += 1;
-        let operation = StoreOperation::Read { keyspace: key.0, key: key.1.clone(), bodies };
-        let ticket = out.store(Component::Replica, operation);
-        self.pending.insert(
-            ticket,
-            PendingOperation {
-                reply_to: reply_to.clone(),
-                question,
-                kind: OperationKind::Read(key),
-                stands_in_for: None,
-            },
-        );
-    }
-
-    pub(crate) fn write(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        key: Key,
-        set: SiblingSet,
-        durability: Durability,
-        copy: Copy,
-        out: &mut Outbox<'_>,
-    ) {
-        let wall_millis = out.now.wall_millis;
-        let (keyspace, user_key) = (key.0, key.1.clone());
-        let operation = StoreOperation::Join { keyspace, key: user_key, set, copy, durability, wall_millis };
-        self.join(reply_to, question, key, operation, copy, out);
-    }
-
-    /// Replaces an unreadable record by `set`, which was joined from enough other replicas.
-    pub(crate) fn heal(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        key: Key,
-        set: SiblingSet,
-        out: &mut Outbox<'_>,
-    ) {
-        let wall_millis = out.now.wall_millis;
-        let operation = StoreOperation::Heal { keyspace: key.0, key: key.1.clone(), set, wall_millis };
-        self.join(reply_to, question, key, operation, Copy::Own, out);
-    }
-
-    fn join(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        key: Key,
-        operation: StoreOperation,
-        copy: Copy,
-        out: &mut Outbox<'_>,
-    ) {
-        self.served += 1;
-        let ticket = out.store(Component::Replica, operation);
-        let stands_in_for = match copy {
-            Copy::For(target) => Some(target),
-            Copy::Own => None,
-        };
-        if copy == Copy::Own {
-            self.undurable.entry(key.clone()).or_default().writes.insert(ticket);
-        }
-        self.pending.insert(
-            ticket,
-            PendingOperation {
-                reply_to: reply_to.clone(),
-                question,
-                kind: OperationKind::Write(key),
-                stands_in_for,
-            },
-        );
-    }
-
     pub(crate) fn create_version(&mut self, version: NewVersion, out: &mut Outbox<'_>) {
-        self.served += 1;
         let NewVersion { question, keyspace, key, change, seen, copy, durability } = version;
-        let operation = StoreOperation::Mint {
-            keyspace,
-            key: key.clone(),
-            change,
-            seen,
-            copy,
-            durability,
-            wall_millis: out.now.wall_millis,
-        };
+        let (kind, wall_millis) = (OperationKind::NewVersion((keyspace, key.clone())), out.now.wall_millis);
+        let operation = StoreOperation::Mint { keyspace, key, change, seen, copy, durability, wall_millis };
+        self.begin(operation, PendingOperation::new(out.sender.reply_to.clone(), question, kind), out);
+    }
+
+    /// Passes an operation to the store.
+    fn begin(&mut self, operation: StoreOperation, mut pending: PendingOperation, out: &mut Outbox<'_>) {
+        if let StoreOperation::Join { copy: Copy::For(target), .. } = operation {
+            pending.stands_in_for = Some(target);
+        }
+        let is_own = pending.stands_in_for.is_none()
+            && !matches!(operation, StoreOperation::Mint { copy: Copy::For(_), .. });
         let ticket = out.store(Component::Replica, operation);
-        if copy == Copy::Own {
-            self.undurable.entry((keyspace, key.clone())).or_default().writes.insert(ticket);
+        match &pending.kind {
+            OperationKind::Read(_) | OperationKind::Prepare(_) => self.served += 1,
+            OperationKind::Write(key) | OperationKind::NewVersion(key) => {
+                self.served += 1;
+                if is_own {
+                    self.undurable.entry(key.clone()).or_default().writes.insert(ticket);
+                }
+            }
+            OperationKind::Clear(..) => self.clearing += 1,
+            _ => {}
         }
-        let reply_to = out.sender.reply_to.clone();
-        self.pending.insert(
-            ticket,
-            PendingOperation {
-                reply_to,
-                question,
-                kind: OperationKind::NewVersion((keyspace, key)),
-                stands_in_for: None,
-            },
-        );
-    }
-
-    #[allow(clippy::too_many_arguments, reason = "the fields of one message")]
-    pub(crate) fn page(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        keyspace: KeyspaceId,
-        from: Vec<u8>,
-        records: u32,
-        bodies: bool,
-        replica: Option<NodeId>,
-        out: &mut Outbox<'_>,
-    ) {
-        // A node that is being rebuilt lacks data. It serves pages only to replicas that fetch records, not to scans.
-        if !self.answers_reads() && replica.is_none() {
-            self.page_answer(reply_to, question, Err(Refusal::NotReady), out);
-            return;
-        }
-        let operation = StoreOperation::Page {
-            keyspace,
-            from,
-            records: (records as usize).clamp(1, PAGE_RECORDS),
-            bytes: PAGE_BYTES,
-            bodies,
-        };
-        let reader = replica.map_or(PageReader::Scan, PageReader::Replica);
-        self.begin_read(reply_to, question, OperationKind::Page(keyspace, reader), operation, out);
-    }
-
-    /// Sends a page of the records in `leaves` (small key ranges) to a node that is copying them.
-    #[allow(clippy::too_many_arguments, reason = "the fields of one message")]
-    pub(crate) fn copy_leaves(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        keyspace: KeyspaceId,
-        leaves: Vec<CopiedLeaves>,
-        from: Vec<u8>,
-        records: u32,
-        out: &mut Outbox<'_>,
-    ) {
-        if !self.answers_reads() {
-            self.page_answer(reply_to, question, Err(Refusal::NotReady), out);
-            return;
-        }
-        let (records, bytes) = ((records as usize).clamp(1, PAGE_RECORDS), PAGE_BYTES);
-        let operation = StoreOperation::PageOf { keyspace, leaves, from, records, bytes };
-        let kind = OperationKind::Page(keyspace, PageReader::Copier);
-        self.begin_read(reply_to, question, kind, operation, out);
-    }
-
-    fn begin_read(
-        &mut self,
-        reply_to: &Address,
-        question: QuestionId,
-        kind: OperationKind,
-        operation: StoreOperation,
-        out: &mut Outbox<'_>,
-    ) {
-        let ticket = out.store(Component::Replica, operation);
-        let pending = PendingOperation { reply_to: reply_to.clone(), question, kind, stands_in_for: None };
         self.pending.insert(ticket, pending);
     }
 
     /// Starts the next queued step of an operation over all records. Operations that arrived since the last step run first.
     pub(crate) fn tick(&mut self, out: &mut Outbox<'_>) {
         if let Some((operation, pending)) = self.steps.pop_front() {
-            let ticket = out.store(Component::Replica, operation);
-            self.pending.insert(ticket, pending);
+            self.begin(operation, pending, out);
         }
     }
 
@@ -305,102 +157,124 @@ impl Replica {
             return self.on_failure(ticket, failure, out);
         }
         let pending = self.pending.get(&ticket)?;
-        let (reply_to, question) = (pending.reply_to.clone(), pending.question);
+        let question = pending.question;
         match (&pending.kind, outcome) {
-            (OperationKind::Read(key), StoreOutcome::Set { set }) => {
-                let answer = Message::ReadAnswer { question, result: Ok(set) };
-                if self.clearing > 0 {
-                    self.pending.remove(&ticket);
-                    self.waiting_answers.push(WaitingAnswer { read: ticket, reply_to, message: answer });
-                    self.send_waiting_answers(out);
-                    return None;
-                }
-                match self.undurable.get_mut(key).filter(|undurable| undurable.writes.first < Some(ticket)) {
-                    Some(undurable) => {
-                        undurable.waiting.push(WaitingAnswer { read: ticket, reply_to, message: answer })
-                    }
-                    None => out.send(&reply_to, answer),
-                }
-                self.pending.remove(&ticket);
-                None
-            }
             (OperationKind::NewVersion(_), StoreOutcome::Minted { set, context, truncated }) => {
-                Some(VersionResult::Created { question, set, context, truncated })
+                return Some(VersionResult::Created { question, set, context, truncated });
             }
             (OperationKind::NewVersion(_), StoreOutcome::Accepted) => {
-                Some(VersionResult::Accepted { question })
-            }
-            (OperationKind::Prepare(_) | OperationKind::Promised, outcome) => {
-                self.answer_vote(ticket, outcome, out);
-                None
-            }
-            (OperationKind::Page(keyspace, reader), StoreOutcome::Page(page)) => {
-                let records = match reader {
-                    PageReader::Replica(node) => shared_with(page.records, *keyspace, *node, view),
-                    PageReader::Scan | PageReader::Copier => page.records,
-                };
-                if *reader != PageReader::Scan {
-                    self.copied.add(&records);
-                }
-                let is_doubtful =
-                    |record: &Record| self.failed_keys.contains(&(*keyspace, record.key.clone()));
-                let result = match records.iter().any(is_doubtful) {
-                    true => Err(Refusal::Store(StoreFailure::ReadOnly(
-                        self.read_only.clone().unwrap_or_default(),
-                    ))),
-                    false => Ok(Page { records, ..page }),
-                };
-                let answer = Message::PageAnswer { question, ready: self.answers_reads(), result };
-                self.pending.remove(&ticket);
-                self.waiting_answers.push(WaitingAnswer { read: ticket, reply_to, message: answer });
-                self.send_waiting_answers(out);
-                None
-            }
-            (OperationKind::CollectClock(..), StoreOutcome::Known { clock: more, next }) => {
-                let Some(PendingOperation { kind: OperationKind::CollectClock(keyspace, mut clock), .. }) =
-                    self.pending.remove(&ticket)
-                else {
-                    return None;
-                };
-                clock.join(&more);
-                match next {
-                    Some(next) => self.collect_clock(reply_to, question, (keyspace, clock), next),
-                    None => {
-                        let result = Ok(SiblingSet::from_parts(clock, Vec::new()));
-                        out.send(&reply_to, Message::ReadAnswer { question, result });
-                    }
-                }
-                None
-            }
-            (OperationKind::ReadClears, StoreOutcome::Cleared(cleared)) => {
-                self.pending.remove(&ticket);
-                for (keyspace, clock) in &cleared {
-                    self.note_cleared(*keyspace, clock);
-                    // The process may have ended before all cleared records were removed.
-                    self.tidy(*keyspace, Vec::new(), out);
-                }
-                None
+                return Some(VersionResult::Accepted { question });
             }
             (&OperationKind::Clear(keyspace, _), StoreOutcome::Joined { changed: true }) => {
-                self.tidy(keyspace, Vec::new(), out);
-                None
-            }
-            (&OperationKind::RemoveCleared(keyspace), StoreOutcome::Tidied { next }) => {
-                self.pending.remove(&ticket);
-                if let Some(next) = next {
-                    self.tidy(keyspace, next, out);
-                }
-                None
-            }
-            (OperationKind::Digests | OperationKind::ListKeys, outcome) => {
-                if let Some(pending) = self.pending.remove(&ticket) {
-                    Replica::answer_comparison(&pending, outcome, out);
-                }
-                None
+                self.tidy(keyspace, Vec::new(), out)
             }
             // A write is answered when it is durable.
-            _ => None,
+            (kind, _) if kind.is_write() => {}
+            (_, outcome) => {
+                let pending = self.pending.remove(&ticket)?;
+                self.on_read(ticket, pending, outcome, view, out);
+            }
         }
+        None
+    }
+
+    /// Handles the outcome of an operation that does not have to become durable.
+    fn on_read(
+        &mut self,
+        read: Ticket,
+        pending: PendingOperation,
+        outcome: StoreOutcome,
+        view: &ClusterView,
+        out: &mut Outbox<'_>,
+    ) {
+        let PendingOperation { reply_to, question, kind, .. } = pending;
+        let message = match (kind, outcome) {
+            (OperationKind::Read(key), StoreOutcome::Set { set }) => {
+                let message = Message::ReadAnswer { question, result: Ok(set) };
+                if self.clearing > 0 {
+                    return self.send_after_writes(WaitingAnswer { read, reply_to, message }, out);
+                }
+                match self.undurable.get_mut(&key).filter(|undurable| undurable.writes.first < Some(read)) {
+                    Some(undurable) => {
+                        return undurable.waiting.push(WaitingAnswer { read, reply_to, message });
+                    }
+                    None => message,
+                }
+            }
+            (OperationKind::Prepare(key), _) if self.failed_keys.contains(&key) => {
+                Message::PageAnswer { question, ready: self.answers_reads(), result: Err(self.doubt()) }
+            }
+            // The answer to a proposer shows only votes that are durable.
+            (OperationKind::Prepare(key), StoreOutcome::Page(page)) => {
+                let message = Message::PageAnswer { question, ready: true, result: Ok(page) };
+                let Some(undurable) = self.undurable.get_mut(&key) else {
+                    return out.send(&reply_to, message);
+                };
+                // A driver may run operations out of order. So the answer also waits for writes with later tickets.
+                let read = undurable.writes.last().map_or(read, |last| Ticket(last.0 + 1));
+                return undurable.waiting.push(WaitingAnswer { read, reply_to, message });
+            }
+            (OperationKind::Page(keyspace, reader), StoreOutcome::Page(page)) => {
+                let result = self.page_for(reader, keyspace, page, view);
+                let message = Message::PageAnswer { question, ready: self.answers_reads(), result };
+                return self.send_after_writes(WaitingAnswer { read, reply_to, message }, out);
+            }
+            (OperationKind::CollectClock(keyspace, mut clock), StoreOutcome::Known { clock: more, next }) => {
+                clock.join(&more);
+                if let Some(next) = next {
+                    let (kind, operation) = clear::collect_clock(keyspace, clock, next);
+                    return self
+                        .steps
+                        .push_back((operation, PendingOperation::new(reply_to, question, kind)));
+                }
+                Message::ReadAnswer { question, result: Ok(SiblingSet::from_parts(clock, Vec::new())) }
+            }
+            (OperationKind::ReadClears, StoreOutcome::Cleared(cleared)) => {
+                return self.on_clears_read(&cleared, out);
+            }
+            (OperationKind::RemoveCleared(keyspace), StoreOutcome::Tidied { next: Some(next) }) => {
+                return self.tidy(keyspace, next, out);
+            }
+            (_, StoreOutcome::Promised(ballot)) => Message::Promised { question, ballot },
+            // Comparisons may show writes that are not durable yet. That does no harm: they only decide what is exchanged.
+            (_, StoreOutcome::Keys(list)) => Message::KeyList { question, result: Ok(list) },
+            // Without digests, the store must recompute them first: they may be wrong.
+            (_, StoreOutcome::Digests(parts)) => {
+                Message::CompareAnswer { question, result: parts.ok_or(Refusal::NotReady) }
+            }
+            _ => return,
+        };
+        out.send(&reply_to, message);
+    }
+
+    /// Returns the part of `page` that `reader` gets.
+    fn page_for(
+        &mut self,
+        reader: PageReader,
+        keyspace: KeyspaceId,
+        mut page: Page,
+        view: &ClusterView,
+    ) -> Result<Page, Refusal> {
+        if let PageReader::Replica(node) = reader {
+            let stores = |node, record: &Record| view.is_replica(keyspace, &record.key, node);
+            page.records.retain(|record| stores(node, record) && stores(view.me, record));
+        }
+        if reader != PageReader::Scan {
+            self.copied.add(&page.records);
+        }
+        let is_doubtful = |record: &Record| self.failed_keys.contains(&(keyspace, record.key.clone()));
+        if page.records.iter().any(is_doubtful) { Err(self.doubt()) } else { Ok(page) }
+    }
+
+    /// The refusal to show a key whose write failed to become durable.
+    fn doubt(&self) -> Refusal {
+        Refusal::Store(StoreFailure::ReadOnly(self.read_only.clone().unwrap_or_default()))
+    }
+
+    /// Sends an answer once all earlier writes are durable.
+    fn send_after_writes(&mut self, answer: WaitingAnswer, out: &mut Outbox<'_>) {
+        self.waiting_answers.push(answer);
+        self.send_waiting_answers(out);
     }
 
     /// Records that the store accepts writes again. All visible writes are durable.
@@ -436,16 +310,6 @@ impl Replica {
         }
     }
 
-    fn page_answer(
-        &self,
-        reply_to: &Address,
-        question: QuestionId,
-        result: Result<Page, Refusal>,
-        out: &mut Outbox<'_>,
-    ) {
-        out.send(reply_to, Message::PageAnswer { question, ready: self.answers_reads(), result });
-    }
-
     fn on_failure(
         &mut self,
         ticket: Ticket,
@@ -453,40 +317,24 @@ impl Replica {
         out: &mut Outbox<'_>,
     ) -> Option<VersionResult> {
         let pending = self.pending.remove(&ticket)?;
-        if matches!(pending.kind, OperationKind::Digests | OperationKind::ListKeys) {
-            Replica::refuse_comparison(&pending, failure, out);
-            return None;
-        }
-        let PendingOperation { reply_to, question, kind, .. } = pending;
-        if let StoreFailure::ReadOnly(why) = &failure {
+        if let StoreFailure::ReadOnly(why) = &failure
+            && !matches!(pending.kind, OperationKind::Digests | OperationKind::ListKeys)
+        {
             self.set_read_only(why.clone(), out);
         }
-        let refusal = Refusal::Store(failure.clone());
-        match kind {
-            OperationKind::Read(_) | OperationKind::CollectClock(..) => {
-                out.send(&reply_to, Message::ReadAnswer { question, result: Err(refusal) });
-            }
-            OperationKind::Clear(..) => {
-                self.clearing -= 1;
-                out.send(&reply_to, Message::WriteAnswer { question, result: Err(refusal) });
-                self.send_waiting_answers(out);
-            }
-            OperationKind::ReadClears => self.cleared = None,
-            // The removal of cleared records continues when the clears are read again, at the latest after a restart.
-            OperationKind::RemoveCleared(_) | OperationKind::Digests | OperationKind::ListKeys => {}
-            // The other node asks again.
-            OperationKind::Promised => {}
-            OperationKind::Page(..) | OperationKind::Prepare(_) => {
-                self.page_answer(&reply_to, question, Err(refusal), out)
-            }
-            OperationKind::Write(key) => {
-                self.finish_write(&key, ticket, Ok(()), out);
-                out.send(&reply_to, Message::WriteAnswer { question, result: Err(refusal) });
-            }
+        match &pending.kind {
             OperationKind::NewVersion(key) => {
-                self.finish_write(&key, ticket, Ok(()), out);
-                return Some(VersionResult::Failed { question, failure });
+                self.finish_write(key, ticket, Ok(()), out);
+                return Some(VersionResult::Failed { question: pending.question, failure });
             }
+            OperationKind::Write(key) => self.finish_write(key, ticket, Ok(()), out),
+            OperationKind::ReadClears => self.cleared = None,
+            _ => {}
+        }
+        pending.refuse(Refusal::Store(failure), self.answers_reads(), out);
+        if let OperationKind::Clear(..) = pending.kind {
+            self.clearing -= 1;
+            self.send_waiting_answers(out);
         }
         None
     }
@@ -504,22 +352,23 @@ impl Replica {
         if let Err(failure) = &result {
             self.set_read_only(failure.to_string(), out);
         }
-        if let OperationKind::Clear(keyspace, clock) = kind {
-            self.clearing -= 1;
-            if result.is_ok() {
-                self.note_cleared(keyspace, &clock);
+        match kind {
+            OperationKind::Clear(keyspace, clock) => {
+                self.clearing -= 1;
+                if result.is_ok() {
+                    self.note_cleared(keyspace, &clock);
+                }
             }
-            out.send(&reply_to, Message::WriteAnswer { question, result: result.map_err(Refusal::Store) });
-            self.send_waiting_answers(out);
-        } else if let OperationKind::Write(key) | OperationKind::NewVersion(key) = kind {
-            if result.is_err() {
-                self.failed_keys.insert(key.clone());
+            OperationKind::Write(key) | OperationKind::NewVersion(key) => {
+                if result.is_err() {
+                    self.failed_keys.insert(key.clone());
+                }
+                self.finish_write(&key, ticket, result.clone(), out);
             }
-            self.finish_write(&key, ticket, result.clone(), out);
-            let result = result.map_err(Refusal::Store);
-            out.send(&reply_to, Message::WriteAnswer { question, result });
-            self.send_waiting_answers(out);
+            _ => return,
         }
+        out.send(&reply_to, Message::WriteAnswer { question, result: result.map_err(Refusal::Store) });
+        self.send_waiting_answers(out);
     }
 
     /// Removes a finished write of a key, and sends the answers that waited only for it.
@@ -554,14 +403,4 @@ impl Replica {
             self.undurable.remove(key);
         }
     }
-}
-
-/// The largest number of records in a page. A page of this size does not delay other messages for long.
-const PAGE_RECORDS: usize = 1000;
-
-/// Keeps only the records that both this node and `node` store.
-fn shared_with(records: Vec<Record>, keyspace: KeyspaceId, node: NodeId, view: &ClusterView) -> Vec<Record> {
-    let is_shared =
-        |record: &Record| [node, view.me].iter().all(|node| view.is_replica(keyspace, &record.key, *node));
-    records.into_iter().filter(is_shared).collect()
 }

@@ -4,7 +4,7 @@ use super::Key;
 use crate::causality::{Context, SiblingSet, VectorClock};
 use crate::event::Ticket;
 use crate::id::{Address, NodeId};
-use crate::message::{Message, QuestionId};
+use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
 use crate::store::{Change, Copy, KeyspaceId, StoreFailure};
 use esker::{Durability, Slice};
@@ -18,6 +18,35 @@ pub(super) struct PendingOperation {
     pub(super) kind: OperationKind,
     /// The absent replica for which a copy is stored, if this node is a fallback.
     pub(super) stands_in_for: Option<NodeId>,
+}
+
+impl PendingOperation {
+    pub(super) fn new(reply_to: Address, question: QuestionId, kind: OperationKind) -> PendingOperation {
+        PendingOperation { reply_to, question, kind, stands_in_for: None }
+    }
+
+    /// An operation whose result no other node waits for.
+    pub(super) fn internal(kind: OperationKind, out: &Outbox<'_>) -> PendingOperation {
+        PendingOperation::new(out.sender.reply_to.clone(), QuestionId(0), kind)
+    }
+
+    /// Sends a refusal, in the kind of message that the asker expects. `ready` says whether this replica answers reads.
+    pub(super) fn refuse(&self, refusal: Refusal, ready: bool, out: &mut Outbox<'_>) {
+        use OperationKind::*;
+        let question = self.question;
+        let answer = match self.kind {
+            Read(_) | CollectClock(..) => Message::ReadAnswer { question, result: Err(refusal) },
+            Write(_) | NewVersion(_) | Clear(..) => Message::WriteAnswer { question, result: Err(refusal) },
+            Page(..) | Prepare(_) => Message::PageAnswer { question, ready, result: Err(refusal) },
+            Digests => Message::CompareAnswer { question, result: Err(refusal) },
+            ListKeys => Message::KeyList { question, result: Err(refusal) },
+            // The other node asks again.
+            Promised => return,
+            // The removal of cleared records continues when the clears are read again, at the latest after a restart.
+            ReadClears | RemoveCleared(_) => return,
+        };
+        out.send(&self.reply_to, answer);
+    }
 }
 
 /// The kind of requester that reads a page of records.
@@ -81,16 +110,6 @@ pub(crate) enum VersionResult {
     Accepted { question: QuestionId },
     /// The new version was not created. Nothing changed.
     Failed { question: QuestionId, failure: StoreFailure },
-}
-
-/// An operation whose result no other node waits for.
-pub(super) fn internal_operation(kind: OperationKind, out: &Outbox<'_>) -> PendingOperation {
-    PendingOperation {
-        reply_to: out.sender.reply_to.clone(),
-        question: QuestionId(0),
-        kind,
-        stands_in_for: None,
-    }
 }
 
 /// The tickets of writes, in ascending order.

@@ -172,6 +172,12 @@ pub enum Response {
     },
 }
 
+impl Response {
+    pub(crate) fn not_ready(why: impl Into<String>) -> Response {
+        Response::Rejected(Rejection::NotReady(why.into()))
+    }
+}
+
 /// Why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -16,7 +16,7 @@ use super::round::{GRACE, Round};
 use crate::causality::{Dot, SiblingSet, VectorClock};
 use crate::component::Component;
 use crate::config::protected;
-use crate::consensus::Ballot;
+use crate::consensus::{Ballot, KEPT_TURN};
 use crate::coordinator::Reply;
 use crate::coordinator::task::{Progress, TaskEnv};
 use crate::id::NodeId;
@@ -28,10 +28,6 @@ use std::time::Duration;
 
 /// How long the first round waits for answers. The timeout grows with each failed round.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// How long other proposals for a group wait, so that a client whose conditions failed can retry first. This time is multiplied
-/// by the square of the number of the client's earlier failures.
-const KEPT_TURN: Duration = Duration::from_millis(5);
 
 /// A request that this node runs as the proposer.
 #[derive(Debug)]

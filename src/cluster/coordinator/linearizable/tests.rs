@@ -38,7 +38,7 @@ fn asked(effects: &[Effect]) -> Vec<(QuestionId, Vote)> {
 
 /// Takes the last vote request that this node sent to its own store.
 fn asked_here(bench: &mut Bench) -> (QuestionId, Vote) {
-    match bench.local.pop_back() {
+    match bench.sender.local.pop_back() {
         Some(Message::Vote { question, vote, .. }) => (question, vote),
         other => panic!("{other:?} asks for no vote"),
     }
@@ -50,19 +50,21 @@ fn records(key: &Slice, set: SiblingSet) -> Vec<Record> {
 
 fn promise(bench: &mut Bench, question: QuestionId, key: &Slice, set: SiblingSet) -> Vec<Effect> {
     let page = Page { records: records(key, set), ..Page::default() };
-    bench.run(|coordinator, env, out| coordinator.page_answer(question, Ok(page), env, out))
+    bench.run(|coordinator, env| {
+        coordinator.on_answer(Message::PageAnswer { question, ready: true, result: Ok(page) }, env)
+    })
 }
 
 /// Makes this node's store grant the last accept request. The other replicas answer with `result`.
 fn accept(bench: &mut Bench, result: Result<(), Refusal>) -> (Ballot, Vec<Effect>) {
     let (question, Vote::Accept { ballot, .. }) = asked_here(bench) else { panic!("no accept") };
-    let asking = bench.run(|coordinator, env, out| {
-        coordinator.on_version_result(VersionResult::Accepted { question }, env, out);
-        coordinator.write_answer(question, Ok(()), env, out);
+    let asking = bench.run(|coordinator, env| {
+        coordinator.on_version_result(VersionResult::Accepted { question }, env);
+        coordinator.on_answer(Message::WriteAnswer { question, result: Ok(()) }, env);
     });
-    let effects = bench.run(|coordinator, env, out| {
+    let effects = bench.run(|coordinator, env| {
         for (question, _) in asked(&asking) {
-            coordinator.write_answer(question, result.clone(), env, out);
+            coordinator.on_answer(Message::WriteAnswer { question, result: result.clone() }, env);
         }
     });
     (ballot, effects)
@@ -96,7 +98,11 @@ fn a_read_takes_one_round_trip_when_nobody_writes() {
         let effects = promise(&mut bench, others[0].0, &key, held);
         let Some(Response::Found { versions, .. }) = response(&effects) else { panic!("{effects:?}") };
         assert!(matches!(&versions[..], [only] if only.dot == dot), "{versions:?}");
-        assert!(sent(&effects).is_empty() && bench.local.is_empty(), "{effects:?} {:?}", bench.local);
+        assert!(
+            sent(&effects).is_empty() && bench.sender.local.is_empty(),
+            "{effects:?} {:?}",
+            bench.sender.local
+        );
     }
 }
 

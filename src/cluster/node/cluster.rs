@@ -1,0 +1,213 @@
+//! [`Cluster`]: what this node knows of its cluster. The agreed state and gossip are the sources, and the [`ClusterView`] is made
+//! from both.
+
+use super::absence::Absence;
+use super::peers::Peers;
+use crate::cluster_view::{ClusterView, MemberView, SUPPORTS_CLEAR};
+use crate::config::{NodeConfig, protected};
+use crate::event::{Moment, Notice};
+use crate::formation::Formation;
+use crate::id::{Address, NodeId};
+use crate::membership::{Gossip, MemberInfo, Status, Target, Vote};
+use crate::message::Message;
+use crate::outbox::Outbox;
+use crate::replica::Replica;
+use crate::request::majority;
+use crate::state::{ClusterState, MemberRecord};
+use crate::store::Identity;
+use std::time::Duration;
+
+/// What a node knows of its cluster, and the settings with which it takes part.
+#[derive(Debug)]
+pub(super) struct Cluster {
+    pub(super) config: NodeConfig,
+    pub(super) formation: Formation,
+    pub(super) peers: Peers,
+    pub(super) absence: Absence,
+    pub(super) view: ClusterView,
+}
+
+impl Cluster {
+    pub(super) fn state(&self) -> Option<&ClusterState> {
+        self.formation.state()
+    }
+
+    /// A member's id and address, for a message.
+    pub(super) fn name(&self, node: NodeId) -> String {
+        self.view
+            .address(node)
+            .map_or_else(|| format!("node {node}"), |address| format!("node {node} at {address}"))
+    }
+
+    /// Whether `node` is this one, or has sent gossip to it since it started.
+    pub(super) fn has_heard(&self, node: NodeId) -> bool {
+        node == self.view.me || self.peers.heard_from.contains(&node)
+    }
+
+    /// Whether all other members run a release that can change a keyspace's number of copies.
+    pub(super) fn all_resize(&self) -> bool {
+        self.view.others().all(|node| self.peers.note(node).is_some_and(|note| note.resizes))
+    }
+
+    /// The time of the slowest wall clock of all members, in milliseconds since 1970. 0 if a member has not been heard from.
+    pub(super) fn reached_millis(&self, now: Moment) -> u64 {
+        let of = |node| self.peers.info(node).map_or(0, |info| info.wall_ms);
+        self.view.others().map(of).fold(now.wall_millis, u64::min)
+    }
+
+    /// Why this node belongs to no cluster yet.
+    pub(super) fn waiting_reason(&self, now: Duration) -> Option<String> {
+        self.formation.waiting_reason(&self.config, &self.view.unreachable, now)
+    }
+
+    /// Returns this node's status as a voter on cluster states. The status is `Lost` until the node's identity is verified,
+    /// because its directory may be an older copy that lacks promises.
+    pub(super) fn vote(&self, identity: &Identity) -> Vote {
+        let is_unverified = self.formation.is_sealed() && !identity.vouched;
+        if is_unverified { Vote::Lost } else { self.formation.vote() }
+    }
+
+    /// Returns a message for the operator if this node may have forgotten promises, and cannot recover them because a member is
+    /// down.
+    pub(super) fn forgotten_text(&self) -> Option<String> {
+        let node = self.formation.forgotten().find(|node| self.peers.is_down(*node))?;
+        Some(format!(
+            "this node lost its directory. It takes no part in changes of the cluster until {node} is up and has sent what it knows. If \
+             {node} never returns, run `esker cluster accept-loss {}`",
+            self.view.me
+        ))
+    }
+
+    /// This node's description of itself.
+    pub(super) fn my_info(&self, identity: &Identity, ready: bool) -> MemberInfo {
+        MemberInfo {
+            id: identity.node,
+            generation: identity.generation,
+            incarnation: identity.actor.0,
+            peer: self.config.peer_address.clone(),
+            resp: self.config.resp_address.clone(),
+            http: self.config.http_address.clone(),
+            zone: self.config.zone.clone(),
+            dc: self.config.dc.clone(),
+            weight: self.config.weight.max(1),
+            status: Status { ready, ..Status::default() },
+            wall_ms: 0,
+        }
+    }
+
+    /// Sends gossip, with this node's clear digest added.
+    pub(super) fn send_gossip(
+        &self,
+        gossip: Vec<(Target, Gossip)>,
+        replica: &mut Replica,
+        out: &mut Outbox<'_>,
+    ) {
+        let Some(membership) = &self.peers.list else { return };
+        // Before the ring is sealed, nothing can have been cleared.
+        let said = match self.view.ring {
+            Some(_) => replica.clear_digest(out),
+            None => SUPPORTS_CLEAR,
+        };
+        for (target, mut gossip) in gossip {
+            gossip.marks.insert(0, (NodeId::default(), said));
+            let address = match target {
+                Target::Address(address) => Some(Address::from(address.as_str())),
+                // Another cluster may have the address of a former member now, and would take the gossip for a claim.
+                Target::Node(node) if !self.view.members.contains_key(&node) && !membership.alive(node) => {
+                    None
+                }
+                Target::Node(node) => membership.info(node).map(|info| Address::from(info.peer.as_str())),
+            };
+            if let Some(address) = address.filter(|address| *address != out.sender.reply_to) {
+                out.send(&address, Message::Gossip(gossip));
+            }
+        }
+    }
+
+    /// Updates the view from the cluster state and from gossip. `is_empty` is [`Identity::empty`].
+    pub(super) fn update_view(&mut self, replica: &Replica, is_empty: bool) {
+        let Some(state) = self.formation.state().filter(|_| self.peers.list.is_some()) else { return };
+        let (me, here) = (self.view.me, &self.config.peer_address);
+        let entry = |member: &MemberRecord| {
+            let (info, note) = (self.peers.info(member.id), self.peers.note(member.id));
+            let (address, ready, writable, empty) = if member.id == me {
+                (here, replica.ready, replica.read_only.is_none(), is_empty)
+            } else {
+                // A member that has not been heard from yet counts as up. If it is not ready, it will refuse requests.
+                let (ready, writable) =
+                    info.map_or((true, true), |info| (info.status.ready, info.status.writable));
+                // A member of 0.1.0 does not say why it is not ready, so it may be empty.
+                let empty = !ready && note.is_none_or(|note| note.empty);
+                // Use the recorded address, not the one from gossip. A node that runs on a copy of the member's data directory
+                // would gossip a different address.
+                (&member.peer_address, ready, writable, empty)
+            };
+            let entry = MemberView {
+                address: Address::from(address.as_str()),
+                dc: member.dc.clone(),
+                generation: info.map(|info| info.generation),
+                epoch: info.map(|info| info.status.ring_epoch),
+                alive: member.id == me || !self.peers.is_down(member.id),
+                ready,
+                writable,
+                empty,
+                periods: note.and_then(|note| note.periods),
+            };
+            (member.id, entry)
+        };
+        // A single node may change its address, since no other node looks for it.
+        self.view.address_mismatch =
+            state.members.len() > 1 && state.member(me).is_some_and(|member| member.peer_address != *here);
+        self.view.members = state.members.iter().map(entry).collect();
+        self.view.ignores_previous = !protected!(self.config, BothRings);
+        self.view.follow(state);
+    }
+
+    /// Compares this node's clock with the others, checks whether a majority can be reached, and finds the absent members.
+    pub(super) fn tick(&mut self, out: &mut Outbox<'_>) {
+        let lead = self.peers.clock_lead();
+        if let Some(lead) = lead.filter(|_| self.view.clock_lead.is_none()) {
+            out.notice(Notice::Warning(wrong_clock(lead)));
+        }
+        self.view.clock_lead = lead;
+        if !self.peers.had_majority && self.formation.is_open() {
+            let reachable = self.view.members.keys().filter(|node| self.view.is_reachable(**node)).count();
+            let heard = self.peers.heard_from.len() + 1;
+            self.peers.had_majority = reachable.min(heard) >= majority(self.view.members.len());
+        }
+        if let Some(state) = self.formation.state().filter(|state| state.ring.is_some()) {
+            self.absence.tick(state, &self.peers, &mut self.view, out.now.monotonic);
+        }
+    }
+
+    /// Checks that an epoch has only one state. If this node and another one have different states of the same epoch,
+    /// their keyspace numbers may mean different keyspaces. The leader's state is the valid one.
+    pub(super) fn compare_states(&self, info: &MemberInfo, out: &mut Outbox<'_>) {
+        let Some(state) = self.formation.state() else { return };
+        let Status { ring_epoch, ring_digest, .. } = info.status;
+        let is_other = ring_digest != 0 && ring_digest != self.formation.digest();
+        let epoch = state.epoch;
+        if ring_epoch != epoch || !is_other || !state.is_member(info.id) || info.id == self.view.me {
+            return;
+        }
+        let (leader, other) = (state.founder, info.id);
+        out.notice(Notice::Divided { epoch, other });
+        if other == leader {
+            let why = format!(
+                "this node and {leader}, which leads the cluster, keep different states of the cluster as epoch {epoch}: {leader} lost its \
+                 directory, and gave the number again. Start this node with an empty directory, to have what {leader} \
+                 has; if keyspaces are missing there that this node knows, copy them from its directory first, with `esker scan`"
+            );
+            out.stop(why);
+        }
+    }
+}
+
+/// A message for the operator about a clock that is ahead.
+pub(super) fn wrong_clock(lead_millis: u64) -> String {
+    format!(
+        "the clock of this node is {} hours ahead of those of the others: it hands writes to them and gives none a time of its own. Set the \
+         clock",
+        lead_millis / 3_600_000
+    )
+}

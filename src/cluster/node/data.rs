@@ -1,0 +1,205 @@
+//! [`Data`]: the parts of a node that read and write records. Answers and the store's outcomes go from here to the part that
+//! waits for them.
+
+use super::cluster::Cluster;
+use super::copying::Copying;
+use crate::anti_entropy::AntiEntropy;
+use crate::cluster_view::{ClusterView, SUPPORTS_CLEAR};
+use crate::component::{Component, component_of};
+use crate::config::protected;
+use crate::coordinator::{Coordinator, NodeEnv};
+use crate::event::Ticket;
+use crate::handoff::Handoff;
+use crate::id::{Address, NodeId};
+use crate::membership::Gossip;
+use crate::message::{Message, Refusal};
+use crate::outbox::Outbox;
+use crate::replica::{DamagedRecord, Replica};
+use crate::request::Response;
+use crate::settling::Settling;
+use crate::store::{HintKey, StoreOutcome};
+
+/// The parts that work on records.
+#[derive(Debug, Default)]
+pub(super) struct Data {
+    pub(super) replica: Replica,
+    pub(super) coordinator: Coordinator,
+    pub(super) handoff: Handoff,
+    pub(super) anti_entropy: AntiEntropy,
+    pub(super) settling: Settling,
+    pub(super) copying: Copying,
+}
+
+impl Data {
+    /// Calls `work` with the coordinator, and the parts that the coordinator works with.
+    pub(super) fn coordinate(
+        &mut self,
+        cluster: &Cluster,
+        out: &mut Outbox<'_>,
+        work: impl FnOnce(&mut Coordinator, &mut NodeEnv<'_, '_>),
+    ) {
+        let (Cluster { config, view, .. }, replica, handoff) =
+            (cluster, &mut self.replica, &mut self.handoff);
+        let may_create_versions = replica.answers_reads()
+            && replica.read_only.is_none()
+            && !view.retires
+            && self.settling.knows_settled(view)
+            && !view.address_mismatch
+            && view.clock_lead.is_none();
+        work(
+            &mut self.coordinator,
+            &mut NodeEnv { config, view, replica, handoff, may_create_versions, out },
+        );
+    }
+
+    fn heal(&mut self, records: Vec<DamagedRecord>, cluster: &Cluster, out: &mut Outbox<'_>) {
+        for damaged in records {
+            self.coordinate(cluster, out, |coordinator, env| coordinator.heal(damaged, env));
+        }
+    }
+
+    /// Whether this node now takes part in *settling*: finding the period up to which all members have all writes. A node takes
+    /// part even before it has all its data, so that it learns early which period is settled.
+    fn settles(&self, Cluster { config, view, .. }: &Cluster) -> bool {
+        protected!(config, AntiEntropy)
+            && view.ring.is_some()
+            && !view.address_mismatch
+            && self.replica.read_only.is_none()
+    }
+
+    /// Whether this node takes part in anti-entropy now.
+    pub(super) fn compares(&self, cluster: &Cluster) -> bool {
+        // A joining node has nothing to compare yet, and that must not be mistaken for a finished comparison.
+        self.settles(cluster) && cluster.view.joining != Some(cluster.view.me) && self.replica.answers_reads()
+    }
+
+    /// Runs the timers of all parts but `copying`. A node that `stops` neither settles nor compares.
+    pub(super) fn tick(&mut self, stops: bool, cluster: &Cluster, out: &mut Outbox<'_>) {
+        let Cluster { config, view, .. } = cluster;
+        self.coordinate(cluster, out, Coordinator::tick);
+        self.replica.tick(out);
+        self.handoff.tick(view, out);
+        self.handoff.report_delivered(out);
+        if !stops && self.settles(cluster) {
+            self.settling.tick(cluster.reached_millis(out.now), config, &mut self.anti_entropy, view, out);
+            if self.compares(cluster) {
+                self.anti_entropy.tick(view, out);
+            }
+        }
+    }
+
+    pub(super) fn on_connection_lost(&mut self, address: &Address, cluster: &Cluster, out: &mut Outbox<'_>) {
+        self.coordinate(cluster, out, |coordinator, env| coordinator.on_connection_lost(address, env));
+        self.handoff.on_connection_lost(address, &cluster.view, out.now.monotonic);
+        self.anti_entropy.on_connection_lost(address, &cluster.view);
+        if let Some(rebuild) = &mut self.copying.rebuild {
+            rebuild.on_connection_lost(address, &cluster.view, out.now.monotonic);
+        }
+    }
+
+    /// Passes an answer to the component that asked the question.
+    pub(super) fn on_answer(&mut self, answer: Message, cluster: &Cluster, out: &mut Outbox<'_>) {
+        match (answer.asker(), answer, &mut self.copying.rebuild) {
+            (Some(Component::Coordinator), answer, _) => {
+                self.coordinate(cluster, out, |coordinator, env| coordinator.on_answer(answer, env));
+            }
+            (Some(Component::Handoff), Message::WriteAnswer { question, result }, _) => {
+                let damaged =
+                    |HintKey { target, keyspace, key }| DamagedRecord { keyspace, key, node: target };
+                let refused = self.handoff.on_answer(question, result, out);
+                self.heal(Vec::from_iter(refused.map(damaged)), cluster, out);
+            }
+            (Some(Component::Handoff), Message::ForwardAnswer { question, response }, _) => {
+                let taken = matches!(response, Response::Written { .. });
+                let result = if taken { Ok(()) } else { Err(Refusal::NotReady) };
+                self.handoff.on_answer(question, result, out);
+            }
+            (Some(Component::Rebuild), Message::PageAnswer { question, ready, result }, Some(rebuild)) => {
+                rebuild.on_page(question, ready, result, out);
+            }
+            (_, Message::Promised { question, ballot }, Some(rebuild)) => {
+                rebuild.on_promised(question, ballot, out)
+            }
+            (Some(Component::AntiEntropy), answer, _) => {
+                let unreadable = self.anti_entropy.on_answer(answer, &cluster.view, out);
+                self.heal(unreadable, cluster, out);
+            }
+            // No component waits for this answer: it is late or invalid.
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_store_outcome(
+        &mut self,
+        ticket: Ticket,
+        outcome: StoreOutcome,
+        cluster: &mut Cluster,
+        out: &mut Outbox<'_>,
+    ) {
+        let view = &cluster.view;
+        match component_of(ticket.0) {
+            Component::Replica => {
+                // A copy stored for an absent replica is a hint. Count it now, because a listing of hints that was requested
+                // earlier may lack it.
+                if let Some(target) = self.replica.stands_in_for(ticket)
+                    && !matches!(outcome, StoreOutcome::Failed(_))
+                {
+                    self.handoff.count_hint(target);
+                }
+                if let Some(told) = self.replica.on_store_outcome(ticket, outcome, view, out) {
+                    self.coordinate(cluster, out, |coordinator, env| {
+                        coordinator.on_version_result(told, env)
+                    });
+                }
+            }
+            Component::Handoff => {
+                if matches!(outcome, StoreOutcome::Hinted { overflowed: true, .. })
+                    && let Some(target) = self.handoff.target_of(ticket)
+                {
+                    self.anti_entropy.prefer(target);
+                }
+                let unreadable = self.handoff.on_store_outcome(ticket, outcome, view, &cluster.config, out);
+                let damaged = |HintKey { keyspace, key, .. }| DamagedRecord { keyspace, key, node: view.me };
+                self.heal(unreadable.into_iter().map(damaged).collect(), cluster, out);
+            }
+            Component::Rebuild => {
+                if let Some(rebuild) = &mut self.copying.rebuild {
+                    rebuild.on_store_outcome(ticket, &outcome, out.now.monotonic);
+                }
+            }
+            Component::AntiEntropy => {
+                let unreadable = self.anti_entropy.on_store_outcome(ticket, outcome, view, out);
+                self.heal(unreadable, cluster, out);
+            }
+            Component::Settling => {
+                for target in self.settling.on_store_outcome(ticket, outcome) {
+                    self.handoff.expect_hints(target);
+                }
+                (cluster.view.settled, cluster.view.watermark) = self.settling.settled();
+            }
+            Component::Coordinator | Component::Formation | Component::Marks => {}
+        }
+    }
+
+    /// Compares the sender's clear digest with this node's. The digest is a hash of the whole-keyspace deletions that a node
+    /// knows, and travels in `Gossip::marks` under id 0. If the digests differ, one node has missed a clear, so this node sends
+    /// all of its own.
+    pub(super) fn compare_clear_digest(
+        &mut self,
+        gossip: &Gossip,
+        view: &mut ClusterView,
+        out: &mut Outbox<'_>,
+    ) {
+        let (from, mut marks) = (gossip.from.info.id, gossip.marks.iter());
+        let said = marks.find(|(id, _)| *id == NodeId::default()).map_or(0, |(_, said)| *said);
+        view.clear_digests.insert(from, said);
+        if said & SUPPORTS_CLEAR != 0
+            && view.ring.is_some()
+            && !view.address_mismatch
+            && said != self.replica.clear_digest(out)
+            && let Some(address) = view.address(from).filter(|_| from != view.me)
+        {
+            self.replica.tell_cleared(address, out);
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! What a driver can ask of a [`Node`] between two events: reports, and an operator's requests.
+
+use super::Node;
+use super::forget::{cost_of_forgetting, forget};
+use super::peers::DRIVER_SHIFT;
+use super::report::{self, NodeStatus, NodeView, Problem};
+use crate::causality::ConflictMode;
+use crate::id::NodeId;
+use crate::message::WantedChange;
+use crate::request::Level;
+use crate::state::ClusterState;
+use crate::store::KeyspaceId;
+use std::collections::BTreeSet;
+
+impl Node {
+    pub(super) fn seen(&self) -> NodeView<'_> {
+        let Node { cluster, data, departure, strangers, sender, .. } = self;
+        let has_done_its_part = self.ring_change.has_done_its_part(cluster, data, departure);
+        let (view, verify_until, now) = (&cluster.view, self.identity.verify_until, self.ticked_at);
+        NodeView { cluster, view, data, departure, strangers, sender, has_done_its_part, verify_until, now }
+    }
+
+    /// The current status of this node and its cluster.
+    pub fn status(&self) -> NodeStatus {
+        report::status(&self.seen())
+    }
+
+    /// Everything that this node knows to be wrong with itself or its cluster. `level` is the level of its clients' requests.
+    /// This looks at every partition, so do not call it for each request.
+    pub fn problems(&self, level: Level) -> Vec<Problem> {
+        report::problems(&self.seen(), level)
+    }
+
+    /// The cluster state, once this node is a member.
+    pub fn cluster_state(&self) -> Option<&ClusterState> {
+        self.cluster.state()
+    }
+
+    /// The keyspaces of the cluster state that cannot be used yet, because a majority may not have stored their definitions.
+    pub fn undecided_keyspaces(&self) -> &BTreeSet<KeyspaceId> {
+        self.cluster.formation.undecided()
+    }
+
+    /// Asks for a new replicated keyspace. The request is handled with the next event. An existing keyspace of this name stays as
+    /// it is. The new one can be used once the member that leads and a majority have stored its definition.
+    ///
+    /// # Errors
+    /// If this node belongs to no cluster yet.
+    pub fn define_keyspace(&mut self, name: &str, mode: ConflictMode, replicas: u8) -> Result<(), String> {
+        if self.cluster.state().is_none() {
+            return Err("this node is not part of a cluster yet".to_owned());
+        }
+        // Linearizable keyspaces and resizing arrived in the same release, so one check covers both.
+        if mode == ConflictMode::Linearizable && !self.cluster.all_resize() {
+            return Err(
+                "a member was not heard from yet, or its release has no linearizable keyspaces".to_owned()
+            );
+        }
+        let name = name.to_owned();
+        self.sender.want(WantedChange::DefineKeyspace { name, mode, replicas });
+        Ok(())
+    }
+
+    /// Sets 48 bits that this node passes to all members in its gossip. The driver says what they mean.
+    pub fn announce(&mut self, bits: u64) {
+        self.cluster.peers.drivers_traits = bits << DRIVER_SHIFT;
+    }
+
+    /// What each other member has [announced](Node::announce). Members that are down, that have not been heard from, or whose
+    /// release announces nothing are left out.
+    pub fn announced(&self) -> Vec<(NodeId, u64)> {
+        report::traits_of_others(&self.cluster).map(|(node, traits)| (node, traits >> DRIVER_SHIFT)).collect()
+    }
+
+    /// Asks the cluster to go on without the members `gone`. Each must be down, unless it has no data yet. The request is handled
+    /// with the next event. Repeat it until none of them is a member any more.
+    ///
+    /// If there are [risks](Node::risks_of_forgetting), the request needs `force`.
+    ///
+    /// # Errors
+    /// Says why the request is refused, and what to do.
+    pub fn forget(&mut self, gone: &[NodeId], force: bool) -> Result<(), String> {
+        forget(&mut self.cluster, gone, force, self.data.replica.ready, &mut self.sender)
+    }
+
+    /// Says what may be lost if the cluster goes on without the members `gone`, in a sentence for each risk: acknowledged writes
+    /// may be only on those members, or the remaining ones may be no majority.
+    pub fn risks_of_forgetting(&self, gone: &[NodeId]) -> Vec<String> {
+        self.cluster.state().map_or_else(Vec::new, |state| {
+            cost_of_forgetting(&self.cluster, state, gone, self.data.replica.ready).risks
+        })
+    }
+
+    /// Handles [`Event::Forget`](crate::Event::Forget).
+    pub(super) fn forget_one(&mut self, node: NodeId) {
+        if self.cluster.state().is_some_and(|state| state.leaving() == Some(node)) {
+            self.sender.want(WantedChange::Forget(node));
+        } else {
+            // The status says why a member stays.
+            let _ = self.forget(&[node], false);
+        }
+    }
+
+    /// Starts leaving the cluster. If this node can be removed at once, without moving data, asks the leader to remove it.
+    pub(super) fn drain(&mut self, may_lose_copies: bool) {
+        self.departure.drain(may_lose_copies, &self.cluster);
+        let me = self.id();
+        if self.cluster.state().is_some_and(|state| state.can_remove(me)) {
+            self.sender.want(WantedChange::Forget(me));
+        }
+    }
+
+    /// Keeps this node in the cluster after all. The request is handled with the next event. If partitions have begun to move,
+    /// repeat it until [`ClusterState::leaving`] no longer names this node.
+    pub fn cancel_drain(&mut self) {
+        match self.cluster.view.leaving == Some(self.cluster.view.me) {
+            true => self.forget_one(self.cluster.view.me),
+            false => self.departure.draining &= self.sender.stopped.is_some(),
+        }
+    }
+}

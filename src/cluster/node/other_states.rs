@@ -1,0 +1,94 @@
+//! What this node knows of the other members, as [`OtherStates`] for formation: which epochs they have, how far they are with a
+//! change, and which of them can lead. `formation/leadership.rs` has the protocol.
+
+use super::peers::Peers;
+use crate::causality::Actor;
+use crate::cluster_view::ClusterView;
+use crate::formation::OtherStates;
+use crate::id::NodeId;
+use crate::membership::{Liveness, Vote};
+use crate::request::majority;
+use crate::state::ClusterState;
+use std::collections::BTreeSet;
+
+/// Summarises what the other members have reported. `vote` is this node's status as a voter, and `actor` that of its store.
+pub(super) fn other_states(
+    state: &ClusterState,
+    view: &ClusterView,
+    peers: &Peers,
+    vote: Vote,
+    actor: Actor,
+    absent: BTreeSet<NodeId>,
+) -> OtherStates {
+    let note = |node: NodeId| peers.note(node).unwrap_or_default();
+    let told = |node: NodeId| Some(peers.info(node)?.status.ring_epoch);
+    let told_since_loss =
+        |node| Some(peers.reported_epochs.get(&node).filter(|(_, known)| *known == actor)?.0);
+    let keeps = |epoch: &u64| *epoch >= state.epoch;
+    let may_grow = |node| peers.is_alive(node) && told(node).as_ref().is_some_and(keeps) && note(node).grows;
+    let has_done_its_part = |node| peers.note(node).is_some_and(|note| note.compared == state.epoch);
+    let is_ready = |node| peers.info(node).is_some_and(|info| info.status.ready);
+    let follows = |node: &NodeId| matches!(note(*node).vote, Vote::None | Vote::Follows);
+    let members = || state.voters().filter(|id| *id != view.me);
+    let present = || members().filter(|id| !absent.contains(id));
+    let may_grow_all = present().all(may_grow);
+    OtherStates {
+        vote,
+        stored: members().filter(follows).filter_map(told).filter(keeps).count(),
+        stored_by_any: members().filter_map(told).filter(keeps).count(),
+        stored_since_loss: members().filter_map(told_since_loss).filter(keeps).count(),
+        has_later: members().any(|id| told(id).max(told_since_loss(id)) > Some(state.epoch)),
+        // A copy of the leader's directory at another address must not create epochs.
+        address_mismatch: view.address_mismatch,
+        down: members().chain(state.joining()).filter(|node| peers.is_down(*node)).collect(),
+        // A member that is down may never return, so nothing can wait for its upgrade.
+        all_mend: members().all(|node| peers.is_down(node) || peers.mends(node)),
+        may_grow: may_grow_all,
+        has_moved: present().all(has_done_its_part),
+        may_shrink: may_grow_all && present().all(|node| note(node).shrinks),
+        may_resize: may_grow_all && absent.is_empty() && members().all(|node| note(node).resizes),
+        leaver: present().find(|node| note(*node).leaves && has_done_its_part(*node)),
+        drained: members().find(|node| note(*node).drained),
+        has_copied: state.joining().is_some_and(|node| may_grow(node) && is_ready(node)),
+        absent,
+        ..leaders(state, peers, view.me, vote)
+    }
+}
+
+/// Fills in which members can lead, and which can vote. Normally the leader handles changes. It needs a successor if it is
+/// down, has lost its directory, runs at a new address or is leaving. The successor is the first voter that is not leaving
+/// and can make promises.
+fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> OtherStates {
+    let note = |node: NodeId| peers.note(node).unwrap_or_default();
+    let is_up = |node: NodeId| node == me || peers.liveness(node).is_some_and(|l| l != Liveness::Down);
+    let vote = |node: NodeId| if node == me { my_vote } else { note(node).vote };
+    let members = state.members.iter().map(|member| member.id);
+    let knows_claims = members.filter(|node| vote(*node) != Vote::None).collect();
+    if state.ring.is_none() {
+        return OtherStates { acting: Some(state.founder), knows_claims, ..OtherStates::default() };
+    }
+    let promises = |node: &NodeId| matches!(vote(*node), Vote::Promised | Vote::Follows);
+    // A node at another address may be a copy of the member, and makes no promises.
+    let is_at_home = |node: &NodeId| {
+        peers
+            .info(*node)
+            .zip(state.member(*node))
+            .is_none_or(|(info, member)| info.peer == member.peer_address)
+    };
+    let promising: BTreeSet<NodeId> =
+        state.voters().filter(|node| is_up(*node)).filter(promises).filter(is_at_home).collect();
+    let leaves = |node: NodeId| note(node).drained || note(node).leaves || state.leaving() == Some(node);
+    let stays = |node: &NodeId| is_up(*node) && !leaves(*node);
+    // Members at new addresses make no promises. So if most members have moved, no member can replace the leader. The leader
+    // then records the new addresses, even if it has moved itself.
+    let is_reachable = is_at_home(&state.founder) || promising.len() < majority(state.voters().count());
+    let can_lead = stays(&state.founder) && vote(state.founder) != Vote::Lost && is_reachable;
+    let successor = || promising.iter().copied().find(stays).unwrap_or(state.founder);
+    OtherStates {
+        acting: Some(if can_lead { state.founder } else { successor() }),
+        is_rejected: promising.iter().any(|node| *node != me && vote(*node) == Vote::Promised),
+        promising,
+        knows_claims,
+        ..OtherStates::default()
+    }
+}

@@ -1,0 +1,79 @@
+//! [`Peers`]: what gossip has told this node about the other members.
+
+use crate::causality::Actor;
+use crate::id::NodeId;
+use crate::membership::{Liveness, MemberInfo, Membership, Note};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The trait of a node that understands a lost node beside a join or another removal. Every node of this release has it.
+pub(super) const MENDS: u64 = 1;
+/// The trait of a node that waits for `accept-loss`, or for a member that is down.
+pub(super) const AWAITS_LOSS: u64 = 2;
+/// The traits below this bit are the node's own. The others are [its driver's](crate::Node::announce).
+pub(super) const DRIVER_SHIFT: u32 = 16;
+
+/// A node creates no versions while its clock is ahead of most others by more than this.
+const LEAD_MILLIS: u64 = 24 * 60 * 60 * 1000;
+
+/// What a node has heard from the members, and about them.
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    /// `None` until this node has stored a cluster state, and an identity in that cluster.
+    pub(super) list: Option<Membership>,
+    /// Members that have gossiped with this node since it started.
+    pub(super) heard_from: BTreeSet<NodeId>,
+    /// The epoch that each member reported last, and the actor of this node's store as the member knew it then. The store takes a
+    /// new actor when it may have lost data.
+    pub(super) reported_epochs: BTreeMap<NodeId, (u64, Actor)>,
+    /// Whether a majority of the members was reachable at any time since this node started.
+    pub(super) had_majority: bool,
+    /// When a member last came or went, or a connection to one was lost.
+    pub(super) changed_at: Duration,
+    /// What the driver has [announced](crate::Node::announce), in its place among the traits.
+    pub(super) drivers_traits: u64,
+}
+
+impl Peers {
+    pub(super) fn info(&self, node: NodeId) -> Option<&MemberInfo> {
+        self.list.as_ref()?.info(node)
+    }
+
+    pub(super) fn note(&self, node: NodeId) -> Option<Note> {
+        self.list.as_ref()?.note(node)
+    }
+
+    pub(super) fn traits(&self, node: NodeId) -> Option<u64> {
+        self.list.as_ref()?.traits(node)
+    }
+
+    pub(super) fn liveness(&self, node: NodeId) -> Option<Liveness> {
+        self.list.as_ref()?.liveness(node)
+    }
+
+    pub(super) fn is_alive(&self, node: NodeId) -> bool {
+        self.liveness(node) == Some(Liveness::Alive)
+    }
+
+    pub(super) fn is_down(&self, node: NodeId) -> bool {
+        self.liveness(node) == Some(Liveness::Down)
+    }
+
+    /// Whether `node` is known to have the trait [`MENDS`].
+    pub(super) fn mends(&self, node: NodeId) -> bool {
+        self.traits(node).is_some_and(|traits| traits & MENDS != 0)
+    }
+
+    /// Returns how far this node's clock is ahead of most other members, in milliseconds. `None` unless that exceeds
+    /// `LEAD_MILLIS`.
+    pub(super) fn clock_lead(&self) -> Option<u64> {
+        let membership = self.list.as_ref()?;
+        let others = membership
+            .members()
+            .filter(|member| member.info().id != membership.me().id && member.liveness() == Liveness::Alive);
+        let skews: Vec<i64> = others.filter_map(|member| member.skew_ms()).collect();
+        let leads = skews.iter().filter(|skew| **skew < 0).map(|skew| skew.unsigned_abs());
+        let wrong: Vec<u64> = leads.filter(|lead| *lead > LEAD_MILLIS).collect();
+        wrong.iter().min().copied().filter(|_| wrong.len() * 2 > skews.len())
+    }
+}
