@@ -183,6 +183,14 @@ impl Error {
         Error::Io { path: path.to_owned(), action, source: Arc::new(source) }
     }
 
+    /// Like [`io`](Error::io), for a file that must exist. `why` says who needs it.
+    pub(crate) fn of_needed(path: &Path, action: &'static str, source: io::Error, why: &str) -> Error {
+        match source.kind() {
+            io::ErrorKind::NotFound => Error::MissingFile { path: path.to_owned(), what: why.to_owned() },
+            _ => Error::io(path, action, source),
+        }
+    }
+
     /// Creates the error for a locked store. `by` names the lock's holder, if known.
     pub(crate) fn locked(path: &Path, by: Option<String>) -> Error {
         let mut last = LOCKED_BY.lock().unwrap_or_else(PoisonError::into_inner);

@@ -149,6 +149,11 @@ impl Events {
         }
     }
 
+    /// Emits a [`Event::BackgroundError`].
+    pub(crate) fn report(&self, what: &dyn fmt::Display) {
+        self.emit(&Event::BackgroundError { what: what.to_string() });
+    }
+
     /// Calls all listeners. Returns the message of the last one that panicked.
     fn tell(&self, event: &Event) -> Option<String> {
         #[cfg(feature = "tracing")]

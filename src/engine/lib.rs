@@ -74,12 +74,13 @@ pub use in_memory::{Eviction, MemoryUsage};
 pub use options::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, Recovery, TableIo};
 pub use read::{Cursor, KeyRange, Range, ReadOptions};
 pub use remains::DamagedTable;
-pub use store::{DEFAULT_KEYSPACE_NAME, MIN_MEMORY_BUDGET, RecoveryReport, TornLog};
+pub use store::{DEFAULT_KEYSPACE_NAME, MIN_MEMORY_BUDGET, RecoveryReport};
 pub use tools::{
     BackupCheck, BackupReport, BackupSource, Backups, ClusterBackup, DamagedLog, Generation, InspectOptions,
     Inspected, RepairOptions, RepairReport, VerifyReport, inspect, repair,
 };
 pub use transaction::{Transaction, TransactionOptions, TransactionRange};
+pub use wal::TornLog;
 pub use write::{Commit, CommitFuture, WriteBatch, WriteOptions};
 
 /// Makes the example in the repository's README a test.

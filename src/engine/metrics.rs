@@ -49,13 +49,17 @@ fn stripe() -> usize {
     })
 }
 
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
 thread_local! {
     static STEPS: Cell<u64> = const { Cell::new(0) };
 }
 
 /// How many entries, operations and ranges the engine has stepped over on this thread. Always 0 without debug assertions.
-#[cfg(feature = "testing")]
+#[cfg(any(test, feature = "testing"))]
+#[cfg_attr(
+    not(feature = "testing"),
+    allow(dead_code, unreachable_pub, reason = "the feature makes it public")
+)]
 pub fn steps() -> u64 {
     STEPS.get()
 }
@@ -64,7 +68,7 @@ pub fn steps() -> u64 {
 /// in release builds.
 #[inline(always)]
 pub(crate) fn step() {
-    #[cfg(all(feature = "testing", debug_assertions))]
+    #[cfg(all(any(test, feature = "testing"), debug_assertions))]
     STEPS.set(STEPS.get() + 1);
 }
 

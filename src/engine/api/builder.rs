@@ -27,6 +27,34 @@ pub struct Builder {
     pub(crate) settings: Settings,
 }
 
+impl Db {
+    /// Opens the store in this directory with the default options. Creates it if there is none.
+    ///
+    /// # Errors
+    /// See [`Builder::open`].
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::open(dir.path())?;
+    /// assert!(db.get("nothing yet")?.is_none());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn open(path: impl AsRef<Path>) -> Result<Db> {
+        Builder::new().open(path)
+    }
+
+    /// Options for opening a store.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// let db = esker::Db::builder().memory_budget(32 << 20).open(dir.path())?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn builder() -> Builder {
+        Builder::new()
+    }
+}
+
 impl Builder {
     /// The defaults; the same as [`Db::builder`].
     pub fn new() -> Builder {

@@ -1,7 +1,7 @@
 //! [`Db`]: the handle of a whole store.
 
 use super::handle::Handle;
-use super::{Builder, Keyspace, Snapshot, Stats, stats};
+use super::{Keyspace, Snapshot, Stats, stats};
 use crate::background;
 use crate::error::Result;
 use crate::in_memory::Limit;
@@ -56,32 +56,6 @@ impl Deref for Db {
 }
 
 impl Db {
-    /// Opens the store in this directory with the default options. Creates it if there is none.
-    ///
-    /// # Errors
-    /// See [`Builder::open`].
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// let db = esker::Db::open(dir.path())?;
-    /// assert!(db.get("nothing yet")?.is_none());
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn open(path: impl AsRef<Path>) -> Result<Db> {
-        Builder::new().open(path)
-    }
-
-    /// Options for opening a store.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// let db = esker::Db::builder().memory_budget(32 << 20).open(dir.path())?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn builder() -> Builder {
-        Builder::new()
-    }
-
     /// Removes a store and all of its files.
     ///
     /// # Errors

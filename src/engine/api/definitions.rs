@@ -7,7 +7,7 @@ use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::memtable::Memtable;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::retention::Marked;
-use crate::store::{Core, recorded, ttl};
+use crate::store::{Core, check_formats, recorded, ttl};
 use crate::sync::std_lock;
 use crate::write::batch::DEFAULT_KEYSPACE;
 use crate::write::keyspace_state::KeyspaceState;
@@ -70,7 +70,7 @@ impl Db {
         core.store.health.check_writable()?;
         check_name(name)?;
         options.check()?;
-        recorded::check_formats(&core.formats, &options)?;
+        check_formats(&core.formats, &options)?;
         let is_new =
             || core.keyspace(name).map_or(Ok(()), |_| Err(Error::KeyspaceExists { name: name.to_owned() }));
         is_new()?;
@@ -187,7 +187,7 @@ impl Db {
         let pause = core.committer.pause();
         // Earlier writes may have copied this keyspace's data to another keyspace, so they must become durable before the drop
         // does.
-        core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))
+        core.sync_log()
             .and_then(|()| record_drop(core, &keyspace))
             // The keyspace is unchanged. If only the disk was full, writing to it can continue later.
             .inspect_err(|_| end(false))?;

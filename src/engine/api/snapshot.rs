@@ -1,6 +1,6 @@
 //! [`Snapshot`]: a consistent view of the whole store at one moment.
 
-use super::{Db, Keyspace};
+use super::Keyspace;
 use crate::Slice;
 use crate::error::Result;
 use crate::read::{Cursor, KeyRange, Range, ReadOptions, SnapshotGuard};
@@ -26,15 +26,15 @@ use std::sync::Arc;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    db: Db,
+    default: Keyspace,
     guard: Arc<SnapshotGuard>,
 }
 
 impl Snapshot {
-    pub(crate) fn new(db: &Db) -> Snapshot {
-        let core = db.core();
+    pub(crate) fn new(default: &Keyspace) -> Snapshot {
+        let core = default.core();
         let guard = core.snapshots.acquire(|| core.committer.visible());
-        Snapshot { db: db.clone(), guard }
+        Snapshot { default: default.clone(), guard }
     }
 
     /// The sequence number of the newest write that the snapshot sees.
@@ -51,7 +51,7 @@ impl Snapshot {
     /// # Errors
     /// Those of [`Keyspace::get`]. The same holds for the methods below.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
-        self.get_in(&self.db, key)
+        self.get_in(&self.default, key)
     }
 
     /// The value of a key in a keyspace.
@@ -73,7 +73,7 @@ impl Snapshot {
 
     /// The entries of a range in the default keyspace.
     pub fn range(&self, range: impl KeyRange) -> Range {
-        self.range_in(&self.db, range)
+        self.range_in(&self.default, range)
     }
 
     /// The entries of a range in a keyspace.
@@ -92,7 +92,7 @@ impl Snapshot {
 
     /// The entries of the default keyspace whose keys begin with these bytes.
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Range {
-        self.db.prefix_with(prefix, &self.options())
+        self.default.prefix_with(prefix, &self.options())
     }
 
     /// The entries of a keyspace whose keys begin with these bytes.
@@ -105,7 +105,7 @@ impl Snapshot {
     /// # Errors
     /// Those of [`Keyspace::cursor`].
     pub fn cursor(&self) -> Result<Cursor> {
-        self.cursor_in(&self.db)
+        self.cursor_in(&self.default)
     }
 
     /// A cursor over a keyspace.

@@ -21,6 +21,7 @@ use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
 use crate::write::keyspace_state::{KeyspaceState, Sealed};
 use crate::write::workers::Duty;
+use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::sync::atomic::Ordering;
@@ -45,6 +46,11 @@ struct KeyspaceFlush<'a> {
 }
 
 impl KeyspaceFlush<'_> {
+    /// Every entry of the keyspace up to this sequence number is in the sealed memtables, or in tables already.
+    fn seqno(&self) -> SeqNo {
+        self.sealed.last().map_or(0, |last| last.seqno)
+    }
+
     /// The estimated memory of the sealed memtables, as it was counted while they were active.
     fn memory(&self) -> usize {
         self.sealed.iter().map(|s| s.bytes).sum()
@@ -150,8 +156,7 @@ fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool>
 fn write_tables(core: &Core, flushes: &mut [KeyspaceFlush<'_>]) -> Result<()> {
     let mut unsynced = Vec::with_capacity(flushes.len());
     for flush in &mut *flushes {
-        let newest = flush.sealed.last().map_or(0, |last| last.seqno);
-        core.committer.wait_visible(newest);
+        core.committer.wait_visible(flush.seqno());
         core.store.events.emit(&Event::FlushBegin { keyspace: flush.keyspace.name().to_owned() });
         let mems: Vec<_> = flush.sealed.iter().map(|s| s.mem.clone()).collect();
         let context = job_context(core, flush.keyspace, None);
@@ -227,26 +232,23 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
     let oldest = core.committer.oldest_needed_segment(&flushed).min(core.store.versions.newest_wal());
     if core.committer.log.keeps_changes.load(Ordering::SeqCst) {
         // A subscription reads the log. So a power loss must not leave entries in tables that the log has lost.
-        core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))?;
+        core.sync_log()?;
     }
     Ok(oldest)
 }
 
 /// Records the tables in the MANIFEST, shows them to readers, and releases the memtables.
 fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Result<()> {
-    let keyspaces = flushes.iter().map(|flush| {
-        let seqno = flush.sealed.last().map_or(0, |last| last.seqno);
-        KeyspaceEdit {
-            id: flush.keyspace.id,
-            flushed_seqno: Some(seqno),
-            added: flush.added.clone(),
-            ages: ttl::ages_up_to(core, flush.keyspace, seqno),
-            ..KeyspaceEdit::default()
-        }
+    let keyspaces = flushes.iter().map(|flush| KeyspaceEdit {
+        id: flush.keyspace.id,
+        flushed_seqno: Some(flush.seqno()),
+        added: flush.added.clone(),
+        ages: ttl::ages_up_to(core, flush.keyspace, flush.seqno()),
+        ..KeyspaceEdit::default()
     });
     let edit = VersionEdit {
         oldest_wal: Some(oldest),
-        last_seqno: flushes.iter().filter_map(|flush| flush.sealed.last()).map(|last| last.seqno).max(),
+        last_seqno: flushes.iter().map(KeyspaceFlush::seqno).max(),
         keyspaces: keyspaces.collect(),
         ..VersionEdit::default()
     };

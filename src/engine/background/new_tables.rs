@@ -2,7 +2,6 @@
 
 use crate::compaction::{JobContext, Panics};
 use crate::error::{Error, Result};
-use crate::event::Event;
 use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, KeyspaceEdit, VersionEdit};
 use crate::read::ReadPoint;
@@ -48,9 +47,7 @@ pub(crate) fn job_context<'a>(
 /// Returns a guard for calls of the keyspace's hooks, which tells the listeners of a panic.
 pub(super) fn panics(core: &Core, keyspace: &KeyspaceState) -> Arc<Panics> {
     let (store, name) = (core.store.clone(), keyspace.name().to_owned());
-    Arc::new(Panics::new(move |what| {
-        store.events.emit(&Event::BackgroundError { what: format!("keyspace `{name}`: {what}") });
-    }))
+    Arc::new(Panics::new(move |what| store.events.report(&format_args!("keyspace `{name}`: {what}"))))
 }
 
 /// Records in the MANIFEST that new tables replace others, and shows the new ones to readers.

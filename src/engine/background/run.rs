@@ -42,7 +42,7 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
         done => core.note_failure(done)?,
     };
     if let Some(what) = done.warning {
-        core.store.events.emit(&Event::BackgroundError { what });
+        core.store.events.report(&what);
     }
     let (tables, report) = (done.edit.added.len(), done.report);
     let is_held_back = |&oldest: &SeqNo| pick.choice.tables().any(|table| table.max_seqno > oldest);
@@ -103,6 +103,6 @@ fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, 
     let damaged = choice.tables().find(|table| is_damaged(table.number));
     let Some(table) = damaged.filter(|_| keyspace.options().keep_unreadable) else { return false };
     keyspace.unreadable.add(table.number, error);
-    core.store.events.emit(&Event::BackgroundError { what: error.to_string() });
+    core.store.events.report(error);
     true
 }

@@ -4,12 +4,11 @@
 //! Each file is an anonymous memory map, so its memory returns to the operating system as soon as the file and its last reader
 //! are gone.
 
-use super::{DirLock, Env, LocalEnv, LockMode, WritableFile};
+use super::{DirLock, Env, LocalEnv, LockMode, WritableFile, within};
 use crate::sync::std_lock;
 use esker_table::{ByteSource, Slice};
 use memmap2::MmapMut;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -125,13 +124,6 @@ impl ByteSource for Mapped {
 
 fn part(bytes: &Slice, offset: u64, len: u64) -> io::Result<Slice> {
     Ok(bytes.slice(within(bytes.len() as u64, offset, len)?))
-}
-
-fn within(file_len: u64, offset: u64, len: u64) -> io::Result<Range<usize>> {
-    match offset.checked_add(len).filter(|&end| end <= file_len) {
-        Some(end) => Ok(offset as usize..end as usize),
-        None => Err(io::ErrorKind::UnexpectedEof.into()),
-    }
 }
 
 /// Nobody else can reach the files, so the lock has nothing to do.

@@ -272,7 +272,7 @@ mod tests {
             drop(File::open(dir.join("LOCK")).unwrap());
             assert!(rustix::fs::fcntl_lock(&theirs, NonBlockingLockExclusive).is_err());
         }
-        // Earlier releases use only flock(2).
+        // 0.1.0 and 0.1.1 use only flock(2).
         theirs.try_lock().unwrap();
         assert!(is_refused(dir, LockMode::Shared) && is_refused(dir, LockMode::Exclusive));
     }

@@ -33,9 +33,11 @@ mod system;
 
 pub use local::LocalEnv;
 
+use crate::error::{Error, Result};
 use esker_table::ByteSource;
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +50,39 @@ pub(crate) fn refuses_links(kind: io::ErrorKind) -> bool {
     matches!(kind, CrossesDevices | PermissionDenied | TooManyLinks | Unsupported)
 }
 
+/// Removes a file. Returns whether it existed.
+pub(crate) fn remove_if_there(env: &dyn Env, path: &Path) -> Result<bool> {
+    match env.remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        removed => removed.map(|()| true).map_err(|error| Error::io(path, "remove", error)),
+    }
+}
+
+/// Passes the first `len` bytes of `source`, the file at `path`, to `append`, a mebibyte at a time.
+pub(crate) fn copy_front(
+    source: &dyn ByteSource,
+    path: &Path,
+    len: u64,
+    append: &dyn Fn(&[u8]) -> Result<()>,
+) -> Result<()> {
+    (0..len).step_by(1 << 20).try_for_each(|at| {
+        append(
+            &source
+                .read(at, (len - at).min(1 << 20) as usize)
+                .map_err(|error| Error::io(path, "read", error))?,
+        )
+    })
+}
+
+fn within(file_len: u64, offset: u64, len: u64) -> io::Result<Range<usize>> {
+    match offset.checked_add(len).filter(|&end| end <= file_len) {
+        Some(end) => Ok(offset as usize..end as usize),
+        None => Err(io::ErrorKind::UnexpectedEof.into()),
+    }
+}
+
 /// Has no effect. Kept so that environments that implement it still compile.
+#[doc(hidden)]
 pub trait SpareTime: Send + Sync + fmt::Debug {
     /// Not called.
     fn may_return(&self) -> bool;
@@ -321,6 +355,7 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Never called. Kept so that environments that implement it still compile.
+    #[doc(hidden)]
     fn spare_time(&self) -> Option<Box<dyn SpareTime>> {
         None
     }

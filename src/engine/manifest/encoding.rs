@@ -97,10 +97,19 @@ fn put_bytes(out: &mut Vec<u8>, tag: u64, value: &[u8]) {
     varint::put_bytes(out, value);
 }
 
-fn put_number(out: &mut Vec<u8>, tag: u64, number: u64) {
-    varint::put(out, tag);
-    varint::put(out, varint::len(number) as u64);
-    varint::put(out, number);
+/// Appends a field with one number, unless there is none.
+fn put_number(out: &mut Vec<u8>, tag: u64, number: impl Into<Option<u64>>) {
+    if let Some(number) = number.into() {
+        varint::put(out, tag);
+        varint::put(out, varint::len(number) as u64);
+        varint::put(out, number);
+    }
+}
+
+fn put_numbers(out: &mut Vec<u8>, tag: u64, numbers: impl IntoIterator<Item = u64>) {
+    let mut value = Vec::new();
+    numbers.into_iter().for_each(|number| varint::put(&mut value, number));
+    put_bytes(out, tag, &value);
 }
 
 fn put_flag(out: &mut Vec<u8>, tag: u64, yes: bool) {
@@ -112,34 +121,20 @@ fn put_flag(out: &mut Vec<u8>, tag: u64, yes: bool) {
 impl VersionEdit {
     /// Appends the edit's bytes to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let numbers = [
-            (tag::NEXT_FILE, self.next_file),
-            (tag::LAST_SEQNO, self.last_seqno),
-            (tag::OLDEST_WAL, self.oldest_wal),
-            (tag::NEWEST_WAL, self.newest_wal),
-            (tag::NEXT_KEYSPACE, self.next_keyspace.map(u64::from)),
-            (tag::REPAIRED, self.repaired),
-        ];
-        for (tag, number) in numbers {
-            if let Some(number) = number {
-                put_number(out, tag, number);
-            }
-        }
-        let mut value = Vec::new();
+        put_number(out, tag::NEXT_FILE, self.next_file);
+        put_number(out, tag::LAST_SEQNO, self.last_seqno);
+        put_number(out, tag::OLDEST_WAL, self.oldest_wal);
+        put_number(out, tag::NEWEST_WAL, self.newest_wal);
+        put_number(out, tag::NEXT_KEYSPACE, self.next_keyspace.map(u64::from));
+        put_number(out, tag::REPAIRED, self.repaired);
         if let Some((number, len)) = self.closed_wal {
-            varint::put(&mut value, number);
-            varint::put(&mut value, len);
-            put_bytes(out, tag::CLOSED_WAL, &value);
-            value.clear();
+            put_numbers(out, tag::CLOSED_WAL, [number, len]);
         }
         if !self.obsolete.is_empty() {
-            for &number in &self.obsolete {
-                varint::put(&mut value, number);
-            }
-            put_bytes(out, tag::OBSOLETE, &value);
+            put_numbers(out, tag::OBSOLETE, self.obsolete.iter().copied());
         }
         for keyspace in &self.keyspaces {
-            value.clear();
+            let mut value = Vec::new();
             encode_keyspace(keyspace, &mut value);
             put_bytes(out, tag::KEYSPACE, &value);
         }
@@ -187,22 +182,16 @@ fn encode_keyspace(edit: &KeyspaceEdit, out: &mut Vec<u8>) {
         put_bytes(out, keyspace_tag::RECORD, &value);
     }
     put_flag(out, keyspace_tag::DROPPED, edit.dropped);
-    if let Some(seqno) = edit.flushed_seqno {
-        put_number(out, keyspace_tag::FLUSHED, seqno);
-    }
+    put_number(out, keyspace_tag::FLUSHED, edit.flushed_seqno);
     if !edit.ages.is_empty() {
-        value.clear();
-        for sample in edit.ages.samples() {
-            varint::put(&mut value, sample.seqno);
-            varint::put(&mut value, sample.millis);
-        }
-        put_bytes(out, keyspace_tag::AGES, &value);
+        put_numbers(
+            out,
+            keyspace_tag::AGES,
+            edit.ages.samples().iter().flat_map(|age| [age.seqno, age.millis]),
+        );
     }
     for &(level, number) in &edit.removed {
-        value.clear();
-        varint::put(&mut value, level as u64);
-        varint::put(&mut value, number);
-        put_bytes(out, keyspace_tag::REMOVED, &value);
+        put_numbers(out, keyspace_tag::REMOVED, [level as u64, number]);
     }
     for added in &edit.added {
         value.clear();
@@ -330,21 +319,12 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
     put_flag(out, file_tag::CLIPPED, meta.clipped);
     put_number(out, file_tag::MIN_SEQNO, meta.min_seqno);
     put_number(out, file_tag::MAX_SEQNO, meta.max_seqno);
-    if let Some(seqno) = meta.seqno_override {
-        put_number(out, file_tag::SEQNO_OVERRIDE, seqno);
-    }
+    put_number(out, file_tag::SEQNO_OVERRIDE, meta.seqno_override);
     put_number(out, file_tag::ENTRIES, meta.entries);
-    for (tag, count) in
-        [(file_tag::DELETES, meta.deletes), (file_tag::RANGE_TOMBSTONES, meta.range_tombstones)]
-    {
-        if count > 0 {
-            put_number(out, tag, count);
-        }
-    }
+    put_number(out, file_tag::DELETES, Some(meta.deletes).filter(|&count| count > 0));
+    put_number(out, file_tag::RANGE_TOMBSTONES, Some(meta.range_tombstones).filter(|&count| count > 0));
     put_number(out, file_tag::CREATED, meta.created_millis);
-    if let Some(millis) = meta.half_expired_at {
-        put_number(out, file_tag::HALF_EXPIRED, millis);
-    }
+    put_number(out, file_tag::HALF_EXPIRED, meta.half_expired_at);
     put_flag(out, file_tag::FOREIGN, !meta.own);
     let mut value = Vec::new();
     for tombstone in &meta.kept_tombstones {

@@ -107,8 +107,8 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     /// Creates MANIFEST `number`, which begins with `snapshot` and replaces `previous` (0 if there is none), and makes it
-    /// the current one. Set `guards_options` if it will record options of keyspaces. Versions of Esker that would drop
-    /// them then cannot write to the store.
+    /// the current one. Set `takes_options` if later edits will record options of keyspaces. If they or the snapshot do, versions of
+    /// Esker that would drop the options cannot write to the store.
     ///
     /// # Errors
     /// `Io`, or `Invalid` if the snapshot is too long for a record. Either the old or the new MANIFEST is then the
@@ -119,8 +119,9 @@ impl Manifest {
         number: u64,
         previous: u64,
         snapshot: &VersionEdit,
-        guards_options: bool,
+        takes_options: bool,
     ) -> Result<Manifest> {
+        let guards_options = takes_options || snapshot.has_options();
         let path = FileName::Manifest(number).path(dir);
         let file = env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
         let header = LogHeader { kind: LogKind::Manifest, number, previous, previous_end: 0 };
@@ -202,6 +203,8 @@ pub(crate) struct Loaded {
     pub(crate) number: u64,
     pub(crate) path: PathBuf,
     pub(crate) state: StoreState,
+    /// How many edits it has.
+    pub(crate) edits: u64,
     /// How the MANIFEST ends. An interrupted edit leaves a torn tail.
     pub(crate) end: LogEnd,
     /// Whether the MANIFEST uses a feature that this version of Esker can read but not write.
@@ -224,45 +227,27 @@ pub(crate) fn load(env: &dyn Env, dir: &Path, recovery: Recovery, reclaim: &Arc<
         });
     };
     let path = FileName::Manifest(number).path(dir);
-    let source = env.open(&path).map_err(|e| match e.kind() {
-        io::ErrorKind::NotFound => {
-            Error::MissingFile { path: path.clone(), what: "CURRENT names it".to_owned() }
-        }
-        _ => Error::io(&path, "open", e),
-    })?;
-    let mut state = StoreState::default();
-    let mut edits = 0u64;
-    let replayed = replay(source, &path, number, recovery, reclaim, &mut |offset, edit| {
-        let checked = state.check(&edit).map_err(|what| Error::corruption(&path, offset, what))?;
-        state.take(&edit, checked);
-        edits += 1;
-        Ok(())
-    })?;
-    if edits == 0 {
+    let source = env.open(&path).map_err(|e| Error::of_needed(&path, "open", e, "CURRENT names it"))?;
+    let loaded = replay(source, &path, number, recovery, reclaim)?;
+    if loaded.edits == 0 {
         // CURRENT names a MANIFEST only after its snapshot is durable.
         return Err(Error::corruption(&path, HEADER_LEN as u64, "the snapshot that it begins with is lost"));
     }
-    Ok(Loaded { number, path, state, end: replayed.end, read_only: replayed.read_only })
+    Ok(loaded)
 }
 
-/// How a MANIFEST ends, and whether this version of Esker may only read the store.
-pub(crate) struct Replayed {
-    pub(crate) end: LogEnd,
-    pub(crate) read_only: bool,
-}
-
-/// Passes each edit of a MANIFEST to `each`, with its offset.
+/// Applies the edits of a MANIFEST to an empty state.
 ///
 /// # Errors
-/// `Corruption`, `Unsupported`, `Io`, and any error of `each`.
+/// `Corruption`, `Unsupported`, `Io`.
 pub(crate) fn replay(
     source: Arc<dyn ByteSource>,
     path: &Path,
     number: u64,
     recovery: Recovery,
     reclaim: &Arc<Reclaim>,
-    each: &mut dyn FnMut(u64, VersionEdit) -> Result<()>,
-) -> Result<Replayed> {
+) -> Result<Loaded> {
+    let (mut state, mut edits) = (StoreState::default(), 0);
     // If CURRENT names a MANIFEST, the MANIFEST's header is durable.
     let expect = Expect { kind: LogKind::Manifest, number, recovery, synced: HEADER_LEN as u64 };
     let mut reader = LogReader::open(source, path, expect)?;
@@ -274,9 +259,11 @@ pub(crate) fn replay(
             DecodeError::Damaged(what) => Error::corruption(path, record.offset, what),
             DecodeError::Unsupported(what) => Error::Unsupported { path: path.to_owned(), what },
         })?;
-        each(record.offset, edit)?;
+        state.apply(&edit).map_err(|what| Error::corruption(path, record.offset, what))?;
+        edits += 1;
     }
-    Ok(Replayed { end: reader.outcome(), read_only: reader.is_read_only() })
+    let (end, read_only) = (reader.outcome(), reader.is_read_only());
+    Ok(Loaded { number, path: path.to_owned(), state, edits, end, read_only })
 }
 
 /// Whether a directory holds a store or the remains of one. An interrupted creation does not count: it leaves

@@ -6,6 +6,7 @@
 //!    ├─ Manifest     the log on disk, with one VersionEdit in each record; CURRENT names the current one
 //!    ├─ StoreState   the result of all edits: keyspaces, numbers, obsolete files
 //!    │   ├─ Version  the levels of one keyspace, immutable; readers pin it
+//!    │   │   ├─ DataFile               each file that it needs
 //!    │   │   └─ FileMeta, FileGuard    a table; its file is removed after the last version that names it is gone
 //!    │   └─ Ages     how old the keyspace's entries are
 //!    └─ Reclaim      the numbers of files that nobody needs any more
@@ -13,9 +14,11 @@
 #![doc = include_str!("FORMAT.md")]
 
 mod ages;
+mod data_file;
 mod edit;
 mod encoding;
 mod file_meta;
+mod inventory;
 mod log;
 mod set;
 mod stamp;
@@ -23,6 +26,7 @@ mod state;
 mod version;
 
 pub(crate) use ages::{AgeSample, Ages};
+pub(crate) use data_file::DataFile;
 pub(crate) use edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 pub(crate) use encoding::DecodeError;
 #[cfg(test)]

@@ -18,18 +18,19 @@
 //! uncertain one.
 
 use super::ages::Ages;
+use super::data_file::DataFile;
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
-use super::file_meta::{FileGuard, FileMeta, Reclaim};
+use super::file_meta::{FileGuard, Reclaim};
+use super::inventory::{Inventory, check_len};
 use super::log::{self, FIRST_MANIFEST, Manifest};
 use super::state::StoreState;
 use super::version::Version;
-use crate::fs::Env;
 use crate::fs::filename::FileName;
-use crate::record::{LogEnd, LogKind, Salvage};
+use crate::fs::{self, Env};
+use crate::record::LogEnd;
 use crate::sync::std_lock;
 use crate::{Error, Recovery, Result};
 use std::collections::BTreeSet;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -74,12 +75,12 @@ enum Log {
     Open(Manifest),
     /// A write failed, for this reason.
     Failed(String),
-    /// The disk filled up while an edit was being appended to MANIFEST `previous`; see [`VersionSet::resume`]. The tables in
-    /// `unpublished`, which the edit adds, still have their temporary names.
+    /// The disk filled up while an edit was being appended to MANIFEST `previous`; see [`VersionSet::resume`]. The files that the
+    /// edit adds still have the temporary names in `unpublished`.
     OutOfSpace {
         previous: u64,
         reason: String,
-        unpublished: Vec<u64>,
+        unpublished: Vec<FileName>,
     },
     /// The store was closed. Another process may have opened it since.
     Closed,
@@ -106,25 +107,25 @@ impl VersionSet {
     /// # Errors
     /// `Invalid` if the edit breaks an invariant. `Io`.
     pub(crate) fn create(env: Arc<dyn Env>, dir: &Path, mut first: VersionEdit) -> Result<VersionSet> {
-        let next_file = first.next_file.unwrap_or(0).max(FIRST_MANIFEST + 1);
-        first.next_file = Some(next_file);
+        first.next_file = first.next_file.max(Some(FIRST_MANIFEST + 1));
         let mut state = StoreState::default();
-        let checked = state.check(&first).map_err(|what| Error::invalid("version edit", what))?;
-        state.take(&first, checked);
-        let snapshot = state.snapshot();
-        let guards = snapshot.has_options();
-        let manifest = Manifest::create(&*env, dir, FIRST_MANIFEST, 0, &snapshot, guards)?;
-        Ok(VersionSet {
+        state.apply(&first).map_err(|what| Error::invalid("version edit", what))?;
+        let manifest = Manifest::create(&*env, dir, FIRST_MANIFEST, 0, &state.snapshot(), false)?;
+        Ok(VersionSet::new(env, dir, Log::Open(manifest), state))
+    }
+
+    fn new(env: Arc<dyn Env>, dir: &Path, log: Log, state: StoreState) -> VersionSet {
+        VersionSet {
             env,
             dir: dir.to_owned(),
-            log: Mutex::new(Log::Open(manifest)),
-            next_file: AtomicU64::new(next_file),
+            log: Mutex::new(log),
+            next_file: AtomicU64::new(state.next_file),
             next_keyspace: AtomicU32::new(state.next_keyspace),
             state: Mutex::new(state),
             reclaim: Arc::default(),
             left_tmp: BTreeSet::new(),
             rotate_after: ROTATE_AFTER,
-        })
+        }
     }
 
     /// Reads the state of a store and compares it with the existing files. Unless the store is opened
@@ -156,30 +157,19 @@ impl VersionSet {
         let names = env.read_dir(dir).map_err(|e| Error::io(dir, "list", e))?;
         let names: BTreeSet<FileName> = names.iter().filter_map(|name| FileName::parse(name)).collect();
         let found = Inventory { env: &*env, dir, names: &names, manifest: &loaded.path };
-        let rolled_forward = found.check(&loaded.state)?;
+        let unpublished = found.check(&loaded.state)?;
+        if !read_only {
+            unpublished.iter().try_for_each(|&file| publish(&*env, dir, file))?;
+        }
+        let rolled_forward: Vec<u64> = unpublished.iter().map(|file| file.number()).collect();
         let debris = found.debris(&loaded.state, loaded.number);
         loaded.state.obsolete.retain(|&number| names.contains(&FileName::Table(number)));
-        let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
-        let next_file = loaded.state.next_file.max(highest + 1);
-        if !read_only {
-            for &number in &rolled_forward {
-                publish(&*env, dir, number)?;
-            }
-        }
         let left_tmp = if read_only { rolled_forward.iter().copied().collect() } else { BTreeSet::new() };
+        let set = VersionSet::new(env, dir, Log::Loaded(loaded.number), loaded.state);
+        let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
+        set.next_file.fetch_max(highest + 1, Ordering::AcqRel);
         let report = LoadReport { manifest: loaded.path, end: loaded.end, rolled_forward, debris };
-        let set = VersionSet {
-            env,
-            dir: dir.to_owned(),
-            log: Mutex::new(Log::Loaded(loaded.number)),
-            next_file: AtomicU64::new(next_file),
-            next_keyspace: AtomicU32::new(loaded.state.next_keyspace),
-            state: Mutex::new(loaded.state),
-            reclaim,
-            left_tmp,
-            rotate_after: ROTATE_AFTER,
-        };
-        Ok((set, report))
+        Ok((VersionSet { reclaim, left_tmp, ..set }, report))
     }
 
     /// Replaces the record of a keyspace after loading. [`start_writing`](VersionSet::start_writing) writes it
@@ -205,16 +195,10 @@ impl VersionSet {
     pub(crate) fn start_writing(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::Loaded(number) = *log else { return Ok(()) };
-        match self.rewrite(number) {
-            Ok(manifest) => {
-                *log = Log::Open(manifest);
-                Ok(())
-            }
-            Err(error) => {
-                *log = Log::Failed(error.to_string());
-                Err(error)
-            }
-        }
+        let manifest =
+            self.rewrite(number, false).inspect_err(|error| *log = Log::Failed(error.to_string()))?;
+        *log = Log::Open(manifest);
+        Ok(())
     }
 
     /// Makes an edit durable and installs it; see the head of this file. Fills in the next file number and
@@ -246,29 +230,27 @@ impl VersionSet {
             (checked, new.collect::<Vec<_>>())
         };
         let mut unpublished = Vec::new();
-        for meta in &new_tables {
-            if self.is_unpublished(meta)? {
-                unpublished.push(meta.number);
+        for file in new_tables.iter().map(DataFile::Table) {
+            match check_len(&*self.env, &self.dir, file.temporary_name(), file) {
+                Err(Error::MissingFile { .. }) => check_len(&*self.env, &self.dir, file.name(), file)?,
+                found => found.map(|()| unpublished.push(file))?,
             }
         }
         if let Err(error) = self.write(&mut log, &edit) {
             let reason = error.to_string();
             *log = match &*log {
                 Log::Open(manifest) if error.is_out_of_space() => {
+                    let unpublished = unpublished.iter().map(|file| file.temporary_name()).collect();
                     Log::OutOfSpace { previous: manifest.number(), reason, unpublished }
                 }
                 _ => Log::Failed(reason),
             };
             return Err(error);
         }
-        let published = unpublished.iter().try_for_each(|&number| publish(&*self.env, &self.dir, number));
+        let published = unpublished.iter().try_for_each(|&file| publish(&*self.env, &self.dir, file));
         published.inspect_err(|error| *log = Log::Failed(error.to_string()))?;
-        let mut versions = Vec::with_capacity(checked.len());
-        for (id, keyspace) in &checked {
-            if let Some(keyspace) = keyspace {
-                versions.push((*id, Arc::clone(&keyspace.version)));
-            }
-        }
+        let versions: Vec<_> =
+            checked.iter().filter_map(|(id, new)| Some((*id, Arc::clone(&new.as_ref()?.version)))).collect();
         std_lock(&self.state).take(&edit, checked);
         install(&versions);
         Ok(())
@@ -279,7 +261,7 @@ impl VersionSet {
             let (edits, snapshot) = manifest.growth();
             let is_unguarded = edit.has_options() && !manifest.guards_options();
             if edits > snapshot.max(self.rotate_after) || is_unguarded {
-                *manifest = self.rewrite_for(manifest.number(), edit.has_options())?;
+                *manifest = self.rewrite(manifest.number(), edit.has_options())?;
             }
             manifest.append(edit)?;
         }
@@ -314,11 +296,11 @@ impl VersionSet {
     pub(crate) fn resume(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::OutOfSpace { previous, unpublished, .. } = &*log else { return Ok(()) };
-        match self.rewrite(*previous) {
+        match self.rewrite(*previous, false) {
             Ok(manifest) => {
-                for &number in unpublished {
+                for name in unpublished {
                     // A file that cannot be removed is removed at the next opening.
-                    let _ = self.env.remove_file(&FileName::TableTmp(number).path(&self.dir));
+                    let _ = self.env.remove_file(&name.path(&self.dir));
                 }
                 *log = Log::Open(manifest);
                 Ok(())
@@ -336,13 +318,9 @@ impl VersionSet {
         *std_lock(&self.log) = Log::Closed;
     }
 
-    /// Replaces MANIFEST `previous` by a new one that begins with a snapshot of the state.
-    fn rewrite(&self, previous: u64) -> Result<Manifest> {
-        self.rewrite_for(previous, false)
-    }
-
-    /// Like [`rewrite`](Self::rewrite). `takes_options` means that the next edit may record options of keyspaces.
-    fn rewrite_for(&self, previous: u64, takes_options: bool) -> Result<Manifest> {
+    /// Replaces MANIFEST `previous` by a new one that begins with a snapshot of the state. `takes_options` means that the next edit
+    /// may record options of keyspaces.
+    fn rewrite(&self, previous: u64, takes_options: bool) -> Result<Manifest> {
         let number = self.new_file_number();
         let snapshot = {
             let mut state = std_lock(&self.state);
@@ -350,24 +328,10 @@ impl VersionSet {
             state.next_keyspace = self.next_keyspace.load(Ordering::Acquire);
             state.snapshot()
         };
-        let guards = takes_options || snapshot.has_options();
-        let manifest = Manifest::create(&*self.env, &self.dir, number, previous, &snapshot, guards)?;
+        let manifest = Manifest::create(&*self.env, &self.dir, number, previous, &snapshot, takes_options)?;
         // If this fails, the file is removed at the next opening.
         let _ = self.env.remove_file(&FileName::Manifest(previous).path(&self.dir));
         Ok(manifest)
-    }
-
-    /// Whether a table that is about to be added still has its temporary name.
-    fn is_unpublished(&self, meta: &FileMeta) -> Result<bool> {
-        let tmp = FileName::TableTmp(meta.number);
-        match check_len(&*self.env, &self.dir, tmp, meta) {
-            Ok(()) => Ok(true),
-            Err(Error::MissingFile { .. }) => {
-                check_len(&*self.env, &self.dir, FileName::Table(meta.number), meta)?;
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        }
     }
 
     /// A copy of the state. The files of its tables stay on disk as long as the copy exists.
@@ -440,13 +404,15 @@ impl VersionSet {
         FileGuard::new(number, Arc::clone(&self.reclaim))
     }
 
-    /// The path of a table's file.
+    /// Where a file lies.
+    pub(crate) fn path(&self, file: DataFile<'_>) -> PathBuf {
+        if self.left_tmp.contains(&file.number()) { file.temporary_name() } else { file.name() }
+            .path(&self.dir)
+    }
+
+    #[cfg(test)]
     pub(crate) fn table_path(&self, number: u64) -> PathBuf {
-        let name = match self.left_tmp.contains(&number) {
-            true => FileName::TableTmp(number),
-            false => FileName::Table(number),
-        };
-        name.path(&self.dir)
+        self.path(self.state().files().find(|file| file.number() == number).unwrap())
     }
 
     /// The length of the MANIFEST in bytes. 0 if none is being written.
@@ -476,13 +442,7 @@ impl VersionSet {
     /// `Io`.
     pub(crate) fn remove_debris(&self, debris: &[FileName]) -> Result<()> {
         for &name in debris {
-            let path = name.path(&self.dir);
-            match self.env.remove_file(&path) {
-                Err(e) if e.kind() != io::ErrorKind::NotFound => {
-                    return Err(Error::io(&path, "remove", e));
-                }
-                _ => {}
-            }
+            fs::remove_if_there(&*self.env, &name.path(&self.dir))?;
             if let FileName::Table(number) = name {
                 self.removed(number);
             }
@@ -501,107 +461,14 @@ pub(crate) fn write_store(env: &dyn Env, dir: &Path, state: &StoreState) -> Resu
     let number = state.next_file.max(FIRST_MANIFEST);
     let mut snapshot = state.snapshot();
     snapshot.next_file = Some(number + 1);
-    Manifest::create(env, dir, number, 0, &snapshot, snapshot.has_options()).map(drop)
+    Manifest::create(env, dir, number, 0, &snapshot, false).map(drop)
 }
 
-/// Gives a table its final name. The rename need not be durable: the MANIFEST names the table, so the next opening can
+/// Gives a file its final name. The rename need not be durable: the MANIFEST names the file, so the next opening can
 /// repeat the rename.
-fn publish(env: &dyn Env, dir: &Path, number: u64) -> Result<()> {
-    let path = FileName::Table(number).path(dir);
-    env.rename(&FileName::TableTmp(number).path(dir), &path).map_err(|e| Error::io(&path, "name", e))
-}
-
-fn check_len(env: &dyn Env, dir: &Path, name: FileName, meta: &FileMeta) -> Result<()> {
-    let path = name.path(dir);
-    match env.file_len(&path) {
-        Ok(len) if len == meta.size => Ok(()),
-        Ok(len) => Err(Error::corruption(
-            &path,
-            len.min(meta.size),
-            format!("the file has {len} bytes, but {} are recorded", meta.size),
-        )),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            Err(Error::MissingFile { path, what: "the MANIFEST names this table".to_owned() })
-        }
-        Err(e) => Err(Error::io(&path, "look at", e)),
-    }
-}
-
-/// The files of a store, to be compared with its state.
-struct Inventory<'a> {
-    env: &'a dyn Env,
-    dir: &'a Path,
-    names: &'a BTreeSet<FileName>,
-    manifest: &'a Path,
-}
-
-impl Inventory<'_> {
-    /// Checks that all files that `state` needs exist, and that `state` knows every table and every non-empty log segment in the
-    /// directory. Returns the tables that still have their temporary names.
-    fn check(&self, state: &StoreState) -> Result<Vec<u64>> {
-        let mut tmp = Vec::new();
-        for meta in state.tables() {
-            let published = self.names.contains(&FileName::Table(meta.number));
-            let name = match published || !self.names.contains(&FileName::TableTmp(meta.number)) {
-                true => FileName::Table(meta.number),
-                false => {
-                    tmp.push(meta.number);
-                    FileName::TableTmp(meta.number)
-                }
-            };
-            check_len(self.env, self.dir, name, meta)?;
-        }
-        for (number, which) in [(state.oldest_wal, "oldest"), (state.newest_wal, "newest")] {
-            if number != 0 && !self.names.contains(&FileName::Wal(number)) {
-                return Err(Error::MissingFile {
-                    path: FileName::Wal(number).path(self.dir),
-                    what: format!("the MANIFEST names it as the {which} segment of the log"),
-                });
-            }
-        }
-        for name in self.names {
-            if let FileName::Wal(number) = *name
-                && number > state.newest_wal
-                && self.holds_record(*name, number)?
-            {
-                return Err(self.lost_edit(*name));
-            }
-            let FileName::Table(number) = *name else { continue };
-            if !state.is_live(number) && !state.obsolete.contains(&number) {
-                // A table gets its final name only after an edit that names it is durable.
-                return Err(self.lost_edit(*name));
-            }
-        }
-        Ok(tmp)
-    }
-
-    fn lost_edit(&self, proof: FileName) -> Error {
-        let at = self.env.file_len(self.manifest).unwrap_or(0);
-        let what = format!("it does not know {proof}, so it has lost an edit; run `esker repair`");
-        Error::corruption(self.manifest, at, what)
-    }
-
-    /// Whether a log segment has a record. Records are written only after a durable edit names the segment.
-    fn holds_record(&self, name: FileName, number: u64) -> Result<bool> {
-        let path = name.path(self.dir);
-        let source = self.env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
-        Ok(Salvage::open(source, &path, LogKind::Wal, number)?.next()?.is_some())
-    }
-
-    /// The files that nothing needs. Valid only if [`check`](Inventory::check) found no problem.
-    fn debris(&self, state: &StoreState, manifest: u64) -> Vec<FileName> {
-        let is_debris = |name: &FileName| match *name {
-            FileName::Lock | FileName::Current => false,
-            FileName::CurrentTmp | FileName::WalTmp(_) => true,
-            FileName::Manifest(number) => number != manifest,
-            FileName::Wal(number) => number < state.oldest_wal,
-            FileName::Table(number) => !state.is_live(number),
-            FileName::TableTmp(number) => {
-                !state.is_live(number) || self.names.contains(&FileName::Table(number))
-            }
-        };
-        self.names.iter().copied().filter(is_debris).collect()
-    }
+fn publish(env: &dyn Env, dir: &Path, file: DataFile<'_>) -> Result<()> {
+    let path = file.name().path(dir);
+    env.rename(&file.temporary_name().path(dir), &path).map_err(|e| Error::io(&path, "name", e))
 }
 
 #[cfg(test)]

@@ -5,9 +5,12 @@
 //! reaches the disk, and nobody sees a state that a crash could undo.
 
 use super::ages::Ages;
+use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::FileMeta;
 use super::version::Version;
+use crate::fs::filename::FileName;
+use crate::metrics;
 use esker_table::SeqNo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,9 +63,25 @@ impl StoreState {
         self.keyspaces.values().flat_map(|k| k.version.tables())
     }
 
-    /// Whether a version names the table.
+    /// Every file that the versions need.
+    pub(crate) fn files(&self) -> impl Iterator<Item = DataFile<'_>> {
+        self.keyspaces.values().flat_map(|k| k.version.files())
+    }
+
+    /// Whether a version needs the file with this number.
     pub(crate) fn is_live(&self, number: u64) -> bool {
         self.live.contains(&number)
+    }
+
+    /// Whether a file of this name proves that the state lacks an edit. A table gets its final name only after an edit that names it
+    /// is durable.
+    pub(crate) fn has_lost_edit_for(&self, name: FileName) -> bool {
+        matches!(name, FileName::Table(number) if !self.is_live(number) && !self.obsolete.contains(&number))
+    }
+
+    /// [Checks](StoreState::check) an edit, and applies it at once.
+    pub(crate) fn apply(&mut self, edit: &VersionEdit) -> Result<(), String> {
+        self.check(edit).map(|checked| self.take(edit, checked))
     }
 
     /// Computes the result of an edit. Changes nothing.
@@ -75,6 +94,7 @@ impl StoreState {
         let mut seen = BTreeSet::new();
         let mut checked = Vec::with_capacity(edit.keyspaces.len());
         for keyspace in &edit.keyspaces {
+            metrics::step();
             let id = keyspace.id;
             if !seen.insert(id) {
                 return Err(format!("keyspace {id} is edited twice"));
@@ -130,6 +150,7 @@ impl StoreState {
         let touched: BTreeSet<KeyspaceId> = checked.iter().map(|(id, _)| *id).collect();
         let mut names = BTreeSet::new();
         for keyspace in checked.iter().filter_map(|(_, keyspace)| keyspace.as_ref()) {
+            metrics::step();
             let name = keyspace.record.name.as_str();
             // If the edit also changes the keyspace that has this name now, that keyspace counts with its new name. This loop
             // adds the new name to `names`.
@@ -195,6 +216,7 @@ impl StoreState {
             }
         }
         for (id, keyspace) in checked {
+            metrics::step();
             if let Some(keyspace) = keyspace {
                 self.names.insert(keyspace.record.name.clone(), id);
                 self.keyspaces.insert(id, keyspace);
@@ -269,17 +291,11 @@ mod tests {
         AddedFile { level: 0, run: number, meta: Arc::new(guarded(number, "a", "z", reclaim)) }
     }
 
-    fn step(state: &mut StoreState, edit: &VersionEdit) -> Result<(), String> {
-        let checked = state.check(edit)?;
-        state.take(edit, checked);
-        Ok(())
-    }
-
     fn with_tables(numbers: &[u64], reclaim: &Arc<Reclaim>) -> StoreState {
         let mut state = StoreState::default();
         let added = numbers.iter().map(|&n| added(n, reclaim)).collect();
         let edit = KeyspaceEdit { record: record("default"), added, ..KeyspaceEdit::default() };
-        step(&mut state, &keyspace(edit)).unwrap();
+        state.apply(&keyspace(edit)).unwrap();
         state
     }
 
@@ -287,11 +303,10 @@ mod tests {
     fn a_snapshot_leads_to_the_same_state() {
         let reclaim = Arc::default();
         let mut state = with_tables(&[5, 7], &reclaim);
-        step(&mut state, &keyspace(KeyspaceEdit { removed: vec![(0, 5)], ..KeyspaceEdit::default() }))
-            .unwrap();
+        state.apply(&keyspace(KeyspaceEdit { removed: vec![(0, 5)], ..KeyspaceEdit::default() })).unwrap();
         assert_eq!(state.last_seqno, 709);
         let mut copy = StoreState::default();
-        step(&mut copy, &state.snapshot()).unwrap();
+        copy.apply(&state.snapshot()).unwrap();
         let (mut a, mut b) = (Vec::new(), Vec::new());
         state.snapshot().encode(&mut a);
         copy.snapshot().encode(&mut b);
@@ -310,11 +325,11 @@ mod tests {
             added: vec![AddedFile { level: 1, run: 0, meta: moved }],
             ..KeyspaceEdit::default()
         };
-        step(&mut state, &keyspace(edit)).unwrap();
+        state.apply(&keyspace(edit)).unwrap();
         assert_eq!(reclaim.take(), []);
         drop(pinned);
         assert_eq!(reclaim.take(), [5]);
-        step(&mut state, &keyspace(KeyspaceEdit { dropped: true, ..KeyspaceEdit::default() })).unwrap();
+        state.apply(&keyspace(KeyspaceEdit { dropped: true, ..KeyspaceEdit::default() })).unwrap();
         assert_eq!(reclaim.take(), [7], "dropping the keyspace lets go of its last table");
         assert_eq!(state.obsolete, BTreeSet::from([5, 7]));
         assert!(state.keyspaces.is_empty());
@@ -325,8 +340,8 @@ mod tests {
         let reclaim = Arc::default();
         let mut state = with_tables(&[5], &reclaim);
         let none = KeyspaceEdit::default;
-        step(&mut state, &keyspace(KeyspaceEdit { id: 1, record: record("other"), ..none() })).unwrap();
-        step(&mut state, &keyspace(KeyspaceEdit { id: 1, dropped: true, ..none() })).unwrap();
+        state.apply(&keyspace(KeyspaceEdit { id: 1, record: record("other"), ..none() })).unwrap();
+        state.apply(&keyspace(KeyspaceEdit { id: 1, dropped: true, ..none() })).unwrap();
         let bad = [
             (KeyspaceEdit { id: 2, record: record("new"), ..none() }, "never given out"),
             (KeyspaceEdit { id: 1, dropped: true, ..none() }, "does not exist"),
@@ -354,26 +369,35 @@ mod tests {
         let none = KeyspaceEdit::default;
         let edit = |keyspaces| VersionEdit { next_keyspace: Some(9), keyspaces, ..VersionEdit::default() };
         let named = |id, name| KeyspaceEdit { id, record: record(name), ..none() };
-        step(&mut state, &edit(vec![named(1, "a"), named(2, "b")])).unwrap();
-        step(&mut state, &edit(vec![named(1, "b"), named(2, "a")])).unwrap();
+        state.apply(&edit(vec![named(1, "a"), named(2, "b")])).unwrap();
+        state.apply(&edit(vec![named(1, "b"), named(2, "a")])).unwrap();
         assert!(state.check(&edit(vec![named(3, "a")])).is_err());
-        step(&mut state, &edit(vec![KeyspaceEdit { id: 2, dropped: true, ..none() }, named(3, "a")]))
-            .unwrap();
+        state.apply(&edit(vec![KeyspaceEdit { id: 2, dropped: true, ..none() }, named(3, "a")])).unwrap();
         assert!(state.check(&edit(vec![named(4, "a")])).is_err());
         assert!(state.check(&edit(vec![named(1, "c"), named(4, "c")])).is_err());
     }
 
-    /// If the time of an edit grew with the number of keyspaces, this would take an hour.
     #[test]
+    #[cfg(debug_assertions)]
     fn an_edit_costs_the_same_however_many_keyspaces_there_are() {
-        let mut state = StoreState::default();
-        for id in 0..30_000 {
+        let steps = |state: &mut StoreState, edit: &VersionEdit| {
+            let before = metrics::steps();
+            state.apply(edit).unwrap();
+            metrics::steps() - before
+        };
+        let (mut state, mut costs) = (StoreState::default(), BTreeSet::new());
+        for id in 0..1000 {
             let edit = KeyspaceEdit { id, record: record(&format!("tenant{id}")), ..KeyspaceEdit::default() };
-            let next_keyspace = Some(id + 1);
-            step(&mut state, &VersionEdit { next_keyspace, keyspaces: vec![edit], ..VersionEdit::default() })
-                .unwrap();
+            let edit =
+                VersionEdit { next_keyspace: Some(id + 1), keyspaces: vec![edit], ..VersionEdit::default() };
+            costs.insert(steps(&mut state, &edit));
         }
-        step(&mut StoreState::default(), &state.snapshot()).unwrap();
+        assert_eq!(
+            costs,
+            BTreeSet::from([3]),
+            "one step each to check the keyspace, to check its name, and to apply it"
+        );
+        assert_eq!(steps(&mut StoreState::default(), &state.snapshot()), 3000);
     }
 
     #[test]
@@ -386,8 +410,8 @@ mod tests {
             newest_wal: Some(n),
             ..VersionEdit::default()
         };
-        step(&mut state, &edit(9)).unwrap();
-        step(&mut state, &edit(4)).unwrap();
+        state.apply(&edit(9)).unwrap();
+        state.apply(&edit(4)).unwrap();
         assert_eq!((state.next_file, state.last_seqno, state.oldest_wal, state.newest_wal), (9, 9, 9, 9));
     }
 }

@@ -11,6 +11,7 @@
 //! If two runs hold the same key, the run at the upper level has the newer entry. At the same level it is the
 //! run with the higher id. User keys are never split: all entries of a user key in a run are in one table.
 
+use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit};
 use super::file_meta::FileMeta;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,6 +86,11 @@ impl Default for Version {
 impl Version {
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
         self.levels.iter().flat_map(Level::tables)
+    }
+
+    /// Every file that the version needs.
+    pub(crate) fn files(&self) -> impl Iterator<Item = DataFile<'_>> {
+        self.tables().map(DataFile::Table)
     }
 
     pub(crate) fn bytes(&self) -> u64 {

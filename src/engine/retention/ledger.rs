@@ -1,13 +1,12 @@
 //! [`Ledger`]: the subscriptions of a store, and the changes that bypass the log. `changes/FORMAT.md` specifies its file.
 
 use crate::error::{Error, Result};
-use crate::fs::Env;
 use crate::fs::filename::CHANGES;
+use crate::fs::{self, Env};
 use crate::manifest::{KeyspaceId, StoreState};
 use crate::record::text::{TextFormat, numbers};
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -133,11 +132,8 @@ impl Ledger {
         if !self.subscriptions.is_empty() {
             return self.write(env, dir);
         }
-        let path = dir.join(CHANGES);
-        match env.remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(&path, "remove", error)),
-            _ => env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error)),
-        }
+        fs::remove_if_there(env, &dir.join(CHANGES))?;
+        env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
     }
 
     /// Adapts the ledger to what recovery has found. `last` is the last sequence number of the store.

@@ -12,8 +12,8 @@ pub(crate) use ledger::{Anchor, Marked, Standing};
 
 use crate::error::{Error, Result};
 use crate::event::Event;
-use crate::fs::Env;
 use crate::fs::filename::{FileName, KEPT_LOG};
+use crate::fs::{self, Env};
 use crate::manifest::StoreState;
 use crate::wal::{self, Follower};
 use crate::write::batch::decode_payload;
@@ -167,7 +167,7 @@ impl Retention {
         match ready.and_then(|()| env.rename(&name.path(&store.dir), &name.path(&kept))) {
             Ok(()) => drop(self.set_aside.insert(number)),
             // The segment stays where it is until the next opening.
-            Err(error) => report(store, &Error::io(&name.path(&kept), "create", error)),
+            Err(error) => store.events.report(&Error::io(&name.path(&kept), "create", error)),
         }
         self.end_slow_feeds(store);
         true
@@ -204,12 +204,11 @@ impl Retention {
         {
             self.set_aside.remove(&number);
             self.forget(number);
-            let path = FileName::Wal(number).path(&store.dir.join(KEPT_LOG));
-            match store.env.remove_file(&path) {
-                Ok(()) => store.events.emit(&Event::LogSegmentRemoved { number }),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            match fs::remove_if_there(&*store.env, &FileName::Wal(number).path(&store.dir.join(KEPT_LOG))) {
+                Ok(true) => store.events.emit(&Event::LogSegmentRemoved { number }),
+                Ok(false) => {}
                 // The next opening tries again.
-                Err(error) => report(store, &Error::io(&path, "remove", error)),
+                Err(error) => store.events.report(&error),
             }
         }
     }
@@ -340,8 +339,4 @@ impl Retention {
             let _ = self.amend(store, |_| ());
         })
     }
-}
-
-fn report(store: &StoreContext, error: &Error) {
-    store.events.emit(&Event::BackgroundError { what: error.to_string() });
 }

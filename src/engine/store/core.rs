@@ -1,10 +1,11 @@
 //! [`Core`]: the shared state of an open store, and work that concerns more than one keyspace.
 
 use super::directory::Directory;
-use super::open::RecoveryReport;
+use super::recovery::RecoveryReport;
 use super::settings::{Settings, cache_bytes};
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::fs;
 use crate::fs::filename::FileName;
 use crate::manifest::{KeyspaceId, Version, VersionEdit};
 use crate::options::Durability;
@@ -105,6 +106,11 @@ impl Core {
         result.inspect_err(|error| self.committer.background_failed(error))
     }
 
+    /// Makes all writes so far durable, for a caller that holds locks or has paused the writers.
+    pub(crate) fn sync_log(&self) -> Result<()> {
+        self.note_failure(self.committer.sync_under_locks(self.committer.log_end().0))
+    }
+
     /// Applies a MANIFEST edit on behalf of a user's call. If the edit is rejected before anything is written, nothing changes
     /// and the store stays writable. Background work does not use this method: there, a rejected edit means a bug, and makes
     /// the store read-only.
@@ -168,16 +174,8 @@ impl Core {
     /// Removes a file of the store. Returns whether it existed, or `None` if it could not be removed, which is reported
     /// as an event.
     fn remove_file(&self, name: FileName) -> Option<bool> {
-        let path = name.path(&self.store.dir);
-        match self.store.env.remove_file(&path) {
-            Ok(()) => Some(true),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Some(false),
-            Err(error) => {
-                let what = Error::io(&path, "remove", error).to_string();
-                self.store.events.emit(&Event::BackgroundError { what });
-                None
-            }
-        }
+        let removed = fs::remove_if_there(&*self.store.env, &name.path(&self.store.dir));
+        removed.inspect_err(|error| self.store.events.report(error)).ok()
     }
 
     /// Opens the tables that remaining readers need, because the next process that opens the store may remove their

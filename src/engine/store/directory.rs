@@ -2,12 +2,12 @@
 //! when the directory is moved.
 
 use crate::error::{Error, Result};
-use crate::event::Event;
 use crate::fs::filename::{self, CURRENT, FileName};
-use crate::fs::{DirLock, Env, LockMode, LockState, foreign};
+use crate::fs::{self, DirLock, Env, LockMode, LockState, foreign};
 use crate::read::SnapshotList;
 use crate::sync::std_lock;
 use crate::write::committer::Committer;
+use crate::write::context::StoreContext;
 use std::any::Any;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -90,6 +90,14 @@ fn held_here(env: &dyn Env, dir: &Path) -> Option<String> {
     ))
 }
 
+/// The names in the directory of a store.
+pub(crate) fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
+    env.read_dir(dir).map_err(|e| match e.kind() {
+        io::ErrorKind::NotFound => Error::NoStore { path: dir.to_owned() },
+        _ => Error::io(dir, "list", e),
+    })
+}
+
 /// Returns whether the directory listing `names` shows an unfinished restore.
 pub(crate) fn is_half_restored(names: &[String]) -> bool {
     names.iter().any(|name| name == UNFINISHED_RESTORE) && names.iter().all(|name| name != CURRENT)
@@ -110,21 +118,20 @@ pub(crate) fn create_dir(env: &dyn Env, dir: &Path) -> Result<()> {
         dir.ancestors().take_while(|d| !d.as_os_str().is_empty() && env.read_dir(d).is_err()).collect();
     env.create_dir_all(dir).map_err(|error| Error::io(dir, "create", error))?;
     for created in missing {
-        let parent = created.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))?;
+        sync_parent(env, created)?;
     }
     Ok(())
 }
 
+/// Makes the name of `path` durable.
+pub(crate) fn sync_parent(env: &dyn Env, path: &Path) -> Result<()> {
+    let parent = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))
+}
+
 /// See [`crate::Db::destroy`].
 pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
-    let names = match env.read_dir(dir) {
-        Ok(names) => names,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(Error::NoStore { path: dir.to_owned() });
-        }
-        Err(error) => return Err(Error::io(dir, "list", error)),
-    };
+    let names = names_in(env.as_ref(), dir)?;
     foreign::refuse(env.as_ref(), dir, &names)?;
     let ours = |name: &String| {
         let is_mark = [UNFINISHED_CHECKPOINT, UNFINISHED_RESTORE].contains(&name.as_str());
@@ -141,13 +148,7 @@ pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     let _lock = lock(env.as_ref(), dir, LockMode::Exclusive)?;
     // Remove CURRENT first. After a crash, the remaining files cannot be opened as a smaller store, but they can be
     // destroyed again.
-    let current = FileName::Current.path(dir);
-    match env.remove_file(&current) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(Error::io(&current, "remove", error));
-        }
-        _ => {}
-    }
+    fs::remove_if_there(env.as_ref(), &FileName::Current.path(dir))?;
     env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
     env.remove_dir_all(dir).map_err(|error| Error::io(dir, "remove", error))
 }
@@ -202,12 +203,13 @@ impl Directory {
 
     /// Makes the store read-only if the current log file was removed, because its records are lost when the process ends.
     fn watch_log(committer: &Committer) {
+        let StoreContext { env, dir, health, .. } = &*committer.store;
         let written = || committer.log.written_end().map(|(number, _)| number);
-        let Some(number) = written().filter(|_| committer.store.health.check_writable().is_ok()) else {
+        let Some(number) = written().filter(|_| health.check_writable().is_ok()) else {
             return;
         };
-        let path = FileName::Wal(number).path(&committer.store.dir);
-        let is_gone = matches!(committer.store.env.file_len(&path), Err(error) if error.kind() == io::ErrorKind::NotFound);
+        let path = FileName::Wal(number).path(dir);
+        let is_gone = matches!(env.file_len(&path), Err(error) if error.kind() == io::ErrorKind::NotFound);
         // The file may also be gone because the log has moved to the next segment and this one was not needed.
         if is_gone && written() == Some(number) {
             let what = "it was removed while the store is open; entries that are in no table yet are lost when this process ends: copy them elsewhere before that";
@@ -216,16 +218,16 @@ impl Directory {
     }
 
     fn watch_lock(&self, committer: &Committer, before: LockState) {
+        let StoreContext { dir, versions, events, .. } = &*committer.store;
         let Some(found) = std_lock(&self.lock).as_ref().map(|lock| lock.check()) else { return };
         let found = match found {
             Ok(found) => found,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // No files can be created in a removed directory. New data would be lost when its file is closed.
-                return committer.fail(&Error::io(&committer.store.dir, "find", error));
+                return committer.fail(&Error::io(dir, "find", error));
             }
             Err(error) => {
-                let what = Error::io(&FileName::Lock.path(&committer.store.dir), "lock", error).to_string();
-                return committer.store.events.emit(&Event::BackgroundError { what });
+                return events.report(&Error::io(&FileName::Lock.path(dir), "lock", error));
             }
         };
         std_lock(&self.last).1 = found;
@@ -233,25 +235,25 @@ impl Directory {
             LockState::Moved if before != LockState::Moved => {
                 let what = format!(
                     "{} leads elsewhere by now, or nowhere: the store goes on in the directory that it was opened in, wherever that is",
-                    committer.store.dir.display()
+                    dir.display()
                 );
-                committer.store.events.emit(&Event::BackgroundError { what });
+                events.report(&what);
             }
             LockState::Renewed => {
                 let what = format!(
                     "{} was removed while the store is open; it has been made and locked again. Leave it to the store",
-                    FileName::Lock.path(&committer.store.dir).display()
+                    FileName::Lock.path(dir).display()
                 );
-                committer.store.events.emit(&Event::BackgroundError { what });
+                events.report(&what);
                 // Another process may have opened the store. If it did so for writing, CURRENT now names another
                 // MANIFEST.
-                if let Err(error) = committer.store.versions.verify() {
+                if let Err(error) = versions.verify() {
                     committer.fail(&error);
                 }
             }
             LockState::Lost => {
                 let by = "another process, which was let in when the file LOCK was removed; the two have written beside each other";
-                committer.fail(&Error::locked(&committer.store.dir, Some(by.to_owned())));
+                committer.fail(&Error::locked(dir, Some(by.to_owned())));
             }
             _ => {}
         }

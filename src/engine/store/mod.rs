@@ -4,14 +4,16 @@ mod core;
 pub(crate) mod directory;
 mod open;
 pub(crate) mod recorded;
+mod recovery;
 mod settings;
 pub(crate) mod ttl;
 
 pub(crate) use self::core::Core;
-pub use open::{RecoveryReport, TornLog};
-pub(crate) use open::{known_log, open};
+pub(crate) use open::open;
+pub use recovery::RecoveryReport;
+pub(crate) use recovery::known_log;
 pub use settings::MIN_MEMORY_BUDGET;
-pub(crate) use settings::Settings;
+pub(crate) use settings::{Settings, check_formats};
 
 /// The name of the keyspace that every store has.
 pub const DEFAULT_KEYSPACE_NAME: &str = "default";

@@ -10,73 +10,33 @@
 
 use super::core::{Caches, Core, Locks};
 use super::directory::{self, Directory, create_dir};
+use super::recovery::{Recovered, recovery_report};
 use super::settings::{Settings, cache_bytes};
 use super::{DEFAULT_KEYSPACE_NAME, recorded, ttl};
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, LockMode, foreign};
-use crate::manifest::{
-    self, KeyspaceEdit, KeyspaceId, KeyspaceRecord, LoadReport, StoreState, VersionEdit, VersionSet,
-};
-use crate::memtable::{Memtable, entry_bound};
+use crate::manifest::{self, KeyspaceEdit, LoadReport, VersionEdit, VersionSet};
 use crate::metrics::Metrics;
 use crate::read::SnapshotList;
-use crate::record::{LogEnd, needs_mark, segment_features, with_times};
+use crate::record::{segment_features, with_times};
 use crate::retention::Retention;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::wal;
-use crate::write::batch::{DEFAULT_KEYSPACE, Op, decode_payload, split_time};
-use crate::write::committer::{Committer, WriteLimits};
+use crate::write::batch::DEFAULT_KEYSPACE;
+use crate::write::committer::Committer;
 use crate::write::context::StoreContext;
 use crate::write::health::Health;
-use crate::write::keyspace_state::{KeyspaceState, Keyspaces, Sealed};
+use crate::write::keyspace_state::Keyspaces;
 use crate::write::log::Log;
 use crate::write::workers::Workers;
 use esker_table::footer::Features;
-use esker_table::{SeqNo, Trailer};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-
-/// The torn tail of a log after a crash: bytes that were never synced and could not be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TornLog {
-    /// The file.
-    pub path: PathBuf,
-    /// The offset of the torn tail.
-    pub offset: u64,
-    /// Its length in bytes.
-    pub bytes: u64,
-    /// Intact records in it. They were dropped because something before them was lost.
-    pub records: u64,
-}
-
-/// What was found and done when the store was opened.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RecoveryReport {
-    /// Whether the store was created.
-    pub created: bool,
-    /// Torn tails that were dropped, of the write-ahead log and of the MANIFEST.
-    pub torn: Vec<TornLog>,
-    /// How many records of the write-ahead log were replayed.
-    pub replayed_records: u64,
-    /// The size of their payloads in bytes.
-    pub replayed_bytes: u64,
-    /// How many tables still had temporary names after a crash. They got their final names, unless the store was opened
-    /// read-only.
-    pub renamed_tables: usize,
-    /// How many files were removed because nothing needs them, for example after a crash.
-    pub removed_files: usize,
-    /// Identifies the last [`repair`](crate::repair) of the store. 0 if there was none. Each repair gets a larger number
-    /// than those before it. A program that must know whether the store is still complete can save the number and compare
-    /// it at the next opening. If it is larger, entries may be lost, or deleted entries may be back.
-    pub repaired: u64,
-}
 
 /// Opens the store in `dir`. Returns it with the number of log segments that were replayed. See [`crate::Builder::open`].
 pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> {
@@ -245,29 +205,6 @@ fn caches(settings: &Settings, dir: &Path, registry: &Arc<FormatRegistry>, metri
     Caches { tables, blocks, block_bytes: Mutex::new(bytes), memory_budget: settings.memory_budget }
 }
 
-fn recovery_report(loaded: Option<&LoadReport>, replay: &wal::Replay) -> RecoveryReport {
-    let torn = replay.torn.iter().map(|torn| TornLog {
-        path: torn.path.clone(),
-        offset: torn.offset,
-        bytes: torn.bytes,
-        records: torn.records,
-    });
-    let mut report = RecoveryReport {
-        created: loaded.is_none(),
-        torn: torn.collect(),
-        replayed_records: replay.records,
-        replayed_bytes: replay.bytes,
-        renamed_tables: loaded.map_or(0, |loaded| loaded.rolled_forward.len()),
-        ..RecoveryReport::default()
-    };
-    if let Some(loaded) = loaded
-        && let LogEnd::Torn { offset, bytes, records } = loaded.end
-    {
-        report.torn.push(TornLog { path: loaded.manifest.clone(), offset, bytes, records });
-    }
-    report
-}
-
 /// The log segments that are not written any more, with their lengths.
 fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> Result<BTreeMap<u64, u64>> {
     let mut older = BTreeMap::new();
@@ -279,11 +216,6 @@ fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> 
         }
     }
     Ok(older)
-}
-
-/// What the MANIFEST says about the log.
-pub(crate) fn known_log(state: &StoreState) -> wal::Known {
-    wal::Known { oldest: state.oldest_wal, newest: state.newest_wal, end: state.closed_wal }
 }
 
 /// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module documentation).
@@ -312,170 +244,4 @@ fn make_writable(
     let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ())?;
     Ok(segment)
-}
-
-/// The keyspaces during the replay of the log.
-struct Recovered {
-    keyspaces: BTreeMap<KeyspaceId, RecoveredKeyspace>,
-    /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
-    next_keyspace: KeyspaceId,
-    last_seqno: SeqNo,
-    /// Whether the tables or the memtables may hold operands or entries with an expiry. If so, new log segments get a feature
-    /// bit (the *mark*) that earlier releases reject. Tables count too: if the MANIFEST is lost, only the mark keeps an earlier
-    /// release from repairing the store.
-    needs_mark: bool,
-    /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for them.
-    has_times: bool,
-    limits: WriteLimits,
-}
-
-struct RecoveredKeyspace {
-    state: Arc<KeyspaceState>,
-    flushed_seqno: SeqNo,
-    first_segment: Option<u64>,
-    /// Whether it has a time to live, and had none before this opening.
-    gets_ttl: bool,
-}
-
-impl Recovered {
-    fn new(
-        settings: &Settings,
-        registry: &FormatRegistry,
-        set: &VersionSet,
-        tables: &TableCache,
-        limits: WriteLimits,
-    ) -> Result<Recovered> {
-        let state = set.state();
-        let defaults = recorded::last_defaults(state.keyspaces.values().map(|keyspace| &keyspace.record));
-        let mut keyspaces = BTreeMap::new();
-        for (&id, keyspace) in &state.keyspaces {
-            keyspace.version.tables().try_for_each(|meta| tables.check_format(meta))?;
-            let (record, options) = recorded::reopen(settings, registry, &keyspace.record, &defaults)?;
-            if !settings.read_only && record != keyspace.record {
-                set.change_record(id, record.clone());
-            }
-            let KeyspaceRecord { own, inherited, .. } = &keyspace.record;
-            let gets_ttl = options.ttl.is_some() && own.ttl.or(inherited.ttl).flatten().is_none();
-            let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
-            let opened = KeyspaceState::new(
-                id,
-                record,
-                options,
-                tables.clone(),
-                mem,
-                keyspace.version.clone(),
-                keyspace.ages.clone(),
-            );
-            let flushed_seqno = keyspace.flushed_seqno;
-            keyspaces.insert(
-                id,
-                RecoveredKeyspace { state: Arc::new(opened), flushed_seqno, first_segment: None, gets_ttl },
-            );
-        }
-        let needs_mark = state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
-            || state.tables().any(|table| table.half_expired_at.is_some());
-        let StoreState { next_keyspace, last_seqno, .. } = state;
-        Ok(Recovered { keyspaces, next_keyspace, last_seqno, needs_mark, has_times: false, limits })
-    }
-
-    fn replay(
-        &mut self,
-        env: &dyn Env,
-        dir: &Path,
-        settings: &Settings,
-        set: &VersionSet,
-    ) -> Result<wal::Replay> {
-        // Include segments that are newer than the newest in the MANIFEST. They have no records, because a crash interrupted
-        // their creation. If one had records, `VersionSet::load` would have failed: the MANIFEST would have lost an edit.
-        let known = set.with_state(known_log);
-        let segments: Vec<u64> =
-            wal::list(env, dir)?.into_iter().filter(|&number| number >= known.oldest).collect();
-        wal::replay(env, dir, &segments, settings.recovery, &known, &mut |segment, offset, payload| {
-            self.apply(segment, payload)
-                .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))
-        })
-    }
-
-    /// Lets entries count from now if their keyspace gets a time to live. The MANIFEST and the log may hold ages from an earlier one.
-    /// So the new ages must reach the disk together with the option.
-    fn begin_ages(&self, settings: &Settings, set: &VersionSet) {
-        for (&id, keyspace) in self.keyspaces.iter().filter(|(_, keyspace)| keyspace.gets_ttl) {
-            let ages = keyspace.state.lifetimes.begin_anew(self.last_seqno, settings.env.now_millis());
-            if !settings.read_only {
-                set.change_ages(id, ages);
-            }
-        }
-    }
-
-    /// The oldest segment with entries that are in no table.
-    fn first_segment(&self) -> Option<u64> {
-        let sealed = |k: &RecoveredKeyspace| k.state.oldest_sealed_segment(0);
-        self.keyspaces.values().flat_map(|k| sealed(k).into_iter().chain(k.first_segment)).min()
-    }
-
-    /// Inserts one commit into the memtables.
-    fn apply(&mut self, segment: u64, payload: &[u8]) -> Result<(), String> {
-        let (first, ops) =
-            decode_payload(payload).ok_or("a record's checksum is right, but it is no batch")?;
-        let last = first + u64::from(ops.count()).saturating_sub(1);
-        let (millis, _) = split_time(payload);
-        for (op, seqno) in ops.iter().zip(first..) {
-            if op.keyspace >= self.next_keyspace {
-                return Err(format!("a record names keyspace {}, which never existed", op.keyspace));
-            }
-            let Some(keyspace) = self.keyspaces.get_mut(&op.keyspace) else { continue };
-            if seqno <= keyspace.flushed_seqno {
-                continue;
-            }
-            self.needs_mark |= needs_mark(op.kind);
-            if let Some(millis) = millis.filter(|_| keyspace.state.lifetimes.has_ttl()) {
-                keyspace.state.lifetimes.note_write(seqno, false, || millis);
-                (self.needs_mark, self.has_times) = (true, true);
-            }
-            keyspace.insert(segment, &op, seqno, &self.limits);
-        }
-        self.last_seqno = self.last_seqno.max(last);
-        Ok(())
-    }
-
-    /// Registers the keyspaces with the committer and with the store.
-    fn hand_over(self, committer: &Committer, keyspaces: &Keyspaces) {
-        if self.needs_mark {
-            committer.keep_mark(self.has_times);
-        }
-        for keyspace in self.keyspaces.into_values() {
-            for sealed in keyspace.state.sealed() {
-                committer.backpressure.add_sealed_bytes(sealed.bytes);
-            }
-            if keyspace.state.read_state().is_timed() {
-                keyspace.state.note_expiring();
-            }
-            committer.add_keyspace(keyspace.state.clone(), keyspace.first_segment);
-            keyspaces.insert(keyspace.state);
-        }
-    }
-}
-
-impl RecoveredKeyspace {
-    fn insert(&mut self, segment: u64, op: &Op<'_>, seqno: SeqNo, limits: &WriteLimits) {
-        let bound = entry_bound(op.key.len(), op.value.len());
-        let mut mem = self.state.memtable();
-        if mem.bytes_used() >= limits.memtable_bytes || !mem.try_reserve(bound) {
-            let fresh = Arc::new(Memtable::new(limits.memtable_capacity(0).max(bound * 2)));
-            let sealed = Sealed {
-                bytes: mem.bytes_used(),
-                seqno: mem.max_seqno(),
-                mem,
-                lsn: 0,
-                first_segment: self.first_segment.take(),
-            };
-            self.state.seal(sealed, fresh.clone());
-            // A new memtable of this capacity always has enough space.
-            let _ = fresh.try_reserve(bound);
-            mem = fresh;
-        }
-        self.first_segment.get_or_insert(segment);
-        mem.insert(op.key, Trailer::new(seqno, op.kind), op.value);
-        mem.release(bound);
-    }
 }

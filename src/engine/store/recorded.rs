@@ -16,26 +16,12 @@
 //!   that value. Otherwise it would apply until the call is repeated, and could delete data meanwhile.
 //! - A default that conflicts with the keyspace's own options is left out.
 
-use super::Settings;
+use super::settings::{Settings, check_formats};
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceRecord;
 use crate::operator;
 use crate::options::{Chosen, CompactionStrategy, KeyspaceOptions};
 use crate::tables::FormatRegistry;
-
-/// Refuses formats that are unknown or cannot be written.
-pub(crate) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions) -> Result<()> {
-    for name in options.format.iter() {
-        let capabilities = registry.by_name(name)?.capabilities();
-        if !(capabilities.write && capabilities.deletes && capabilities.versions) {
-            let what = format!(
-                "the table format `{name}` cannot hold everything that a store writes; choose another"
-            );
-            return Err(Error::invalid("format", what));
-        }
-    }
-    Ok(())
-}
 
 /// Returns the MANIFEST record for a new keyspace with this `name` and `options`.
 fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {

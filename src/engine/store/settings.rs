@@ -1,6 +1,5 @@
 //! [`Settings`]: what a store is opened with, and how its memory budget is divided.
 
-use super::recorded::check_formats;
 use crate::error::{Error, Result};
 use crate::event::EventListener;
 use crate::fs::{Env, LocalEnv};
@@ -109,6 +108,20 @@ impl Settings {
             log_bytes: budget as u64,
         }
     }
+}
+
+/// Refuses formats that are unknown or cannot be written.
+pub(crate) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions) -> Result<()> {
+    for name in options.format.iter() {
+        let capabilities = registry.by_name(name)?.capabilities();
+        if !(capabilities.write && capabilities.deletes && capabilities.versions) {
+            let what = format!(
+                "the table format `{name}` cannot hold everything that a store writes; choose another"
+            );
+            return Err(Error::invalid("format", what));
+        }
+    }
+    Ok(())
 }
 
 /// When all active memtables together have this size, the largest is sealed.

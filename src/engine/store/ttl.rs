@@ -45,7 +45,7 @@ pub(crate) fn ages_up_to(core: &Core, keyspace: &KeyspaceState, seqno: SeqNo) ->
     keyspace.lifetimes.to_record(seqno, now)
 }
 
-/// Lets recovered entries of unknown age count as written now. They were written by a release that logged no times,
+/// Lets recovered entries of unknown age count as written now. They were written by 0.1.0 or 0.1.1, which logged no times,
 /// or were recovered by a repair. Records this, unless the store is read-only.
 pub(super) fn date_recovered(core: &Core) -> Result<()> {
     let mut is_changed = false;
@@ -85,7 +85,7 @@ pub(crate) fn change_ttl(
     // A flush could replace the recorded ages by older ones.
     let _flushing = std_lock(&keyspace.flushing);
     let _pause = core.committer.pause();
-    core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))?;
+    core.sync_log()?;
     let newest = core.committer.visible();
     let record = |ages| {
         let keyspaces = vec![KeyspaceEdit { ages, ..edit }];

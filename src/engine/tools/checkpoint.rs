@@ -14,17 +14,14 @@ use crate::api::Db;
 use crate::background;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
-use crate::fs::{Env, foreign, refuses_links};
+use crate::fs::{self, Env, foreign, refuses_links};
 use crate::manifest::{self, StoreState};
 use crate::record::{LogKind, Salvage};
 use crate::store::Core;
-use crate::store::directory::{UNFINISHED_CHECKPOINT, create_dir};
+use crate::store::directory::{UNFINISHED_CHECKPOINT, create_dir, sync_parent};
 use crate::sync::std_lock;
 use esker_table::SeqNo;
 use std::path::{Path, PathBuf};
-
-/// How many bytes are copied at a time.
-const COPY_BYTES: usize = 1 << 20;
 
 /// Keeps log segments from being removed.
 pub(super) struct KeepLog<'a>(&'a Core);
@@ -116,18 +113,15 @@ fn put_in_place(env: &dyn Env, tmp: &Path, to: &Path) -> Result<()> {
     env.rename(tmp, to).map_err(|error| Error::io(to, "create", error))?;
     // Ignore errors: the copy is complete, and a leftover marker file does no harm.
     let _ = env.remove_file(&to.join(UNFINISHED_CHECKPOINT));
-    let parent = to.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    env.sync_dir(parent).map_err(|error| Error::io(parent, "sync", error))
+    sync_parent(env, to)
 }
 
 fn fill(core: &Core, tmp: &Path) -> Result<()> {
     let env = core.store.env.as_ref();
     let _keep = KeepLog::new(core);
     let moment = Moment::of(core)?;
-    for meta in moment.state.tables() {
-        let from = core.store.versions.table_path(meta.number);
-        let to = FileName::Table(meta.number).path(tmp);
-        link(env, &from, &to, meta.size)?;
+    for file in moment.state.files() {
+        link(env, &core.store.versions.path(file), &file.name().path(tmp), file.len())?;
     }
     for &(number, len) in &moment.segments {
         let name = FileName::Wal(number);
@@ -234,12 +228,8 @@ fn link(env: &dyn Env, from: &Path, to: &Path, len: u64) -> Result<()> {
 fn copy(env: &dyn Env, from: &Path, to: &Path, len: u64) -> Result<()> {
     let source = env.open(from).map_err(|error| Error::io(from, "open", error))?;
     let file = env.create(to).map_err(|error| Error::io(to, "create", error))?;
-    let mut offset = 0;
-    while offset < len {
-        let piece = COPY_BYTES.min((len - offset) as usize);
-        let bytes = source.read(offset, piece).map_err(|error| Error::io(from, "read", error))?;
-        file.append(&bytes).map_err(|error| Error::io(to, "write", error))?;
-        offset += piece as u64;
-    }
+    fs::copy_front(&*source, from, len, &|bytes| {
+        file.append(bytes).map_err(|error| Error::io(to, "write", error))
+    })?;
     file.sync().map_err(|error| Error::io(to, "sync", error))
 }

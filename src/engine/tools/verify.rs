@@ -3,10 +3,12 @@
 use super::checkpoint::KeepLog;
 use crate::api::Db;
 use crate::error::{Error, Result};
+use crate::manifest::{DataFile, FileMeta};
 use crate::options::Recovery;
-use crate::store::{Core, TornLog, known_log};
-use crate::wal;
+use crate::store::{Core, known_log};
+use crate::wal::{self, TornLog};
 use std::fmt;
+use std::sync::Arc;
 
 /// What [`Db::verify`] found.
 #[derive(Clone, Debug, Default)]
@@ -97,30 +99,37 @@ fn verify(core: &Core) -> Result<VerifyReport> {
     core.store.health.check_open()?;
     let mut report = VerifyReport { torn: core.recovery.torn.clone(), ..VerifyReport::default() };
     for keyspace in core.all_keyspaces() {
-        let state = keyspace.read_state();
-        for (_, slot) in state.slots() {
-            let meta = slot.meta();
-            let Some(table) = report.note(slot.table())? else { continue };
-            if report.note(table.verify())?.is_none() {
-                continue;
+        // A store that is closed meanwhile keeps the tables of a read state that has readers.
+        let _reader = keyspace.read_state();
+        for file in keyspace.version().files() {
+            match file {
+                DataFile::Table(table) => verify_table(core, table, &mut report)?,
             }
-            let properties = table.properties();
-            // If the format cannot store a property, only the MANIFEST knows it.
-            let held = core.formats.by_id(meta.format).is_some_and(|f| f.capabilities().properties);
-            if held && !meta.clipped && properties.entries != meta.entries {
-                let what =
-                    format!("it has {} entries, but the MANIFEST says {}", properties.entries, meta.entries);
-                report.problems.push(Error::corruption(table.path(), 0, what));
-            }
-            report.tables += 1;
-            report.table_bytes += meta.size;
-            report.entries += meta.entries;
         }
     }
     report.note(core.store.versions.verify())?;
     let log = verify_log(core);
     report.log_records = report.note(log)?.unwrap_or(0);
     Ok(report)
+}
+
+fn verify_table(core: &Core, meta: &Arc<FileMeta>, report: &mut VerifyReport) -> Result<()> {
+    let slot = core.caches.tables.slot(meta);
+    let Some(table) = report.note(slot.table())? else { return Ok(()) };
+    if report.note(table.verify())?.is_none() {
+        return Ok(());
+    }
+    let properties = table.properties();
+    // If the format cannot store a property, only the MANIFEST knows it.
+    let held = core.formats.by_id(meta.format).is_some_and(|f| f.capabilities().properties);
+    if held && !meta.clipped && properties.entries != meta.entries {
+        let what = format!("it has {} entries, but the MANIFEST says {}", properties.entries, meta.entries);
+        report.problems.push(Error::corruption(table.path(), 0, what));
+    }
+    report.tables += 1;
+    report.table_bytes += meta.size;
+    report.entries += meta.entries;
+    Ok(())
 }
 
 /// Returns how many records of the log were read.

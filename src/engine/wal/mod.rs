@@ -21,6 +21,7 @@ mod replay;
 mod segment;
 
 pub(crate) use follow::{Follower, Place};
+pub use replay::TornLog;
 pub(crate) use replay::{Known, Replay, replay, settle};
 pub(crate) use segment::Segment;
 

@@ -7,8 +7,8 @@
 //! because syncs run from the oldest segment to the newest. A link states up to which offset of which segment the log
 //! was synced. A record that states a synced offset in its own segment proves that all earlier segments were synced.
 
-use crate::fs::Env;
 use crate::fs::filename::FileName;
+use crate::fs::{self, Env};
 use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Salvage};
 use crate::{Error, Recovery, Result};
 use esker_table::{ByteSource, Slice};
@@ -16,16 +16,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The bytes of a segment after its last usable record. They are the remains of unsynced writes after a crash.
+/// The torn tail of a log after a crash: bytes that were never synced and could not be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TornTail {
-    pub(crate) path: PathBuf,
-    /// The offset of the first lost byte. The file must be truncated here before the log continues.
-    pub(crate) offset: u64,
-    /// The number of bytes that are lost.
-    pub(crate) bytes: u64,
-    /// The number of intact records in the torn tail. They are dropped, because earlier data is lost.
-    pub(crate) records: u64,
+#[non_exhaustive]
+pub struct TornLog {
+    /// The file.
+    pub path: PathBuf,
+    /// The offset of the torn tail. The file is truncated here before the log continues.
+    pub offset: u64,
+    /// Its length in bytes.
+    pub bytes: u64,
+    /// Intact records in it. They were dropped because something before them was lost.
+    pub records: u64,
 }
 
 /// Facts about the log that the log itself cannot prove. The MANIFEST states them.
@@ -49,7 +51,7 @@ impl Known {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replay {
     /// The torn end of a segment, and the content of the segments after it.
-    pub(crate) torn: Vec<TornTail>,
+    pub(crate) torn: Vec<TornLog>,
     /// The number of segments read.
     pub(crate) segments: usize,
     /// The number of commits passed to the caller.
@@ -86,9 +88,6 @@ pub(crate) struct Dropped {
     /// The number of the previous segment, and the offset after the last record that is kept in it.
     pub(crate) previous: (u64, u64),
 }
-
-/// How many bytes are copied at a time when a segment is rewritten.
-const COPY_AT_ONCE: u64 = 1 << 20;
 
 /// What is known about a segment before its records are read.
 struct ChainSegment {
@@ -169,7 +168,7 @@ fn read_segment(
     mode: Recovery,
     report: &mut Replay,
     each: &mut EachRecord<'_>,
-) -> Result<Option<TornTail>> {
+) -> Result<Option<TornLog>> {
     let mut reader = open(env, segment, mode)?;
     let (mut seal, mut synced) = (None, segment.synced);
     // Bytes after the known end do not belong to the log. An example is a closing record whose sync failed.
@@ -207,7 +206,7 @@ fn read_segment(
         _ => report.unsettled.push(Unsettled { number: segment.number, synced: synced.min(end), end }),
     }
     report.last = Some((segment.number, end));
-    Ok(torn.map(|(offset, bytes, records)| TornTail { path: segment.path.clone(), offset, bytes, records }))
+    Ok(torn.map(|(offset, bytes, records)| TornLog { path: segment.path.clone(), offset, bytes, records }))
 }
 
 /// Records in `report` that the first segment of `chain` is torn, and that all later segments are discarded.
@@ -218,7 +217,7 @@ fn read_segment(
 fn drop_behind(
     env: &dyn Env,
     chain: &[ChainSegment],
-    torn: TornTail,
+    torn: TornLog,
     mode: Recovery,
     report: &mut Replay,
 ) -> Result<()> {
@@ -252,7 +251,7 @@ fn drop_behind(
         let damaged = salvage.damage().iter().map(|damage| damage.offset + damage.bytes).max().unwrap_or(0);
         let (offset, bytes) = (HEADER_LEN as u64, last.max(damaged).min(end) - HEADER_LEN as u64);
         if records > 0 || damaged > 0 {
-            tails.push(TornTail { path: segment.path.clone(), offset, bytes, records });
+            tails.push(TornLog { path: segment.path.clone(), offset, bytes, records });
         }
         report.dropped.push(Dropped { number: segment.number, previous });
         previous = (segment.number, HEADER_LEN as u64);
@@ -306,15 +305,7 @@ fn rewrite(env: &dyn Env, dir: &Path, number: u64, end: u64) -> Result<()> {
     let path = FileName::Wal(number).path(dir);
     let source = open_file(env, &path)?;
     // Close the source before the copy replaces it, because not every system can replace an open file.
-    replace(env, dir, number, move |append| {
-        let mut done = 0;
-        while done < end {
-            let len = (end - done).min(COPY_AT_ONCE);
-            append(&source.read(done, len as usize).map_err(|e| Error::io(&path, "read", e))?)?;
-            done += len;
-        }
-        Ok(())
-    })
+    replace(env, dir, number, move |append| fs::copy_front(&*source, &path, end, append))
 }
 
 /// Replaces segment `number` with a new file, durably and atomically. `fill` writes the content of the new file.
@@ -426,12 +417,7 @@ fn open(env: &dyn Env, segment: &ChainSegment, recovery: Recovery) -> Result<Log
 }
 
 fn open_file(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
-    env.open(path).map_err(|e| match e.kind() {
-        io::ErrorKind::NotFound => {
-            Error::MissingFile { path: path.to_owned(), what: "a segment of the log".to_owned() }
-        }
-        _ => Error::io(path, "open", e),
-    })
+    env.open(path).map_err(|e| Error::of_needed(path, "open", e, "a segment of the log"))
 }
 
 /// The first `len` bytes of a file.

@@ -1,13 +1,13 @@
 //! The handles of the simulated file system: open files, maps, locks, and the guard that holds back syncs.
 
-use super::{Fault, Op, SimEnv, SimShared};
-use crate::fs::{DirLock, LockMode, WritableFile};
+use super::{Fault, Op, SimEnv, SimShared, place};
+use crate::fs::{DirLock, LockMode, WritableFile, within};
 use crate::sync::std_lock;
 use esker_table::{ByteSource, Slice};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 /// An open file.
 #[derive(Debug)]
@@ -80,23 +80,18 @@ impl WritableFile for SimFile {
     }
 
     fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
-        let (mut state, verdict) = self.env.begin(Op::Reserve, &self.path, end);
-        let stopped = std::mem::replace(&mut state.stopped, matches!(verdict, Err((Fault::Stop, _))));
-        if !stopped && matches!(verdict, Ok(()) | Err((Fault::Stop, _))) {
-            let place = |at| usize::try_from(at).unwrap_or(usize::MAX);
-            state.disk.file(self.id).reserve(place(from), place(end));
-        }
-        verdict.map_err(|(_, error)| error)
+        self.env.change(Op::Reserve, &self.path, end, |disk| {
+            disk.file(self.id).reserve(place(from), place(end));
+            Ok(())
+        })
     }
 
     fn take_back(&self, end: u64) -> io::Result<()> {
         self.makes_room.store(false, Ordering::Relaxed);
-        let (mut state, verdict) = self.env.begin(Op::TakeBack, &self.path, end);
-        let stopped = std::mem::replace(&mut state.stopped, matches!(verdict, Err((Fault::Stop, _))));
-        if !stopped && matches!(verdict, Ok(()) | Err((Fault::Stop, _))) {
-            state.disk.file(self.id).take_back(usize::try_from(end).unwrap_or(usize::MAX));
-        }
-        verdict.map_err(|(_, error)| error)
+        self.env.change(Op::TakeBack, &self.path, end, |disk| {
+            disk.file(self.id).take_back(place(end));
+            Ok(())
+        })
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -138,16 +133,10 @@ impl ByteSource for SimSource {
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
         let file = &self.file;
-        let (mut state, verdict) = file.env.begin(Op::Read, &file.path, len as u64);
-        if let Err((fault, error)) = verdict {
-            state.stopped |= fault == Fault::Stop;
-            return Err(error);
-        }
-        let live = &state.disk.file(file.id).live;
-        let start = usize::try_from(offset).unwrap_or(usize::MAX);
-        let end = start.checked_add(len).filter(|&end| end as u64 <= self.len);
-        let bytes = end.and_then(|end| live.get(start..end));
-        bytes.map(Slice::copy_from).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+        file.env.look(Op::Read, &file.path, len as u64, |state| {
+            let live = &state.disk.file(file.id).live;
+            Ok(Slice::copy_from(&live[within(self.len.min(live.len() as u64), offset, len as u64)?]))
+        })
     }
 
     fn is_mapped(&self) -> bool {
@@ -174,11 +163,7 @@ impl ByteSource for SimMap {
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        let start = usize::try_from(offset).unwrap_or(usize::MAX);
-        match start.checked_add(len).filter(|&end| end <= self.bytes.len()) {
-            Some(end) => Ok(self.bytes.slice(start..end)),
-            None => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
+        Ok(self.bytes.slice(within(self.len(), offset, len as u64)?))
     }
 
     fn is_mapped(&self) -> bool {
@@ -186,11 +171,7 @@ impl ByteSource for SimMap {
     }
 
     fn populate(&self, _offset: u64, len: usize) -> io::Result<()> {
-        let (mut state, verdict) = self.env.begin(Op::Populate, &self.path, len as u64);
-        verdict.map_err(|(fault, error)| {
-            state.stopped |= fault == Fault::Stop;
-            error
-        })
+        self.env.look(Op::Populate, &self.path, len as u64, |_| Ok(()))
     }
 }
 
@@ -243,10 +224,7 @@ impl Gate {
         state.waiting += 1;
         self.changed.notify_all();
         while state.held > 0 {
-            state = match self.changed.wait(state) {
-                Ok(state) => state,
-                Err(poisoned) => poisoned.into_inner(),
-            };
+            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
         state.waiting -= 1;
     }
@@ -269,10 +247,7 @@ impl HeldSyncs {
         let gate = &self.shared.gate;
         let mut state = std_lock(&gate.state);
         while state.waiting < count {
-            state = match gate.changed.wait(state) {
-                Ok(state) => state,
-                Err(poisoned) => poisoned.into_inner(),
-            };
+            state = gate.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
     }
 

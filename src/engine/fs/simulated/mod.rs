@@ -251,10 +251,16 @@ impl SimEnv {
         (state, verdict)
     }
 
-    /// Runs a call that changes directory entries. A failed call has no effect, unless the fault is a power failure. In that case
+    /// Runs a call that changes directory entries or a file's zeros. A failed call has no effect, unless the fault is a power failure. In that case
     /// the change is made but is not durable, except that a new directory is always durable.
-    fn change<T>(&self, op: Op, path: &Path, act: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
-        let (mut state, verdict) = self.begin(op, path, 0);
+    fn change<T>(
+        &self,
+        op: Op,
+        path: &Path,
+        len: u64,
+        act: impl FnOnce(&mut Disk) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let (mut state, verdict) = self.begin(op, path, len);
         match verdict {
             Ok(()) => act(&mut state.disk),
             Err((Fault::Stop, error)) => {
@@ -297,9 +303,10 @@ impl SimEnv {
         &self,
         op: Op,
         path: &Path,
+        len: u64,
         act: impl FnOnce(&mut SimState) -> io::Result<T>,
     ) -> io::Result<T> {
-        let (mut state, verdict) = self.begin(op, path, 0);
+        let (mut state, verdict) = self.begin(op, path, len);
         match verdict {
             Ok(()) => act(&mut state),
             Err((fault, error)) => {
@@ -307,6 +314,16 @@ impl SimEnv {
                 Err(error)
             }
         }
+    }
+
+    fn create_file(&self, path: &Path) -> io::Result<SimFile> {
+        let id = self.change(Op::Create, path, 0, |disk| {
+            let id = disk.create(path)?;
+            disk.file(id).truncate(0);
+            disk.hold(id);
+            Ok(id)
+        })?;
+        Ok(SimFile::new(self.clone(), id, path))
     }
 }
 
@@ -331,16 +348,9 @@ impl SimState {
     }
 }
 
-impl SimEnv {
-    fn create_file(&self, path: &Path) -> io::Result<SimFile> {
-        let id = self.change(Op::Create, path, |disk| {
-            let id = disk.create(path)?;
-            disk.file(id).truncate(0);
-            disk.hold(id);
-            Ok(id)
-        })?;
-        Ok(SimFile::new(self.clone(), id, path))
-    }
+/// An offset or a length as an index into the bytes of a file.
+fn place(at: u64) -> usize {
+    usize::try_from(at).unwrap_or(usize::MAX)
 }
 
 impl Env for SimEnv {
@@ -353,7 +363,7 @@ impl Env for SimEnv {
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
-        let (id, len) = self.look(Op::Open, path, |state| {
+        let (id, len) = self.look(Op::Open, path, 0, |state| {
             let id = state.disk.find_file(path)?;
             state.disk.hold(id);
             Ok((id, state.disk.file(id).live.len() as u64))
@@ -362,63 +372,59 @@ impl Env for SimEnv {
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
-        let bytes = self.look(Op::Map, path, |state| {
+        let bytes = self.look(Op::Map, path, 0, |state| {
             let id = state.disk.find_file(path)?;
-            let len = usize::try_from(len).unwrap_or(usize::MAX);
-            let bytes = state.disk.file(id).live.get(..len);
+            let bytes = state.disk.file(id).live.get(..place(len));
             bytes.map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
         })?;
         Ok(Arc::new(SimMap::new(self.clone(), path, bytes)))
     }
 
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {
-        self.change_durably(Op::Truncate, path, len, |file| {
-            file.truncate(usize::try_from(len).unwrap_or(usize::MAX));
-        })
+        self.change_durably(Op::Truncate, path, len, |file| file.truncate(place(len)))
     }
 
     fn write_again(&self, path: &Path, from: u64, end: u64) -> io::Result<()> {
-        let place = |at| usize::try_from(at).unwrap_or(usize::MAX);
         self.change_durably(Op::WriteAgain, path, end, |file| file.write_again(place(from), place(end)))
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
-        self.look(Op::FileLen, path, |state| {
+        self.look(Op::FileLen, path, 0, |state| {
             let id = state.disk.find_file(path)?;
             Ok(state.disk.file(id).live.len() as u64)
         })
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.look(Op::ReadDir, path, |state| {
+        self.look(Op::ReadDir, path, 0, |state| {
             let dir = state.disk.find_dir(path)?;
             Ok(state.disk.dirs[&dir].live.keys().cloned().collect())
         })
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.change(Op::CreateDirAll, path, |disk| disk.create_dir_all(path))
+        self.change(Op::CreateDirAll, path, 0, |disk| disk.create_dir_all(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.change(Op::RemoveDirAll, path, |disk| disk.remove(path, true))
+        self.change(Op::RemoveDirAll, path, 0, |disk| disk.remove(path, true))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.change(Op::RemoveFile, path, |disk| disk.remove(path, false))
+        self.change(Op::RemoveFile, path, 0, |disk| disk.remove(path, false))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.change(Op::Rename, from, |disk| disk.rename(from, to))
+        self.change(Op::Rename, from, 0, |disk| disk.rename(from, to))
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.change(Op::HardLink, from, |disk| disk.link(from, to))
+        self.change(Op::HardLink, from, 0, |disk| disk.link(from, to))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         // A failed call leaves the changes as they are. A later sync can still make them durable.
-        self.look(Op::SyncDir, path, |state| {
+        self.look(Op::SyncDir, path, 0, |state| {
             let dir = state.disk.find_dir(path)?;
             state.disk.sync_names(dir);
             Ok(())
@@ -426,7 +432,7 @@ impl Env for SimEnv {
     }
 
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
-        let id = self.look(Op::Lock, path, |state| {
+        let id = self.look(Op::Lock, path, 0, |state| {
             let id = match (state.disk.find(path), mode) {
                 (Ok(Inode::File(id)), _) => id,
                 (Err(error), LockMode::Shared) if error.kind() == io::ErrorKind::NotFound => {

@@ -1,6 +1,6 @@
 //! The bytes of the options that were set for a keyspace; see `FORMAT.md`.
 
-use super::{DecodeError, Fields, damaged, number, put_bytes, put_number, text};
+use super::{DecodeError, Fields, damaged, number, put_bytes, put_number, put_numbers, text};
 use crate::options::{ByLevel, Chosen, CompactionStrategy};
 use esker_table::codec::compression::{Compression, TAG_LZ4, TAG_NONE, TAG_ZSTD};
 use esker_table::codec::varint::{self, Reader};
@@ -40,9 +40,7 @@ pub(super) fn encode(chosen: &Chosen) -> Vec<u8> {
     if let Some(bits) = &chosen.filter_bits {
         put_numbers(&mut out, tag::FILTER_BITS, bits.iter().map(|&bits| u64::from(bits)));
     }
-    if let Some(bytes) = chosen.block_bytes {
-        put_number(&mut out, tag::BLOCK_BYTES, bytes as u64);
-    }
+    put_number(&mut out, tag::BLOCK_BYTES, chosen.block_bytes.map(|bytes| bytes as u64));
     match chosen.compaction {
         None => {}
         Some(CompactionStrategy::Leveled { l0_trigger, ratio, table_bytes }) => {
@@ -61,12 +59,6 @@ pub(super) fn encode(chosen: &Chosen) -> Vec<u8> {
         put_numbers(&mut out, tag::TTL, numbers.into_iter().flatten());
     }
     out
-}
-
-fn put_numbers(out: &mut Vec<u8>, tag: u64, numbers: impl IntoIterator<Item = u64>) {
-    let mut value = Vec::new();
-    numbers.into_iter().for_each(|number| varint::put(&mut value, number));
-    put_bytes(out, tag, &value);
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Chosen, DecodeError> {

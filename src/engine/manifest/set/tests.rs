@@ -4,7 +4,7 @@ use super::super::edit::{AddedFile, KeyspaceEdit, KeyspaceRecord};
 use super::super::file_meta::tests::guarded;
 use super::*;
 use crate::fs::LocalEnv;
-use crate::record::{HEADER_LEN, LogHeader, append_record, encode_header};
+use crate::record::{HEADER_LEN, LogHeader, LogKind, append_record, encode_header};
 use std::fs;
 use tempfile::TempDir;
 

@@ -13,17 +13,15 @@ use super::digest::Content;
 use super::identity::Identity;
 use crate::api::Db;
 use crate::error::{Error, Result};
-use crate::event::Event;
 use crate::fs::filename::{CHANGES, CURRENT, FileName};
 use crate::fs::{Env, foreign};
-use crate::manifest::{self, StoreState};
+use crate::manifest::{self, DataFile, StoreState};
 use crate::options::Recovery;
 use crate::store::{Core, known_log};
 use crate::sync::std_lock;
 use crate::tools::checkpoint::{KeepLog, Moment};
 use crate::tools::verify::verify_log;
 use crate::wal;
-use std::io;
 use std::path::{Path, PathBuf};
 
 impl Db {
@@ -121,7 +119,7 @@ fn backup(core: &Core, to: &Path, origin: &Path, remembers: bool) -> Result<Back
     let must_remember = remembers && run.found != run.known && health.check_open().is_ok();
     let remembered = if must_remember { run.found.write(env, origin) } else { Ok(()) };
     if let Err(error) = remembered.and(new.backups.sweep(None)) {
-        core.store.events.emit(&Event::BackgroundError { what: error.to_string() });
+        core.store.events.report(&error);
     }
     Ok(report)
 }
@@ -149,15 +147,15 @@ impl Run<'_> {
             written.map_err(|error| Error::io(&path, "write", error))?;
             self.add_whole(CHANGES, &path)?;
         }
-        for table in state.tables() {
-            // After the store was closed, another process may remove its tables.
+        for file in state.files() {
+            // After the store was closed, another process may remove its files.
             core.store.health.check_open()?;
-            let (key, name) = (checksums::key(&state, table), FileName::Table(table.number).to_string());
-            let path = core.store.versions.table_path(table.number);
+            let DataFile::Table(table) = file;
+            let (key, name) = (checksums::key(&state, table), file.name().to_string());
             let check = || core.caches.tables.slot(table).table()?.verify();
-            match self.known.0.get(&key).and_then(|digest| self.new.known(&name, table.size, *digest)) {
+            match self.known.0.get(&key).and_then(|digest| self.new.known(&name, file.len(), *digest)) {
                 Some(shared) => _ = self.files.insert(name.clone(), vec![shared]),
-                None => self.add(&name, &path, table.size, check)?,
+                None => self.add(&name, &core.store.versions.path(file), file.len(), check)?,
             }
             self.found.0.extend(self.files[&name].first().map(|whole| (key, whole.digest)));
         }
@@ -207,12 +205,10 @@ impl Run<'_> {
 
     /// Adds the first `len` bytes of a file to the generation. See [`NewGeneration::add`].
     fn add(&mut self, name: &str, path: &Path, len: u64, check: impl FnOnce() -> Result<()>) -> Result<()> {
-        let file = self.env.open(path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                Error::MissingFile { path: path.to_owned(), what: "the backup needs it".to_owned() }
-            }
-            _ => Error::io(path, "open", error),
-        })?;
+        let file = self
+            .env
+            .open(path)
+            .map_err(|error| Error::of_needed(path, "open", error, "the backup needs it"))?;
         let pieces = self.new.add(name, Content::of(&*file, path, len), check)?;
         self.files.insert(name.to_owned(), pieces);
         Ok(())

@@ -83,24 +83,9 @@ impl Knowledge {
         let path = FileName::Manifest(number).path(dir);
         let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
         let reclaim = Arc::default();
-        let mut state = StoreState::default();
-        let mut edits = 0u64;
-        let strict = manifest::replay(
-            Arc::clone(&source),
-            &path,
-            number,
-            Recovery::TolerateTornTail,
-            &reclaim,
-            &mut |offset, edit| {
-                let checked = state.check(&edit).map_err(|what| Error::corruption(&path, offset, what))?;
-                state.take(&edit, checked);
-                edits += 1;
-                Ok(())
-            },
-        );
-        match strict {
-            Ok(replayed) if replayed.read_only => return Err(newer(&path)),
-            Ok(_) if edits > 0 => self.state = Some(state),
+        match manifest::replay(Arc::clone(&source), &path, number, Recovery::TolerateTornTail, &reclaim) {
+            Ok(loaded) if loaded.read_only => return Err(newer(&path)),
+            Ok(loaded) if loaded.edits > 0 => self.state = Some(loaded.state),
             Ok(_) => self.problems.push(format!("{} is empty", FileName::Manifest(number))),
             Err(error) if error.is_corruption() => self.problems.push(error.to_string()),
             Err(error) => return Err(error),
@@ -108,7 +93,7 @@ impl Knowledge {
         let mut salvage = match Salvage::open(source, &path, LogKind::Manifest, number) {
             Ok(salvage) => salvage,
             // The file's header belongs to another log, so the records say nothing about this store.
-            Err(error) if error.is_corruption() => return Ok(edits),
+            Err(error) if error.is_corruption() => return Ok(0),
             Err(error) => return Err(error),
         };
         let mut learnt = 0;

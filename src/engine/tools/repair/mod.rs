@@ -31,7 +31,6 @@ use esker_table::TableFormat;
 use knowledge::Knowledge;
 use log::OldLog;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -94,7 +93,7 @@ impl RepairOptions {
 /// ```
 pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairReport> {
     let dir = path.as_ref();
-    let names = names_in(&*options.env, dir)?;
+    let names = directory::names_in(&*options.env, dir)?;
     directory::refuse_half_restored(dir, &names)?;
     foreign::refuse(&*options.env, dir, &names)?;
     if names.iter().filter_map(|name| FileName::parse(name)).all(|name| name == FileName::Lock) {
@@ -103,7 +102,7 @@ pub fn repair(path: impl AsRef<Path>, options: RepairOptions) -> Result<RepairRe
     let env = directory::hold(&options.env, dir)?;
     let _lock = directory::lock(&*env, dir, LockMode::Exclusive)?;
     // A restore may have begun and failed since the first look.
-    directory::refuse_half_restored(dir, &names_in(&*env, dir)?)?;
+    directory::refuse_half_restored(dir, &directory::names_in(&*env, dir)?)?;
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
     let mut repair = Repair::survey(&env, dir, list(&*env, dir)?, &formats)?;
@@ -130,15 +129,8 @@ fn clear(env: &dyn Env, dir: &Path, first: u64) {
     }
 }
 
-fn names_in(env: &dyn Env, dir: &Path) -> Result<Vec<String>> {
-    env.read_dir(dir).map_err(|e| match e.kind() {
-        io::ErrorKind::NotFound => Error::NoStore { path: dir.to_owned() },
-        _ => Error::io(dir, "list", e),
-    })
-}
-
 fn list(env: &dyn Env, dir: &Path) -> Result<BTreeSet<FileName>> {
-    Ok(names_in(env, dir)?.iter().filter_map(|name| FileName::parse(name)).collect())
+    Ok(directory::names_in(env, dir)?.iter().filter_map(|name| FileName::parse(name)).collect())
 }
 
 /// A store under repair: what was found, and the plan for the repaired store.
@@ -167,23 +159,12 @@ impl<'a> Repair<'a> {
         let env = &**shared;
         let mut known = Knowledge::read(env, dir, &names)?;
         let mut report = RepairReport { manifest: known.problems.clone(), ..RepairReport::default() };
-        let stranger = |state: &StoreState| {
-            names.iter().copied().find(|name| match *name {
-                FileName::Table(n) => !state.is_live(n) && !state.obsolete.contains(&n),
-                _ => false,
-            })
-        };
-        let trusted = match known.state.take() {
-            Some(state) => match stranger(&state) {
-                Some(name) => {
-                    let what = format!("the MANIFEST has lost an edit: it does not know the table {name}");
-                    report.manifest.push(what);
-                    None
-                }
-                None => Some(state),
-            },
-            None => None,
-        };
+        let trusted = known.state.take().filter(|state| {
+            let proof = names.iter().find(|&&name| state.has_lost_edit_for(name));
+            let said = |name| format!("the MANIFEST has lost an edit: it does not know the table {name}");
+            report.manifest.extend(proof.map(said));
+            proof.is_none()
+        });
         let mut candidates = BTreeMap::new();
         for &name in &names {
             let (FileName::Table(number) | FileName::TableTmp(number)) = name else { continue };
@@ -240,7 +221,7 @@ impl<'a> Repair<'a> {
     fn needed(&mut self) -> bool {
         self.report.tables_kept = self.candidates.len();
         let Some(state) = &self.trusted else { return true };
-        let missing = state.tables().any(|meta| !self.candidates.contains_key(&meta.number));
+        let missing = state.files().any(|file| !self.candidates.contains_key(&file.number()));
         let damaged = self.candidates.values().any(|candidate| !candidate.is_intact());
         let intact = self.report.is_intact() && self.log.is_sound && !missing && !damaged;
         if intact {
@@ -296,18 +277,6 @@ impl<'a> Repair<'a> {
             FileName::Manifest(_) => !self.report.manifest.is_empty(),
             _ => false,
         }));
-        let tables: Vec<_> =
-            edit.keyspaces.iter().flat_map(|k| &k.added).map(|a| Arc::clone(&a.meta)).collect();
-        for meta in &tables {
-            let tmp = FileName::TableTmp(meta.number);
-            if self.names.contains(&tmp) && !self.names.contains(&FileName::Table(meta.number)) {
-                // A crash may have left the file unsynced. `truncate` syncs it, and keeps its length.
-                let path = tmp.path(dir);
-                env.truncate(&path, meta.size).map_err(|e| Error::io(&path, "sync", e))?;
-            }
-        }
-        let set_aside = self.set_aside()?;
-        env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
         let in_the_way = self.replaced.iter().filter_map(|name| match name {
             FileName::Table(number) => Some(*number),
             _ => None,
@@ -320,8 +289,14 @@ impl<'a> Repair<'a> {
         // Larger than the number of any earlier repair, even if the MANIFEST that recorded it is lost.
         edit.repaired = Some(next_file.max(edit.repaired.unwrap_or(0) + 1));
         let mut state = StoreState::default();
-        let checked = state.check(&edit).map_err(|what| Error::invalid("repair", what))?;
-        state.take(&edit, checked);
+        state.apply(&edit).map_err(|what| Error::invalid("repair", what))?;
+        for file in state.files().filter(|file| file.name_among(&self.names) != file.name()) {
+            // A crash may have left the file unsynced. `truncate` syncs it, and keeps its length.
+            let path = file.temporary_name().path(dir);
+            env.truncate(&path, file.len()).map_err(|e| Error::io(&path, "sync", e))?;
+        }
+        let set_aside = self.set_aside()?;
+        env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
         manifest::write_store(env, dir, &state)?;
         for (name, kept) in set_aside {
             let path = name.path(dir);

@@ -133,7 +133,7 @@ fn a_torn_tail_is_reported_cut_and_then_gone() {
     let (seen, report) = log.replay(Recovery::TolerateTornTail).unwrap();
     assert_eq!(seen, [(1, "kept".into())]);
     let bytes = record_len("dropped") + record_len("intact but after the hole");
-    assert_eq!(report.torn, [TornTail { path: log.path(1), offset, bytes, records: 1 }]);
+    assert_eq!(report.torn, [TornLog { path: log.path(1), offset, bytes, records: 1 }]);
     settle(&LocalEnv, log.dir.path(), &report).unwrap();
     let (_, report) = log.replay(Recovery::Absolute).unwrap();
     assert_eq!(report.torn, []);

@@ -1,0 +1,82 @@
+//! [`Inventory`]: compares the files in a store's directory with those that its state needs.
+
+use super::data_file::DataFile;
+use super::state::StoreState;
+use crate::fs::Env;
+use crate::fs::filename::FileName;
+use crate::record::{LogKind, Salvage};
+use crate::{Error, Result};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Checks that `file` lies in `dir` under `name`, with its recorded length.
+pub(super) fn check_len(env: &dyn Env, dir: &Path, name: FileName, file: DataFile<'_>) -> Result<()> {
+    let (path, why) = (name.path(dir), "the MANIFEST names this table");
+    let len = env.file_len(&path).map_err(|e| Error::of_needed(&path, "look at", e, why))?;
+    if len != file.len() {
+        let what = format!("the file has {len} bytes, but {} are recorded", file.len());
+        return Err(Error::corruption(&path, len.min(file.len()), what));
+    }
+    Ok(())
+}
+
+/// The files of a store, to be compared with its state.
+pub(super) struct Inventory<'a> {
+    pub(super) env: &'a dyn Env,
+    pub(super) dir: &'a Path,
+    pub(super) names: &'a BTreeSet<FileName>,
+    pub(super) manifest: &'a Path,
+}
+
+impl Inventory<'_> {
+    /// Checks that all files that `state` needs exist, and that `state` knows every table and every non-empty log segment in the
+    /// directory. Returns the files that still have their temporary names.
+    pub(super) fn check<'s>(&self, state: &'s StoreState) -> Result<Vec<DataFile<'s>>> {
+        let mut tmp = Vec::new();
+        for file in state.files() {
+            let name = file.name_among(self.names);
+            check_len(self.env, self.dir, name, file)?;
+            tmp.extend((name != file.name()).then_some(file));
+        }
+        for (number, which) in [(state.oldest_wal, "oldest"), (state.newest_wal, "newest")] {
+            if number != 0 && !self.names.contains(&FileName::Wal(number)) {
+                return Err(Error::MissingFile {
+                    path: FileName::Wal(number).path(self.dir),
+                    what: format!("the MANIFEST names it as the {which} segment of the log"),
+                });
+            }
+        }
+        for &name in self.names {
+            let is_proof = match name {
+                FileName::Wal(number) => number > state.newest_wal && self.holds_record(name, number)?,
+                _ => state.has_lost_edit_for(name),
+            };
+            if is_proof {
+                let at = self.env.file_len(self.manifest).unwrap_or(0);
+                let what = format!("it does not know {name}, so it has lost an edit; run `esker repair`");
+                return Err(Error::corruption(self.manifest, at, what));
+            }
+        }
+        Ok(tmp)
+    }
+
+    /// Whether a log segment has a record. Records are written only after a durable edit names the segment.
+    fn holds_record(&self, name: FileName, number: u64) -> Result<bool> {
+        let path = name.path(self.dir);
+        let source = self.env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
+        Ok(Salvage::open(source, &path, LogKind::Wal, number)?.next()?.is_some())
+    }
+
+    /// The files that nothing needs. Valid only if [`check`](Inventory::check) found no problem.
+    pub(super) fn debris(&self, state: &StoreState, manifest: u64) -> Vec<FileName> {
+        let needed: BTreeSet<FileName> = state.files().map(|file| file.name_among(self.names)).collect();
+        let is_debris = |name: &FileName| match *name {
+            FileName::Lock | FileName::Current => false,
+            FileName::CurrentTmp | FileName::WalTmp(_) => true,
+            FileName::Manifest(number) => number != manifest,
+            FileName::Wal(number) => number < state.oldest_wal,
+            FileName::Table(_) | FileName::TableTmp(_) => !needed.contains(name),
+        };
+        self.names.iter().copied().filter(is_debris).collect()
+    }
+}
