@@ -8,11 +8,12 @@ use crate::expiry;
 use crate::options::{KeyspaceOptions, Lent};
 use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value};
 use crate::store::Core;
+use crate::sync::std_lock;
 use crate::write::keyspace_state::KeyspaceState;
 use crate::{Error, Slice};
 use esker_table::LookupKey;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 /// A named, ordered map of keys to values, with its own options. Handles are cheap to clone and keep the store open.
 ///
@@ -371,6 +372,17 @@ impl Keyspace {
         self.check_open()?;
         background::flush_keyspace(self.core(), &self.state)?;
         background::compact_range(self.core(), &self.state, &range.bounds())
+    }
+
+    /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody writes. This holds until
+    /// the store is closed. A keyspace of up to 16 MiB is then compacted when a key has expired, and a larger one is flushed. After
+    /// that, it rests for four seconds per MiB. Has no effect with [`Fifo`](crate::CompactionStrategy::Fifo), or in a store with a
+    /// [size limit](crate::Builder::in_memory_limited), which counts its expired keys itself.
+    pub fn purge_expired_keys(&self) {
+        if self.handle.limit.is_none() {
+            std_lock(&self.state.purge_at).get_or_insert(Duration::ZERO);
+            self.core().committer.workers.wake();
+        }
     }
 
     /// The approximate size of a range on disk, in bytes. Memtables count only for `..`, the range of the whole keyspace.

@@ -6,6 +6,7 @@ mod flush;
 mod given_up;
 mod new_tables;
 mod outdated;
+mod purge;
 mod run;
 mod scheduler;
 mod space;

@@ -1,10 +1,12 @@
 //! [`Threads`]: the background threads of a store, and the loop that each of them runs.
 
+use super::purge::is_purged;
 use super::steps::{compact_step, flush_step, step};
 use crate::error::{Error, Result};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::write::committer::Committer;
+use crate::write::keyspace_state::KeyspaceState;
 use crate::write::workers::Duty;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
@@ -81,7 +83,7 @@ fn run(core: &Arc<Core>, duty: Duty) {
     }
     let mut look = LOOK_EVERY;
     while let Some(was_woken) = core.committer.workers.wait_for_work(duty, look) {
-        look = if was_woken { LOOK_EVERY } else { rest_after(core, look) };
+        look = if was_woken { LOOK_EVERY } else { rest_after(core, duty, look) };
         loop {
             if core.committer.workers.are_stopped() {
                 return;
@@ -104,8 +106,9 @@ fn run(core: &Arc<Core>, duty: Duty) {
 }
 
 /// Returns the next polling interval, given the previous interval `look`. Nothing wakes a thread when entries expire, so
-/// the interval stays short if any keyspace has a time to live.
-fn rest_after(core: &Core, look: Duration) -> Duration {
-    let has_ttl = core.all_keyspaces().iter().any(|keyspace| keyspace.lifetimes.has_ttl());
-    if has_ttl { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) }
+/// the interval stays short if any keyspace has a time to live, or is purged by this thread.
+fn rest_after(core: &Core, duty: Duty, look: Duration) -> Duration {
+    let expires =
+        |one: &Arc<KeyspaceState>| one.lifetimes.has_ttl() || (duty != Duty::Flush && is_purged(one));
+    if core.all_keyspaces().iter().any(expires) { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) }
 }
