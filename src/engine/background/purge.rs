@@ -78,7 +78,7 @@ fn note_stored_expiries(core: &Core, keyspace: &KeyspaceState) -> Result<u64> {
     let _survey = core.survey();
     let (state, point) = keyspace.begin_read(None, || core.committer.visible());
     let bytes = state.approximate_size(&Bounds::all())?;
-    let mut cursor = Cursor::at(state, point, Bounds::all(), &ReadOptions::new().fill_cache(false), None);
+    let mut cursor = Cursor::at(state, point, Bounds::all(), &ReadOptions::new().fill_cache(false));
     let mut more = bytes <= SMALL_BYTES && cursor.seek_first()?;
     while more {
         cursor.expires_at().inspect(|&at| keyspace.note_expiry(Expiry::from(at).millis(|| 0)));

@@ -17,7 +17,6 @@ pub(crate) use reader::{Expect, Link, LogEnd, LogReader, Record, peek_header};
 pub(crate) use salvage::{Damage, Salvage};
 pub(crate) use writer::{append_link, append_record, encode_header, encode_header_with};
 
-use esker_table::Kind;
 use esker_table::codec::checksum::crc32c;
 use esker_table::footer::Features;
 
@@ -65,11 +64,6 @@ pub(crate) fn segment_features(keeps_changes: bool, is_marked: bool) -> Features
         read_only_compatible: if keeps_changes { KEPT_CHANGES } else { 0 },
         compatible: 0,
     }
-}
-
-/// Whether an operation of this kind may be written only to a [marked](segment_features) segment.
-pub(crate) fn needs_mark(kind: Kind) -> bool {
-    !matches!(kind, Kind::Put | Kind::Delete | Kind::RangeDelete)
 }
 
 /// The purpose of a log.

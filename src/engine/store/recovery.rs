@@ -7,13 +7,13 @@ use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{KeyspaceId, KeyspaceRecord, LoadReport, StoreState, VersionSet};
 use crate::memtable::{Memtable, entry_bound};
-use crate::record::{LogEnd, needs_mark};
+use crate::record::LogEnd;
 use crate::tables::{FormatRegistry, TableCache};
 use crate::wal::{self, TornLog};
 use crate::write::batch::{Op, decode_payload, split_time};
 use crate::write::committer::{Committer, WriteLimits};
 use crate::write::keyspace_state::{KeyspaceState, Keyspaces, Sealed};
-use esker_table::{SeqNo, Trailer};
+use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -176,7 +176,7 @@ impl Recovered {
             if seqno <= keyspace.flushed_seqno {
                 continue;
             }
-            self.needs_mark |= needs_mark(op.kind);
+            self.needs_mark |= op.needs_mark();
             if let Some(millis) = millis.filter(|_| keyspace.state.lifetimes.has_ttl()) {
                 keyspace.state.lifetimes.note_write(seqno, false, || millis);
                 (self.needs_mark, self.has_times) = (true, true);
@@ -224,7 +224,7 @@ impl RecoveredKeyspace {
             mem = fresh;
         }
         self.first_segment.get_or_insert(segment);
-        mem.insert(op.key, Trailer::new(seqno, op.kind), op.value);
+        mem.insert(op.key, op.trailer(seqno), op.value);
         mem.release(bound);
     }
 }

@@ -99,7 +99,6 @@ pub(crate) struct KeyspaceState {
     /// The earliest expiry that writers and the last purge have seen, in milliseconds since 1970. `u64::MAX` if there is none.
     pub(crate) next_expiry: AtomicU64,
     /// When background work may next purge expired keys, by the monotonic clock. `None` unless the program has asked for purges.
-    #[allow(dead_code)]
     pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
     pub(crate) backlog: Backlog,
     pub(crate) droppable: DroppableEntries,

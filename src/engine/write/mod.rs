@@ -31,5 +31,4 @@ mod loom_tests;
 
 pub use awaiting::CommitFuture;
 pub use batch::{WriteBatch, WriteOptions};
-pub(crate) use group_commit as log;
 pub use submitted::Commit;
