@@ -5,7 +5,7 @@
 //! of its leaves. So the ranges are compared like the nodes of a Merkle tree, but only the leaves need storage.
 //!
 //! Replicas remove tombstones and expired values at different times, which must not make their digests differ. So the digests
-//! stop counting a delete or an expired value once it is older than a settled period; see [`Settlement`](super::Settlement). To
+//! stop counting a delete or an expired value once it is older than a settled period; see [`Settlement`]. To
 //! make that possible, the store keeps separate sums for each period until the period is settled.
 //!
 //! A write adds the dots of its new record to the digest, and subtracts the dots of the record that it replaces. Each record

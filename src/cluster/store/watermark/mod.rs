@@ -11,7 +11,7 @@
 //! So tombstones and expired values from before the watermark are no longer needed:
 //!
 //! - Reads do not show them.
-//! - Compaction drops their records once nothing older of the key remains; see [`PrevFold`](fold::PrevFold).
+//! - Compaction drops their records once nothing older of the key remains; see [`PrevFold`].
 //! - Values that are stored separately are deleted first, by [`StoreOperation::RemoveEnded`](super::StoreOperation).
 
 mod fold;
