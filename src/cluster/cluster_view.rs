@@ -6,6 +6,7 @@ use crate::request::{Impossible, Level, Quota, majority};
 use crate::ring::{Partition, Ring, Token};
 use crate::state::{ClusterState, Reshaping, Resize};
 use crate::store::{KeyspaceDefinition, KeyspaceId, add_leaves};
+use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -318,7 +319,7 @@ impl ClusterView {
     pub(crate) fn update_shared_leaves(&mut self) {
         let mut shared: BTreeMap<(Copies, NodeId), Vec<Range<u32>>> = BTreeMap::new();
         let distinct: BTreeSet<Copies> =
-            self.keyspaces.iter().map(|keyspace| self.copies(keyspace)).collect();
+            self.keyspaces.iter().map(|keyspace| self.copies(keyspace)).collect_tree();
         let partitions = self.partitions().len() as u32;
         for (copies, partition) in distinct.iter().flat_map(|copies| self.partitions().map(|p| (*copies, p)))
         {

@@ -50,6 +50,7 @@ pub mod ring;
 mod settling;
 mod state;
 pub mod store;
+mod tree;
 
 pub use anti_entropy::{AntiEntropyCounters, RepairStatus};
 pub use config::NodeConfig;

@@ -4,6 +4,7 @@ use crate::causality::ConflictMode;
 use crate::id::NodeId;
 use crate::ring::{Partition, Ring};
 use crate::store::{KeyspaceDefinition, KeyspaceId, KeyspaceLeaves, add_leaves};
+use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A member, as the cluster state describes it. What changes often, such as heartbeats, is in gossip.
@@ -338,7 +339,7 @@ impl ClusterState {
         let lacked: BTreeSet<_> = (before.placements())
             .filter(|placed| !has(&placed.previous) && !has(&placed.next))
             .map(|placed| (placed.keyspace, placed.partition.0))
-            .collect();
+            .collect_tree();
         let is_copying = self.is_copying();
         self.placements().any(|placed| {
             (has(&placed.previous) || !is_copying && has(&placed.next))

@@ -15,6 +15,7 @@ use crate::store::{
     DigestRange, FANOUT, KeyDigest, KeyList, KeyspaceId, LAST_DEPTH, LISTED_KEYS, Parts, StoreOperation,
     StoreOutcome,
 };
+use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -171,8 +172,8 @@ impl Comparison {
 
     /// Examines these leaves: lists their keys on both sides.
     pub(super) fn examine(&mut self, leaves: Vec<u16>, view: &ClusterView, out: &mut Outbox<'_>) -> Progress {
-        self.equal = leaves.iter().copied().collect();
-        self.oldest = leaves.iter().map(|leaf| (*leaf, u64::MAX)).collect();
+        self.equal = leaves.iter().copied().collect_tree();
+        self.oldest = leaves.iter().map(|leaf| (*leaf, u64::MAX)).collect_tree();
         self.leaves = leaves;
         self.next_leaves(view, out)
     }
@@ -289,7 +290,7 @@ impl Comparison {
         };
         let listed = |list: &KeyList| -> BTreeMap<Token, KeyDigest> {
             let keys = list.keys.iter().filter(|key| end.is_none_or(|end| key.token < end));
-            keys.map(|key| (key.token, *key)).collect()
+            keys.map(|key| (key.token, *key)).collect_tree()
         };
         let (mine, theirs) = (listed(mine), listed(theirs));
         for token in mine.keys().chain(theirs.keys().filter(|token| !mine.contains_key(token))) {

@@ -41,6 +41,7 @@ use crate::outbox::Outbox;
 use crate::replica::DamagedRecord;
 use crate::ring::Token;
 use crate::store::{KeyspaceId, StoreOperation, StoreOutcome};
+use crate::tree::CollectTree;
 use comparison::{Comparison, Progress};
 use given_up::GivenUp;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -287,7 +288,7 @@ impl AntiEntropy {
         }
         (self.in_round, self.examined, self.failed) = (true, false, false);
         let is_old = |(_, member): &(&NodeId, &MemberView)| member.periods.is_none();
-        self.missed = others(view).filter(is_old).map(|(node, _)| *node).collect();
+        self.missed = others(view).filter(is_old).map(|(node, _)| *node).collect_tree();
         let wanted = self.repair.as_ref().and_then(|repair| repair.keyspace);
         let mut peers = peers(view);
         peers.sort_by_key(|peer| !self.overflowed.contains(peer));

@@ -1,7 +1,6 @@
 //! [`Transfers`]: sends keys to another replica, and fetches keys from it.
 
 use super::AntiEntropyCounters;
-use crate::causality::Sibling;
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::Ticket;
@@ -166,9 +165,7 @@ impl Transfers {
         self.waiting.extend(rest);
         unreadable.into_iter().for_each(|key| self.is_damaged(key, from));
         for Record { key, set } in records {
-            let values = set.siblings().iter().filter_map(Sibling::bytes);
-            let bytes = key.len() + values.map(|value| value.len()).sum::<usize>();
-            self.record_bytes = bytes.max(self.record_bytes / 2);
+            self.record_bytes = (key.len() + set.value_bytes()).max(self.record_bytes / 2);
             if to == self.peer && set.siblings().iter().any(|sibling| sibling.dot.counter <= self.watermark) {
                 let (question, keyspace, key) =
                     (out.question(Component::AntiEntropy), self.keyspace, key.clone());

@@ -8,6 +8,7 @@ use crate::causality::Period;
 use crate::cluster_view::ClusterView;
 use crate::id::NodeId;
 use crate::store::KeyspaceId;
+use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The verification of one period.
@@ -28,7 +29,7 @@ impl Verification {
     /// Records a comparison in which only the leaves `found` differed. `subject` names the replica and the keyspace. All other
     /// leaves are now verified.
     pub(super) fn compared(&mut self, subject: (NodeId, KeyspaceId), found: impl Iterator<Item = u16>) {
-        let found: BTreeSet<u16> = found.collect();
+        let found: BTreeSet<u16> = found.collect_tree();
         match self.differing.get_mut(&subject) {
             Some(differing) => differing.retain(|leaf| found.contains(leaf)),
             None => {

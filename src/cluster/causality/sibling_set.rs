@@ -56,6 +56,11 @@ impl SiblingSet {
         &self.clock
     }
 
+    /// The size of the values whose bytes the set holds.
+    pub(crate) fn value_bytes(&self) -> usize {
+        self.siblings.iter().filter_map(Sibling::bytes).map(|value| value.len()).sum()
+    }
+
     /// The values and tombstones that no known write replaced, sorted by dot.
     pub fn siblings(&self) -> &[Sibling] {
         &self.siblings

@@ -1,4 +1,4 @@
-//! Consensus on the keys of linearizable keyspaces. This module has the rules. `store/votes.rs` is the acceptor, and
+//! Consensus on the keys of linearizable keyspaces. This module has the rules. `store/votes` is the acceptor, and
 //! `coordinator/linearizable` the proposer. The members agree on the ring in the same way; see `formation/leadership.rs`.
 //!
 //! The protocol is CASPaxos (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Its unit is a [`Group`]: the

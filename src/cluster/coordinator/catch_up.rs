@@ -11,7 +11,6 @@ use super::Reply;
 use super::task::TaskEnv;
 use crate::causality::{ConflictMode, Context, SiblingSet};
 use crate::id::NodeId;
-use crate::message::Message;
 use crate::store::KeyspaceId;
 use esker::{Durability, Slice};
 
@@ -56,28 +55,22 @@ impl CatchUp {
         stands_in_for: Option<NodeId>,
         env: &mut TaskEnv<'_, '_>,
     ) -> Option<CatchUp> {
-        let (me, mut asked) = (env.me(), Vec::new());
-        for &node in replicas.iter().filter(|node| **node != me) {
-            let key = key.clone();
-            let read = |question| Message::Read { question, keyspace, key, bodies: true };
-            if env.view.is_readable(node) && env.ask(node, read) {
-                asked.push(node);
-            }
-        }
-        let mode = env.view.conflict_mode(keyspace);
-        let (key, seen, merged) = (key.clone(), seen.clone(), SiblingSet::new());
-        let sent = false;
-        (!asked.is_empty()).then_some(CatchUp {
+        let mut asked = replicas.to_vec();
+        asked.retain(|&node| {
+            node != env.me() && env.view.is_readable(node) && env.read(node, keyspace, key, true)
+        });
+        let task = CatchUp {
             keyspace,
-            key,
-            seen,
-            mode,
+            key: key.clone(),
+            seen: seen.clone(),
             asked,
-            merged,
-            sent,
+            merged: SiblingSet::new(),
+            sent: false,
             durability,
             stands_in_for,
-        })
+            mode: env.view.conflict_mode(keyspace),
+        };
+        (!task.asked.is_empty()).then_some(task)
     }
 
     pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> CatchUpState {

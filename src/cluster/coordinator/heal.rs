@@ -54,8 +54,7 @@ impl HealTask {
             return None;
         }
         for &other in &readable {
-            let key = key.clone();
-            env.ask(other, |question| Message::Read { question, keyspace, key, bodies: true });
+            env.read(other, keyspace, &key, true);
         }
         Some(HealTask {
             damaged,

@@ -10,13 +10,11 @@
 
 use super::Reply;
 use super::task::{Progress, ReplicaSet, Requester, TaskEnv};
-use crate::causality::ConflictMode;
-use crate::causality::{Body, Content, Context, SiblingSet};
+use crate::causality::{Body, ConflictMode, Content, Context, SiblingSet};
 use crate::config::protected;
 use crate::consensus::without_vote;
 use crate::id::NodeId;
-use crate::message::Message;
-use crate::message::Refusal;
+use crate::message::{Message, Refusal};
 use crate::request::{Level, Operation, Quota, Rejection, Request, Response, Version};
 use crate::store::{KeyspaceId, StoreFailure};
 use esker::Slice;
@@ -110,8 +108,7 @@ impl ReadTask {
 
     fn ask(&mut self, node: NodeId, bodies: bool, env: &mut TaskEnv<'_, '_>) {
         self.asked.push(node);
-        let (keyspace, key) = (self.keyspace, self.key.clone());
-        env.ask(node, |question| Message::Read { question, keyspace, key, bodies });
+        env.read(node, self.keyspace, &self.key, bodies);
     }
 
     /// Replicas that were asked and have neither answered nor refused.
@@ -269,8 +266,7 @@ impl ReadTask {
         for node in holders {
             if !self.fetching.contains(&node) {
                 self.fetching.push(node);
-                let (keyspace, key) = (self.keyspace, self.key.clone());
-                env.ask(node, |question| Message::Read { question, keyspace, key, bodies: true });
+                env.read(node, self.keyspace, &self.key, true);
             }
         }
         if self.fetching.is_empty() {

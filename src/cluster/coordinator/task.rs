@@ -168,6 +168,11 @@ impl TaskEnv<'_, '_> {
         true
     }
 
+    /// Asks `node` for its record of a key. Without `bodies`, it leaves out long values.
+    pub(super) fn read(&mut self, node: NodeId, keyspace: KeyspaceId, key: &Slice, bodies: bool) -> bool {
+        self.ask(node, |question| Message::Read { question, keyspace, key: key.clone(), bodies })
+    }
+
     /// Sends `node` a key's sibling set to store. With `stands_in_for`, the node stores the set as a fallback for that absent
     /// replica.
     pub(super) fn send_siblings(

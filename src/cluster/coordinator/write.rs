@@ -19,8 +19,8 @@ use crate::config::protected;
 use crate::id::NodeId;
 use crate::replica::NewVersion;
 use crate::request::{Level, Operation, Quota, Rejection, Request, Response};
-use crate::store::{Copy, KeyspaceId, StoreFailure};
-use esker::{Durability, Slice};
+use crate::store::{Copy, StoreFailure};
+use esker::Slice;
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -30,9 +30,7 @@ pub(super) struct WriteTask {
     requester: Requester,
     /// The request, for forwarding it if this store cannot take it.
     request: Request,
-    keyspace: KeyspaceId,
     key: Slice,
-    durability: Durability,
     quota: Quota,
     /// All replicas of the key.
     replicas: Vec<NodeId>,
@@ -139,9 +137,7 @@ impl WriteTask {
         let Operation::Write { key, .. } = &request.operation else { return None };
         let task = WriteTask {
             requester,
-            keyspace: request.keyspace,
             key: key.clone(),
-            durability: request.durability,
             quota: replica_set.quota,
             replicas: replica_set.replicas,
             copiers: env.view.next_replicas(request.keyspace, key),
@@ -170,12 +166,12 @@ impl WriteTask {
         let me = env.me();
         let version = NewVersion {
             question: env.question(me),
-            keyspace: self.keyspace,
+            keyspace: self.request.keyspace,
             key: self.key.clone(),
             change: change.clone(),
             seen: context.clone().or(blind),
             copy: self.stands_in_for().map_or(Copy::Own, Copy::For),
-            durability: self.durability,
+            durability: self.request.durability,
         };
         env.replica.create_version(version, env.out);
     }
@@ -254,7 +250,7 @@ impl WriteTask {
         }
         self.waiting.push(me);
         let mut fallbacks: Vec<NodeId> = match self.request.sloppy {
-            true => env.view.fallbacks(self.keyspace, &self.key),
+            true => env.view.fallbacks(self.request.keyspace, &self.key),
             false => Vec::new(),
         };
         fallbacks.retain(|&node| node != me && env.view.is_writable(node));
@@ -277,13 +273,19 @@ impl WriteTask {
 
     fn send(&mut self, to: NodeId, stands_in_for: Option<NodeId>, env: &mut TaskEnv<'_, '_>) {
         let Some(set) = self.set.clone() else { return };
-        env.send_siblings(to, (self.keyspace, &self.key), set, self.durability, stands_in_for);
+        env.send_siblings(
+            to,
+            (self.request.keyspace, &self.key),
+            set,
+            self.request.durability,
+            stands_in_for,
+        );
     }
 
     fn hint(&mut self, target: NodeId, env: &mut TaskEnv<'_, '_>) {
         // A permanently lost replica is no longer a member, and needs no hint.
         if let Some(set) = self.set.as_ref().filter(|_| env.view.members.contains_key(&target)) {
-            env.handoff.store_hint(target, self.keyspace, &self.key, set, env.config, env.out);
+            env.handoff.store_hint(target, self.request.keyspace, &self.key, set, env.config, env.out);
         }
     }
 
@@ -326,14 +328,10 @@ impl WriteTask {
     fn forward_or_reject(&mut self, failure: &StoreFailure, env: &mut TaskEnv<'_, '_>) -> Progress {
         let me = env.me();
         if matches!(failure, StoreFailure::Unreadable(_)) && !self.as_fallback {
-            env.heal(self.keyspace, &self.key, me);
+            env.heal(self.request.keyspace, &self.key, me);
         }
-        let candidates: Vec<NodeId> = self
-            .replicas
-            .iter()
-            .copied()
-            .filter(|&node| node != me && self.quota.counts(node) && env.view.is_writable(node))
-            .collect();
+        let mut candidates = self.replicas.clone();
+        candidates.retain(|&node| node != me && self.quota.counts(node) && env.view.is_writable(node));
         if self.requester.is_client() && !candidates.is_empty() {
             let (requester, request) = (self.requester.clone(), self.request.clone());
             return match ForwardTask::begin(requester, request, candidates, self.deadline, env) {
@@ -364,7 +362,7 @@ impl WriteTask {
             self.create_version(env);
             return Progress::Waiting;
         }
-        let (keyspace, key, durability) = (self.keyspace, &self.key, self.durability);
+        let (keyspace, key, durability) = (self.request.keyspace, &self.key, self.request.durability);
         self.catch_up =
             CatchUp::begin(keyspace, key, seen, &self.replicas, durability, stands_in_for, env).map(Box::new);
         if self.catch_up.is_some() { Progress::Waiting } else { self.reject_unknown_writes(env) }
@@ -381,7 +379,12 @@ impl WriteTask {
     /// Answers the client once enough nodes have acknowledged, and ends the task once no answer is outstanding.
     fn advance(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.epoch != env.view.epoch {
-            self.change_quota(env);
+            // A write that is not answered yet needs enough of the current replicas. Otherwise reads that use the new ring could
+            // miss the write.
+            self.epoch = env.view.epoch;
+            if let Some(quota) = quota(&self.request, &self.key, env) {
+                self.quota = quota;
+            }
         }
         let acks = self.quota.have(&self.acked);
         let enough = self.quota.is_met(&self.acked)
@@ -400,15 +403,6 @@ impl WriteTask {
             self.answer(Response::Unknown { acks: acks as u32, why }, env);
         }
         Progress::Done
-    }
-
-    /// Recomputes the quota after the ring has changed. A write that is not answered yet needs enough of the current replicas.
-    /// Otherwise reads that use the new ring could miss the write.
-    fn change_quota(&mut self, env: &TaskEnv<'_, '_>) {
-        self.epoch = env.view.epoch;
-        if let Some(quota) = quota(&self.request, &self.key, env) {
-            self.quota = quota;
-        }
     }
 
     fn answer(&mut self, response: Response, env: &mut TaskEnv<'_, '_>) {

@@ -12,7 +12,7 @@
 //! copied its data, and the other members have every acknowledged write without it.
 
 use super::state_change::StateChange;
-use super::{Formation, RETRY_INTERVAL};
+use super::{Formation, REQUEST_EXPIRY, RETRY_INTERVAL};
 use crate::config::NodeConfig;
 use crate::id::{Address, NodeId};
 use crate::membership::MemberInfo;
@@ -22,9 +22,6 @@ use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// A request expires if the node has not repeated it for this long.
-const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 struct AddressChange {
@@ -119,11 +116,6 @@ impl Formation {
     /// Whether `node` is a new member that is still copying its data.
     pub(crate) fn is_joining(&self, node: NodeId) -> bool {
         self.state.as_ref().is_some_and(|state| state.joining() == Some(node))
-    }
-
-    /// Records that an operator accepts the node at the new address as the member `node`.
-    pub(crate) fn allow_address_change(&mut self, node: NodeId) {
-        self.address_changes.allow(node);
     }
 
     /// Handles any message from a member.

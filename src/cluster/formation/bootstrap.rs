@@ -8,7 +8,7 @@
 //! data, answers too: the first may have begun by mistake a moment ago, on a disk that was lost.
 
 use super::state_change::StateChange;
-use super::{AssignedIdentity, Formation, RETRY_INTERVAL};
+use super::{AssignedIdentity, Formation, REQUEST_EXPIRY, RETRY_INTERVAL};
 use crate::config::NodeConfig;
 use crate::id::Address;
 use crate::membership::MemberInfo;
@@ -19,9 +19,6 @@ use std::time::Duration;
 
 /// How long a node waits for all addresses in `join` to answer, before it joins a cluster that lacks some of them.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
-
-/// A request to join expires after this time, because its sender may have found a cluster since.
-const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
 /// How long a node waits for a cluster before it first logs the missing nodes, and the interval between later log messages.
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(5);

@@ -1,16 +1,13 @@
 //! How a cluster handles a node's request to join.
 
-use super::Formation;
 use super::state_change::{StateChange, record_of};
+use super::{Formation, REQUEST_EXPIRY};
 use crate::id::{Address, NodeId};
 use crate::membership::MemberInfo;
 use crate::message::{JoinAnswer, Message};
 use crate::outbox::Outbox;
 use crate::state::{ClusterState, MemberRecord};
 use std::time::Duration;
-
-/// A request to join expires after this time: its sender has given up, or has become a member.
-const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
 /// A single node with data takes no other node until it has run this long. It may be a member of another cluster that has lost
 /// its directory, and that cluster needs a moment to say so.

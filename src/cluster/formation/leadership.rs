@@ -43,6 +43,7 @@ use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
+use crate::tree::CollectTree;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -137,7 +138,7 @@ impl Formation {
     /// Restores the promise and the undecided keyspaces that were stored with the cluster state.
     pub(crate) fn set_decisions(&mut self, Decisions { promise, undecided }: Decisions) {
         let keyspaces = self.state.iter().flat_map(|state| state.keyspaces.iter().rev());
-        self.undecided = keyspaces.take(usize::from(undecided)).map(|keyspace| keyspace.id).collect();
+        self.undecided = keyspaces.take(usize::from(undecided)).map(|keyspace| keyspace.id).collect_tree();
         self.leadership.stored = promise;
         self.leadership.promise.epoch = promise.epoch;
         self.leadership.promise.is_forgetful |= promise.is_forgetful;
@@ -231,7 +232,7 @@ impl Formation {
                 }
                 StateChange::Replace { member, address }
             }
-            WantedChange::AllowMove(node) => return self.allow_address_change(node),
+            WantedChange::AllowMove(node) => return self.address_changes.allow(node),
             WantedChange::ChangeKeyspace { name, mode, replicas } => {
                 StateChange::ChangeKeyspace { name, mode, replicas }
             }
@@ -355,7 +356,7 @@ impl Formation {
         let is_missing = |node: &NodeId| {
             *node != me && !recalled.contains(node) && !(*accepts_loss && known.down.contains(node))
         };
-        let missing: BTreeSet<NodeId> = state.members.iter().map(|m| m.id).filter(is_missing).collect();
+        let missing: BTreeSet<NodeId> = state.members.iter().map(|m| m.id).filter(is_missing).collect_tree();
         if missing.is_empty() {
             if !is_storing {
                 let promised = self.leadership.promise.epoch.max(self.leadership.highest);
@@ -415,7 +416,7 @@ impl Formation {
             } else if now >= self.leadership.try_at && claim.answered.contains(&me) {
                 self.leadership.try_at = now + RETRY_INTERVAL;
                 let newest = &claim.newest;
-                let silent = newest.voters().filter(|node| !claim.answered.contains(node)).collect();
+                let silent = newest.voters().filter(|node| !claim.answered.contains(node)).collect_tree();
                 ask(newest, &silent, known, claim.epoch, out);
             }
             return;

@@ -51,6 +51,7 @@ use crate::outbox::Outbox;
 use crate::request::majority;
 use crate::state::ClusterState;
 use crate::store::{Identity, KeyspaceId, StoreFailure, StoreOperation, StoreOutcome};
+use crate::tree::CollectTree;
 use address_changes::AddressChanges;
 use bootstrap::Bootstrap;
 use growth::Blocked;
@@ -66,6 +67,10 @@ pub const DEFAULT_KEYSPACE: KeyspaceId = KeyspaceId(0);
 
 /// The interval at which unanswered messages are repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+
+/// A request to join, or to record an address, expires if it is not repeated for this long. Its sender has given up, has become a
+/// member, or has found another cluster.
+const REQUEST_EXPIRY: Duration = Duration::from_secs(3);
 
 /// What changed when a cluster state became durable.
 #[derive(Debug)]
@@ -428,7 +433,7 @@ impl Formation {
             let is_new = known.is_some_and(|state| state.keyspaces.iter().all(|keyspace| keyspace.id != *id));
             is_new || self.undecided.contains(id)
         };
-        next.keyspaces.iter().map(|keyspace| keyspace.id).filter(is_undecided).collect()
+        next.keyspaces.iter().map(|keyspace| keyspace.id).filter(is_undecided).collect_tree()
     }
 
     /// The state that a change leads to. `None` if the change has no effect.
@@ -473,7 +478,14 @@ impl Formation {
         let me = out.sender.me;
         let PendingChange { change, state, promise, losses, .. } = pending;
         if let StoreOutcome::Failed(failure) = outcome {
-            self.on_store_failure(&failure, out);
+            let advice = if matches!(failure, StoreFailure::ReadOnly(_)) {
+                "; make room, and start the node again"
+            } else {
+                ""
+            };
+            out.notice(Notice::Fatal(format!(
+                "the state of the cluster cannot be stored: {failure}{advice}"
+            )));
             return None;
         }
         if matches!(change, StateChange::Found) {
@@ -526,14 +538,5 @@ impl Formation {
         self.on_stored_by(me, state.epoch);
         self.broadcast(me, out);
         Some(StateUpdate::Changed)
-    }
-
-    fn on_store_failure(&mut self, failure: &StoreFailure, out: &mut Outbox<'_>) {
-        let advice = match failure {
-            StoreFailure::ReadOnly(_) => "; make room, and start the node again",
-            _ => "",
-        };
-        let what = format!("the state of the cluster cannot be stored: {failure}{advice}");
-        out.notice(Notice::Fatal(what));
     }
 }

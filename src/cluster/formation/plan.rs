@@ -237,7 +237,7 @@ fn ring_with_new(
     dc: &str,
     down: &BTreeSet<NodeId>,
 ) -> Option<(Ring, NodeId)> {
-    let is_free = |id: &NodeId| state.members.iter().all(|member| member.id != *id);
+    let is_free = |id: &NodeId| !state.is_member(*id);
     let id = (0..=u64::MAX).rev().map(NodeId).find(is_free)?;
     let (zone, dc) = (zone.to_owned(), dc.to_owned());
     let new = MemberRecord { id, peer_address: String::new(), weight: weight.max(1), zone, dc };

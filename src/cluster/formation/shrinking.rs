@@ -13,7 +13,7 @@
 //!
 //! - An acknowledged write stays on a quorum of the old ring until every new replica has been compared with every old replica.
 //! - Until then, if a store lacks a write in a gained partition, it does not assume that the write was replaced; see
-//!   `store/gained.rs`. The old replicas know what was replaced.
+//!   `store/watermark/gained.rs`. The old replicas know what was replaced.
 //! - The member that leaves answers requests until the change ends. If it is lost meanwhile, each of its keys has one copy less.
 //!
 //! **Permanently lost nodes** leave in the same steps, all together. They are no members any more; see [`lost`](super::lost). The

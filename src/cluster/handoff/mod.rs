@@ -17,6 +17,7 @@ use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
 use crate::store::{Copy, Hint, HintKey, KeyspaceId, StoreFailure, StoreOperation, StoreOutcome};
+use crate::tree::CollectTree;
 use esker::{Durability, Slice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -87,7 +88,7 @@ impl Handoff {
     /// Creates the handoff state at startup. `waiting` is the number of stored hints for each target.
     pub(crate) fn resumed(waiting: BTreeMap<NodeId, u64>) -> Handoff {
         let delivery = |(node, waiting)| (node, Delivery { waiting, ..Delivery::default() });
-        Handoff { targets: waiting.into_iter().map(delivery).collect(), ..Handoff::default() }
+        Handoff { targets: waiting.into_iter().map(delivery).collect_tree(), ..Handoff::default() }
     }
 
     /// The number of hints for each target.

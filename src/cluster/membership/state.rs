@@ -7,6 +7,7 @@ use super::gossip::Entry;
 use super::info::{MemberInfo, Status};
 use super::member::{Liveness, Member};
 use super::note::{Note, id_of_traits};
+use crate::tree::CollectTree;
 use crate::{NodeId, Random};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -168,7 +169,7 @@ impl Membership {
     /// Sets the permanent members: those in the cluster state. They are never removed, however long they are
     /// silent. News of them is expected from `now` on.
     pub fn set_permanent(&mut self, ring: &[NodeId], now: Duration) {
-        self.permanent = ring.iter().copied().collect();
+        self.permanent = ring.iter().copied().collect_tree();
         self.unheard.retain(|id, _| self.permanent.contains(id));
         for id in ring.iter().filter(|id| **id != self.me.info.id && !self.members.contains_key(id)) {
             self.unheard.entry(*id).or_insert(Unheard { since: now, is_down: false });

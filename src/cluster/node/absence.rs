@@ -12,6 +12,7 @@ use super::peers::Peers;
 use crate::cluster_view::ClusterView;
 use crate::id::NodeId;
 use crate::state::ClusterState;
+use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -47,9 +48,13 @@ impl Absence {
         now: Duration,
     ) {
         let since = |node| (node, self.down_since.get(&node).copied().unwrap_or(now));
-        let down: BTreeMap<_, _> = state.voters().filter(|node| peers.is_down(*node)).map(since).collect();
-        let long_down =
-            down.iter().filter(|(_, since)| now >= **since + ABSENT_AFTER).map(|(node, _)| *node).collect();
+        let down: BTreeMap<_, _> =
+            state.voters().filter(|node| peers.is_down(*node)).map(since).collect_tree();
+        let long_down = down
+            .iter()
+            .filter(|(_, since)| now >= **since + ABSENT_AFTER)
+            .map(|(node, _)| *node)
+            .collect_tree();
         self.down_since = down;
         if long_down != self.long_down || self.epoch != view.epoch {
             view.absent = if state.can_do_without(&long_down) { long_down.clone() } else { BTreeSet::new() };

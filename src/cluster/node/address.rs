@@ -7,6 +7,7 @@ use crate::membership::MemberInfo;
 use crate::message::Message;
 use crate::outbox::Outbox;
 use crate::state::ClusterState;
+use crate::tree::CollectTree;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ impl AddressRequest {
             return;
         }
         self.next_at = now + ASK_EVERY;
-        let mut addresses: BTreeSet<&str> = cluster.config.join.iter().map(String::as_str).collect();
+        let mut addresses: BTreeSet<&str> = cluster.config.join.iter().map(String::as_str).collect_tree();
         for member in cluster.state().iter().flat_map(|state| &state.members).filter(|m| m.id != mine.id) {
             addresses.insert(&member.peer_address);
             addresses.extend(cluster.peers.info(member.id).map(|info| info.peer.as_str()));
@@ -87,5 +88,5 @@ pub(super) fn removal_reason(state: &ClusterState, me: NodeId) -> Option<String>
              at the first write. Leave it out, or start it with an empty directory and `join`, to make it a new member",
             state.cluster
         )
-        })
+    })
 }

@@ -15,6 +15,7 @@ use crate::replica::Replica;
 use crate::request::majority;
 use crate::state::{ClusterState, MemberRecord};
 use crate::store::Identity;
+use crate::tree::CollectTree;
 use std::time::Duration;
 
 /// What a node knows of its cluster, and the settings with which it takes part.
@@ -158,7 +159,7 @@ impl Cluster {
         // A single node may change its address, since no other node looks for it.
         self.view.address_mismatch =
             state.members.len() > 1 && state.member(me).is_some_and(|member| member.peer_address != *here);
-        self.view.members = state.members.iter().map(entry).collect();
+        self.view.members = state.members.iter().map(entry).collect_tree();
         self.view.ignores_previous = !protected!(self.config, BothRings);
         self.view.follow(state);
     }

@@ -6,6 +6,7 @@ use crate::message::WantedChange;
 use crate::outbox::Sender;
 use crate::request::majority;
 use crate::state::{ClusterState, Placement};
+use crate::tree::CollectTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What it takes to forget some members.
@@ -158,7 +159,7 @@ fn partitions_at_risk(
     };
     let rings = state.ring.iter().chain(&state.other_ring);
     let dcs: BTreeMap<NodeId, &str> =
-        rings.flat_map(|ring| ring.members()).map(|m| (m.id, m.dc.as_str())).collect();
+        rings.flat_map(|ring| ring.members()).map(|m| (m.id, m.dc.as_str())).collect_tree();
     let (mut without_copy, mut without_quorum) = (BTreeSet::new(), BTreeSet::new());
     for Placement { partition, previous: mut row, .. } in state.placements() {
         row.sort_by_key(|node| dcs.get(node));

@@ -9,6 +9,7 @@ use crate::id::NodeId;
 use crate::membership::{Liveness, Vote};
 use crate::request::majority;
 use crate::state::ClusterState;
+use crate::tree::CollectTree;
 use std::collections::BTreeSet;
 
 /// Summarises what the other members have reported. `vote` is this node's status as a voter, and `actor` that of its store.
@@ -63,7 +64,7 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
     let is_up = |node: NodeId| node == me || peers.liveness(node).is_some_and(|l| l != Liveness::Down);
     let vote = |node: NodeId| if node == me { my_vote } else { note(node).vote };
     let members = state.members.iter().map(|member| member.id);
-    let knows_claims = members.filter(|node| vote(*node) != Vote::None).collect();
+    let knows_claims = members.filter(|node| vote(*node) != Vote::None).collect_tree();
     if state.ring.is_none() {
         return OtherStates { acting: Some(state.founder), knows_claims, ..OtherStates::default() };
     }
@@ -76,7 +77,7 @@ fn leaders(state: &ClusterState, peers: &Peers, me: NodeId, my_vote: Vote) -> Ot
             .is_none_or(|(info, member)| info.peer == member.peer_address)
     };
     let promising: BTreeSet<NodeId> =
-        state.voters().filter(|node| is_up(*node)).filter(promises).filter(is_at_home).collect();
+        state.voters().filter(|node| is_up(*node)).filter(promises).filter(is_at_home).collect_tree();
     let leaves = |node: NodeId| note(node).drained || note(node).leaves || state.leaving() == Some(node);
     let stays = |node: &NodeId| is_up(*node) && !leaves(*node);
     // Members at new addresses make no promises. So if most members have moved, no member can replace the leader. The leader

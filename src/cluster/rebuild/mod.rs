@@ -42,6 +42,7 @@ use crate::store::{
     COPIED_RECORDS, Copy, KeyspaceId, KeyspaceLeaves, LEAVES, Page, Record, StoreFailure, StoreOperation,
     StoreOutcome, first_key,
 };
+use crate::tree::CollectTree;
 use esker::Durability;
 use known::{Known, next_leaves};
 use std::collections::{BTreeMap, BTreeSet};
@@ -144,7 +145,7 @@ impl Rebuild {
     pub(crate) fn begin(view: &ClusterView) -> Rebuild {
         Rebuild {
             keyspaces: view.keyspaces.iter().map(|keyspace| keyspace.id).collect(),
-            sources: view.others().map(|node| (node, SourceProgress::default())).collect(),
+            sources: view.others().map(|node| (node, SourceProgress::default())).collect_tree(),
             ..Rebuild::default()
         }
     }
@@ -153,12 +154,12 @@ impl Rebuild {
     pub(crate) fn of_gained(state: &ClusterState, view: &ClusterView) -> Rebuild {
         let gained = state.gained_by_source(view.me, |node| view.is_readable(node));
         let keyspaces: BTreeSet<KeyspaceId> =
-            gained.values().flat_map(|leaves| leaves.keys().copied()).collect();
+            gained.values().flat_map(|leaves| leaves.keys().copied()).collect_tree();
         Rebuild {
             keyspaces: keyspaces.into_iter().collect(),
             is_of_gained: true,
             sources: sources_of(gained),
-            senders: view.readable().collect(),
+            senders: view.readable().collect_tree(),
             ..Rebuild::default()
         }
     }
@@ -169,8 +170,8 @@ impl Rebuild {
     pub(crate) fn of_new(state: &ClusterState, view: &ClusterView) -> Rebuild {
         let first = Rebuild::of_gained(state, view);
         let all: KeyspaceLeaves =
-            first.keyspaces.iter().map(|id| (*id, iter::once(0..LEAVES).collect())).collect();
-        let rest = view.others().filter(|_| view.joins_all()).map(|node| (node, all.clone())).collect();
+            first.keyspaces.iter().map(|id| (*id, iter::once(0..LEAVES).collect())).collect_tree();
+        let rest = view.others().filter(|_| view.joins_all()).map(|node| (node, all.clone())).collect_tree();
         let keyspaces = view.keyspaces.iter().map(|keyspace| keyspace.id).collect();
         Rebuild { keyspaces, is_of_gained: false, rest, ..first }
     }
@@ -395,7 +396,7 @@ impl Rebuild {
 /// Creates the initial progress for each source in `gained`, which maps a member to the leaves to copy from it.
 fn sources_of(gained: BTreeMap<NodeId, KeyspaceLeaves>) -> BTreeMap<NodeId, SourceProgress> {
     let source = |gained| SourceProgress { gained: Some(gained), ..SourceProgress::default() };
-    gained.into_iter().map(|(node, gained)| (node, source(gained))).collect()
+    gained.into_iter().map(|(node, gained)| (node, source(gained))).collect_tree()
 }
 
 impl SourceProgress {

@@ -13,7 +13,7 @@ mod questions;
 
 pub(crate) use pending::{NewVersion, VersionResult};
 
-use crate::causality::{Sibling, SiblingSet, VectorClock};
+use crate::causality::{SiblingSet, VectorClock};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::{Notice, Ticket};
@@ -43,16 +43,6 @@ pub struct CopiedCounters {
     pub records: u64,
     /// The bytes of their keys and values.
     pub bytes: u64,
-}
-
-impl CopiedCounters {
-    fn add(&mut self, records: &[Record]) {
-        let values = |record: &Record| -> usize {
-            record.set.siblings().iter().filter_map(Sibling::bytes).map(|value| value.len()).sum()
-        };
-        self.records += records.len() as u64;
-        self.bytes += records.iter().map(|record| record.key.len() + values(record)).sum::<usize>() as u64;
-    }
 }
 
 /// Reads and writes this node's store, for coordinators and for other replicas.
@@ -260,7 +250,12 @@ impl Replica {
             page.records.retain(|record| stores(node, record) && stores(view.me, record));
         }
         if reader != PageReader::Scan {
-            self.copied.add(&page.records);
+            self.copied.records += page.records.len() as u64;
+            self.copied.bytes += page
+                .records
+                .iter()
+                .map(|record| (record.key.len() + record.set.value_bytes()) as u64)
+                .sum::<u64>();
         }
         let is_doubtful = |record: &Record| self.failed_keys.contains(&(keyspace, record.key.clone()));
         if page.records.iter().any(is_doubtful) { Err(self.doubt()) } else { Ok(page) }

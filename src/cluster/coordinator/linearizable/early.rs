@@ -18,7 +18,6 @@ use super::intent::Intent;
 use super::lead::LIFETIME;
 use super::proposer::{KEPT_BYTES, KEPT_LEADS, group_of};
 use super::round::{GRACE, Round};
-use crate::causality::Sibling;
 use crate::consensus::{Ballot, Group};
 use crate::coordinator::Reply;
 use crate::coordinator::task::{Progress, TaskEnv};
@@ -94,10 +93,7 @@ impl EarlyPromises {
 
 /// Whether `records` are small enough for a proposer to keep an early promise that carries them.
 fn is_small(records: &[Record]) -> bool {
-    let values = |record: &Record| {
-        record.set.siblings().iter().filter_map(Sibling::bytes).map(|value| value.len()).sum::<usize>()
-    };
-    records.iter().map(|record| record.key.len() + values(record)).sum::<usize>() <= KEPT_BYTES
+    records.iter().map(|record| record.key.len() + record.set.value_bytes()).sum::<usize>() <= KEPT_BYTES
 }
 
 /// A write that waits for the promise of this node's store, and is then forwarded.

@@ -119,9 +119,7 @@ pub(super) fn size_hint(message: &Message) -> usize {
 }
 
 fn set_size(set: &SiblingSet) -> usize {
-    let siblings =
-        set.siblings().iter().map(|sibling| SIBLING_MOST + sibling.bytes().map_or(0, |bytes| bytes.len()));
-    DOT_LEN * set.clock().len() + siblings.sum::<usize>()
+    DOT_LEN * set.clock().len() + SIBLING_MOST * set.siblings().len() + set.value_bytes()
 }
 
 pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {

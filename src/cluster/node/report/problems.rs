@@ -12,6 +12,7 @@ use crate::rebuild::Obstacle;
 use crate::request::Level;
 use crate::state::ClusterState;
 use crate::store::KeyspaceDefinition;
+use crate::tree::CollectTree;
 use std::time::Duration;
 
 /// How long after its start a node waits to hear from a member that others can hear.
@@ -224,7 +225,8 @@ pub(super) fn obstacle_text(seen: &NodeView<'_>) -> Option<String> {
 fn losses(seen: &NodeView<'_>) -> impl Iterator<Item = Problem> {
     let own =
         obstacle_text(seen).into_iter().chain(seen.cluster.forgotten_text()).map(|text| (seen.view.me, text));
-    let others = traits_of_others(seen.cluster).filter(|(_, traits)| traits & AWAITS_LOSS != 0).map(|(node, _)| {
+    let awaiting = traits_of_others(seen.cluster).filter(|(_, traits)| traits & AWAITS_LOSS != 0);
+    let others = awaiting.map(|(node, _)| {
         let name = seen.cluster.name(node);
         (node, format!("{name} has lost data, and cannot get all of it back. Its status says more. If no other node or backup has the data, run `esker cluster accept-loss {node}`"))
     });
@@ -256,7 +258,7 @@ fn few_copies(seen: &NodeView<'_>, state: &ClusterState, level: Level) -> Vec<Pr
         problems.push(Problem::new("few_copies", Severity::Warning, text).mended_by(Remedy::AddNode));
     }
     let dcs: std::collections::BTreeSet<&str> =
-        state.members.iter().map(|member| member.dc.as_str()).collect();
+        state.members.iter().map(|member| member.dc.as_str()).collect_tree();
     let is_local = |keyspace: &&KeyspaceDefinition| {
         dcs.len() > 1
             && matches!(

@@ -13,6 +13,7 @@ use crate::rebuild::Rebuild;
 use crate::replica::CopiedCounters;
 use crate::request::Level;
 use crate::state::{ClusterState, MemberRecord};
+use crate::tree::CollectTree;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -187,9 +188,13 @@ pub(in crate::node) fn status(seen: &NodeView<'_>) -> NodeStatus {
 
 fn member_statuses(seen: &NodeView<'_>) -> Vec<MemberStatus> {
     let Some(state) = seen.cluster.state() else { return Vec::new() };
-    let hints: BTreeMap<NodeId, u64> = seen.data.handoff.waiting().collect();
-    let places: BTreeMap<NodeId, u32> =
-        state.ring.iter().flat_map(|ring| ring.shares()).map(|(node, places, _)| (node, places)).collect();
+    let hints: BTreeMap<NodeId, u64> = seen.data.handoff.waiting().collect_tree();
+    let places: BTreeMap<NodeId, u32> = state
+        .ring
+        .iter()
+        .flat_map(|ring| ring.shares())
+        .map(|(node, places, _)| (node, places))
+        .collect_tree();
     let all: u64 = places.values().map(|n| u64::from(*n)).sum::<u64>().max(1);
     let status = |member: &MemberRecord| {
         let membership = seen.cluster.peers.list.as_ref();
