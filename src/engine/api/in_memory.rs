@@ -2,7 +2,7 @@
 
 use super::{Builder, Db};
 use crate::error::{Error, Result};
-use crate::fs::in_memory::{DIRECTORY, MemoryEnv};
+use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
 use crate::in_memory::{Eviction, Limit, MemoryUsage};
 use crate::sync::std_lock;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use super::flush::flush_pending;
 use super::new_tables::{job_context, replace_tables};
 use super::space::droppable_in;
-use crate::compaction::{self, Choice, Pick, Reason};
+use crate::compaction::{self, Choice, Pick, Reason, Report};
 use crate::error::{Error, READ_TABLE, Result};
 use crate::event::Event;
 use crate::fs::filename::FileName;
@@ -25,15 +25,7 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
         bytes: pick.choice.tables().map(|t| t.size).sum(),
         reason: pick.reason.words(),
     });
-    let between = || -> Result<()> {
-        if core.committer.log.wants_rotation.load(Ordering::Relaxed) {
-            core.committer.rotate_early()?;
-        }
-        if !core.committer.workers.flushes_are_apart() && core.committer.backpressure.sealed_bytes() > 0 {
-            flush_pending(core)?;
-        }
-        Ok(())
-    };
+    let between = || serve_writers(core);
     let context = job_context(core, keyspace, Some(&between));
     let ended = || pick.choice.tables().map(|table| keyspace.droppable.ended(table)).sum::<u64>();
     let ended_before = ended();
@@ -65,14 +57,7 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
     core.store.health.table_space.recover();
     core.choose_read_mode();
     let took = core.store.env.monotonic().saturating_sub(began);
-    let metrics = &core.store.metrics.write;
-    metrics.compactions.add(1);
-    metrics.expired.add(report.fate.expired);
-    metrics.compaction_bytes.add(report.bytes_written);
-    metrics.compaction_read_bytes.add(report.bytes_read);
-    // One sync for each new table, one for their directory and one for the MANIFEST.
-    let written = if matches!(pick.choice, Choice::Merge(_)) { tables as u64 } else { 0 };
-    metrics.fsyncs.add(written + u64::from(written > 0) + 1);
+    count(core, &pick.choice, &report, tables);
     if report.bytes_read > 0 && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::Lapsed) {
         keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took);
     }
@@ -88,6 +73,29 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
         took,
     });
     Ok(())
+}
+
+/// Does the work that writers may be waiting for, in the middle of a long merge.
+fn serve_writers(core: &Core) -> Result<()> {
+    if core.committer.log.wants_rotation.load(Ordering::Relaxed) {
+        core.committer.rotate_early()?;
+    }
+    if !core.committer.workers.flushes_are_apart() && core.committer.backpressure.sealed_bytes() > 0 {
+        flush_pending(core)?;
+    }
+    Ok(())
+}
+
+/// Adds a compaction that has added `tables` tables to the store's counters.
+fn count(core: &Core, choice: &Choice, report: &Report, tables: usize) {
+    let metrics = &core.store.metrics.write;
+    metrics.compactions.add(1);
+    metrics.expired.add(report.fate.expired);
+    metrics.compaction_bytes.add(report.bytes_written);
+    metrics.compaction_read_bytes.add(report.bytes_read);
+    // One sync for each new table, one for their directory and one for the MANIFEST.
+    let written = if matches!(choice, Choice::Merge(_)) { tables as u64 } else { 0 };
+    metrics.fsyncs.add(written + u64::from(written > 0) + 1);
 }
 
 /// If a merge failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of

@@ -9,12 +9,12 @@ pub(crate) mod filename;
 pub(crate) mod foreign;
 #[cfg(target_os = "linux")]
 mod held;
-pub(crate) mod in_memory;
 mod local;
 mod lock;
 mod lock_owner;
 #[cfg(target_os = "linux")]
 mod mapped_log;
+pub(crate) mod memory_env;
 mod mmap;
 #[cfg(target_os = "linux")]
 mod polling;

@@ -1,4 +1,4 @@
-//! The bytes of a [`VersionEdit`]: fields of tag, length and value. `FORMAT.md` specifies them. [`options`]
+//! The bytes of a [`VersionEdit`]: fields of tag, length and value. `FORMAT.md` specifies them. [`keyspace_options`]
 //! encodes the options of a keyspace.
 //!
 //! Decoding never panics, and its memory use is proportional to the input. Unknown tags with [`IGNORABLE`] are
@@ -275,7 +275,7 @@ pub(super) fn encode_record(record: &KeyspaceRecord, out: &mut Vec<u8>) {
         (record_tag::OVERRULED, &record.overruled),
     ] {
         if !chosen.is_empty() {
-            put_bytes(out, tag, &options::encode(chosen));
+            put_bytes(out, tag, &keyspace_options::encode(chosen));
         }
     }
 }
@@ -294,9 +294,9 @@ pub(super) fn decode_record(bytes: &[u8]) -> Result<KeyspaceRecord, DecodeError>
             record_tag::COLLECTOR => fields.once(&mut record.collector, text(value)?)?,
             record_tag::MERGE_OPERATOR => fields.once(&mut record.merge_operator, text(value)?)?,
             record_tag::KIND => fields.once(&mut kind, text(value)?)?,
-            record_tag::OPTIONS => fields.once(&mut own, options::decode(value)?)?,
-            record_tag::INHERITED => fields.once(&mut inherited, options::decode(value)?)?,
-            record_tag::OVERRULED => fields.once(&mut overruled, options::decode(value)?)?,
+            record_tag::OPTIONS => fields.once(&mut own, keyspace_options::decode(value)?)?,
+            record_tag::INHERITED => fields.once(&mut inherited, keyspace_options::decode(value)?)?,
+            record_tag::OVERRULED => fields.once(&mut overruled, keyspace_options::decode(value)?)?,
             _ => fields.unknown()?,
         }
     }
@@ -502,7 +502,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-mod options;
+mod keyspace_options;
 
 #[cfg(test)]
 mod tests;

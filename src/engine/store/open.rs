@@ -31,7 +31,7 @@ use crate::write::group_commit::Log;
 use crate::write::health::Health;
 use crate::write::keyspace_state::Keyspaces;
 use crate::write::workers::Workers;
-use esker_table::footer::Features;
+use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -126,50 +126,27 @@ fn assemble(
 ) -> Result<(Core, usize)> {
     let env = settings.env.as_ref();
     let metrics = Arc::new(Metrics::default());
-    let health =
-        if settings.read_only { Health::read_only("it was opened read-only") } else { Health::writable() };
-    let health = Arc::new(health);
-    let limits = settings.limits();
     let caches = caches(&settings, dir, &registry, &metrics);
-    let mut recovered = Recovered::new(&settings, &registry, &set, &caches.tables, limits)?;
+    let mut recovered = Recovered::new(&settings, &registry, &set, &caches.tables, settings.limits())?;
     let replay = recovered.replay(env, dir, &settings, &set)?;
     let mut report = recovery_report(loaded.as_ref(), &replay);
     report.repaired = set.with_state(|state| state.repaired);
     let mut retention = Retention::load(env, dir, &set.state(), recovered.last_seqno, &replay)?;
     recovered.begin_ages(&settings, &set);
-    let needed = recovered.first_segment();
-    let features =
-        with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
     let segment = match settings.read_only {
         true => None,
-        false => Some(make_writable(&settings, dir, &set, &replay, needed, features)?),
+        false => {
+            let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
+            let mut debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
+            debris.retain(|name| !retention.needs(*name));
+            set.remove_debris(&debris)?;
+            report.removed_files = debris.len();
+            Some(segment)
+        }
     };
-    if let Some(segment) = &segment {
-        retention.start_writing(env, dir, segment.number())?;
-        let debris = loaded.iter().flat_map(|loaded| &loaded.debris).copied();
-        let debris: Vec<_> = debris.filter(|name| !retention.needs(*name)).collect();
-        set.remove_debris(&debris)?;
-        report.removed_files = debris.len();
-    }
-    let older_segments = older_segments(env, dir, segment.as_ref())?;
-    let store = Arc::new(StoreContext {
-        env: settings.env.clone(),
-        dir: dir.to_owned(),
-        versions: set,
-        metrics,
-        events: Events::new(settings.listeners.clone()),
-        health,
-    });
     let keyspaces: Arc<Keyspaces> = Arc::default();
-    let threads = if settings.read_only { 0 } else { settings.background_threads };
-    let committer = Arc::new(Committer::new(
-        store.clone(),
-        keyspaces.clone(),
-        Workers::new(env.background(), threads),
-        limits,
-        Log::new(segment, older_segments, settings.table_io),
-        recovered.last_seqno,
-    ));
+    let committer =
+        Arc::new(committer(&settings, dir, set, metrics, segment, &keyspaces, recovered.last_seqno)?);
     committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
     recovered.hand_over(&committer, &keyspaces);
     let clock = settings.env.clone();
@@ -178,7 +155,7 @@ fn assemble(
         read_only: settings.read_only,
         durability: settings.durability,
         recovery: report,
-        store,
+        store: committer.store.clone(),
         committer,
         keyspaces,
         snapshots: SnapshotList::new(move || clock.now_millis()),
@@ -192,6 +169,29 @@ fn assemble(
     core.choose_read_mode();
     ttl::date_recovered(&core)?;
     Ok((core, replay.segments))
+}
+
+/// The write path, which continues after `last_seqno` in `segment`. A store that is opened read-only has no such segment.
+fn committer(
+    settings: &Settings,
+    dir: &Path,
+    versions: Arc<VersionSet>,
+    metrics: Arc<Metrics>,
+    segment: Option<wal::Segment>,
+    keyspaces: &Arc<Keyspaces>,
+    last_seqno: SeqNo,
+) -> Result<Committer> {
+    let env = settings.env.clone();
+    let older_segments = older_segments(&*env, dir, segment.as_ref())?;
+    let (health, threads) = match settings.read_only {
+        true => (Health::read_only("it was opened read-only"), 0),
+        false => (Health::writable(), settings.background_threads),
+    };
+    let workers = Workers::new(env.background(), threads);
+    let (events, health) = (Events::new(settings.listeners.clone()), Arc::new(health));
+    let store = Arc::new(StoreContext { env, dir: dir.to_owned(), versions, metrics, events, health });
+    let log = Log::new(segment, older_segments, settings.table_io);
+    Ok(Committer::new(store, keyspaces.clone(), workers, settings.limits(), log, last_seqno))
 }
 
 /// The caches through which tables are read.
@@ -219,14 +219,13 @@ fn older_segments(env: &dyn Env, dir: &Path, current: Option<&wal::Segment>) -> 
 }
 
 /// Truncates the torn tail, writes a new MANIFEST and starts a new log segment (see step 4 of the module documentation).
-/// `needed` is the oldest log segment that is still needed, if any.
 fn make_writable(
     settings: &Settings,
     dir: &Path,
     set: &VersionSet,
     replay: &wal::Replay,
-    needed: Option<u64>,
-    features: Features,
+    recovered: &Recovered,
+    retention: &mut Retention,
 ) -> Result<wal::Segment> {
     let env = settings.env.as_ref();
     if let Some(number) = replay.read_only {
@@ -236,12 +235,15 @@ fn make_writable(
     wal::settle(env, dir, replay)?;
     set.start_writing()?;
     let number = set.new_file_number();
+    let features =
+        with_times(segment_features(retention.keeps_changes(), recovered.needs_mark), recovered.has_times);
     let previous = replay.last.unwrap_or((0, 0));
     let segment = wal::Segment::create_with(env, dir, number, previous, settings.table_io, features)?;
     // Records the oldest needed segment, so that its loss is noticed. Otherwise the first segment of a store that was
     // never flushed could disappear unnoticed. Older segments only have entries that are in tables, and may be removed.
-    let oldest = needed.unwrap_or(number);
+    let oldest = recovered.first_segment().unwrap_or(number);
     let edit = VersionEdit { oldest_wal: Some(oldest), newest_wal: Some(number), ..VersionEdit::default() };
     set.log_and_apply(edit, |_| ())?;
+    retention.start_writing(env, dir, number)?;
     Ok(segment)
 }

@@ -8,11 +8,11 @@
 mod call;
 mod crash;
 mod disk;
-mod handle;
+mod open_files;
 
 pub use call::{Call, Fault, Op, PowerLoss};
 pub use crash::CrashMode;
-pub use handle::HeldSyncs;
+pub use open_files::HeldSyncs;
 
 use super::{Background, DirLock, Env, LockMode, WritableFile};
 use crate::sync::std_lock;
@@ -21,7 +21,7 @@ use call::PlannedFault;
 use disk::SECTOR;
 use disk::{Disk, Id, Inode};
 use esker_table::ByteSource;
-use handle::{Gate, SimFile, SimLock, SimMap, SimSource};
+use open_files::{Gate, SimFile, SimLock, SimMap, SimSource};
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
