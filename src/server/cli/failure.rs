@@ -1,6 +1,6 @@
 //! How a command ends: [`Outcome`], [`Failure`], and the exit status of each.
 
-use super::output::say;
+use esker_cluster::store::{OpenError, StoreFailure};
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -58,17 +58,6 @@ impl Failure {
             Failure::Said(format!("cannot write to standard output: {error}"))
         }
     }
-
-    /// Prints the message, if there is one, and returns the exit status.
-    pub(crate) fn report(self) -> ExitCode {
-        match self {
-            Failure::Said(sentence) => {
-                say(format_args!("esker: {sentence}"));
-                ExitCode::from(2)
-            }
-            Failure::OutputClosed => ExitCode::SUCCESS,
-        }
-    }
 }
 
 impl From<esker::Error> for Failure {
@@ -90,6 +79,23 @@ pub(super) fn advice(error: &esker::Error) -> &'static str {
             _ => "",
         },
         _ => "",
+    }
+}
+
+impl From<StoreFailure> for Failure {
+    fn from(failure: StoreFailure) -> Failure {
+        Failure::new(format!(
+            "{failure}; the other nodes have copies: empty this node's directory and start it to get them"
+        ))
+    }
+}
+
+impl From<OpenError> for Failure {
+    fn from(error: OpenError) -> Failure {
+        match error {
+            OpenError::Engine(error) => error.into(),
+            other => Failure::new(other.to_string()),
+        }
     }
 }
 

@@ -32,7 +32,7 @@ mod verify;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueHint};
-use failure::{Failure, RunResult};
+use failure::{Failure, Outcome, RunResult};
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -101,13 +101,17 @@ impl Command {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let command_line = match parse(std::env::args_os()) {
-        Ok(command_line) => command_line,
-        Err(e) => return wrong_usage(&e),
+    let ended = match parse(std::env::args_os()) {
+        Ok(command_line) => command_line.command.run(),
+        Err(error) => wrong_usage(&error),
     };
-    match command_line.command.run() {
+    match ended {
         Ok(outcome) => outcome.into(),
-        Err(failure) => failure.report(),
+        Err(Failure::OutputClosed) => ExitCode::SUCCESS,
+        Err(Failure::Said(sentence)) => {
+            output::say(format_args!("esker: {sentence}"));
+            ExitCode::from(2)
+        }
     }
 }
 
@@ -145,17 +149,16 @@ fn resolve_home(arguments: impl Iterator<Item = OsString>, command: &clap::Comma
 }
 
 /// Reports an error from `clap`. Prints help and version output unchanged, and shortens any other message to one sentence.
-fn wrong_usage(error: &clap::Error) -> ExitCode {
-    if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
-        return match error.print() {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(e) => Failure::output(&e).report(),
-        };
+fn wrong_usage(error: &clap::Error) -> RunResult {
+    match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
+            error.print().map(|()| Outcome::Done).map_err(|e| Failure::output(&e))
+        }
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            Err(Failure::new("no command was given; `esker help` lists them"))
+        }
+        _ => Err(Failure::new(sentence(error))),
     }
-    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
-        return Failure::new("no command was given; `esker help` lists them").report();
-    }
-    Failure::new(sentence(error)).report()
 }
 
 /// Formats an error from `clap` as one line: its first paragraph, a suggestion if there is one, and a pointer to `esker help`.

@@ -5,7 +5,7 @@ use super::store::{KeyspaceName, Location, open_for_reading};
 use crate::database::{ExpiryLookup, now_ms};
 use esker::{Cursor, Db, Keyspace, Slice};
 use esker_cluster::causality::Sibling;
-use esker_cluster::store::{Offline, OpenError, StoreFailure, is_internal};
+use esker_cluster::store::{Offline, is_internal};
 use std::ops::{Bound, RangeBounds as _};
 
 /// A keyspace that is read without a server.
@@ -25,23 +25,6 @@ pub(super) struct Pair {
 
 /// A result, or why the keyspace cannot be read.
 pub(super) type SourceResult<T> = Result<T, Failure>;
-
-impl From<StoreFailure> for Failure {
-    fn from(failure: StoreFailure) -> Failure {
-        Failure::new(format!(
-            "{failure}; the other nodes have copies: empty this node's directory and start it to get them"
-        ))
-    }
-}
-
-impl From<OpenError> for Failure {
-    fn from(error: OpenError) -> Failure {
-        match error {
-            OpenError::Engine(error) => error.into(),
-            other => Failure::new(other.to_string()),
-        }
-    }
-}
 
 impl PairSource {
     /// Opens a keyspace for reading. If a plain and a replicated keyspace both have this name, reads the plain one unless it is
@@ -155,22 +138,4 @@ pub(super) fn keyspaces_of_users(db: &Db) -> SourceResult<Vec<String>> {
     names.sort();
     names.dedup();
     Ok(names)
-}
-
-/// Returns an error if a command must not write directly to the keyspace `name`. That is the case if the keyspace is replicated
-/// and has data, because the cluster would not know of the new pairs, or if the node uses the keyspace internally.
-pub(super) fn refuse_replicated(db: &Db, name: &str) -> SourceResult<()> {
-    let offline = Offline::of(db)?;
-    if offline.has_records(name)? {
-        return Err(Failure::new(format!(
-            "the keyspace `{name}` is replicated, and the cluster would not know of pairs that are written directly to the \
-             files of a node; start the node and write to it, as docs/loading.md shows, or choose another keyspace"
-        )));
-    }
-    if offline.is_node() && is_internal(name) {
-        return Err(Failure::new(format!(
-            "the node uses the keyspace `{name}` internally; choose another one"
-        )));
-    }
-    Ok(())
 }

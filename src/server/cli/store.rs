@@ -2,11 +2,10 @@
 
 use super::failure::Failure;
 use super::output::say;
-use super::pair_source::refuse_replicated;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 use esker::{ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TornLog};
-use esker_cluster::store::DirectoryOptions;
+use esker_cluster::store::{DirectoryOptions, Offline, is_internal};
 use esker_tools::size::parse_size;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -127,6 +126,24 @@ impl Layout {
         };
         Ok((db, keyspace))
     }
+}
+
+/// Returns an error if a command must not write directly to the keyspace `name`. That is the case if the keyspace is replicated
+/// and has data, because the cluster would not know of the new pairs, or if the node uses the keyspace internally.
+fn refuse_replicated(db: &Db, name: &str) -> Result<(), Failure> {
+    let offline = Offline::of(db)?;
+    if offline.has_records(name)? {
+        return Err(Failure::new(format!(
+            "the keyspace `{name}` is replicated, and the cluster would not know of pairs that are written directly to the \
+             files of a node; start the node and write to it, as docs/loading.md shows, or choose another keyspace"
+        )));
+    }
+    if offline.is_node() && is_internal(name) {
+        return Err(Failure::new(format!(
+            "the node uses the keyspace `{name}` internally; choose another one"
+        )));
+    }
+    Ok(())
 }
 
 /// Opens a store for reading. Nothing in its directory changes.
