@@ -7,13 +7,14 @@
 //! - If the reader is gone, lines are dropped and counted. Each line is still tried once, because a named pipe may get a new
 //!   reader.
 
+use std::any::Any;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -67,16 +68,19 @@ pub(crate) fn start(level: Level) -> io::Result<Log> {
     // The default panic hook writes to standard error itself, and could block.
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current().name().unwrap_or("without a name").to_owned();
-        let payload = panic.payload();
-        let message = payload.downcast_ref::<&str>().copied();
-        let message = message.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-        let message = message.unwrap_or("a panic without words");
+        let message = panic_message(panic.payload());
         let at = panic.location().map(|at| format!(" at {}:{}", at.file(), at.line())).unwrap_or_default();
         tracing::error!(
             "the thread {thread} panicked{at}: {message}; this is a bug in Esker, please report it"
         );
     }));
     Ok(Log(queue))
+}
+
+/// The text of a panic.
+pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> &str {
+    let formatted = payload.downcast_ref::<String>().map(String::as_str);
+    formatted.or(payload.downcast_ref::<&str>().copied()).unwrap_or("a panic without words")
 }
 
 #[derive(Debug, Default)]
@@ -145,47 +149,31 @@ impl Queue {
         let mut waiting = self.waiting();
         waiting.busy = false;
         self.0.1.notify_all();
-        loop {
-            if let Some(line) = waiting.lines.pop_front() {
-                waiting.bytes -= line.len();
-                waiting.busy = true;
-                return Some(line);
-            }
-            if waiting.finished {
-                return None;
-            }
-            waiting = self.0.1.wait(waiting).unwrap_or_else(PoisonError::into_inner);
-        }
+        let is_idle = |state: &mut QueueState| state.lines.is_empty() && !state.finished;
+        let mut waiting = self.0.1.wait_while(waiting, is_idle).unwrap_or_else(PoisonError::into_inner);
+        let line = waiting.lines.pop_front()?;
+        waiting.bytes -= line.len();
+        waiting.busy = true;
+        Some(line)
+    }
+
+    /// Waits while `is_so` holds, but at most for `patience`.
+    fn wait_while(
+        &self,
+        patience: Duration,
+        is_so: fn(&mut QueueState) -> bool,
+    ) -> MutexGuard<'_, QueueState> {
+        self.0.1.wait_timeout_while(self.waiting(), patience, is_so).unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Waits before the next try. Returns whether to try again.
     fn pause(&self) -> bool {
-        let until = Instant::now() + PAUSE;
-        let mut waiting = self.waiting();
-        while !waiting.finished {
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return true;
-            }
-            let (woken, _) = self.0.1.wait_timeout(waiting, left).unwrap_or_else(PoisonError::into_inner);
-            waiting = woken;
-        }
-        false
+        !self.wait_while(PAUSE, |state| !state.finished).finished
     }
 
     /// Waits until everything is written or the time is over, and then closes the queue.
     fn finish(&self, patience: Duration) {
-        let until = Instant::now() + patience;
-        let mut waiting = self.waiting();
-        while waiting.busy || !waiting.lines.is_empty() {
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                break;
-            }
-            let (woken, _) = self.0.1.wait_timeout(waiting, left).unwrap_or_else(PoisonError::into_inner);
-            waiting = woken;
-        }
-        waiting.finished = true;
+        self.wait_while(patience, |state| state.busy || !state.lines.is_empty()).finished = true;
         self.0.1.notify_all();
     }
 }

@@ -17,7 +17,7 @@ const GOSSIP_TIME: Duration = Duration::from_millis(1500);
 pub(super) async fn drain(Call { server, is_post, query, .. }: Call) -> Result<Value, Refused> {
     let (status, state) = (status(&server).await?, cluster_state(&server)?);
     let id = status.id;
-    if !state.members.iter().any(|member| member.id == id) {
+    if !state.is_member(id) {
         let copies = usize::from(state.replicas).min(state.members.len());
         return Ok(json!({ "state": "done", "copies": copies, "replicas": state.replicas }));
     }

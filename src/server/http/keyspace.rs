@@ -20,18 +20,16 @@ struct Wanted {
 
 impl Wanted {
     fn parse(query: &Query) -> Result<Wanted, Refused> {
-        let given = |name| query.given(name);
         let most = MAX_REPLICAS as u8;
         let number = |text: String| {
             let number = text.trim().parse().ok().filter(|number| (1..=most).contains(number));
             number.ok_or_else(|| bad_request(format!("`{text}` is no number of copies: give 1 to {most}")))
         };
-        Ok(Wanted {
-            name: given("name")
-                .ok_or_else(|| bad_request("say which keyspace: /keyspace?name=NAME".to_owned()))?,
-            mode: given("conflicts").map(|text| parse_conflicts(&text)).transpose().map_err(bad_request)?,
-            replicas: given("replicas").map(number).transpose()?,
-        })
+        let name =
+            query.given("name").ok_or_else(|| bad_request("say which keyspace: /keyspace?name=NAME"))?;
+        let mode =
+            query.given("conflicts").map(|text| parse_conflicts(&text)).transpose().map_err(bad_request)?;
+        Ok(Wanted { name, mode, replicas: query.given("replicas").map(number).transpose()? })
     }
 
     fn definition<'s>(&self, state: &'s ClusterState) -> Option<&'s KeyspaceDefinition> {

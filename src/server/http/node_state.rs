@@ -21,7 +21,7 @@ pub(super) fn cluster_state(server: &Server) -> Result<Arc<ClusterState>, Refuse
 /// The member with this id, and the cluster state.
 pub(super) fn member(server: &Server, id: &str) -> Result<(NodeId, Arc<ClusterState>), Refused> {
     let (id, state) = (id.parse::<NodeId>().map_err(bad_request)?, cluster_state(server)?);
-    if !state.members.iter().any(|member| member.id == id) {
+    if !state.is_member(id) {
         return Err(not_found(format!("the cluster has no member {id}")));
     }
     Ok((id, state))

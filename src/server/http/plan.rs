@@ -59,7 +59,7 @@ fn obstacle(
     proposal: &Proposal,
     query: &Query,
 ) -> Option<String> {
-    if state.members.iter().all(|member| member.id != status.id) {
+    if !state.is_member(status.id) {
         return Some("this node has left the cluster: ask another one".to_owned());
     }
     // The plan shows whether the change can do without the members that are down.

@@ -152,3 +152,25 @@ async fn safe_to_stop(Call { server, .. }: Call) -> Result<String, Refused> {
     let may_stop = Health::of(&server).await.may_stop;
     may_stop.map(|why| format!("yes: {why}")).map_err(|why| unavailable(format!("no: {why}")))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body::Body as _;
+
+    #[test]
+    fn a_wrong_method_is_told_the_right_ones() {
+        for (path, allowed) in [("/forget", "GET,HEAD,POST"), ("/backup", "POST,DELETE")] {
+            let response = no_route(&Method::PUT, path);
+            assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);
+            assert_eq!(response.headers()[header::ALLOW], allowed);
+        }
+    }
+
+    #[test]
+    fn head_gets_the_length_but_no_body() {
+        let [get, head] = [Method::GET, Method::HEAD].map(|method| no_route(&method, "/nothing"));
+        assert_eq!((head.status(), head.headers()), (StatusCode::NOT_FOUND, get.headers()));
+        assert!(head.body().is_end_stream() && !get.body().is_end_stream());
+    }
+}

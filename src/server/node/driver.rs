@@ -19,6 +19,7 @@ use super::responders::{PendingRequest, Responder, STOPPED, interrupted};
 use super::traffic::Traffic;
 use super::transport::Transport;
 use super::view::View;
+use crate::log::panic_message;
 use crate::tasks;
 use crate::tls::Tls;
 use esker::Durability;
@@ -152,12 +153,7 @@ async fn supervise(driver: JoinHandle<Option<String>>, shared: Arc<Shared>, fata
     let why = match driver.await {
         Ok(why) => why,
         Err(ended) => ended.try_into_panic().ok().map(|panic| {
-            let message = panic.downcast_ref::<&str>().copied();
-            let message = message.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-            format!(
-                "the node failed: {}; this is a bug in Esker, please report it",
-                message.unwrap_or("a panic without words")
-            )
+            format!("the node failed: {}; this is a bug in Esker, please report it", panic_message(&*panic))
         }),
     };
     shared.inbox.close().into_iter().for_each(reject);

@@ -45,47 +45,61 @@ pub(super) enum Greeted {
     Secured(Box<TlsStream<TcpStream>>),
 }
 
-/// Waits for the first byte of a client, and does the handshake. Logs why a client is refused.
-pub(super) async fn greet(
-    stream: TcpStream,
-    from: SocketAddr,
-    port: Port,
-    tls: Arc<Tls>,
-    proof: Proof,
-) -> io::Result<Greeted> {
-    if !tls.is_optional(port) {
-        let greeted = timeout(HANDSHAKE_TIMEOUT, handshake(stream, from, port, &tls, &proof)).await;
-        return greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+/// A client that has connected to a port.
+pub(super) struct Arrival {
+    pub(super) from: SocketAddr,
+    pub(super) port: Port,
+    pub(super) tls: Arc<Tls>,
+    pub(super) proof: Proof,
+}
+
+impl Arrival {
+    /// Waits for the first byte of the client, and does the handshake. Logs why a client is refused.
+    pub(super) async fn greet(self, stream: TcpStream) -> io::Result<Greeted> {
+        if !self.tls.is_optional(self.port) {
+            let greeted = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)).await;
+            return greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        }
+        // A Redis client without TLS may stay silent indefinitely, but the peer port needs a timeout here. Its HTTP/2 server starts
+        // with a write, which waits for this function, and `LimitedStream` applies its timeout only to reads.
+        let patience = if self.port == Port::Peer { HANDSHAKE_TIMEOUT } else { Duration::MAX };
+        let first = timeout(patience, first_byte(&stream)).await??;
+        self.proof.give();
+        if first == TLS_BEGINS {
+            timeout(HANDSHAKE_TIMEOUT, self.secure(stream)).await?
+        } else {
+            Ok(Greeted::Plain(stream))
+        }
     }
-    // A Redis client without TLS may stay silent indefinitely, but the peer port needs a timeout here. Its HTTP/2 server starts
-    // with a write, which waits for this function, and `LimitedStream` applies its timeout only to reads.
-    let patience = if port == Port::Peer { HANDSHAKE_TIMEOUT } else { Duration::MAX };
-    let first = timeout(patience, first_byte(&stream)).await??;
-    proof.give();
-    if first == TLS_BEGINS {
-        timeout(HANDSHAKE_TIMEOUT, secure(stream, from, port, &tls, &proof)).await?
-    } else {
-        Ok(Greeted::Plain(stream))
+
+    async fn handshake(&self, stream: TcpStream) -> io::Result<Greeted> {
+        if first_byte(&stream).await? == TLS_BEGINS {
+            return self.secure(stream).await;
+        }
+        warn_of(self.from, self.port, "is refused: it does not use TLS");
+        farewell(stream, self.port).await;
+        Err(io::ErrorKind::InvalidData.into())
+    }
+
+    async fn secure(&self, stream: TcpStream) -> io::Result<Greeted> {
+        let accepted = TlsAcceptor::from(self.tls.credentials().server(self.port)).accept(stream).await;
+        let stream = accepted.map_err(explained).inspect_err(|error| {
+            // Only TLS errors have the kind `InvalidData`. Do not warn about a client that just disconnects during the handshake.
+            if error.kind() == io::ErrorKind::InvalidData {
+                warn_of(self.from, self.port, &format!("failed: {error}"));
+            }
+        })?;
+        // The handshake has checked the certificate, if the client has shown one.
+        if stream.get_ref().1.peer_certificates().is_some() {
+            self.proof.give();
+        }
+        Ok(Greeted::Secured(Box::new(stream)))
     }
 }
 
-async fn handshake(
-    stream: TcpStream,
-    from: SocketAddr,
-    port: Port,
-    tls: &Tls,
-    proof: &Proof,
-) -> io::Result<Greeted> {
-    if first_byte(&stream).await? == TLS_BEGINS {
-        return secure(stream, from, port, tls, proof).await;
-    }
-    warn_once(format!(
-        "a connection from {} to the {} port is refused: it does not use TLS",
-        from.ip(),
-        port.name()
-    ));
-    farewell(stream, port).await;
-    Err(io::ErrorKind::InvalidData.into())
+/// Logs what became of a connection.
+pub(super) fn warn_of(from: SocketAddr, port: Port, outcome: &str) {
+    warn_once(format!("a connection from {} to the {} port {outcome}", from.ip(), port.name()));
 }
 
 /// Returns the first byte of `stream` without consuming it.
@@ -95,27 +109,6 @@ async fn first_byte(stream: &TcpStream) -> io::Result<u8> {
         0 => Err(io::ErrorKind::UnexpectedEof.into()),
         _ => Ok(first[0]),
     }
-}
-
-async fn secure(
-    stream: TcpStream,
-    from: SocketAddr,
-    port: Port,
-    tls: &Tls,
-    proof: &Proof,
-) -> io::Result<Greeted> {
-    let accepted = TlsAcceptor::from(tls.credentials().server(port)).accept(stream).await;
-    let stream = accepted.map_err(explained).inspect_err(|error| {
-        // Only TLS errors have the kind `InvalidData`. Do not warn about a client that just disconnects during the handshake.
-        if error.kind() == io::ErrorKind::InvalidData {
-            warn_once(format!("a connection from {} to the {} port failed: {error}", from.ip(), port.name()));
-        }
-    })?;
-    // The handshake has checked the certificate, if the client has shown one.
-    if stream.get_ref().1.peer_certificates().is_some() {
-        proof.give();
-    }
-    Ok(Greeted::Secured(Box::new(stream)))
 }
 
 /// Tells a client why it is refused. Then reads what the client still sends, because closing a socket with unread bytes would

@@ -2,7 +2,7 @@
 
 use super::Tls;
 use super::explain::{explained, tls_error};
-use super::greeting::{Greeted, Proof, TLS_BEGINS, greet, warn_once};
+use super::greeting::{Arrival, Greeted, Proof, TLS_BEGINS, warn_of, warn_once};
 use super::port::Port;
 use std::fmt;
 use std::future::Future;
@@ -50,8 +50,8 @@ impl Stream {
         tls: Option<&Arc<Tls>>,
     ) -> Stream {
         let proof = Proof::default();
-        let state = match tls {
-            Some(tls) => State::Greeting(Box::pin(greet(stream, from, port, tls.clone(), proof.clone()))),
+        let state = match tls.map(|tls| Arrival { from, port, tls: tls.clone(), proof: proof.clone() }) {
+            Some(arrival) => State::Greeting(Box::pin(arrival.greet(stream))),
             None => {
                 proof.give();
                 State::Plain { stream, unread: Some((from, port)) }
@@ -141,11 +141,7 @@ fn refuse_tls(stream: &TcpStream, (from, port): (SocketAddr, Port), received: &[
         return Ok(());
     }
     let _ = stream.try_write(port.has_no_tls());
-    warn_once(format!(
-        "a connection from {} to the {} port is refused: it uses TLS, and this node has no `tls-cert`",
-        from.ip(),
-        port.name()
-    ));
+    warn_of(from, port, "is refused: it uses TLS, and this node has no `tls-cert`");
     Err(io::ErrorKind::InvalidData.into())
 }
 
