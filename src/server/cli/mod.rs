@@ -13,6 +13,7 @@ mod cluster;
 mod compact;
 mod demo;
 mod failure;
+mod generations;
 mod inspect;
 #[cfg(test)]
 mod kubernetes;

@@ -1,7 +1,7 @@
 //! `esker restore`: makes a store from a backup.
 
-use super::backup::{described, open, plain, utc};
 use super::failure::{Outcome, RunResult};
+use super::generations::{described, open, plain, utc};
 use super::output::print_line;
 use super::progress;
 use super::store::Location;

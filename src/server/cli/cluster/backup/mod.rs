@@ -12,8 +12,8 @@ pub(super) use earlier::Earlier;
 
 use super::login::Login;
 use super::remote::{in_parallel, reworded};
-use crate::cli::backup::Kept;
 use crate::cli::failure::{Failure, Outcome, RunResult};
+use crate::cli::generations::Kept;
 use crate::cli::output::print_line;
 use crate::cli::progress;
 use crate::database::now_ms;

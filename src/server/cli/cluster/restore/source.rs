@@ -1,8 +1,8 @@
 //! [`Source`]: chooses the generation to restore, verifies it, and opens the stores of its nodes.
 
-use crate::cli::backup::{self, plain, utc};
 use crate::cli::cluster::backup::{Description, Earlier};
 use crate::cli::failure::Failure;
+use crate::cli::generations::{self, plain, utc};
 use crate::cli::progress;
 use esker::{Backups, Builder, Db, Generation};
 use esker_cluster::NodeId;
@@ -45,7 +45,7 @@ impl Source {
         if Earlier::is_in(path) && wanted.is_none_or(|number| number == 1) && has_none() {
             return Source::of_earlier(path);
         }
-        let backups = backup::open(path)?;
+        let backups = generations::open(path)?;
         let generation = wanted
             .map_or_else(|| newest(&backups, path), |number| backups.generation(number).map_err(plain))?;
         let Generation { number, created_millis, nodes, state, .. } = generation;
