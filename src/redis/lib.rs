@@ -1,3 +1,26 @@
-//! Redis commands and scripts on an Esker store; no sockets, no cluster.
-
+//! Redis commands and scripts on an Esker store.
+//!
+#![doc = include_str!("README.md")]
 #![forbid(unsafe_code)]
+
+mod args;
+mod commands;
+mod error_reply;
+mod execution;
+mod executor;
+pub mod keyspace;
+mod plain;
+mod reply;
+mod scripts;
+pub mod value;
+
+pub use args::{Args, integer, is, parse_integer};
+pub use commands::{COMMANDS, check_flush};
+pub use error_reply::ErrorReply;
+pub use execution::{
+    Command, CommandContext, CommandResult, Completion, Flag, Host, KeySpec, Lookups, Options,
+    PipelineWrites, Redis, Resume, Session, Table,
+};
+pub use executor::Executor;
+pub use plain::PlainKeyspace;
+pub use reply::Reply;

@@ -1,7 +1,7 @@
 //! [`Access`]: the users, their passwords, and what each of them may do.
 
+use crate::addresses::is_local;
 use crate::config::{Config, UserConfig};
-use crate::warnings::is_local;
 use base64::Engine as _;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,19 +1,19 @@
 //! [`Server`]: the state that all connections share.
 
 use crate::access::Access;
+use crate::addresses::Addresses;
 use crate::clients::{ClientMemory, Clients};
 use crate::config::Config;
-use crate::database::{Databases, Effects, Lookups, OpenError, sweep};
+use crate::database::{Databases, OpenError, sweep};
 use crate::metrics::{Counter, Metrics};
 use crate::node::NodeHandle;
-use crate::resp::{Limits, MAX_NODE_REQUESTS, PipelinePool, Scripts};
 use crate::warnings;
 use esker::Db;
-use std::net::SocketAddr;
+use esker_cluster::store::MAX_USER_KEY_LEN;
+use esker_redis::{Command, Lookups, Options, Redis, Table};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime};
-use tokio::sync::Semaphore;
 
 /// The state that all connections share.
 #[derive(Debug)]
@@ -25,17 +25,12 @@ pub(crate) struct Server {
     /// The in-memory store that holds all pairs when the server is a cache (`maxmemory` is set).
     pub(crate) cache: Option<Db>,
     pub(crate) databases: Databases,
+    pub(crate) redis: Arc<Redis>,
     pub(crate) access: Access,
     pub(crate) clients: Clients,
     pub(crate) client_memory: Arc<ClientMemory>,
-    pub(crate) limits: Limits,
     pub(crate) metrics: Metrics,
     pub(crate) lookups: Arc<LookupCounters>,
-    pub(crate) pipelines: PipelinePool,
-    pub(crate) scripts: Scripts,
-    /// Limits how many requests all pipelines together send to the node at once. A pipeline takes one permit per request. It
-    /// releases the permits when all its requests are answered, or after a few milliseconds, whichever comes first.
-    pub(crate) node_request_permits: Semaphore,
     pub(crate) started: Instant,
     /// An identifier that changes each time the server starts.
     pub(crate) run_id: String,
@@ -74,14 +69,6 @@ pub(crate) struct RemovedKeys {
     pub(crate) evicted: u64,
 }
 
-/// The addresses of the listeners, with the ports that the system chose.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Addresses {
-    pub(crate) resp: SocketAddr,
-    pub(crate) peer: SocketAddr,
-    pub(crate) http: SocketAddr,
-}
-
 impl Server {
     /// Returns the number of replicas for a new keyspace: the option `replicas`, or the cluster's replication factor `of_cluster`
     /// if that is higher. Existing keyspaces may differ, because an operator can change their number.
@@ -89,16 +76,12 @@ impl Server {
         u8::try_from(self.config.replicas).unwrap_or(u8::MAX).max(of_cluster)
     }
 
-    pub(crate) fn new(config: Config, node: NodeHandle, cache: Option<Db>) -> Result<Server, OpenError> {
-        Server::open(config, node, cache, crate::resp::command_names())
-    }
-
-    /// Opens the databases of a node, and creates the state that the connections share. Each of `commands` gets a counter.
-    pub(crate) fn open(
+    /// Opens the databases of a node, and creates the state that the connections share. `commands` are the server's own.
+    pub(crate) fn new(
         config: Config,
         node: NodeHandle,
         cache: Option<Db>,
-        commands: impl Iterator<Item = &'static str>,
+        commands: &'static [Command],
     ) -> Result<Server, OpenError> {
         let db = node.store().db().clone();
         node.store().set_keyspace_options(config.keyspaces.clone())?;
@@ -110,22 +93,28 @@ impl Server {
             config.durability,
             config.request_timeout,
         )?;
-        let request = usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX);
-        let limits = Limits { arguments: 1 << 20, bulk: request, request };
+        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let options = Options {
+            max_pair_bytes: size(config.max_pair_bytes),
+            max_key_bytes: MAX_USER_KEY_LEN,
+            max_request_bytes: size(config.max_request_bytes),
+            client_output_limit: size(config.client_output_limit),
+            script_time_limit: config.script_time_limit,
+            max_batch_bytes: cache.as_ref().unwrap_or(&db).max_batch_bytes(),
+            batch_limit_source: config.batch_limit_source(),
+        };
+        let redis = Redis::new(Table::new(&[esker_redis::COMMANDS, commands]), options);
         Ok(Server {
             access: Access::new(&config),
             clients: Clients::default(),
             client_memory: Arc::new(ClientMemory::new(config.client_memory, config.max_request_bytes)),
-            limits,
-            metrics: Metrics::new(commands),
+            metrics: Metrics::new(redis.table.commands().iter().map(|command| command.name)),
+            redis,
             lookups: Arc::default(),
-            pipelines: PipelinePool::default(),
-            scripts: Scripts::default(),
-            node_request_permits: Semaphore::new(MAX_NODE_REQUESTS),
             started: Instant::now(),
             run_id: run_id(),
             addresses: OnceLock::new(),
-            is_restoring: AtomicBool::new(crate::backup::unfinished_restore(&config.data).is_some()),
+            is_restoring: AtomicBool::new(false),
             ready: AtomicBool::new(false),
             removed_at_reset: Mutex::default(),
             config,
@@ -161,15 +150,6 @@ impl Server {
             Some(usage) => RemovedKeys { expired: usage.expired, evicted: usage.evicted },
             None => RemovedKeys { expired: self.db.stats().expired, evicted: 0 },
         }
-    }
-
-    /// Applies the effects of commands that ran on a workspace. Call this once their writes are visible.
-    pub(crate) fn apply_effects(&self, effects: &Effects) {
-        self.lookups.add(effects.lookups);
-        for (command, (calls, errors)) in &effects.calls {
-            self.metrics.commands.count(*command, *calls, *errors);
-        }
-        effects.pushed.iter().for_each(|queue| self.databases.waiters.wake(*queue));
     }
 
     /// Resets the counters, for `CONFIG RESETSTAT`.

@@ -1,7 +1,7 @@
 //! [`warnings`]: warns about settings that are probably mistakes, such as a node that anybody can reach.
 
 use crate::addresses::Addresses;
-pub(crate) use crate::addresses::is_local;
+use crate::addresses::is_local;
 use crate::config::Config;
 use crate::tls::Port;
 

@@ -14,12 +14,14 @@
 //! change once a stage is stored. So if the cluster knows a key, it has the key's plain value or a newer one. An adoption writes
 //! only keys that the cluster does not know, so it is safe to repeat after an interruption.
 
-use super::plain::PlainKeyspace;
 use super::replicated::ReplicatedKeyspace;
+use crate::tasks;
 use esker::{Db, Durability, Keyspace, KeyspaceOptions, Slice, WriteBatch, WriteOptions};
 use esker_cluster::causality::Context;
 use esker_cluster::request::{Level, Response};
 use esker_cluster::store::{Change, KeyspaceId, MAX_USER_KEY_LEN};
+use esker_redis::value::millis_of;
+use esker_redis::{ErrorReply, PlainKeyspace};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -30,6 +32,11 @@ const SUFFIX: &str = ".adopting";
 const STAGE: &str = "stage";
 const COPYING: &[u8] = b"copying";
 const COPIED: &[u8] = b"copied";
+
+/// The reply to a write to a plain keyspace during its adoption, which usually ends by itself.
+pub(super) const ADOPTING: ErrorReply = ErrorReply::fixed(
+    "TRYAGAIN the keyspace is being adopted by the cluster and accepts writes again when that is done",
+);
 
 /// How many pairs are written concurrently.
 const AT_ONCE: usize = 256;
@@ -87,15 +94,15 @@ fn stage_keyspace(db: &Db, name: &str) -> esker::Result<Keyspace> {
 }
 
 fn record_stage(plain: &PlainKeyspace, name: &str, stage: &[u8]) -> esker::Result<()> {
-    stage_keyspace(&plain.db, name)?.put_with(STAGE, stage, WriteOptions::new(Durability::Synced))
+    stage_keyspace(plain.db(), name)?.put_with(STAGE, stage, WriteOptions::new(Durability::Synced))
 }
 
 /// The last step: deletes the plain pairs together with the stage.
 pub(super) fn remove(plain: &PlainKeyspace, name: &str) -> esker::Result<()> {
     let mut batch = WriteBatch::new();
-    plain.data.delete_range_to(&mut batch, ..);
-    stage_keyspace(&plain.db, name)?.delete_to(&mut batch, STAGE);
-    plain.db.write(batch, Durability::Synced)
+    plain.data().delete_range_to(&mut batch, ..);
+    stage_keyspace(plain.db(), name)?.delete_to(&mut batch, STAGE);
+    plain.db().write(batch, Durability::Synced)
 }
 
 impl Adoption {
@@ -135,7 +142,7 @@ impl Adoption {
         let id =
             replicated.id().ok_or("the cluster does not have the keyspace yet; try again in a moment")?;
         let error_text = |error: esker::Error| error.to_string();
-        if recorded_stage(&plain.db, name).map_err(error_text)?.is_none() {
+        if recorded_stage(plain.db(), name).map_err(error_text)?.is_none() {
             if !is_empty(&replicated, id).await? {
                 return Err(format!(
                     "the cluster has or had pairs in a keyspace `{name}`, and deleted pairs must not come back: copy the plain \
@@ -166,7 +173,7 @@ impl Adoption {
 }
 
 async fn blocking<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Result<R, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())
+    tasks::blocking(work).await.map_err(|error| error.to_string())
 }
 
 /// Whether the cluster has no keys in this keyspace. A deleted key counts as a key while this node's store has a record of it.
@@ -192,7 +199,7 @@ async fn is_empty(replicated: &ReplicatedKeyspace, id: KeyspaceId) -> Result<boo
 /// Makes the plain keyspace refuse writes, and records the stage `copying`. Fails if a pair is too large for the cluster, or if
 /// the store returns an error. The keyspace then accepts writes again.
 fn close(plain: &PlainKeyspace, name: &str, max_pair_bytes: u64) -> Result<(), String> {
-    plain.close();
+    plain.close(ADOPTING);
     let checked = check(plain, max_pair_bytes)
         .and_then(|()| record_stage(plain, name, COPYING).map_err(|e| e.to_string()));
     if checked.is_err() {
@@ -202,7 +209,7 @@ fn close(plain: &PlainKeyspace, name: &str, max_pair_bytes: u64) -> Result<(), S
 }
 
 fn check(plain: &PlainKeyspace, max_pair_bytes: u64) -> Result<(), String> {
-    for pair in plain.data.range(..) {
+    for pair in plain.data().range(..) {
         let (key, value) = pair.map_err(|error| error.to_string())?;
         let bytes = (key.len() + value.len()) as u64;
         if bytes > max_pair_bytes {
@@ -227,10 +234,10 @@ type Pair = (Slice, Slice, Option<u64>);
 /// Returns up to `AT_ONCE` unexpired pairs, starting at `from`. An empty result means the end of the keyspace.
 fn page(plain: &PlainKeyspace, from: Bound<Slice>) -> esker::Result<Vec<Pair>> {
     let mut pairs = Vec::new();
-    for pair in plain.data.range((from, Bound::<Slice>::Unbounded)) {
+    for pair in plain.data().range((from, Bound::<Slice>::Unbounded)) {
         let (key, _) = pair?;
-        if let Some(stored) = plain.get(&key)? {
-            pairs.push((key, stored.value, stored.expires_at));
+        if let Some((value, expires_at)) = plain.data().get_expiring(&key)? {
+            pairs.push((key, value, expires_at.map(millis_of)));
         }
         if pairs.len() == AT_ONCE {
             break;
@@ -274,6 +281,7 @@ async fn copy_pair(
 mod tests {
     use super::super::databases::open_plain;
     use super::*;
+    use esker_redis::keyspace::{Local as _, Put};
 
     #[test]
     fn the_recorded_stage_decides_which_keyspace_is_served() {
@@ -282,15 +290,14 @@ mod tests {
         let pairs = db.create_keyspace("k", KeyspaceOptions::new()).unwrap();
         assert!(open_plain(&db, "k", Durability::Buffered).unwrap().is_none());
         pairs.put("a", "1").unwrap();
-        let mut write = WriteBatch::new();
-        pairs.put_to(&mut write, "b", "2");
+        let write = [Put { key: b"b", value: b"2", expires_at: None }];
         let open = || open_plain(&db, "k", Durability::Buffered).unwrap();
 
         let plain = open().unwrap();
-        plain.submit(&write).unwrap();
+        plain.put_all(&write).unwrap();
         record_stage(&plain, "k", COPYING).unwrap();
         let copying = open().unwrap();
-        assert!(matches!(copying.submit(&write), Err(esker::Error::ReadOnly { .. })));
+        assert_eq!(copying.put_all(&write).err(), Some(ADOPTING));
         assert_eq!(copying.get(b"b").unwrap().map(|stored| stored.value.to_vec()), Some(b"2".to_vec()));
 
         record_stage(&copying, "k", COPIED).unwrap();

@@ -1,15 +1,12 @@
 //! [`Databases`]: the served keyspaces, by the numbers that `SELECT` uses. [`ServedKeyspace`]: one of them, plain or replicated.
 
 use super::adoption::{self, Adoption, AdoptionProgress, Stage};
-use super::cursors::ScanPositions;
 use super::old_expiries::{self, RESERVED_SUFFIXES};
-use super::plain::PlainKeyspace;
 use super::replicated::ReplicatedKeyspace;
-use super::turns::Turns;
-use super::waiters::Waiters;
 use crate::node::NodeHandle;
 use esker::{Db, Durability};
 use esker_cluster::store::is_internal;
+use esker_redis::PlainKeyspace;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,7 +35,8 @@ impl ServedKeyspace<'_> {
 #[derive(Debug)]
 pub(crate) struct Database {
     pub(crate) name: String,
-    on_demand: bool,
+    /// Whether the first write creates the keyspace.
+    pub(crate) on_demand: bool,
     plain: Option<Arc<PlainKeyspace>>,
     replicated: Arc<ReplicatedKeyspace>,
     /// Whether the plain keyspace was converted to a replicated one.
@@ -48,7 +46,7 @@ pub(crate) struct Database {
 
 impl Database {
     /// Whether the database is *absent*: its keyspace does not exist yet, and the first write will create it.
-    pub(crate) fn is_absent(&self) -> bool {
+    fn is_absent(&self) -> bool {
         self.on_demand && self.replicated.id().is_none()
     }
 
@@ -65,6 +63,11 @@ impl Database {
             Some(plain) if !self.adopted.load(Ordering::Acquire) => ServedKeyspace::Plain(plain),
             _ => ServedKeyspace::Replicated(&self.replicated),
         }
+    }
+
+    /// Returns the plain keyspace, even if it has been adopted.
+    pub(crate) fn plain(&self) -> Option<&Arc<PlainKeyspace>> {
+        self.plain.as_ref()
     }
 
     /// Returns the replicated keyspace with the database's name, even if the cluster has not created it yet.
@@ -90,7 +93,7 @@ impl Database {
     /// Converts the plain keyspace to a replicated one. [`adoption`](Database::adoption) tells whether that worked.
     pub(crate) async fn adopt(&self, max_pair_bytes: u64) {
         let Some(plain) = &self.plain else { return };
-        if plain.db.memory_usage().is_some() {
+        if plain.db().memory_usage().is_some() {
             let why = "`maxmemory` makes this server a cache, whose keyspaces cannot be replicated";
             return self.adoption.end(Err(why.to_owned()));
         }
@@ -114,11 +117,6 @@ pub(crate) struct Databases {
     /// The databases numbered after those in `list`. The first write to such a database creates its keyspace. This works only in
     /// a cluster of one node.
     on_demand: Vec<Database>,
-    /// Where scans of plain keyspaces continue.
-    pub(crate) scan_positions: ScanPositions,
-    /// The clients that wait for an element of a list.
-    pub(crate) waiters: Arc<Waiters>,
-    pub(crate) turns: Arc<Turns>,
 }
 
 /// Why the databases cannot be opened.
@@ -190,13 +188,7 @@ impl Databases {
         };
         let on_demand =
             numbers.map(|(first, number)| further(format!("{first}.{number}"))).collect::<Result<_, _>>()?;
-        Ok(Databases {
-            list,
-            on_demand,
-            scan_positions: ScanPositions::default(),
-            waiters: Arc::default(),
-            turns: Arc::default(),
-        })
+        Ok(Databases { list, on_demand })
     }
 
     /// The database with this number.
@@ -243,7 +235,7 @@ pub(super) fn open_plain(
     match adoption::recorded_stage(db, name)? {
         None => {}
         Some(Stage::Copying) => {
-            plain.close();
+            plain.close(adoption::ADOPTING);
             tracing::warn!(
                 "the adoption of the keyspace `{name}` was interrupted; it takes no writes until `esker cluster adopt {name}` has \
                  finished"

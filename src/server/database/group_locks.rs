@@ -3,6 +3,9 @@
 //!
 //! The locks are not needed for correctness. They avoid retries: without them, n clients that increment one key would need about
 //! n² attempts.
+//!
+//! A client holds its lock while it waits for other nodes. So the locks cannot be those of a local store, which block a thread,
+//! and cannot be striped: a group that is unavailable would hold up others.
 
 use esker_cluster::consensus::Group;
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
 //! Reads the old format of expiry times in plain keyspaces, and [migrates](migrate) it. The current format stores each time with
 //! its value.
 //!
-//! Earlier releases kept the expiries of a keyspace in a second keyspace, named `<name>.expiry`. It maps a key to milliseconds
+//! Esker 0.1.0 kept the expiries of a keyspace in a second keyspace, named `<name>.expiry`. It maps a key to milliseconds
 //! since 1970, as a little-endian `u64`. The server migrates a keyspace before serving it. The old format remains in backups, and
 //! in stores that no newer server has opened. So tools read expiries through [`ExpiryLookup`].
 
-use super::value::{millis_of, time_of};
 use esker::{Db, Durability, Keyspace, WriteBatch, WriteOptions};
+use esker_redis::value::{millis_of, time_of};
 
 /// Name suffixes of auxiliary keyspaces, which hold data about another keyspace. The server does not serve them.
 pub(crate) const RESERVED_SUFFIXES: &[&str] = &[".expiry", ".adopting"];

@@ -4,27 +4,19 @@
 //! are atomic. Otherwise requests go to the node, which coordinates them.
 
 use super::group_locks::GroupLocks;
-use super::value::{StoredValue, now_ms};
 use crate::node::NodeHandle;
-use esker::{Commit, Durability, Slice};
+use esker::{Durability, Slice};
 use esker_cluster::causality::Context;
 use esker_cluster::request::{Level, Operation, Request, Response};
-use esker_cluster::store::{Change, KeyspaceId, Pair, StoreFailure, Update};
+use esker_cluster::store::{Change, KeyspaceId};
 use std::time::Duration;
-
-/// The consistency levels of reads and writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Levels {
-    pub(crate) read: Level,
-    pub(crate) write: Level,
-}
 
 /// A replicated keyspace, as one node serves it.
 #[derive(Debug)]
 pub(crate) struct ReplicatedKeyspace {
     pub(crate) node: NodeHandle,
     name: String,
-    pub(super) durability: Durability,
+    pub(crate) durability: Durability,
     pub(crate) timeout: Duration,
     pub(crate) group_locks: GroupLocks,
 }
@@ -80,13 +72,6 @@ impl ReplicatedKeyspace {
             && self.node.status().await.is_some_and(|status| status.ready)
     }
 
-    /// Whether this node is the only member of its cluster, and the ring is not sealed yet. The cluster's first write seals the
-    /// ring, which assigns the keys to nodes.
-    pub(crate) fn is_unsealed_alone(&self) -> bool {
-        let state = self.node.cluster_state();
-        state.is_some_and(|state| state.ring.is_none() && state.members.len() == 1)
-    }
-
     pub(crate) fn request(&self, keyspace: KeyspaceId, operation: Operation, level: Level) -> Request {
         let (durability, timeout) = (self.durability, self.timeout);
         Request { keyspace, operation, level, sloppy: false, durability, timeout }
@@ -94,18 +79,7 @@ impl ReplicatedKeyspace {
 
     /// Reads a key.
     pub(crate) async fn get(&self, keyspace: KeyspaceId, key: Slice, level: Level) -> Response {
-        self.get_after(keyspace, key, None, level).await
-    }
-
-    /// Reads a key. The result includes at least the writes that the context covers.
-    pub(crate) async fn get_after(
-        &self,
-        keyspace: KeyspaceId,
-        key: Slice,
-        context: Option<Context>,
-        level: Level,
-    ) -> Response {
-        self.node.request(self.request(keyspace, Operation::Get { key, context }, level)).await
+        self.node.request(self.request(keyspace, Operation::Get { key, context: None }, level)).await
     }
 
     /// Writes a key.
@@ -130,36 +104,5 @@ impl ReplicatedKeyspace {
     ) -> Response {
         let operation = Operation::Scan { from, limit, values: false };
         self.node.request(self.request(keyspace, operation, level)).await
-    }
-
-    /// Reads a key from this node's store.
-    pub(crate) fn get_here(
-        &self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-    ) -> Result<Option<StoredValue>, StoreFailure> {
-        let found = self.node.store().get(keyspace, key, now_ms())?;
-        Ok(found.map(|(value, expires_at)| StoredValue { value, expires_at }))
-    }
-
-    /// Runs an atomic read-modify-write of `key` in this node's store. `decide` gets the current value and returns the update.
-    pub(crate) fn update_here<R>(
-        &self,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        decide: impl FnOnce(Option<StoredValue>) -> (Update, R),
-    ) -> Result<(R, Option<Commit>), StoreFailure> {
-        self.node.store().update(keyspace, key, now_ms(), self.durability, |value, expires_at| {
-            decide(value.map(|value| StoredValue { value: Slice::copy_from(value), expires_at }))
-        })
-    }
-
-    /// Writes pairs to this node's store atomically, without a read.
-    pub(crate) fn put_here(
-        &self,
-        keyspace: KeyspaceId,
-        pairs: &[Pair],
-    ) -> Result<Option<Commit>, StoreFailure> {
-        self.node.store().put_all(keyspace, pairs, now_ms(), self.durability)
     }
 }

@@ -1,11 +1,11 @@
 //! Removes the expired keys of all databases in the background.
 
-use super::databases::{Databases, ServedKeyspace};
+use super::databases::{Database, Databases, ServedKeyspace};
 use super::replicated::ReplicatedKeyspace;
-use super::value::now_ms;
+use crate::tasks::blocking;
 use esker_cluster::store::Swept;
+use esker_redis::value::now_ms;
 use std::time::Duration;
-use tokio::task::JoinSet;
 
 /// How often the expired keys of replicated keyspaces are removed.
 const SWEEP_EVERY: Duration = Duration::from_millis(200);
@@ -16,15 +16,10 @@ const SWEEP_RECORDS: usize = 2000;
 /// After a step that has removed this many records, the next follows at once. Scans read dead records until they are removed.
 const SWEEP_ON_FROM: usize = 500;
 
-/// Removes expired keys until the future is dropped. Tells `count` how many it removes from replicated keyspaces.
+/// Has the engine remove the expired keys of plain keyspaces. Removes those of replicated keyspaces until the future is dropped,
+/// and tells `count` how many.
 pub(crate) async fn sweep(databases: &Databases, count: impl Fn(u64)) {
-    // These tasks end when the set is dropped.
-    let mut of_plain = JoinSet::new();
-    for database in databases.iter() {
-        if let ServedKeyspace::Plain(keyspace) = database.keyspace() {
-            of_plain.spawn(keyspace.clone().remove_expired_keys());
-        }
-    }
+    databases.iter().filter_map(Database::plain).for_each(|plain| plain.data().purge_expired_keys());
     let mut positions: Vec<Vec<u8>> = vec![Vec::new(); databases.count()];
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
@@ -47,7 +42,7 @@ pub(crate) async fn sweep(databases: &Databases, count: impl Fn(u64)) {
 async fn step(keyspace: &ReplicatedKeyspace, from: Vec<u8>) -> Swept {
     let Some(id) = keyspace.single_copy() else { return Swept::default() };
     let store = keyspace.node.store().clone();
-    let swept = tokio::task::spawn_blocking(move || store.sweep(id, &from, SWEEP_RECORDS, now_ms())).await;
+    let swept = blocking(move || store.sweep(id, &from, SWEEP_RECORDS, now_ms())).await;
     // An error is ignored. If the store refuses writes, the next client that writes gets the reason.
     swept.ok().and_then(Result::ok).unwrap_or_default()
 }

@@ -9,21 +9,19 @@
 //! - *Memory*: there is a limit for all clients together; see [`ClientMemory`](crate::clients::ClientMemory).
 //! - *Idle connections* have a task and a socket, but no buffers. Bytes are received into a buffer of the thread. A
 //!   [`Pipeline`](super::pipeline::Pipeline) is taken from the pool only when bytes have arrived.
-//! - *Stopping*: the requests that were received are answered. [`runtime`](crate::runtime) limits how long that may take.
+//! - *Stopping*: the requests that were received are answered. The runtime limits how long that may take.
 //! - *Durability*: replies are sent once the last of their writes is durable. No thread blocks until then.
 //! - *Many connections*: connections that are ready at the same time all run their requests before any of them waits for
 //!   durability or sends.
 
-use super::context::Resume;
-use super::error_reply::ErrorReply;
 use super::parse::ProtocolError;
-use super::pipeline::{OUTPUT_CHUNK, Pause, Pipeline};
-use super::reply::Reply;
-use super::session::Session;
-use super::writes::{WritesStatus, wait_durable};
+use super::pipeline::{Pause, Pipeline, PipelinePool};
 use crate::clients::Client;
+use crate::commands::Caller;
+use crate::keyspaces::{MAX_NODE_REQUESTS, NodeRequests, OUTPUT_CHUNK, STOPPING};
 use crate::server::Server;
 use crate::tls::Stream;
+use esker_redis::{ErrorReply, Executor, Reply, Resume};
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
@@ -32,6 +30,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
+use tokio::sync::Semaphore;
 
 /// Bytes that one read receives at most.
 const RECEIVE_BYTES: usize = 64 << 10;
@@ -65,12 +64,26 @@ enum Received {
     Woken,
 }
 
+/// What the connections of a listener share.
+pub(super) struct Shared {
+    pipelines: PipelinePool,
+    /// Limits how many requests all pipelines together send to the node at once. A pipeline takes one permit per request. It
+    /// releases the permits when all its requests are answered, or after a few milliseconds, whichever comes first.
+    node_request_permits: Semaphore,
+}
+
+impl Default for Shared {
+    fn default() -> Shared {
+        Shared { pipelines: PipelinePool::default(), node_request_permits: Semaphore::new(MAX_NODE_REQUESTS) }
+    }
+}
+
 /// Serves a connection until it ends.
-pub(super) async fn serve(server: Arc<Server>, stream: Stream, client: Arc<Client>) {
+pub(super) async fn serve(server: Arc<Server>, shared: Arc<Shared>, stream: Stream, client: Arc<Client>) {
     let id = client.id;
     let address = client.address;
-    let connection =
-        Connection { session: Session::new(&server, client.clone()), server, stream, pipeline: None };
+    let executor = Executor::new(server.redis.clone(), Caller::new(server.clone(), client.clone()));
+    let connection = Connection { server, shared, client: client.clone(), stream, executor, pipeline: None };
     let ended = connection.run().await;
     if let Some(why) = client.disconnect_reason() {
         return tracing::warn!("client {id} ({address}) is closed: {why}");
@@ -84,15 +97,17 @@ pub(super) async fn serve(server: Arc<Server>, stream: Stream, client: Arc<Clien
 
 struct Connection {
     server: Arc<Server>,
+    shared: Arc<Shared>,
+    client: Arc<Client>,
     stream: Stream,
-    session: Session,
+    executor: Executor<Caller>,
     pipeline: Option<Box<Pipeline>>,
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.server.client_memory.set_held(&self.session.client, 0);
-        self.server.clients.remove(self.session.client.id);
+        self.server.client_memory.set_held(&self.client, 0);
+        self.server.clients.remove(self.client.id);
     }
 }
 
@@ -107,7 +122,7 @@ impl Connection {
                         return End::Closed;
                     }
                     // Requests that arrived before the server began to stop are answered.
-                    let has_more = !self.session.client.is_killed() && self.receive_now();
+                    let has_more = !self.client.is_killed() && self.receive_now();
                     if has_more && let Some(end) = self.serve_pipeline().await {
                         return end;
                     }
@@ -117,14 +132,14 @@ impl Connection {
             if let Some(end) = self.serve_pipeline().await {
                 return end;
             }
-            if self.session.client.is_killed() {
+            if self.client.is_killed() {
                 return End::Closed;
             }
         }
     }
 
     async fn receive(&mut self) -> io::Result<Received> {
-        let client = self.session.client.clone();
+        let client = self.client.clone();
         // This is checked first, because another wait may have consumed the notification.
         if client.is_killed() || self.server.clients.is_stopping() {
             return Ok(Received::Woken);
@@ -158,7 +173,7 @@ impl Connection {
             return Received::Nothing;
         }
         self.server.metrics.bytes_in.add(bytes.len() as u64);
-        let pipeline = self.pipeline.get_or_insert_with(|| self.server.pipelines.take());
+        let pipeline = self.pipeline.get_or_insert_with(|| self.shared.pipelines.take());
         pipeline.input.extend_from_slice(bytes);
         Received::Bytes
     }
@@ -170,63 +185,54 @@ impl Connection {
         loop {
             // Wait for memory only if no replies are pending: sending them frees memory.
             if pipeline.output.is_empty() {
-                self.server.client_memory.wait_for_room(&self.server.clients, &self.session.client).await;
+                self.server.client_memory.wait_for_room(&self.server.clients, &self.client).await;
                 if self.is_disconnected() {
                     return Some(End::Closed);
                 }
             }
-            let pause = pipeline.run(&self.server, &mut self.session);
+            let pause = pipeline.run(&mut self.executor);
             if pipeline.output.len() >= LONG_REPLY {
                 // Record the memory now, so that other connections see it before they produce long replies too.
                 self.record_held_bytes(pipeline.held_bytes());
             }
-            let status = pipeline.writes.finish();
+            pipeline.writes.flush();
             if !pipeline.output.is_empty() {
                 // Lets the other connections run their requests first. Then the log is written once for all of them, and a client
                 // with many connections wakes up once.
                 tokio::task::yield_now().await;
             }
-            if let WritesStatus::Pending(commit) = status
-                && let Err(error) = wait_durable(commit).await
-            {
-                pipeline.writes.fail_all(error);
-            }
-            pipeline.writes.correct_replies(&mut pipeline.output);
-            if let Some(end) = self.wait_for_node(&mut pipeline, began).await {
-                return Some(end);
+            pipeline.writes.confirm(&mut pipeline.output).await;
+            if let Some(mut requests) = pipeline.node_requests.take_if(|requests| !requests.is_empty()) {
+                if let Some(end) = self.wait_for_node(&mut pipeline, &mut requests, began).await {
+                    return Some(end);
+                }
+                pipeline.node_requests = Some(requests);
             }
             if let Pause::ProtocolError(error) = &pause {
                 self.server.metrics.protocol_errors.add(1);
-                Reply::new(&mut pipeline.output, self.session.resp3).error(&format!("ERR {error}"));
+                Reply::new(&mut pipeline.output, self.executor.session.resp3).error(&format!("ERR {error}"));
             }
-            pipeline.record_metrics(&self.server, &self.session, began);
+            pipeline.record_metrics(&self.executor.host, began);
             if let Some(end) = self.send(&pipeline.output, pipeline.held_bytes()).await {
                 return Some(end);
             }
             pipeline.clear_output();
-            if self.session.client.holds_memory() {
+            if self.client.holds_memory() {
                 self.record_held_bytes(pipeline.held_bytes());
             }
             match pause {
                 Pause::OutputFull | Pause::RunAgain => {}
-                Pause::ReplyPending(reply) => {
-                    let reply = tokio::select! {
-                        reply = reply => reply,
-                        () = wait_until_killed(&self.session.client) => Err(ErrorReply::STOPPING),
+                Pause::Pending(later) => {
+                    let result = tokio::select! {
+                        result = later => result,
+                        () = wait_until_killed(&self.client) => Err(STOPPING),
                     };
-                    pipeline.add_reply(reply, &mut self.session);
-                }
-                Pause::ReadPending(read) => {
-                    let keys = tokio::select! {
-                        keys = read => keys,
-                        () = wait_until_killed(&self.session.client) => Err(ErrorReply::STOPPING),
-                    };
-                    if matches!(keys, Ok(Resume::WithAttempt(_) | Resume::WithTurn(_)))
+                    if matches!(result, Ok(Resume::WithAttempt(_) | Resume::WithTurn(_)))
                         && self.has_left_blocked(&mut pipeline)
                     {
                         return Some(End::Closed);
                     }
-                    pipeline.resume(keys, &self.server, &mut self.session);
+                    pipeline.resume(result, &mut self.executor);
                 }
                 Pause::Blocked => {
                     if let Some(end) = self.wait_while_blocked(&mut pipeline).await {
@@ -247,7 +253,7 @@ impl Connection {
         }
         if pipeline.is_idle() {
             self.record_held_bytes(0);
-            self.server.pipelines.give_back(pipeline);
+            self.shared.pipelines.give_back(pipeline);
         } else {
             if self.server.client_memory.is_tight() {
                 pipeline.shrink();
@@ -261,7 +267,7 @@ impl Connection {
     /// Waits until it is time to retry a blocked `BLPOP` or `BRPOP`. Keeps reading from the socket to notice a disconnect, so
     /// that no element is popped for a client that has left.
     async fn wait_while_blocked(&mut self, pipeline: &mut Pipeline) -> Option<End> {
-        let (client, limit) = (self.session.client.clone(), self.server.limits.request);
+        let (client, limit) = (self.client.clone(), self.server.redis.options.max_request_bytes);
         let why = loop {
             if self.is_disconnected() || client.is_killed() {
                 return Some(End::Closed);
@@ -279,7 +285,6 @@ impl Connection {
                 pipeline.shrink();
             }
             self.record_held_bytes(pipeline.held_bytes());
-            let wait = self.session.blocking.wait.as_ref()?;
             tokio::select! {
                 biased;
                 len = poll_fn(|cx| poll_append(&mut self.stream, cx, &mut pipeline.input)) => match len {
@@ -287,18 +292,18 @@ impl Connection {
                     Ok(len) => self.server.metrics.bytes_in.add(len as u64),
                 },
                 () = client.notified() => {}
-                () = wait.next_attempt() => return None,
+                () = self.executor.session.next_attempt() => return None,
             }
         };
         let error = ErrorReply::new(format!("UNBLOCKED nothing was popped: {why}"));
-        pipeline.resume(Err(error), &self.server, &mut self.session);
+        pipeline.resume(Err(error), &mut self.executor);
         None
     }
 
     /// Whether the client has closed its connection during `BLPOP` or `BRPOP`. In a cluster, each attempt to pop waits for other
     /// nodes, and any attempt may wait for a script's turn. So the attempt may find an element that was pushed after the client left.
     fn has_left_blocked(&mut self, pipeline: &mut Pipeline) -> bool {
-        if !self.session.blocking.wait.as_ref().is_some_and(|wait| wait.has_blocked) {
+        if !self.executor.session.has_blocked() {
             return false;
         }
         RECEIVED.with_borrow_mut(|received| match self.stream.try_read(received) {
@@ -314,7 +319,7 @@ impl Connection {
     /// Whether the server has decided to disconnect the client. If so, also sends the reason as an error reply, so call this only
     /// between replies.
     fn is_disconnected(&mut self) -> bool {
-        let why = self.session.client.disconnect_reason();
+        let why = self.client.disconnect_reason();
         if let Some(why) = why {
             let _ = self.stream.try_write(format!("-ERR {why}\r\n").as_bytes());
         }
@@ -323,8 +328,8 @@ impl Connection {
 
     /// Records how much memory this connection holds while it waits for its client.
     fn record_held_bytes(&self, bytes: usize) {
-        let client = &self.session.client;
-        let bytes = bytes + self.session.transaction.bytes();
+        let client = &self.client;
+        let bytes = bytes + self.executor.session.held_bytes();
         if bytes != 0 || client.holds_memory() {
             self.server.client_memory.set_held(client, bytes);
         }
@@ -332,20 +337,20 @@ impl Connection {
 
     /// Sends the pipeline's requests to the node, and inserts the replies into the output. If some take long, the replies before
     /// them are sent in the meantime.
-    async fn wait_for_node(&mut self, pipeline: &mut Pipeline, began: Instant) -> Option<End> {
-        if pipeline.node_requests.is_empty() {
-            return None;
-        }
-        let server = self.server.clone();
+    async fn wait_for_node(
+        &mut self,
+        pipeline: &mut Pipeline,
+        requests: &mut NodeRequests,
+        began: Instant,
+    ) -> Option<End> {
         // The semaphore is never closed.
-        let permits =
-            server.node_request_permits.acquire_many(pipeline.node_requests.len() as u32).await.ok();
-        let responses = pipeline.node_requests.send()?;
+        let permits = self.shared.node_request_permits.acquire_many(requests.len() as u32).await.ok();
+        let responses = requests.send()?;
         let mut ended = tokio::select! {
             biased;
             // Poll this branch first: if all responses have arrived, the other branch need not be polled.
             _ = tokio::time::timeout(BATCH_WAIT, responses.wait_all()) => false,
-            () = wait_until_killed(&self.session.client) => true,
+            () = wait_until_killed(&self.client) => true,
         };
         // Release the permits now. A slow request, or a client that does not read, must not keep other connections from sending
         // requests.
@@ -353,24 +358,22 @@ impl Connection {
         if responses.value_bytes() >= LONG_REPLY {
             self.record_held_bytes(pipeline.held_bytes() + responses.value_bytes());
         }
-        pipeline.insert_node_replies(&responses);
-        while !ended && !pipeline.node_requests.is_empty() {
-            pipeline.record_metrics(&self.server, &self.session, began);
-            if let Some(end) = self
-                .send(pipeline.node_requests.merged(), pipeline.held_bytes() + responses.value_bytes())
-                .await
-            {
+        pipeline.answered += requests.insert_replies(&pipeline.output, &responses);
+        while !ended && !requests.is_empty() {
+            pipeline.record_metrics(&self.executor.host, began);
+            let held = pipeline.held_bytes() + requests.merged().len() + responses.value_bytes();
+            if let Some(end) = self.send(requests.merged(), held).await {
                 return Some(end);
             }
-            pipeline.node_requests.clear_merged();
+            requests.clear_merged();
             ended = tokio::select! {
                 () = responses.wait_next() => false,
-                () = wait_until_killed(&self.session.client) => true,
+                () = wait_until_killed(&self.client) => true,
             };
-            pipeline.insert_node_replies(&responses);
+            pipeline.answered += requests.insert_replies(&pipeline.output, &responses);
         }
-        pipeline.fail_missing_replies();
-        pipeline.node_requests.finish(&mut pipeline.output);
+        pipeline.answered += requests.fail_missing(&pipeline.output);
+        requests.finish(&mut pipeline.output);
         if ended {
             // Sends the replies that exist. Requests that were not run yet are dropped.
             let _ = self.send(&pipeline.output, pipeline.held_bytes()).await;
@@ -440,7 +443,7 @@ impl Connection {
                     patience.as_secs()
                 ))
             }),
-            () = wait_until_killed(&self.session.client) => Err(End::Closed),
+            () = wait_until_killed(&self.client) => Err(End::Closed),
         }
     }
 }

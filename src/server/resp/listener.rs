@@ -1,7 +1,8 @@
 //! Accepts connections.
 
-use super::connection::serve;
+use super::connection::{Shared, serve};
 use crate::server::Server;
+use crate::tasks;
 use crate::tls::{Port, Stream};
 use rustix::net::sockopt;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ const DENIED: &[u8] = b"-DENIED this server is in protected mode and has no pass
 
 /// Accepts connections until the future is dropped.
 pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
+    let shared = Arc::new(Shared::default());
     loop {
         let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -35,17 +37,17 @@ pub(crate) async fn accept(server: Arc<Server>, listener: TcpListener) {
         let stream = Stream::accepted(stream, address, Port::Resp, server.node.tls());
         if server.clients.count() >= server.config.max_clients {
             server.metrics.connections_refused.add(1);
-            tokio::spawn(refuse(stream, b"-ERR max number of clients reached\r\n"));
+            tasks::spawn(refuse(stream, b"-ERR max number of clients reached\r\n"));
             continue;
         }
         if server.access.refuses(address.ip()) {
             server.metrics.connections_refused.add(1);
-            tokio::spawn(refuse(stream, DENIED));
+            tasks::spawn(refuse(stream, DENIED));
             continue;
         }
         server.metrics.connections_opened.add(1);
         let client = server.clients.add(address, local);
-        tokio::spawn(serve(server.clone(), stream, client));
+        tokio::spawn(serve(server.clone(), shared.clone(), stream, client));
     }
 }
 

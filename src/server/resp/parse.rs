@@ -15,6 +15,7 @@
 //! arrays until the stack overflows, and takes several times as long, because it builds a tree. The tests use that library as an
 //! encoder.
 
+use esker_redis::Args;
 use std::fmt;
 use std::ops::Range;
 
@@ -35,6 +36,11 @@ pub(crate) struct Limits {
 impl Limits {
     /// The limits before a client authenticates.
     pub(crate) const UNAUTHENTICATED: Limits = Limits { arguments: 10, bulk: 16 << 10, request: 64 << 10 };
+
+    /// The limits after that: a request may have `bytes` bytes.
+    pub(crate) fn of(bytes: usize) -> Limits {
+        Limits { arguments: 1 << 20, bulk: bytes, request: bytes }
+    }
 }
 
 /// The error for bytes that are not a request. The connection must end, because the start of the next request is unknown.
@@ -49,77 +55,6 @@ impl fmt::Display for ProtocolError {
 
 fn wrong<T>(what: impl Into<String>) -> Result<T, ProtocolError> {
     Err(ProtocolError(what.into()))
-}
-
-/// The arguments of a request. The first is the name of the command.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Args<'a> {
-    bytes: &'a [u8],
-    spans: &'a [Range<usize>],
-}
-
-impl<'a> Args<'a> {
-    /// The number of arguments.
-    pub(crate) fn len(&self) -> usize {
-        self.spans.len()
-    }
-
-    /// The argument at an index, or an empty one if there are fewer.
-    pub(crate) fn get(&self, at: usize) -> &'a [u8] {
-        self.spans.get(at).and_then(|span| self.bytes.get(span.clone())).unwrap_or_default()
-    }
-
-    /// The arguments from an index on.
-    pub(crate) fn from(&self, at: usize) -> Args<'a> {
-        Args { bytes: self.bytes, spans: self.spans.get(at..).unwrap_or_default() }
-    }
-
-    /// The arguments before an index, and the others.
-    pub(crate) fn split_at(&self, at: usize) -> (Args<'a>, Args<'a>) {
-        let first = self.spans.get(..at).unwrap_or(self.spans);
-        (Args { bytes: self.bytes, spans: first }, self.from(at))
-    }
-
-    /// A copy that does not borrow from the request.
-    pub(crate) fn keep(&self) -> KeptArgs {
-        let mut kept = KeptArgs { bytes: Vec::new(), spans: Vec::with_capacity(self.len()) };
-        self.iter().for_each(|argument| kept.push(argument));
-        kept
-    }
-
-    /// All arguments in order.
-    pub(crate) fn iter(
-        &self,
-    ) -> impl DoubleEndedIterator<Item = &'a [u8]> + ExactSizeIterator + Clone + use<'a> {
-        let bytes = self.bytes;
-        self.spans.iter().map(move |span| bytes.get(span.clone()).unwrap_or_default())
-    }
-}
-
-/// Arguments that do not borrow from their request.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct KeptArgs {
-    bytes: Vec<u8>,
-    spans: Vec<Range<usize>>,
-}
-
-impl KeptArgs {
-    /// Adds an argument.
-    pub(crate) fn push(&mut self, argument: &[u8]) {
-        let start = self.bytes.len();
-        self.bytes.extend_from_slice(argument);
-        self.spans.push(start..self.bytes.len());
-    }
-
-    /// The arguments.
-    pub(crate) fn args(&self) -> Args<'_> {
-        Args { bytes: &self.bytes, spans: &self.spans }
-    }
-
-    /// Returns the approximate memory use, in bytes.
-    pub(crate) fn cost(&self) -> usize {
-        self.bytes.len() + self.spans.len() * size_of::<Range<usize>>() + size_of::<KeptArgs>()
-    }
 }
 
 /// Finds requests, and remembers its position in an incomplete one.
@@ -237,7 +172,7 @@ impl Parser {
 
     /// The arguments of the request that was found in `input`.
     pub(crate) fn args<'a>(&'a self, input: &'a [u8]) -> Args<'a> {
-        Args { bytes: if self.inline { &self.words } else { input }, spans: &self.spans }
+        Args::new(if self.inline { &self.words } else { input }, &self.spans)
     }
 }
 

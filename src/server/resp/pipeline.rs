@@ -3,25 +3,15 @@
 //! A connection takes a pipeline from the pool when bytes arrive. It returns the pipeline when everything is answered and no part
 //! of a request is left. So idle connections have no buffers.
 
-use super::command::{self, COMMANDS};
-use super::context::{CommandContext, Completion, PendingRead, PendingReply, Resume};
-use super::error_reply::ErrorReply;
-use super::node_requests::{NodeRequests, NodeResponses};
-use super::parse::{Parser, ProtocolError};
-use super::reply::Reply;
-use super::session::{Replies, Session};
-use super::transaction::Transaction;
-use super::writes::PipelineWrites;
+use super::parse::{Limits, Parser, ProtocolError};
+use crate::commands::{Caller, Replies};
+use crate::keyspaces::{KEEP_BUFFER, NodeRequests, OUTPUT_CHUNK};
 use crate::server::Server;
+use esker_redis::keyspace::Later;
+use esker_redis::{Args, Completion, ErrorReply, Executor, PipelineWrites, Resume};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
-
-/// When the output reaches this size, it is sent, even if there are more requests.
-pub(super) const OUTPUT_CHUNK: usize = 256 << 10;
-
-/// A buffer shrinks to this capacity when its pipeline returns to the pool.
-pub(super) const KEEP_BUFFER: usize = 64 << 10;
 
 /// How many unused pipelines the pool keeps.
 const KEEP_PIPELINES: usize = 64;
@@ -32,13 +22,11 @@ pub(crate) enum Pause {
     InputEmpty,
     /// The output must be sent before more requests run.
     OutputFull,
-    /// The reply to the last command comes later.
-    ReplyPending(PendingReply),
-    /// The last command waits for this future, usually a read of its keys, and may then run again.
-    ReadPending(PendingRead),
+    /// The last command waits for this future, and may then run again.
+    Pending(Later<Resume>),
     /// The last command must run again once all commands before it are answered.
     RunAgain,
-    /// The last command is a blocking pop. It must run again once the wait in `Session::blocking` ends.
+    /// The last command is a blocking pop. It must run again when its next attempt is due.
     Blocked,
     /// The connection ends after these replies.
     Close,
@@ -55,7 +43,7 @@ struct CommandRun {
 }
 
 /// The requests that a connection has received, and their replies.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Pipeline {
     /// The bytes that were received. Those before `start` have been run.
     pub(crate) input: Vec<u8>,
@@ -63,14 +51,15 @@ pub(crate) struct Pipeline {
     parser: Parser,
     pub(crate) output: Vec<u8>,
     pub(crate) writes: PipelineWrites,
-    pub(crate) node_requests: NodeRequests,
+    /// `None` until a command needs it.
+    pub(crate) node_requests: Option<Box<NodeRequests>>,
     command_run: CommandRun,
-    /// The length in bytes of the suspended request, which will run again.
-    rerun_len: usize,
+    /// The length in bytes of the request that ran last. If it is suspended, it begins at `start`.
+    request_len: usize,
     /// The index of the command that ran last.
     last_command: usize,
     /// Replies since the last call of [`record_metrics`](Pipeline::record_metrics).
-    answered: u64,
+    pub(crate) answered: u64,
 }
 
 impl Pipeline {
@@ -81,12 +70,12 @@ impl Pipeline {
 
     /// Returns the number of bytes received after the suspended request.
     pub(crate) fn bytes_behind(&self) -> usize {
-        self.input.len().saturating_sub(self.start + self.rerun_len)
+        self.input.len().saturating_sub(self.start + self.request_len)
     }
 
     /// Returns the memory that the pipeline's buffers use, in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
-        self.input.capacity() + self.output.capacity() + self.node_requests.merged().len()
+        self.input.capacity() + self.output.capacity()
     }
 
     /// Frees memory of buffers that are much larger than their content. Between two reads the content is often only a part of a
@@ -102,43 +91,31 @@ impl Pipeline {
     }
 
     /// Runs the complete requests in order.
-    pub(crate) fn run(&mut self, server: &Arc<Server>, session: &mut Session) -> Pause {
+    pub(crate) fn run(&mut self, executor: &mut Executor<Caller>) -> Pause {
+        executor.host.node_requests = self.node_requests.take();
+        let limits = Limits::of(executor.redis.options.max_request_bytes);
         let pause = loop {
             let rest = self.input.get(self.start..).unwrap_or_default();
-            match self.parser.next(rest, session.limits(server)) {
+            let limits = if executor.host.user.is_some() { &limits } else { &Limits::UNAUTHENTICATED };
+            self.request_len = match self.parser.next(rest, limits) {
+                Ok(Some(len)) => len,
                 Ok(None) => break Pause::InputEmpty,
                 Err(error) => break Pause::ProtocolError(error),
-                Ok(Some(len)) => {
-                    let completion = self.run_one(server, session);
-                    let start = self.start;
-                    self.start += len;
-                    match completion {
-                        Completion::ReadPending(read) => {
-                            self.start = start;
-                            self.rerun_len = len;
-                            break Pause::ReadPending(read);
-                        }
-                        Completion::Blocked => {
-                            self.start = start;
-                            self.rerun_len = len;
-                            break Pause::Blocked;
-                        }
-                        Completion::RunAgain => {
-                            self.start = start;
-                            break Pause::RunAgain;
-                        }
-                        Completion::Done | Completion::SentToNode => {}
-                        Completion::Close => break Pause::Close,
-                        Completion::ReplyPending(reply) => break Pause::ReplyPending(reply),
-                    }
-                }
+            };
+            match self.run_one(executor) {
+                Completion::Done | Completion::Sent => self.start += self.request_len,
+                Completion::Pending(later) => break Pause::Pending(later),
+                Completion::Blocked => break Pause::Blocked,
+                Completion::RunAgain => break Pause::RunAgain,
+                Completion::Close => break Pause::Close,
             }
             if self.output.len() >= OUTPUT_CHUNK {
                 break Pause::OutputFull;
             }
         };
-        self.record_command_run(server);
-        server.lookups.add(std::mem::take(&mut session.lookups));
+        self.node_requests = executor.host.node_requests.take();
+        self.record_command_run(&executor.host.server);
+        executor.host.server.lookups.add(std::mem::take(&mut executor.session.lookups));
         if self.start == self.input.len() {
             self.input.clear();
             self.start = 0;
@@ -149,16 +126,14 @@ impl Pipeline {
         pause
     }
 
-    fn run_one(&mut self, server: &Arc<Server>, session: &mut Session) -> Completion {
+    fn run_one(&mut self, executor: &mut Executor<Caller>) -> Completion {
         let args = self.parser.args(self.input.get(self.start..).unwrap_or_default());
-        if args.len() == 0 {
+        if args.is_empty() {
             return Completion::Done;
         }
-        session.update_user(&server.access);
-        let before = self.output.len();
-        let index = command::find(args.get(0));
-        if index.is_none() && command::is_http(args) {
-            let client = &session.client;
+        let (index, command) = executor.redis.table.find(args.get(0)).unzip();
+        if command.is_none() && is_http(args) {
+            let client = &executor.host.client;
             tracing::warn!(
                 "client {} ({}) is closed: it speaks HTTP, perhaps on behalf of a web page that wants to write to this server",
                 client.id,
@@ -166,119 +141,50 @@ impl Pipeline {
             );
             return Completion::Close;
         }
-        let result = match index.and_then(|index| COMMANDS.get(index)) {
-            None => Err(command::unknown(args)),
-            Some(command) => command::check(command, args, server, session).and_then(|()| {
-                let reply = Reply::new(&mut self.output, session.resp3);
-                command::run(
-                    &mut CommandContext {
-                        server,
-                        session,
-                        reply,
-                        writes: &mut self.writes,
-                        node_requests: &mut self.node_requests,
-                        command,
-                        keeps_ttl: false,
-                        workspace: None,
-                    },
-                    args,
-                )
-            }),
-        };
-        let result = result.map_err(|error| {
-            command::abort_on_error(session, index.and_then(|index| COMMANDS.get(index)), error)
-        });
-        let failed = result.is_err();
-        let completion = result.unwrap_or_else(|error| {
-            self.replace_with_error(before, session, &error);
-            Completion::Done
-        });
-        // The next command must not see the result that this command has waited for.
-        session.resume = Resume::Again;
-        self.last_command = index.unwrap_or(COMMANDS.len());
-        // A command that will run again is counted only when it completes.
-        if !matches!(completion, Completion::ReadPending(_) | Completion::RunAgain | Completion::Blocked) {
-            session.blocking.end_command(&server.databases.waiters);
-            self.count(server, self.last_command, failed);
-            // A reply that comes later is counted when it exists.
-            self.answered +=
-                u64::from(!matches!(completion, Completion::ReplyPending(_) | Completion::SentToNode));
+        executor.host.update_user();
+        if let Some(keyspace) = executor.host.changed_keyspace(executor.session.database) {
+            executor.keyspace = keyspace;
         }
-        if session.replies != Replies::On
-            && matches!(completion, Completion::Done | Completion::Close | Completion::SentToNode)
-        {
-            if matches!(completion, Completion::SentToNode) {
-                self.node_requests.suppress_last_reply();
+        let before = self.output.len();
+        let (completion, failed) = executor.execute(command, args, &mut self.writes, &mut self.output);
+        self.last_command = index.unwrap_or(executor.redis.table.commands().len());
+        let caller = &mut executor.host;
+        match completion {
+            // A command that will run again is counted only when it completes.
+            Completion::Pending(_) | Completion::RunAgain | Completion::Blocked => return completion,
+            Completion::Done | Completion::Close => self.answered += 1,
+            // Its reply is counted when it exists.
+            Completion::Sent if caller.replies == Replies::On => {}
+            Completion::Sent => {
+                caller.node_requests.iter_mut().for_each(|requests| requests.suppress_last_reply())
             }
-            self.suppress_reply(before, session);
         }
+        self.end_command(caller, before, failed);
         completion
     }
 
-    fn replace_with_error(&mut self, before: usize, session: &Session, error: &ErrorReply) {
-        self.output.truncate(before);
-        self.writes.forget_replies(before);
-        Reply::new(&mut self.output, session.resp3).error(error.text());
+    /// Receives the result that the suspended command has waited for. An error becomes the reply to that command.
+    pub(crate) fn resume(&mut self, result: Result<Resume, ErrorReply>, executor: &mut Executor<Caller>) {
+        let before = self.output.len();
+        if let Some(failed) = executor.resume(result, &mut self.writes, &mut self.output) {
+            self.start += self.request_len;
+            self.answered += 1;
+            self.end_command(&mut executor.host, before, failed);
+        }
     }
 
-    /// Removes a reply that the client does not want.
-    fn suppress_reply(&mut self, before: usize, session: &mut Session) {
-        session.replies = match session.replies {
+    /// Counts the last command. Removes its reply, which begins at `before`, if the client does not want it.
+    fn end_command(&mut self, caller: &mut Caller, before: usize, failed: bool) {
+        self.count(&caller.server, self.last_command, failed);
+        caller.replies = match caller.replies {
+            Replies::On => return,
+            Replies::Off => Replies::Off,
             // `CLIENT REPLY SKIP` itself gets no reply either.
             Replies::SkipNext => Replies::Skip,
             Replies::Skip => Replies::On,
-            other => other,
         };
         self.output.truncate(before);
         self.writes.forget_replies(before);
-    }
-
-    /// Receives the result that the suspended command has waited for. An error becomes the reply to that command.
-    pub(crate) fn resume(
-        &mut self,
-        resume: Result<Resume, ErrorReply>,
-        server: &Server,
-        session: &mut Session,
-    ) {
-        let reply = match resume {
-            Ok(Resume::Reply(bytes)) => Ok(bytes),
-            Ok(resume) => {
-                session.resume = resume;
-                return;
-            }
-            Err(error) => Err(error),
-        };
-        // In a transaction only EXEC waits, and any reply to EXEC ends the transaction.
-        if session.transaction.is_open() {
-            session.transaction = Transaction::default();
-        }
-        session.blocking.end_command(&server.databases.waiters);
-        self.start += self.rerun_len;
-        self.count(server, self.last_command, reply.is_err());
-        self.add_reply(reply, session);
-    }
-
-    /// Inserts the node's replies, up to the first that is missing.
-    pub(crate) fn insert_node_replies(&mut self, responses: &NodeResponses) {
-        self.answered += self.node_requests.insert_replies(&self.output, responses);
-    }
-
-    /// Replaces the missing replies of the node by errors.
-    pub(crate) fn fail_missing_replies(&mut self) {
-        self.answered += self.node_requests.fail_missing(&self.output);
-    }
-
-    /// Adds a reply that was not ready when its command ran.
-    pub(crate) fn add_reply(&mut self, reply: Result<Vec<u8>, ErrorReply>, session: &mut Session) {
-        let before = self.output.len();
-        self.answered += 1;
-        match reply {
-            Ok(bytes) => self.output.extend_from_slice(&bytes),
-            Err(error) => self.replace_with_error(before, session, &error),
-        }
-        if session.replies != Replies::On {
-            self.suppress_reply(before, session);
-        }
     }
 
     /// Counts a call of a command.
@@ -300,10 +206,9 @@ impl Pipeline {
 
     /// Adds the new replies to the metrics, with the time since `began`. This happens before they are sent, so that a client
     /// which has read a reply finds it counted.
-    pub(crate) fn record_metrics(&mut self, server: &Server, session: &Session, began: Instant) {
+    pub(crate) fn record_metrics(&mut self, Caller { server, client, .. }: &Caller, began: Instant) {
         let answered = std::mem::take(&mut self.answered);
         server.metrics.latency.observe(began.elapsed(), answered);
-        let client = &session.client;
         client.commands.fetch_add(answered, Ordering::Relaxed);
         client.last_command.store(self.last_command, Ordering::Relaxed);
         client.last_active.store(client.since.elapsed().as_millis() as u64, Ordering::Relaxed);
@@ -316,11 +221,20 @@ impl Pipeline {
     }
 }
 
+/// Whether the client speaks HTTP. Any web page can make a browser send such a request to this port. The body of the request must
+/// not be run as commands.
+fn is_http(args: Args<'_>) -> bool {
+    let first = args.get(0);
+    first.eq_ignore_ascii_case(b"POST")
+        || first.eq_ignore_ascii_case(b"Host:")
+        || args.len() == 3 && args.get(2).starts_with(b"HTTP/")
+}
+
 /// Boxed, so that an idle connection needs only a pointer.
 type PooledPipeline = Box<Pipeline>;
 
 /// Unused pipelines.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct PipelinePool {
     pipelines: Mutex<Vec<PooledPipeline>>,
 }

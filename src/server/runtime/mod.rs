@@ -16,6 +16,7 @@ mod users_watch;
 use crate::access::check_metadata;
 use crate::addresses::Addresses;
 use crate::backup::unfinished_restore;
+use crate::commands::COMMANDS;
 use crate::config::{Config, Sources};
 use crate::database::OpenError;
 use crate::health;
@@ -257,7 +258,7 @@ fn open(
     let peer_listener = if cache.is_some() { None } else { Some(peer.listen()?) };
     let started = node::start_with(node_config(&config, addresses), store, tls)
         .map_err(|e| ServeError::Node(e.to_string()))?;
-    let server = Server::new(config, started.handle, cache).map_err(ServeError::Databases)?;
+    let server = Server::new(config, started.handle, cache, COMMANDS).map_err(ServeError::Databases)?;
     let _ = server.addresses.set(addresses);
     server.is_restoring.store(unfinished_restore(&server.config.data).is_some(), Ordering::Relaxed);
     Ok((Arc::new(server), peer_listener, started.fatal))

@@ -1,0 +1,119 @@
+//! Access to a part of a value: to the elements of a list, or to some bytes of a string.
+//!
+//! Outside a transaction or script, these are a read or a read-modify-write of the whole value. On a workspace, the value stays
+//! open from command to command, so each costs only as much as the part that it uses.
+
+use crate::error_reply::ErrorReply;
+use crate::execution::{CommandContext, CommandResult, Completion};
+use crate::reply::Reply;
+use crate::value::{Change, Expiry, OpenList, StoredValue, is_list, refuse_list};
+use std::borrow::Cow;
+
+/// Returns the stored value as a string, or an error if it is a list.
+pub(super) fn string(stored: Option<&StoredValue>) -> Result<Option<&[u8]>, ErrorReply> {
+    match stored {
+        Some(stored) if is_list(&stored.value) => Err(ErrorReply::WRONG_TYPE),
+        stored => Ok(stored.map(|stored| stored.value.as_bytes())),
+    }
+}
+
+/// Opens a stored value as a list. A missing key gives an empty list, and a string gives an error.
+pub(super) fn list(stored: Option<&StoredValue>) -> Result<OpenList, ErrorReply> {
+    OpenList::of(stored).ok_or(ErrorReply::WRONG_TYPE)
+}
+
+/// Writes `bytes` at the offset `at` of `text`, and fills a gap with zeros. After an error, `text` is unchanged.
+fn patch(text: &mut Vec<u8>, at: usize, bytes: &[u8]) -> Result<(), ErrorReply> {
+    let (len, end) = (text.len(), at + bytes.len());
+    text.resize(len.max(end), 0);
+    let replaced = text[at..end].to_vec();
+    text[at..end].copy_from_slice(bytes);
+    refuse_list(text).inspect_err(|_| {
+        text[at..end].copy_from_slice(&replaced);
+        text.truncate(len);
+    })
+}
+
+/// Reads a list and writes a reply. The list is empty if the key does not exist.
+pub(super) fn read_list(
+    context: &mut CommandContext<'_>,
+    key: &[u8],
+    answer: impl FnOnce(&OpenList, &mut Reply<'_>) -> Result<(), ErrorReply> + Send + 'static,
+) -> CommandResult {
+    let Some(workspace) = &mut context.workspace else {
+        return context.read(key, |stored, reply| answer(&list(stored)?, reply));
+    };
+    let is_found = workspace.peek(key).is_some();
+    context.session.effects.count(is_found);
+    workspace
+        .edit_list(key, |list| (false, answer(list, &mut context.reply)))
+        .ok_or(ErrorReply::WRONG_TYPE)??;
+    Ok(Completion::Done)
+}
+
+/// Changes a list atomically, and replies. `edit` returns whether it has written. If it fails, it must not have changed the
+/// list.
+pub(super) fn edit_list<R>(
+    context: &mut CommandContext<'_>,
+    key: &[u8],
+    edit: impl Fn(&mut OpenList) -> Result<(bool, R), ErrorReply>,
+    answer: impl Fn(R, &mut Reply<'_>),
+) -> CommandResult {
+    let Some(workspace) = &mut context.workspace else {
+        return context.modify(key, &|stored, reply| {
+            let mut list = list(stored)?;
+            let (has_written, result) = edit(&mut list)?;
+            answer(result, reply);
+            Ok(if has_written { list.to_change() } else { Change::None })
+        });
+    };
+    let edited = workspace.edit_list(key, |list| {
+        let edited = edit(list);
+        (matches!(edited, Ok((true, _))), edited)
+    });
+    answer(edited.ok_or(ErrorReply::WRONG_TYPE)??.1, &mut context.reply);
+    Ok(Completion::Done)
+}
+
+/// Reads a string and writes a reply.
+pub(super) fn read_string(
+    context: &mut CommandContext<'_>,
+    key: &[u8],
+    answer: impl FnOnce(Option<&[u8]>, &mut Reply<'_>) -> Result<(), ErrorReply> + Send + 'static,
+) -> CommandResult {
+    let Some(text) = context.workspace.as_ref().and_then(|workspace| workspace.edited_text(key)) else {
+        return context.read(key, |stored, reply| answer(string(stored)?, reply));
+    };
+    answer(Some(text), &mut context.reply)?;
+    context.session.effects.count(true);
+    Ok(Completion::Done)
+}
+
+/// Overwrites a part of a string atomically, and replies. `decide` gets the string, which is empty if the key does not exist.
+/// It returns an offset, the bytes to write there, and the result for `answer`.
+pub(super) fn patch_string<B: AsRef<[u8]>, R>(
+    context: &mut CommandContext<'_>,
+    key: &[u8],
+    decide: impl Fn(&[u8]) -> (usize, B, R),
+    answer: impl Fn(R, &mut Reply<'_>),
+) -> CommandResult {
+    let options = &context.redis.options;
+    let edit = |text: &mut Vec<u8>| {
+        let (at, bytes, result) = decide(text);
+        options.check_pair(key, text.len().max(at.saturating_add(bytes.as_ref().len())))?;
+        patch(text, at, bytes.as_ref()).map(|()| result)
+    };
+    let Some(workspace) = &mut context.workspace else {
+        return context.modify(key, &|stored, reply| {
+            let mut text = string(stored)?.unwrap_or_default().to_vec();
+            answer(edit(&mut text)?, reply);
+            Ok(Change::Put(Cow::Owned(text), Expiry::Keep))
+        });
+    };
+    let edited = workspace.edit_text(key, |text| {
+        let edited = edit(text);
+        (edited.is_ok(), edited)
+    });
+    answer(edited.ok_or(ErrorReply::WRONG_TYPE)??, &mut context.reply);
+    Ok(Completion::Done)
+}

@@ -1,0 +1,132 @@
+//! The rows of this crate's commands, sorted by name.
+
+use super::{
+    bits, blocking_pop, counters, expiry, introspection, keys, lists, object, ping, rename, scan, scripting,
+    strings, transactions,
+};
+use crate::execution::Flag::{
+    Alone, Blocks, ByDigest, Eval, IgnoresContent, Immediate, Loading, NoScript, ReadOnlyScript, Scripting,
+};
+use crate::execution::{Command, KeySpec};
+use crate::keyspace::KeyAccess::{Atomic, None as NoKeys, Read, Update, Write};
+
+const NONE: KeySpec = KeySpec::NONE;
+const FIRST: KeySpec = KeySpec::FIRST;
+/// The first two arguments are keys.
+const TWO: KeySpec = KeySpec { first: 1, last: 2, step: 1 };
+/// The second argument is the key.
+const SECOND: KeySpec = KeySpec { first: 2, last: 2, step: 1 };
+/// All arguments are keys.
+const ALL: KeySpec = KeySpec { first: 1, last: -1, step: 1 };
+/// All arguments but the last are keys.
+const BUT_LAST: KeySpec = KeySpec { first: 1, last: -2, step: 1 };
+/// Keys and values alternate.
+const PAIRS: KeySpec = KeySpec { first: 1, last: -1, step: 2 };
+
+/// The commands on keys, transactions and scripts. Those about connections and servers are not among them.
+#[rustfmt::skip]
+pub static COMMANDS: &[Command] = &[
+    Command::new("append", 3, Atomic, FIRST, "string", "Appends to a value; an absent key counts as empty.", strings::append),
+    Command::new("bitcount", -2, Read, FIRST, "bitmap", "Counts the bits that are set.", bits::bitcount),
+    Command::new("blpop", -3, Atomic, BUT_LAST, "list", "Removes and returns the first element of a list, and waits for one if needed.", blocking_pop::blpop).with(&[NoScript, Blocks]),
+    Command::new("brpop", -3, Atomic, BUT_LAST, "list", "Removes and returns the last element of a list, and waits for one if needed.", blocking_pop::brpop).with(&[NoScript, Blocks]),
+    Command::new("command", -1, NoKeys, NONE, "server", "Describes the commands.", introspection::command).subcommands(introspection::SUBCOMMANDS),
+    Command::new("copy", -3, Atomic, TWO, "generic", "Copies a value to another key.", rename::copy),
+    Command::new("dbsize", 1, Read, NONE, "server", "Counts the keys of the database.", keys::dbsize).with(&[Loading, Alone]),
+    Command::new("decr", 2, Atomic, FIRST, "string", "Subtracts one from a number.", counters::decr),
+    Command::new("decrby", 3, Atomic, FIRST, "string", "Subtracts from a number.", counters::decrby),
+    Command::new("del", -2, Write, ALL, "generic", "Deletes keys.", keys::del),
+    Command::new("discard", 1, NoKeys, NONE, "transactions", "Cancels a transaction: drops the commands since MULTI.", transactions::discard).with(&[NoScript, Immediate]),
+    Command::new("echo", 2, NoKeys, NONE, "connection", "Returns its argument.", ping::echo),
+    Command::new("eval", -3, Read, NONE, "scripting", "Runs a script in Lua atomically.", scripting::eval).with(&[Scripting, Eval]),
+    Command::new("eval_ro", -3, Read, NONE, "scripting", "Runs a script in Lua that only reads.", scripting::eval).with(&[Scripting, Eval, ReadOnlyScript]),
+    Command::new("evalsha", -3, Read, NONE, "scripting", "Runs a script that the server has, by its SHA-1.", scripting::eval).with(&[Scripting, Eval, ByDigest]),
+    Command::new("evalsha_ro", -3, Read, NONE, "scripting", "Runs a script that the server has and that only reads, by its SHA-1.", scripting::eval).with(&[Scripting, Eval, ByDigest, ReadOnlyScript]),
+    Command::new("exec", 1, NoKeys, NONE, "transactions", "Runs the commands since MULTI atomically.", transactions::exec).with(&[NoScript, Immediate]),
+    Command::new("exists", -2, Read, ALL, "generic", "Counts the keys that exist.", keys::exists).with(&[IgnoresContent]),
+    Command::new("expire", -3, Update, FIRST, "generic", "Sets when a key expires, in seconds from now.", expiry::expire).with(&[IgnoresContent]),
+    Command::new("expireat", -3, Update, FIRST, "generic", "Sets when a key expires, in seconds since 1970.", expiry::expireat).with(&[IgnoresContent]),
+    Command::new("expiretime", 2, Read, FIRST, "generic", "When a key expires, in seconds since 1970.", expiry::expiretime).with(&[IgnoresContent]),
+    Command::new("flushdb", -1, Write, NONE, "server", "Deletes all keys of the database.", keys::flushdb).with(&[Loading, Alone]),
+    Command::new("get", 2, Read, FIRST, "string", "The value of a key.", strings::get),
+    Command::new("getbit", 3, Read, FIRST, "bitmap", "A bit of a value.", bits::getbit),
+    Command::new("getdel", 2, Atomic, FIRST, "string", "The value of a key, which is deleted.", strings::getdel),
+    Command::new("getex", -2, Update, FIRST, "string", "The value of a key, whose expiry is set.", strings::getex),
+    Command::new("getrange", 4, Read, FIRST, "string", "A part of a value.", strings::getrange),
+    Command::new("getset", 3, Atomic, FIRST, "string", "The value of a key, which is replaced.", strings::getset),
+    Command::new("incr", 2, Atomic, FIRST, "string", "Adds one to a number.", counters::incr),
+    Command::new("incrby", 3, Atomic, FIRST, "string", "Adds to a number.", counters::incrby),
+    Command::new("incrbyfloat", 3, Atomic, FIRST, "string", "Adds to a decimal fraction.", counters::incrbyfloat),
+    Command::new("keys", 2, Read, NONE, "generic", "The keys that match a pattern.", scan::keys).with(&[Alone]),
+    Command::new("lindex", 3, Read, FIRST, "list", "An element of a list.", lists::lindex),
+    Command::new("llen", 2, Read, FIRST, "list", "Counts the elements of a list.", lists::llen),
+    Command::new("lpop", -2, Atomic, FIRST, "list", "Removes and returns the first elements of a list.", lists::lpop),
+    Command::new("lpush", -3, Atomic, FIRST, "list", "Prepends elements to a list.", lists::lpush),
+    Command::new("lpushx", -3, Atomic, FIRST, "list", "Prepends elements to a list, if it exists.", lists::lpushx),
+    Command::new("lrange", 4, Read, FIRST, "list", "A part of a list.", lists::lrange),
+    Command::new("lrem", 4, Atomic, FIRST, "list", "Removes the elements of a list that equal a value.", lists::lrem),
+    Command::new("lset", 4, Atomic, FIRST, "list", "Replaces an element of a list.", lists::lset),
+    Command::new("ltrim", 4, Atomic, FIRST, "list", "Keeps only a part of a list.", lists::ltrim),
+    Command::new("memory", -2, Read, SECOND, "server", "The bytes that a key takes.", object::memory).subcommands(object::MEMORY),
+    Command::new("mget", -2, Read, ALL, "string", "The values of keys, at one moment.", strings::mget),
+    Command::new("mset", -3, Write, PAIRS, "string", "Sets keys, all at one moment.", strings::mset),
+    Command::new("msetnx", -3, Atomic, PAIRS, "string", "Sets keys if none of them exists.", strings::msetnx),
+    Command::new("multi", 1, NoKeys, NONE, "transactions", "Starts a transaction: the next commands are queued until EXEC.", transactions::multi).with(&[NoScript, Immediate]),
+    Command::new("object", -2, Read, SECOND, "generic", "Describes how Redis would store a value.", object::object).subcommands(object::OBJECT),
+    Command::new("persist", 2, Update, FIRST, "generic", "Keeps a key from expiring.", expiry::persist).with(&[IgnoresContent]),
+    Command::new("pexpire", -3, Update, FIRST, "generic", "Sets when a key expires, in milliseconds from now.", expiry::pexpire).with(&[IgnoresContent]),
+    Command::new("pexpireat", -3, Update, FIRST, "generic", "Sets when a key expires, in milliseconds since 1970.", expiry::pexpireat).with(&[IgnoresContent]),
+    Command::new("pexpiretime", 2, Read, FIRST, "generic", "When a key expires, in milliseconds since 1970.", expiry::pexpiretime).with(&[IgnoresContent]),
+    Command::new("ping", -1, NoKeys, NONE, "connection", "Returns PONG.", ping::ping),
+    Command::new("psetex", 4, Write, FIRST, "string", "Sets a key that expires, in milliseconds.", strings::psetex),
+    Command::new("pttl", 2, Read, FIRST, "generic", "The milliseconds until a key expires.", expiry::pttl).with(&[IgnoresContent]),
+    Command::new("randomkey", 1, Read, NONE, "generic", "Returns a random key.", keys::randomkey).with(&[Alone]),
+    Command::new("rename", 3, Atomic, TWO, "generic", "Renames a key.", rename::rename),
+    Command::new("renamenx", 3, Atomic, TWO, "generic", "Renames a key, if the new name does not exist.", rename::renamenx),
+    Command::new("rpop", -2, Atomic, FIRST, "list", "Removes and returns the last elements of a list.", lists::rpop),
+    Command::new("rpush", -3, Atomic, FIRST, "list", "Appends elements to a list.", lists::rpush),
+    Command::new("rpushx", -3, Atomic, FIRST, "list", "Appends elements to a list, if it exists.", lists::rpushx),
+    Command::new("scan", -2, Read, NONE, "generic", "Returns the keys in several steps.", scan::scan).with(&[Alone]),
+    Command::new("script", -2, NoKeys, NONE, "scripting", "Keeps, forgets and stops scripts.", scripting::script).with(&[Scripting]).subcommands(scripting::SCRIPT),
+    Command::new("set", -3, Atomic, FIRST, "string", "Sets a key.", strings::set),
+    Command::new("setbit", 4, Atomic, FIRST, "bitmap", "Sets a bit of a value.", bits::setbit),
+    Command::new("setex", 4, Write, FIRST, "string", "Sets a key that expires, in seconds.", strings::setex),
+    Command::new("setnx", 3, Atomic, FIRST, "string", "Sets a key if it does not exist.", strings::setnx),
+    Command::new("setrange", 4, Atomic, FIRST, "string", "Overwrites a part of a value.", strings::setrange),
+    Command::new("strlen", 2, Read, FIRST, "string", "The bytes of a value.", strings::strlen),
+    Command::new("substr", 4, Read, FIRST, "string", "A part of a value.", strings::getrange),
+    Command::new("time", 1, NoKeys, NONE, "server", "The server's clock.", ping::time),
+    Command::new("touch", -2, Read, ALL, "generic", "Counts the keys that exist.", keys::exists).with(&[IgnoresContent]),
+    Command::new("ttl", 2, Read, FIRST, "generic", "The seconds until a key expires.", expiry::ttl).with(&[IgnoresContent]),
+    Command::new("type", 2, Read, FIRST, "generic", "The kind of a key's value.", keys::type_of).with(&[IgnoresContent]),
+    Command::new("unlink", -2, Write, ALL, "generic", "Deletes keys.", keys::del),
+    Command::new("unwatch", 1, NoKeys, NONE, "transactions", "Ends all watches of the connection.", transactions::unwatch).with(&[NoScript]),
+    Command::new("watch", -2, Read, ALL, "transactions", "Makes EXEC do nothing if one of these keys changes before it.", transactions::watch).with(&[NoScript, Immediate]),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::execution::Table;
+
+    #[test]
+    fn every_command_is_found_by_its_name() {
+        let table = Table::new(&[COMMANDS]);
+        let find = |name: &str| table.find(name.as_bytes()).map(|(index, _)| index);
+        for (index, command) in COMMANDS.iter().enumerate() {
+            assert_eq!((find(command.name), find(&command.name.to_uppercase())), (Some(index), Some(index)));
+            assert_ne!(command.arity, 0, "{}", command.name);
+            assert_eq!(command.keys.first == 0, command.keys.step == 0, "{}", command.name);
+        }
+        for name in ["", "ge", "gett", "\u{0}", "a name that is longer than any command's"] {
+            assert_eq!(find(name), None);
+        }
+    }
+
+    #[test]
+    fn a_command_on_keys_that_it_does_not_name_runs_alone() {
+        for command in COMMANDS.iter().filter(|command| command.access != NoKeys && !command.has(Eval)) {
+            assert_eq!(command.has(Alone), command.keys.step == 0, "{}", command.name);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! [`Command`]: a row of the table of commands.
+//!
+//! The row has all that others need to know about a command: the replies to `COMMAND`, the checks of users' rights, the metrics,
+//! and where the command may run.
+
+use super::context::{CommandContext, CommandResult};
+use super::session::Session;
+use crate::args::{Args, integer};
+use crate::error_reply::ErrorReply;
+use crate::keyspace::KeyAccess;
+
+/// The positions of the keys among the arguments, as Redis counts them: the name is 0, and -1 is the last argument.
+#[derive(Clone, Copy, Debug)]
+pub struct KeySpec {
+    pub(crate) first: i64,
+    pub(crate) last: i64,
+    pub(crate) step: i64,
+}
+
+impl KeySpec {
+    /// No keys among the arguments.
+    pub const NONE: KeySpec = KeySpec { first: 0, last: 0, step: 0 };
+    /// The first argument is the key.
+    pub const FIRST: KeySpec = KeySpec { first: 1, last: 1, step: 1 };
+}
+
+/// What sets a command apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flag {
+    /// A client may run it before it authenticates.
+    NoAuth,
+    /// A client may run it while the store is being loaded.
+    Loading,
+    /// A script cannot call it, as in Redis.
+    NoScript,
+    /// It cannot run in a transaction or script, because it waits, or uses keys that it does not name.
+    Alone,
+    /// It runs at once after `MULTI`, instead of being queued.
+    Immediate,
+    /// Outside a transaction, it waits if it finds no element.
+    Blocks,
+    /// It needs only the type and the expiry of a key.
+    IgnoresContent,
+    /// It may use the interpreter. A script cannot call it.
+    Scripting,
+    /// It runs a script, and takes the number of its keys as an argument.
+    Eval,
+    /// It names the script by its digest.
+    ByDigest,
+    /// Its script must not write.
+    ReadOnlyScript,
+}
+
+/// The subcommand that every command with subcommands has.
+pub(super) const HELP: (&str, i64) = ("HELP", 2);
+
+/// A command.
+#[derive(Debug)]
+pub struct Command {
+    /// The name, in lower case.
+    pub name: &'static str,
+    pub(crate) arity: i64,
+    /// The most that the command does to keys. Its options may ask for less.
+    pub access: KeyAccess,
+    pub(crate) keys: KeySpec,
+    pub(crate) group: &'static str,
+    pub(crate) summary: &'static str,
+    pub(crate) run: fn(&mut CommandContext<'_>, Args<'_>) -> CommandResult,
+    flags: &'static [Flag],
+    pub(super) subcommands: &'static [(&'static str, i64)],
+    is_alone: fn(Args<'_>, &Session) -> bool,
+}
+
+impl Command {
+    /// Creates a row. `arity` is the number of arguments, including the name. A negative number is a minimum: -2 means at least
+    /// two.
+    pub const fn new(
+        name: &'static str,
+        arity: i64,
+        access: KeyAccess,
+        keys: KeySpec,
+        group: &'static str,
+        summary: &'static str,
+        run: fn(&mut CommandContext<'_>, Args<'_>) -> CommandResult,
+    ) -> Command {
+        Command {
+            name,
+            arity,
+            access,
+            keys,
+            group,
+            summary,
+            run,
+            flags: &[],
+            subcommands: &[],
+            is_alone: |_, _| false,
+        }
+    }
+
+    /// Sets the flags.
+    pub const fn with(self, flags: &'static [Flag]) -> Command {
+        Command { flags, ..self }
+    }
+
+    /// Sets the subcommands: their names in capitals, each with an arity that includes the command and the subcommand.
+    pub const fn subcommands(self, subcommands: &'static [(&'static str, i64)]) -> Command {
+        Command { subcommands, ..self }
+    }
+
+    /// Treats the command as if it had [`Flag::Alone`] when `is_alone` is true.
+    pub const fn alone_if(self, is_alone: fn(Args<'_>, &Session) -> bool) -> Command {
+        Command { is_alone, ..self }
+    }
+
+    /// Whether the command has a flag.
+    #[inline]
+    pub fn has(&self, flag: Flag) -> bool {
+        self.flags.contains(&flag)
+    }
+
+    /// Whether the number of arguments is right.
+    pub(crate) fn takes(&self, args: Args<'_>) -> bool {
+        fits(args, self.arity)
+    }
+
+    /// Whether the command can run in a transaction or a script.
+    pub(crate) fn can_join(&self, args: Args<'_>, session: &Session) -> bool {
+        !self.has(Flag::Alone) && !(self.is_alone)(args, session)
+    }
+
+    /// Returns the arguments in `args` that are keys. If a script's number of keys is invalid, there are none.
+    pub(crate) fn keys_of<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let KeySpec { first, last, step } = match self.has(Flag::Eval) {
+            true => KeySpec { first: 3, last: 2 + key_count(args).unwrap_or(0) as i64, step: 1 },
+            false => self.keys,
+        };
+        let last = if last < 0 { args.len() as i64 + last } else { last };
+        let indexes = (first..=last).step_by(usize::try_from(step.max(1)).unwrap_or(1));
+        indexes.filter(move |_| step > 0).map(move |index| args.get(index as usize))
+    }
+
+    /// Returns the subcommand in capitals, if the command has any, and checks its number of arguments.
+    pub(crate) fn subcommand(&self, args: Args<'_>) -> Result<Option<&'static str>, ErrorReply> {
+        if self.subcommands.is_empty() || args.len() == 1 {
+            return Ok(None);
+        }
+        let (given, mut all) = (args.get(1), self.subcommands.iter().chain([&HELP]));
+        let Some((name, arity)) = all.find(|(name, _)| given.eq_ignore_ascii_case(name.as_bytes())) else {
+            let (given, command) = (String::from_utf8_lossy(given), self.name.to_uppercase());
+            return Err(ErrorReply::refusal(format!(
+                "ERR unknown subcommand '{given}'. Try {command} HELP."
+            )));
+        };
+        match fits(args, *arity) {
+            true => Ok(Some(name)),
+            false => Err(ErrorReply::arity(&format!("{}|{}", self.name, name.to_lowercase()))),
+        }
+    }
+}
+
+fn fits(args: Args<'_>, arity: i64) -> bool {
+    let count = args.len() as i64;
+    count == arity || arity < 0 && count >= -arity
+}
+
+/// Parses the argument after the script: how many of the arguments that follow are keys.
+pub(super) fn key_count(args: Args<'_>) -> Result<usize, ErrorReply> {
+    let count = integer(args.get(2))?;
+    match usize::try_from(count) {
+        Err(_) => Err(ErrorReply::fixed("ERR Number of keys can't be negative")),
+        Ok(count) if count > args.len().saturating_sub(3) => {
+            Err(ErrorReply::fixed("ERR Number of keys can't be greater than number of args"))
+        }
+        Ok(count) => Ok(count),
+    }
+}

@@ -1,0 +1,402 @@
+//! [`Job`]: a transaction or a script, and how it becomes atomic.
+//!
+//! A transaction without scripts names all its keys and is quick, so it runs while they are locked. A script may use any key and
+//! may take long, so a job with scripts runs without locks, and reads keys as it needs them. Afterwards it locks them. If they
+//! still hold the values that it read, it writes its changes in one batch. Otherwise it runs again. On several nodes, both
+//! kinds of job run in [attempts](super::transact), which do the same.
+//!
+//! Until then a run has no effect, so it can be given up at any point:
+//!
+//! - The first run is *quick*: it uses the thread of the connection, and gets little time and memory.
+//! - If that is not enough, a *long* run follows on a thread of its own, while the connection waits. At `script-time-limit` the
+//!   connection stops waiting, even if the interpreter is in a step that cannot be interrupted.
+//! - A job that other clients' writes have made run again takes a [turn](super::turns) on its keys.
+
+use super::command::Flag;
+use super::context::{CommandContext, CommandResult, Completion};
+use super::host::Host;
+use super::multi::{ABORTED, Queued, WatchedKeys};
+use super::redis::{Options, Redis};
+use super::run::{Ran, Run};
+use super::session::{Outcome, Resume, Session};
+use super::transact::{Purpose, Unwritten, conclude, locked, sorted, transact};
+use super::turns::{Turn, TurnKeys};
+use super::workspace::Workspace;
+use crate::args::Args;
+use crate::error_reply::ErrorReply;
+use crate::keyspace::{KeyAccess, Keyspace, Reach, Transaction};
+use crate::reply::Reply;
+use crate::scripts::{Limits, MAX_MEMORY, QUICK_TIME, Stopped};
+use crate::value::now_ms;
+use esker::Commit;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A transaction with more bytes of commands than this runs in `block_in_place`, so that it does not delay the thread's other
+/// tasks.
+const BLOCKING_BYTES: usize = 64 << 10;
+
+/// How often a connection that waits for a long run looks for a reason to stop it.
+const POLL: Duration = Duration::from_millis(10);
+
+/// A job fails after this many long runs. It needs more than two only if it uses other keys each time, or if the writers ignore
+/// its turn.
+const MOST_RUNS: usize = 8;
+
+/// The commands of a transaction, or one command of scripts.
+#[derive(Clone)]
+pub(crate) struct Job {
+    commands: Arc<Vec<Queued>>,
+    is_transaction: bool,
+}
+
+impl Job {
+    pub(crate) fn transaction(commands: Arc<Vec<Queued>>) -> Job {
+        Job { commands, is_transaction: true }
+    }
+
+    /// A job of the current command.
+    pub(crate) fn script(context: &CommandContext<'_>, args: Args<'_>) -> Job {
+        let command = Queued { command: context.command, args: args.keep() };
+        Job { commands: Arc::new(vec![command]), is_transaction: false }
+    }
+
+    fn has_scripts(&self) -> bool {
+        self.commands.iter().any(|queued| queued.command.has(Flag::Scripting))
+    }
+
+    /// The keys that the commands name, and the watched keys.
+    fn keys<'a>(&'a self, watched: &'a WatchedKeys) -> impl Iterator<Item = &'a [u8]> {
+        let named = self.commands.iter().flat_map(|queued| queued.command.keys_of(queued.args.args()));
+        named.chain(watched.keys().map(|(_, key)| key.as_slice()))
+    }
+
+    /// Runs the job atomically, and replies. Takes the watches out of `watched` unless the command may have to run again.
+    pub(crate) fn run(&self, context: &mut CommandContext<'_>, watched: &mut WatchedKeys) -> CommandResult {
+        if context.must_wait() {
+            return Ok(Completion::RunAgain);
+        }
+        // A pipeline of many quick scripts must not keep the thread either.
+        if context.session.script_time >= QUICK_TIME && matches!(context.session.resume, Resume::Again) {
+            context.session.script_time = Duration::ZERO;
+            return Ok(Completion::Pending(Box::pin(async {
+                tokio::task::yield_now().await;
+                Ok(Resume::Again)
+            })));
+        }
+        // `SCRIPT LOAD` uses no key, so any keyspace will do.
+        if !self.is_transaction && !context.command.has(Flag::Eval) {
+            return self.run_unlocked(context, watched);
+        }
+        let (keyspace, database) = (context.keyspace, context.session.database);
+        let possible = keyspace.check_atomic(context.command.name, "use a plain keyspace or a single node");
+        possible.map_err(|error| if self.is_transaction { ABORTED } else { error })?;
+        if let Some(preparation) = keyspace.preparation().filter(|_| self.is_transaction) {
+            return Ok(context.after(preparation));
+        }
+        if let Reach::Remote(_) = keyspace.reach() {
+            return self.run_in_transaction(context, watched);
+        }
+        if watched.keys().any(|(number, _)| *number != database) {
+            // No lock covers two keyspaces, but a turn does.
+            let keys = self.keys(watched).collect();
+            return Ok(LongJob::of(self, context).complete(std::mem::take(watched), Some(keys)));
+        }
+        if self.has_scripts() {
+            return self.run_unlocked(context, watched);
+        }
+        if let Some(wait) = context.wait_for_turns(self.keys(watched)) {
+            return Ok(wait);
+        }
+        let bytes: usize = self.commands.iter().map(|queued| queued.args.cost()).sum();
+        let mut run = || self.run_in_transaction(context, watched);
+        if bytes > BLOCKING_BYTES { tokio::task::block_in_place(run) } else { run() }
+    }
+
+    /// Runs the job inside a transaction on the keys that it names.
+    fn run_in_transaction(&self, context: &mut CommandContext<'_>, watched: &WatchedKeys) -> CommandResult {
+        let (keys, database) = (sorted(self.keys(watched)), context.session.database);
+        let purpose = if self.has_scripts() { Purpose::Scripts } else { Purpose::Watching };
+        context.access = KeyAccess::Atomic;
+        transact(context, &keys, purpose, &mut |context, transaction| {
+            if watched.keys().any(|(number, _)| *number != database) {
+                return Err(Unwritten::WatchBroken);
+            }
+            check_watches(transaction, watched, database)?;
+            let (workspace, limits) = (Workspace::of(&keys, transaction)?, self.quick_limits(context));
+            let Some(ran) = self.run_quick(context, workspace, &limits)? else {
+                let (mut long, workspace) = (LongJob::of(self, context), Workspace::of(&keys, transaction)?);
+                return Err(Unwritten::Long(Box::pin(async move { long.run(workspace).await })));
+            };
+            ran.workspace.write_to(transaction);
+            context.reply.encoded(&ran.outcome.reply);
+            context.session.effects = ran.outcome.effects;
+            Ok(())
+        })
+    }
+
+    /// Makes quick runs until one can be written. If their time is not enough, continues with long runs.
+    fn run_unlocked(&self, context: &mut CommandContext<'_>, watched: &mut WatchedKeys) -> CommandResult {
+        let (start, database) = (context.reply.len(), context.session.database);
+        // Some commands, such as `SCRIPT FLUSH`, have effects outside the workspace.
+        if let Err(unwritten) = check_all_watches(context.host, watched) {
+            return conclude(context, start, Err(unwritten));
+        }
+        let (limits, mut contended) = (self.quick_limits(context), None);
+        while let Some(Ran { workspace, outcome }) = self.run_quick(context, Workspace::default(), &limits)? {
+            if let Some(wait) = context.wait_for_turns(workspace.keys()) {
+                return Ok(wait);
+            }
+            match write(&**context.keyspace, &workspace, watched, database, &Turn::default()) {
+                Err(Unwritten::Changed) => contended = Some(workspace.keys().collect()),
+                Ok(commit) => {
+                    context.reply.encoded(&outcome.reply);
+                    context.session.effects = outcome.effects;
+                    return conclude(context, start, Ok(commit));
+                }
+                unwritten => return conclude(context, start, unwritten),
+            }
+        }
+        Ok(LongJob::of(self, context).complete(std::mem::take(watched), contended))
+    }
+
+    /// The limits on the thread of the connection. A job without scripts needs none on its time.
+    fn quick_limits(&self, context: &CommandContext<'_>) -> Limits {
+        (if self.has_scripts() { Limits::quick } else { Limits::none })(
+            context.redis.options.client_output_limit,
+        )
+    }
+
+    /// Runs the job on the thread of the connection. Returns `None` if it needs a long run.
+    fn run_quick(
+        &self,
+        context: &mut CommandContext<'_>,
+        workspace: Workspace,
+        limits: &Limits,
+    ) -> Result<Option<Ran>, ErrorReply> {
+        let began = self.has_scripts().then(Instant::now);
+        let CommandContext { redis, host, keyspace, session, .. } = context;
+        let ran =
+            self.run_once(Run { redis, host: *host, keyspace, session, limits, workspace, read_bytes: 0 });
+        session.script_time += began.map_or(Duration::ZERO, |began| began.elapsed());
+        match ran {
+            Ok(ran) => Ok(Some(ran)),
+            Err(Stopped::Time | Stopped::Memory) => Ok(None),
+            Err(stopped) => Err(self.why(&redis.options, stopped)),
+        }
+    }
+
+    /// Runs the commands once. Their effects count only if the run is written, so they leave the session.
+    fn run_once(&self, mut run: Run<'_>) -> Result<Ran, Stopped> {
+        let reply = match self.commands.first().filter(|_| !self.is_transaction) {
+            Some(Queued { command, args }) => {
+                let mut reply = Vec::new();
+                let result = run.command(command, args.args(), &mut reply);
+                result.and_then(|result| result.map_err(Stopped::Failed)).map(|()| reply)
+            }
+            None => run.transaction(&self.commands),
+        };
+        let effects = std::mem::take(&mut run.session.effects);
+        Ok(Ran { workspace: run.workspace, outcome: Outcome { reply: reply?, effects, commit: None } })
+    }
+
+    fn undone(&self, why: &str) -> ErrorReply {
+        let what = if self.is_transaction { "transaction" } else { "script" };
+        ErrorReply::new(format!("ERR nothing of the {what} was done: {why}"))
+    }
+
+    /// The error for a run that was stopped.
+    fn why(&self, options: &Options, stopped: Stopped) -> ErrorReply {
+        let (answers, advice) = if self.is_transaction {
+            ("answers take", "; split it into several")
+        } else {
+            ("answer takes", "")
+        };
+        self.undone(&match stopped {
+            Stopped::Failed(error) if !self.is_transaction => return error,
+            Stopped::Failed(error) => error.text().trim_start_matches("ERR ").to_owned(),
+            Stopped::Time => {
+                format!(
+                    "it took longer than the {} ms that script-time-limit allows",
+                    options.script_time_limit.as_millis()
+                )
+            }
+            Stopped::Memory => format!("it needs more than {} MiB of memory", MAX_MEMORY >> 20),
+            Stopped::LongReply => format!(
+                "its {answers} more than the {} bytes that client-output-limit allows{advice}",
+                options.client_output_limit
+            ),
+            Stopped::LargeBatch { has_read } => format!(
+                "it {} more than the {} bytes that {}{advice}",
+                if has_read { "reads and writes" } else { "writes" },
+                options.max_batch_bytes,
+                options.batch_limit_source
+            ),
+        })
+    }
+}
+
+/// A job with what it needs to run away from its connection.
+struct LongJob {
+    job: Job,
+    redis: Arc<Redis>,
+    host: Box<dyn Host>,
+    keyspace: Arc<dyn Keyspace>,
+    database: usize,
+    resp3: bool,
+}
+
+impl LongJob {
+    fn of(job: &Job, context: &CommandContext<'_>) -> LongJob {
+        let (redis, host, keyspace) = (context.redis.clone(), context.host.fork(), context.keyspace.clone());
+        let Session { database, resp3, .. } = *context.session;
+        LongJob { job: job.clone(), redis, host, keyspace, database, resp3 }
+    }
+
+    /// Completes the command with long runs. `contended` has the keys on which the job first takes a turn.
+    fn complete(mut self, watched: WatchedKeys, contended: Option<TurnKeys>) -> Completion {
+        Completion::Pending(Box::pin(async move {
+            let mut outcome = Outcome::default();
+            match self.write(&watched, contended).await {
+                Ok(written) => outcome = written,
+                Err(Unwritten::WatchBroken) => Reply::new(&mut outcome.reply, self.resp3).null_array(),
+                Err(Unwritten::Unprepared(preparation)) => return preparation.await.map(|()| Resume::Again),
+                Err(Unwritten::Failed(error)) => return Err(error),
+                Err(_) => {
+                    return Err(self
+                        .job
+                        .undone("other clients kept writing the keys that it uses; try again"));
+                }
+            }
+            Ok(Resume::Finished(Box::new(outcome)))
+        }))
+    }
+
+    /// Makes long runs until one can be written.
+    async fn write(
+        &mut self,
+        watched: &WatchedKeys,
+        mut contended: Option<TurnKeys>,
+    ) -> Result<Outcome, Unwritten> {
+        let (mut keys, mut turn) = (TurnKeys::default(), None);
+        for _ in 0..MOST_RUNS {
+            if contended.take().is_some_and(|contended| keys.add(contended)) {
+                // Two jobs could wait for each other if they kept their turns while they wait for more keys.
+                drop(turn.take());
+                turn = Some(self.redis.turns.clone().take(keys.clone()).await);
+            }
+            check_all_watches(&*self.host, watched)?;
+            let Ran { workspace, outcome } = self.run(Workspace::default()).await?;
+            let used: TurnKeys = workspace.keys().collect();
+            let held = match turn.take() {
+                Some(turn) => turn,
+                None => self.redis.turns.clone().pass(used.clone()).await,
+            };
+            check_all_watches(&*self.host, watched)?;
+            match tokio::task::block_in_place(|| {
+                write(&*self.keyspace, &workspace, watched, self.database, &held)
+            }) {
+                Err(Unwritten::Changed) => (contended, turn) = (Some(used), Some(held)),
+                written => return Ok(Outcome { commit: written?, ..outcome }),
+            }
+        }
+        Err(Unwritten::Changed)
+    }
+
+    /// Runs the job once on a thread of its own. The run is stopped when the future ends or is dropped.
+    async fn run(&mut self, workspace: Workspace) -> Result<Ran, ErrorReply> {
+        let Redis { options, scripts, .. } = &*self.redis;
+        let kills = scripts.kills();
+        let running = scripts.begin_long(options.script_time_limit).await?;
+        let deadline = Instant::now() + options.script_time_limit;
+        let (limits, _wanted) = Limits::long(options.client_output_limit);
+        let (job, redis, mut host, keyspace) =
+            (self.job.clone(), self.redis.clone(), self.host.fork(), self.keyspace.clone());
+        let mut session = Session { database: self.database, resp3: self.resp3, ..Session::default() };
+        let mut run = tokio::task::spawn_blocking(move || {
+            let (_running, redis, keyspace, session) = (running, &redis, &keyspace, &mut session);
+            job.run_once(Run {
+                redis,
+                host: &mut *host,
+                keyspace,
+                session,
+                limits: &limits,
+                workspace,
+                read_bytes: 0,
+            })
+        });
+        loop {
+            match tokio::time::timeout(POLL, &mut run).await {
+                Ok(Ok(ran)) => return ran.map_err(|stopped| self.job.why(options, stopped)),
+                Ok(Err(_)) => return Err(ErrorReply::PANICKED),
+                Err(_) if scripts.kills() != kills || self.host.is_stopping() => {
+                    return Err(self.job.undone("Script killed by user with SCRIPT KILL."));
+                }
+                Err(_) if Instant::now() >= deadline => return Err(self.job.why(options, Stopped::Time)),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+/// Writes the changes in `workspace` if all its keys still hold the values that were read, and no watch of `database` is broken.
+/// The checks and the write are atomic.
+///
+/// A key may have expired meanwhile if `turn` covers it: nobody has seen that. Otherwise a script on many short-lived keys would
+/// never succeed.
+fn write(
+    keyspace: &dyn Keyspace,
+    workspace: &Workspace,
+    watched: &WatchedKeys,
+    database: usize,
+    turn: &Turn,
+) -> Result<Option<Commit>, Unwritten> {
+    let watched_here =
+        || watched.keys().filter(|(number, _)| *number == database).map(|(_, key)| key.as_slice());
+    // A script that only reads one key has nothing to compare.
+    if workspace.keys().nth(1).is_none() && !workspace.has_changes() && watched_here().next().is_none() {
+        return Ok(None);
+    }
+    locked(keyspace, &sorted(workspace.keys().chain(watched_here())), Purpose::Scripts, &mut |transaction| {
+        check_watches(transaction, watched, database)?;
+        for key in workspace.keys() {
+            let is_same = match (workspace.first_read(key), transaction.get(key)?) {
+                (Some(before), Some(now)) => before.expires_at == now.expires_at && before.value == now.value,
+                (Some(before), None) => {
+                    turn.covers(key) && before.expires_at.is_some_and(|at| at <= now_ms())
+                }
+                (None, now) => now.is_none(),
+            };
+            if !is_same {
+                return Err(Unwritten::Changed);
+            }
+        }
+        workspace.write_to(transaction);
+        Ok(())
+    })
+}
+
+/// Checks the watches of `database`, whose keys `transaction` must have.
+fn check_watches(
+    transaction: &mut dyn Transaction,
+    watched: &WatchedKeys,
+    database: usize,
+) -> Result<(), Unwritten> {
+    for ((number, key), watched) in watched {
+        if *number == database && !transaction.is_intact(key, &watched.watch)? {
+            return Err(Unwritten::WatchBroken);
+        }
+    }
+    Ok(())
+}
+
+/// Checks the watches of all databases, one key after the other.
+fn check_all_watches(host: &dyn Host, watched: &WatchedKeys) -> Result<(), Unwritten> {
+    for ((number, key), watched) in watched {
+        let keyspace = host.keyspace(*number).ok_or(Unwritten::WatchBroken)?;
+        locked(&*keyspace, &[key], Purpose::Watching, &mut |transaction| {
+            transaction.is_intact(key, &watched.watch)?.then_some(()).ok_or(Unwritten::WatchBroken)
+        })?;
+    }
+    Ok(())
+}

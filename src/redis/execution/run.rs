@@ -1,0 +1,184 @@
+//! [`Run`]: one run of a transaction or script on a workspace. The commands are the ordinary ones, with the rights of the user.
+//!
+//! An error that Redis also gives is the reply to its command, and the other commands still count, as in Redis. A limit or a
+//! [refusal](ErrorReply::Refusal) of Esker stops the run, and nothing of it is written.
+
+use super::command::{Command, Flag};
+use super::context::{CommandContext, Completion};
+use super::evaluate;
+use super::host::Host;
+use super::multi::Queued;
+use super::redis::Redis;
+use super::session::{Outcome, Session};
+use super::workspace::Workspace;
+use super::writes::PipelineWrites;
+use crate::args::{Args, is};
+use crate::error_reply::ErrorReply;
+use crate::keyspace::{Keyspace, Reach};
+use crate::reply::Reply;
+use crate::scripts::{Called, Limits, Stopped};
+use std::sync::Arc;
+
+const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
+
+const NOT_NAMED: ErrorReply = ErrorReply::fixed(
+    "ERR a script on several nodes may use only the keys that are among its arguments; nothing was done",
+);
+
+/// About how many bytes a workspace needs for a key, besides the key and its value.
+const ENTRY_BYTES: usize = 128;
+
+/// The result of a run.
+pub(crate) struct Ran {
+    pub(super) workspace: Workspace,
+    pub(super) outcome: Outcome,
+}
+
+/// Runs commands on a workspace, and reads keys into it when a command first needs them.
+pub(super) struct Run<'a> {
+    pub(super) redis: &'a Arc<Redis>,
+    pub(super) host: &'a mut dyn Host,
+    pub(super) keyspace: &'a Arc<dyn Keyspace>,
+    pub(super) session: &'a mut Session,
+    pub(super) limits: &'a Limits,
+    pub(super) workspace: Workspace,
+    /// Bytes of the keys and values that were read for scripts.
+    pub(super) read_bytes: usize,
+}
+
+impl Run<'_> {
+    /// Runs the commands of a transaction, and returns the array of their replies.
+    pub(super) fn transaction(&mut self, commands: &[Queued]) -> Result<Vec<u8>, Stopped> {
+        let (mut replies, resp3) = (Vec::new(), self.session.resp3);
+        Reply::new(&mut replies, resp3).array(commands.len());
+        for Queued { command, args } in commands {
+            let before = replies.len();
+            let result = self.command(command, args.args(), &mut replies)?;
+            self.count(command, result.is_err());
+            match result {
+                Err(error) if error.is_refusal() => return Err(Stopped::Failed(error)),
+                Err(error) => {
+                    replies.truncate(before);
+                    Reply::new(&mut replies, resp3).error(error.text());
+                }
+                Ok(()) if replies.len() > self.limits.reply_bytes => return Err(Stopped::LongReply),
+                Ok(()) => {}
+            }
+        }
+        Ok(replies)
+    }
+
+    /// Runs a command of the client, and appends its reply to `out`.
+    pub(super) fn command(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        out: &mut Vec<u8>,
+    ) -> Called<()> {
+        self.limits.check()?;
+        if command.has(Flag::Scripting) {
+            // The user may have lost the right since the command was queued.
+            self.host.check_rights(command, self.session.database).map_err(Stopped::Failed)?;
+            if command.has(Flag::Eval) {
+                return evaluate::evaluate(self, command, args, out);
+            } else if is(args.get(1), "LOAD") {
+                return evaluate::load(self, args.get(2), out);
+            }
+        }
+        for key in command.keys_of(args) {
+            self.read(key)?;
+        }
+        self.execute(command, args, Reply::new(out, self.session.resp3))
+    }
+
+    /// Runs a command for a script, and returns its encoded reply.
+    pub(super) fn call(&mut self, args: Args<'_>, resp3: bool, read_only: bool) -> Called<Vec<u8>> {
+        let command = match self.allowed(args, read_only) {
+            Ok(command) => command,
+            Err(error) => return Ok(Err(error)),
+        };
+        for key in command.keys_of(args) {
+            self.read_bytes += self.read(key)?;
+            self.check_size()?;
+        }
+        let mut bytes = Vec::new();
+        let result = self.execute(command, args, Reply::new(&mut bytes, resp3))?;
+        self.count(command, result.is_err());
+        // Some commands write their error as the reply.
+        Ok(result.and_then(|()| match bytes.strip_prefix(b"-") {
+            Some(error) => Err(ErrorReply::new(String::from_utf8_lossy(error).trim_end())),
+            None => Ok(bytes),
+        }))
+    }
+
+    /// Finds the command that a script calls, and checks that it may do so.
+    fn allowed(&self, args: Args<'_>, read_only: bool) -> Result<&'static Command, ErrorReply> {
+        // Redis has many commands and subcommands that Esker lacks.
+        let unknown = || ErrorReply::refusal("ERR Unknown Redis command called from script");
+        let (_, command) = self.redis.table.find(args.get(0)).ok_or_else(unknown)?;
+        match command.takes(args).then(|| command.subcommand(args)) {
+            Some(Ok(_)) => {}
+            Some(Err(error)) if error.is_refusal() => return Err(unknown()),
+            _ => return Err(ErrorReply::fixed("ERR Wrong number of args calling Redis command from script")),
+        }
+        if command.has(Flag::NoScript) || command.has(Flag::Scripting) {
+            return Err(ErrorReply::fixed(NOT_ALLOWED));
+        }
+        if read_only && command.access.writes() {
+            return Err(ErrorReply::fixed("ERR Write commands are not allowed from read-only scripts."));
+        }
+        self.host.check_rights(command, self.session.database)?;
+        match command.can_join(args, self.session) {
+            true => Ok(command),
+            false => Err(ErrorReply::refusal(NOT_ALLOWED)),
+        }
+    }
+
+    /// Reads a key into the workspace, unless it is there. Returns about how many bytes were added.
+    fn read(&mut self, key: &[u8]) -> Result<usize, Stopped> {
+        if self.workspace.has(key) {
+            return Ok(0);
+        }
+        self.limits.check()?;
+        let Reach::Local(local) = self.keyspace.reach() else { return Err(Stopped::Failed(NOT_NAMED)) };
+        let stored = local.get(key).map_err(Stopped::Failed)?;
+        let bytes = key.len() + stored.as_ref().map_or(0, |stored| stored.value.len()) + ENTRY_BYTES;
+        self.workspace.add(key, stored);
+        Ok(bytes)
+    }
+
+    /// Runs a command whose keys are in the workspace.
+    fn execute(&mut self, command: &'static Command, args: Args<'_>, mut reply: Reply<'_>) -> Called<()> {
+        let mut context = CommandContext {
+            redis: self.redis,
+            host: &mut *self.host,
+            keyspace: self.keyspace,
+            session: &mut *self.session,
+            reply: reply.reborrow(),
+            writes: &mut PipelineWrites::default(),
+            command,
+            access: command.access,
+            workspace: Some(&mut self.workspace),
+        };
+        let result = (command.run)(&mut context, args).and_then(|completion| match completion {
+            Completion::Done => Ok(()),
+            _ => Err(ErrorReply::refusal("ERR Command not allowed inside a transaction")),
+        });
+        self.check_size().map(|()| result)
+    }
+
+    fn count(&mut self, command: &Command, has_failed: bool) {
+        if let Some((index, _)) = self.redis.table.find(command.name.as_bytes()) {
+            let (calls, errors) = self.session.effects.calls.entry(index).or_default();
+            (*calls, *errors) = (*calls + 1, *errors + u64::from(has_failed));
+        }
+    }
+
+    /// Stops a run that has read and written too much.
+    fn check_size(&self) -> Result<(), Stopped> {
+        match self.read_bytes + self.workspace.changed_bytes() > self.redis.options.max_batch_bytes {
+            true => Err(Stopped::LargeBatch { has_read: self.read_bytes > 0 }),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! [`Session`]: the state of a connection between commands. [`Resume`]: how a command continues after it has waited.
+
+use super::blocking::Wait;
+use super::host::Host;
+use super::multi::Multi;
+use super::transact::Trial;
+use super::turns::Turn;
+use super::waiters::{QueueId, Waiters};
+use esker::Commit;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How often a command that shows a key has found it, and how often not.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lookups {
+    /// The key was there.
+    pub hits: u64,
+    /// It was not.
+    pub misses: u64,
+}
+
+/// What a command does besides changing keys. It may run several times, and only the last time counts.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    lookups: Lookups,
+    /// The calls and the errors of each command in a transaction or script, by its index in the table.
+    pub(super) calls: BTreeMap<usize, (u64, u64)>,
+    /// The wait queues of the keys that may have got a list.
+    pub(super) pushed: BTreeSet<QueueId>,
+}
+
+impl Effects {
+    /// Counts a hit or a miss.
+    pub(crate) fn count(&mut self, is_found: bool) {
+        *(if is_found { &mut self.lookups.hits } else { &mut self.lookups.misses }) += 1;
+    }
+}
+
+/// How a command continues after it has waited.
+#[derive(Default)]
+pub enum Resume {
+    /// The command runs again from its beginning.
+    #[default]
+    Again,
+    /// The command runs again, in this attempt.
+    WithAttempt(Box<Trial>),
+    /// The command runs again, and holds this turn on its keys meanwhile.
+    WithTurn(Box<Turn>),
+    /// The command has finished.
+    Finished(Box<Outcome>),
+}
+
+/// The result of a command that has finished.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The encoded reply.
+    pub(crate) reply: Vec<u8>,
+    pub(crate) effects: Effects,
+    /// The reply is sent once this is durable.
+    pub(crate) commit: Option<Commit>,
+}
+
+/// The state of a connection between commands.
+#[derive(Default)]
+pub struct Session {
+    /// The number of the selected database.
+    pub database: usize,
+    /// Whether the client speaks RESP3.
+    pub resp3: bool,
+    /// Hits and misses that the host has not taken yet.
+    pub lookups: Lookups,
+    /// What a suspended command has waited for. The command takes it when it runs again.
+    pub(crate) resume: Resume,
+    pub(crate) multi: Multi,
+    /// Boxed, so that an idle connection needs only a pointer.
+    pub(crate) wait: Option<Box<Wait>>,
+    /// The effects of the current command so far.
+    pub(crate) effects: Effects,
+    /// How long scripts have run since they last let other connections go first.
+    pub(super) script_time: Duration,
+}
+
+impl Session {
+    /// Discards the open transaction, and ends all watches.
+    pub fn discard(&mut self) {
+        self.multi = Multi::default();
+    }
+
+    /// The approximate memory use of the queued commands and the watched keys, in bytes.
+    pub fn held_bytes(&self) -> usize {
+        self.multi.bytes()
+    }
+
+    /// Whether the current command is a blocking pop, and an attempt has found nothing.
+    pub fn has_blocked(&self) -> bool {
+        self.wait.as_ref().is_some_and(|wait| wait.has_blocked)
+    }
+
+    /// Waits until the next attempt of a blocking pop is due.
+    pub async fn next_attempt(&self) {
+        if let Some(wait) = &self.wait {
+            wait.next_attempt().await;
+        }
+    }
+
+    /// Ends the wait of the current command, and applies its effects. Its writes must be visible.
+    pub(crate) fn end_command(&mut self, host: &dyn Host, waiters: &Waiters) {
+        self.wait = None;
+        let Lookups { hits, misses } = std::mem::take(&mut self.effects.lookups);
+        self.lookups.hits += hits;
+        self.lookups.misses += misses;
+        while let Some((command, (calls, errors))) = self.effects.calls.pop_first() {
+            host.count_calls(command, calls, errors);
+        }
+        while let Some(queue) = self.effects.pushed.pop_first() {
+            waiters.wake(queue);
+        }
+    }
+}

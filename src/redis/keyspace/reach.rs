@@ -1,0 +1,171 @@
+//! [`Keyspace`]: the keys of a database, and the two ways to reach them: [`Local`] and [`Remote`].
+
+use super::scan::{KeyCounts, Matches, Scan, ScanPage};
+use super::transaction::{Attempt, Later, Work};
+use crate::args::Args;
+use crate::error_reply::ErrorReply;
+use crate::reply::Reply;
+use crate::value::StoredValue;
+use esker::Commit;
+use std::any::Any;
+use std::sync::Arc;
+
+/// How a command accesses keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyAccess {
+    /// The command accesses no keys.
+    None,
+    /// The command only reads.
+    Read,
+    /// A blind write: the written value does not depend on stored values.
+    Write,
+    /// The write depends on a read, and does no harm if another client writes in between.
+    Update,
+    /// The write depends on a read, and the result would be wrong if another client wrote in between.
+    Atomic,
+}
+
+impl KeyAccess {
+    /// Whether the command may write keys.
+    pub fn writes(self) -> bool {
+        !matches!(self, KeyAccess::None | KeyAccess::Read)
+    }
+}
+
+/// The keys of a database.
+pub trait Keyspace: Any + Send + Sync {
+    /// How commands reach the keys.
+    fn reach(&self) -> Reach<'_>;
+
+    /// What must happen before the first write, such as the creation of the keyspace. The command then runs again, on the
+    /// keyspace that its host has by then.
+    fn preparation(&self) -> Option<Later<()>> {
+        None
+    }
+
+    /// Refuses `command` if several commands cannot run atomically here. `instead` is the alternative that the error suggests.
+    fn check_atomic(&self, _command: &str, _instead: &str) -> Result<(), ErrorReply> {
+        Ok(())
+    }
+
+    /// Whether transactions run on several nodes.
+    fn is_shared(&self) -> bool {
+        false
+    }
+
+    /// Returns a page of `SCAN`.
+    fn scan(self: Arc<Self>, scan: Scan) -> Later<ScanPage>;
+
+    /// Offers the keys to `matches` until it is full.
+    fn keys(self: Arc<Self>, matches: Matches) -> Later<Matches>;
+
+    /// Returns the key that a random number leads to.
+    fn random_key(self: Arc<Self>, random: u64) -> Later<Option<Vec<u8>>>;
+
+    /// Counts the keys.
+    fn count(self: Arc<Self>) -> Later<KeyCounts>;
+
+    /// Deletes every key, durably.
+    fn clear(self: Arc<Self>) -> Later<()>;
+}
+
+/// Where the keys of a keyspace are.
+#[derive(Clone, Copy)]
+pub enum Reach<'a> {
+    /// The only copy is in this process.
+    Local(&'a dyn Local),
+    /// Other processes take part in each request.
+    Remote(&'a dyn Remote),
+}
+
+/// A blind write.
+#[derive(Clone, Copy, Debug)]
+pub struct Put<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// A string.
+    pub value: &'a [u8],
+    /// In milliseconds since 1970.
+    pub expires_at: Option<u64>,
+}
+
+/// A keyspace that answers at once. A write is visible when its call returns, and its [`Commit`] tells when it is durable.
+pub trait Local {
+    /// Reads a key.
+    fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply>;
+
+    /// Reads several keys from one state of the store.
+    fn get_all(&self, keys: Args<'_>) -> Result<Vec<Option<StoredValue>>, ErrorReply> {
+        keys.iter().map(|key| self.get(key)).collect()
+    }
+
+    /// Writes pairs atomically, without a read.
+    fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply>;
+
+    /// Runs `work` in a transaction on `keys`, which are sorted and distinct, and commits it. Nobody else writes them meanwhile.
+    fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply>;
+
+    /// Like [`transact`](Local::transact), for a single command. It uses no watches, so there may be a quicker way.
+    fn update(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
+        self.transact(keys, work)
+    }
+}
+
+/// Writes the reply to a command from what its key holds.
+pub type Answer = Box<dyn FnOnce(Option<&StoredValue>, &mut Reply<'_>) -> Result<(), ErrorReply> + Send>;
+
+/// Writes the reply to a command from what its keys hold.
+pub type AnswerAll = Box<dyn FnOnce(&[Option<StoredValue>], &mut Reply<'_>) -> Result<(), ErrorReply> + Send>;
+
+/// Where the requests of a command go, and where its reply belongs.
+#[derive(Debug)]
+pub struct Outbox<'a> {
+    /// The requests of the pipeline so far, as [`Host::requests`](crate::Host::requests) gives them.
+    pub requests: &'a mut dyn Any,
+    /// The offset in the output at which the reply is to be inserted.
+    pub offset: usize,
+    /// Whether the client speaks RESP3.
+    pub resp3: bool,
+}
+
+/// What has become of the requests of a command.
+pub enum Sent {
+    /// They have joined those of the pipeline.
+    Together,
+    /// They must wait until those of the pipeline are answered.
+    NotYet,
+    /// This future sends them, and returns the encoded reply.
+    Alone(Later<Vec<u8>>),
+}
+
+/// A keyspace that answers later. Outside a transaction, each key is a request of its own.
+pub trait Remote {
+    /// Reads a key. Counts a hit or a miss if `counts` is set.
+    fn get(&self, outbox: Outbox<'_>, key: &[u8], counts: bool, answer: Answer) -> Result<Sent, ErrorReply>;
+
+    /// Reads keys, and counts hits and misses. With `ignores_content`, any of a key's concurrent values will do.
+    fn get_all(
+        &self,
+        outbox: Outbox<'_>,
+        keys: Args<'_>,
+        ignores_content: bool,
+        answer: AnswerAll,
+    ) -> Result<Sent, ErrorReply>;
+
+    /// Writes pairs without a read, and replies OK.
+    fn put_all(&self, outbox: Outbox<'_>, puts: &[Put<'_>]) -> Result<Sent, ErrorReply>;
+
+    /// Deletes keys, and replies how many existed.
+    fn delete_all(&self, outbox: Outbox<'_>, keys: Args<'_>) -> Result<Sent, ErrorReply>;
+
+    /// Whether these keys can change atomically. If so, a command on several of them runs in a transaction.
+    fn can_join(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> bool;
+
+    /// Begins a transaction of `command` on `keys`, which are sorted and distinct. Unless `access` writes, it is confirmed.
+    fn begin(
+        &self,
+        keys: &[&[u8]],
+        access: KeyAccess,
+        command: &str,
+    ) -> Result<Later<Box<dyn Attempt>>, ErrorReply>;
+}

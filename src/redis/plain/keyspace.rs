@@ -1,0 +1,248 @@
+//! [`PlainKeyspace`]: a keyspace with keys and values as the user wrote them, and a single copy.
+//!
+//! The engine stores the expiry of a key with its value, hides the value once it has expired, and removes it from disk.
+//!
+//! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of the connection:
+//! they take microseconds, and the number of LSM levels limits how much they read from the device.
+
+use super::locks::{KeyLocks, Stripes};
+use super::scan;
+use super::watch::{KeyWatch, Watches};
+use crate::args::Args;
+use crate::error_reply::ErrorReply;
+use crate::keyspace::{
+    KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, Transaction, Watch, Work,
+    wait_durable,
+};
+use crate::value::{StoredValue, millis_of, time_of};
+use esker::{Commit, Db, Durability, ReadOptions, WriteBatch, WriteOptions};
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+thread_local! {
+    /// The batch of blind writes keeps its memory from one pipeline to the next.
+    static BLIND_WRITES: RefCell<WriteBatch> = RefCell::default();
+}
+
+/// A keyspace of the engine, with keys and values as the user wrote them. All connections to it must share one of these, because
+/// it has the locks.
+#[derive(Debug)]
+pub struct PlainKeyspace {
+    db: Db,
+    data: esker::Keyspace,
+    locks: KeyLocks,
+    watches: Arc<Watches>,
+    /// Whether writes are refused. A writer checks this flag while it holds its key's lock. So once `close` has set the flag and
+    /// taken every lock, no write is in progress.
+    closed: AtomicBool,
+    why_closed: OnceLock<ErrorReply>,
+    durability: Durability,
+}
+
+impl PlainKeyspace {
+    /// Opens the keyspace of this name, and creates it if it does not exist.
+    pub fn open(db: &Db, name: &str, durability: Durability) -> esker::Result<PlainKeyspace> {
+        let data = match db.keyspace(name) {
+            Err(esker::Error::NoSuchKeyspace { .. }) => db.create_keyspace(name, Default::default())?,
+            other => other?,
+        };
+        Ok(PlainKeyspace {
+            db: db.clone(),
+            data,
+            locks: KeyLocks::new(),
+            watches: Arc::default(),
+            closed: AtomicBool::new(false),
+            why_closed: OnceLock::new(),
+            durability,
+        })
+    }
+
+    /// The store.
+    pub fn db(&self) -> &Db {
+        &self.db
+    }
+
+    /// The engine's keyspace. Writes through it take no lock and break no watch.
+    pub fn data(&self) -> &esker::Keyspace {
+        &self.data
+    }
+
+    /// Refuses writes from now on, with the first reason that was ever given. Earlier writes are visible when this returns.
+    pub fn close(&self, why: ErrorReply) {
+        self.why_closed.get_or_init(|| why);
+        self.closed.store(true, Ordering::Release);
+        drop(self.locks.exclusive(Stripes::ALL));
+    }
+
+    /// Accepts writes again.
+    pub fn reopen(&self) {
+        self.closed.store(false, Ordering::Release);
+    }
+
+    /// Returns up to `most` keys for which `is_wanted` is true. May read all keys.
+    pub fn keys_where(
+        self: Arc<Self>,
+        most: usize,
+        is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
+    ) -> Later<Vec<Vec<u8>>> {
+        blocking(self, move |plain| {
+            let mut keys = Vec::new();
+            scan::visit(&plain.data, &[], &mut |at| {
+                keys.extend((keys.len() < most && is_wanted(at.key())).then(|| at.key().to_vec()));
+                keys.len() < most
+            })?;
+            Ok(keys)
+        })
+    }
+
+    fn get_with(&self, key: &[u8], options: &ReadOptions) -> Result<Option<StoredValue>, ErrorReply> {
+        let found = self.data.get_expiring_with(key, options)?;
+        Ok(found.map(|(value, time)| StoredValue { value, expires_at: time.map(millis_of) }))
+    }
+
+    /// Adds a put to `batch`, and reports it to the watches. The caller must hold the key's lock.
+    fn put_to(&self, batch: &mut WriteBatch, Put { key, value, expires_at }: Put<'_>) {
+        match expires_at {
+            None => self.data.put_to(batch, key, value),
+            Some(at) => self.data.put_expiring_to(batch, key, value, time_of(at)),
+        };
+        self.watches.touch(key);
+    }
+
+    /// Writes `batch` and makes it visible, without waiting for durability. If `is_deferred`, it becomes durable only on request,
+    /// such as a call of [`Commit::begin`]. Blocks during a write stall, but first moves this thread's other tasks to another.
+    fn submit(&self, batch: &WriteBatch, is_deferred: bool) -> Result<Commit, ErrorReply> {
+        if self.closed.load(Ordering::Acquire)
+            && let Some(why) = self.why_closed.get()
+        {
+            return Err(why.clone());
+        }
+        let options = WriteOptions::new(self.durability).deferred(is_deferred);
+        match self.db.submit(batch, options.no_stall(true)) {
+            Err(esker::Error::Busy { .. }) => {
+                Ok(tokio::task::block_in_place(|| self.db.submit(batch, options))?)
+            }
+            other => Ok(other?),
+        }
+    }
+
+    fn delete_all(&self) -> Result<Commit, ErrorReply> {
+        let _held = self.locks.exclusive(Stripes::ALL);
+        // If a key cannot be read, it counts as existing.
+        self.watches.touch_all(|key| !matches!(self.get(key), Ok(None)));
+        let mut batch = WriteBatch::new();
+        self.data.delete_range_to(&mut batch, ..);
+        self.submit(&batch, false)
+    }
+}
+
+/// Runs `work` on a blocking thread.
+fn blocking<R: Send + 'static>(
+    plain: Arc<PlainKeyspace>,
+    work: impl FnOnce(&PlainKeyspace) -> esker::Result<R> + Send + 'static,
+) -> Later<R> {
+    let (done, result) = tokio::sync::oneshot::channel();
+    // With one type of task, the runtime's code for it is generated only once.
+    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work(&plain))));
+    Box::pin(async {
+        tokio::task::spawn_blocking(work);
+        Ok(result.await.map_err(|_| ErrorReply::PANICKED)??)
+    })
+}
+
+impl Keyspace for PlainKeyspace {
+    fn reach(&self) -> Reach<'_> {
+        Reach::Local(self)
+    }
+
+    fn scan(self: Arc<Self>, scan: Scan) -> Later<ScanPage> {
+        blocking(self, |plain| scan::page(&plain.data, scan))
+    }
+
+    /// Keys outside of the pattern's prefix are not read.
+    fn keys(self: Arc<Self>, mut matches: Matches) -> Later<Matches> {
+        blocking(self, |plain| {
+            let prefix = matches.pattern.prefix().to_vec();
+            scan::visit(&plain.data, &prefix, &mut |at| {
+                at.key().starts_with(&prefix) && matches.offer(at.key())
+            })?;
+            Ok(matches)
+        })
+    }
+
+    fn random_key(self: Arc<Self>, random: u64) -> Later<Option<Vec<u8>>> {
+        blocking(self, move |plain| scan::random_key(&plain.data, random))
+    }
+
+    fn count(self: Arc<Self>) -> Later<KeyCounts> {
+        blocking(self, |plain| scan::count(&plain.data))
+    }
+
+    fn clear(self: Arc<Self>) -> Later<()> {
+        Box::pin(async move { Ok(wait_durable(self.delete_all()?).await?) })
+    }
+}
+
+impl Local for PlainKeyspace {
+    fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
+        self.get_with(key, &ReadOptions::default())
+    }
+
+    fn get_all(&self, keys: Args<'_>) -> Result<Vec<Option<StoredValue>>, ErrorReply> {
+        let options = ReadOptions::new().snapshot(&self.db.snapshot());
+        keys.iter().map(|key| self.get_with(key, &options)).collect()
+    }
+
+    fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
+        BLIND_WRITES.with_borrow_mut(|batch| {
+            batch.clear();
+            let _held = self.locks.shared(Stripes::of(puts.iter().map(|put| put.key)));
+            puts.iter().for_each(|put| self.put_to(batch, *put));
+            self.submit(batch, true).map(Some)
+        })
+    }
+
+    fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
+        let _held = self.locks.exclusive(Stripes::of(keys.iter().copied()));
+        let mut locked = Locked { plain: self, batch: WriteBatch::new() };
+        (work(&mut locked) && locked.has_changes()).then(|| self.submit(&locked.batch, false)).transpose()
+    }
+}
+
+/// A transaction on keys whose stripes are locked.
+struct Locked<'a> {
+    plain: &'a PlainKeyspace,
+    batch: WriteBatch,
+}
+
+impl Transaction for Locked<'_> {
+    fn get(&mut self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
+        self.plain.get(key)
+    }
+
+    fn put(&mut self, key: &[u8], value: Cow<'_, [u8]>, expires_at: Option<u64>) {
+        self.plain.put_to(&mut self.batch, Put { key, value: &value, expires_at });
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        self.plain.data.delete_to(&mut self.batch, key);
+        self.plain.watches.touch(key);
+    }
+
+    fn has_changes(&self) -> bool {
+        !self.batch.is_empty()
+    }
+
+    fn watch(&mut self, key: &[u8]) -> Result<Watch, ErrorReply> {
+        Ok(Box::new(KeyWatch::new(&self.plain.watches, key, self.get(key)?.is_some())))
+    }
+
+    fn is_intact(&mut self, key: &[u8], watch: &Watch) -> Result<bool, ErrorReply> {
+        let is_there = self.get(key)?.is_some();
+        Ok(watch
+            .downcast_ref::<KeyWatch>()
+            .is_some_and(|watch| watch.is_intact(&self.plain.watches, is_there)))
+    }
+}

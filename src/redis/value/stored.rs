@@ -1,0 +1,29 @@
+//! [`StoredValue`]: what a key holds, and the unit of its expiry.
+
+use esker::Slice;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The current time in the unit of expiries: milliseconds since 1970 by the system's clock.
+pub fn now_ms() -> u64 {
+    millis_of(SystemTime::now())
+}
+
+/// Converts `time` to milliseconds since 1970.
+pub fn millis_of(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+}
+
+/// Converts milliseconds since 1970 to the engine's expiry type.
+pub fn time_of(millis: u64) -> esker::Expiry {
+    let since = Duration::from_millis(millis);
+    UNIX_EPOCH.checked_add(since).map_or(esker::Expiry::After(since), esker::Expiry::At)
+}
+
+/// A value and its expiry. Expired values are never returned as a `StoredValue`.
+#[derive(Clone, Debug)]
+pub struct StoredValue {
+    /// A string, or the stored form of a list.
+    pub value: Slice,
+    /// In milliseconds since 1970.
+    pub expires_at: Option<u64>,
+}

@@ -1,0 +1,82 @@
+//! [`Absent`]: a database to which nothing was ever written. The first write creates its keyspace.
+
+use super::fetched::{Fetched, Slot, Version};
+use crate::server::Server;
+use esker::Commit;
+use esker_redis::ErrorReply;
+use esker_redis::keyspace::{
+    KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, ScanPosition, Work,
+};
+use esker_redis::value::StoredValue;
+use std::future::ready;
+use std::sync::Arc;
+
+/// An empty keyspace. It is never written, because each write waits for its preparation, and then runs on the new keyspace.
+pub(super) struct Absent {
+    pub(super) server: Arc<Server>,
+    pub(super) database: usize,
+}
+
+impl Keyspace for Absent {
+    fn reach(&self) -> Reach<'_> {
+        Reach::Local(self)
+    }
+
+    fn preparation(&self) -> Option<Later<()>> {
+        Some(Box::pin(create(self.server.clone(), self.database)))
+    }
+
+    fn scan(self: Arc<Self>, _scan: Scan) -> Later<ScanPage> {
+        Box::pin(ready(Ok(ScanPage { keys: Vec::new(), next: ScanPosition::Start })))
+    }
+
+    fn keys(self: Arc<Self>, matches: Matches) -> Later<Matches> {
+        Box::pin(ready(Ok(matches)))
+    }
+
+    fn random_key(self: Arc<Self>, _random: u64) -> Later<Option<Vec<u8>>> {
+        Box::pin(ready(Ok(None)))
+    }
+
+    fn count(self: Arc<Self>) -> Later<KeyCounts> {
+        Box::pin(ready(Ok(KeyCounts::default())))
+    }
+
+    fn clear(self: Arc<Self>) -> Later<()> {
+        Box::pin(ready(Ok(())))
+    }
+}
+
+impl Local for Absent {
+    fn get(&self, _key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
+        Ok(None)
+    }
+
+    fn put_all(&self, _puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
+        Err(super::responses::NO_KEYSPACE)
+    }
+
+    fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
+        let slots: Vec<_> = keys.iter().map(|key| Slot::new(*key, None, Version::unwritten())).collect();
+        work(&mut Fetched(slots));
+        Ok(None)
+    }
+}
+
+/// Creates the keyspace of the database with this number.
+async fn create(server: Arc<Server>, number: usize) -> Result<(), ErrorReply> {
+    let failed =
+        |why: &str| ErrorReply::new(format!("CLUSTERDOWN the database {number} cannot be created: {why}"));
+    let database = server.databases.get(number).ok_or(ErrorReply::NO_DATABASE)?;
+    let state =
+        server.node.cluster_state().ok_or_else(|| failed("this node is not part of a cluster yet"))?;
+    let replicas = server.copies_of_new_keyspaces(state.replicas);
+    let defined = server.node.define_keyspace(&database.name, server.config.conflicts, replicas).await;
+    defined.map_err(|why| failed(&why))?;
+    let mut views = server.node.views();
+    let is_there = views.wait_for(|view| view.keyspace(&database.name).is_some());
+    match tokio::time::timeout(server.config.request_timeout, is_there).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(failed("the cluster did not store its definition in time")),
+    }
+}

@@ -1,0 +1,29 @@
+//! The kinds of keyspace below the Redis commands. Each implements [`esker_redis::keyspace`], and [`Choice`] picks one.
+//!
+//! | kind | reads and blind writes | transactions |
+//! |---|---|---|
+//! | plain | in `esker-redis` | in `esker-redis` |
+//! | absent | [`absent`] | [`absent`] |
+//! | single copy | [`single_copy`] | [`single_copy`], under the store's locks |
+//! | quorum | [`replicas`] | [`quorum`], not atomic |
+//! | linearizable | [`replicas`] | [`linearizable`], as a compare-and-set |
+
+mod absent;
+mod choice;
+mod fetched;
+mod key_scan;
+mod linearizable;
+mod node_requests;
+mod quorum;
+mod replicas;
+mod replicated;
+mod requester;
+mod responses;
+mod single_copy;
+
+pub(crate) use choice::{Choice, Kind};
+pub(crate) use key_scan::{first_of_slot, keys_in_slot};
+pub(crate) use node_requests::{KEEP_BUFFER, MAX_NODE_REQUESTS, NodeRequests, OUTPUT_CHUNK};
+pub(crate) use replicated::Replicated;
+pub(crate) use requester::Levels;
+pub(crate) use responses::{NO_KEYSPACE, STOPPING, found};

@@ -1,0 +1,63 @@
+//! Transactions on a keyspace with several copies and no consensus.
+//!
+//! They are not atomic. Each write carries the causal context of its read. So a concurrent write is kept as a sibling, unless the
+//! keyspace has the mode `last_write_wins`.
+
+use super::fetched::{Fetched, Slot, Version};
+use super::requester::Requester;
+use super::responses::{failed, found, single_value};
+use esker::Slice;
+use esker_cluster::causality::Context;
+use esker_redis::ErrorReply;
+use esker_redis::keyspace::{Attempt, Later, Transaction};
+use esker_redis::value::now_ms;
+
+struct QuorumAttempt {
+    requester: Requester,
+    fetched: Fetched<Vec<Slot<Slice>>>,
+    /// The causal context of each slot.
+    contexts: Vec<Context>,
+}
+
+/// Reads the keys from the replicas.
+pub(super) async fn begin(requester: Requester, keys: Vec<Slice>) -> Result<Box<dyn Attempt>, ErrorReply> {
+    let reads = keys.iter().map(|key| requester.read(key.clone())).collect::<Result<_, _>>()?;
+    let (siblings, mut slots, mut contexts) = (requester.siblings(), Vec::new(), Vec::new());
+    for (key, response) in keys.into_iter().zip(requester.request_all(reads).await) {
+        let (versions, context) = found(response)?;
+        slots.push(Slot::new(key, single_value(versions, siblings)?, Version::Unknown));
+        contexts.push(context);
+    }
+    Ok(Box::new(QuorumAttempt { requester, fetched: Fetched(slots), contexts }))
+}
+
+/// Reads the keys from this node's store, for a `WATCH` before the ring is sealed. Whatever writes seals the ring first.
+pub(super) fn begin_unsealed(requester: Requester, keys: Vec<Slice>) -> Result<Box<dyn Attempt>, ErrorReply> {
+    let slot = |key: Slice| {
+        let Some(id) = requester.id else { return Ok(Slot::new(key, None, Version::unwritten())) };
+        let seen = requester.keyspace.node.store().see(id, &key, now_ms()).map_err(failed)?;
+        Ok(Slot::of_seen(key, id, &seen))
+    };
+    let fetched = Fetched(keys.into_iter().map(slot).collect::<Result<_, ErrorReply>>()?);
+    Ok(Box::new(QuorumAttempt { requester, fetched, contexts: Vec::new() }))
+}
+
+impl Attempt for QuorumAttempt {
+    fn transaction(&mut self) -> &mut dyn Transaction {
+        &mut self.fetched
+    }
+
+    fn commit(self: Box<Self>) -> Later<Option<Box<dyn Attempt>>> {
+        let QuorumAttempt { requester, fetched, contexts } = *self;
+        Box::pin(async move {
+            let mut writes = Vec::new();
+            for (slot, context) in fetched.0.into_iter().zip(contexts) {
+                slot.check(&requester.server.redis.options)?;
+                writes.extend(
+                    slot.change.map(|change| requester.write(slot.key, change, Some(context))).transpose()?,
+                );
+            }
+            requester.write_all(writes).await.map(|()| None)
+        })
+    }
+}

@@ -1,0 +1,86 @@
+//! [`Replicated`]: a replicated keyspace, as one connection uses it.
+
+use super::key_scan;
+use super::replicas::{Copies, Replicas};
+use super::requester::Requester;
+use super::single_copy::SingleCopy;
+use esker_redis::ErrorReply;
+use esker_redis::keyspace::{KeyCounts, Keyspace, Later, Matches, Reach, Scan, ScanPage};
+use std::any::Any;
+use std::sync::Arc;
+
+/// A replicated keyspace. Scans work alike whatever copies it has.
+pub(crate) struct Replicated {
+    replicas: Replicas,
+    /// If this is set, commands on keys go around the node.
+    single_copy: Option<SingleCopy>,
+}
+
+impl Replicated {
+    pub(super) fn new(copies: Copies, requester: Requester) -> Replicated {
+        let (keyspace, options) = (requester.keyspace.clone(), requester.server.redis.options);
+        let single_copy =
+            requester.id.filter(|_| copies == Copies::Single).map(|id| SingleCopy { keyspace, id, options });
+        Replicated { replicas: Replicas { requester, copies }, single_copy }
+    }
+
+    /// Returns the way to the node if `keyspace` is replicated, for commands that only such a keyspace has.
+    pub(crate) fn requester(keyspace: &dyn Keyspace) -> Option<&Requester> {
+        Some(&(keyspace as &dyn Any).downcast_ref::<Replicated>()?.replicas.requester)
+    }
+}
+
+impl Keyspace for Replicated {
+    fn reach(&self) -> Reach<'_> {
+        self.single_copy.as_ref().map_or(Reach::Remote(&self.replicas), |copy| Reach::Local(copy))
+    }
+
+    /// Seals the ring. That assigns the keys to the current members, and so decides whether this node has the only copy.
+    fn preparation(&self) -> Option<Later<()>> {
+        let node = (self.replicas.copies == Copies::Unsealed)
+            .then(|| self.replicas.requester.keyspace.node.clone())?;
+        Some(Box::pin(async move {
+            node.seal().await.map(drop).map_err(|why| ErrorReply::new(format!("CLUSTERDOWN {why}")))
+        }))
+    }
+
+    fn check_atomic(&self, command: &str, instead: &str) -> Result<(), ErrorReply> {
+        if self.replicas.copies != Copies::Quorum {
+            return Ok(());
+        }
+        self.replicas.requester.id()?;
+        Err(ErrorReply::new(format!(
+            "ERR {} is not possible here: the keyspace has copies on several nodes, which cannot run several commands \
+             atomically; {instead}, or run `esker cluster keyspace NAME --conflicts linearizable`",
+            command.to_uppercase()
+        )))
+    }
+
+    fn is_shared(&self) -> bool {
+        self.replicas.copies == Copies::Linearizable
+    }
+
+    fn scan(self: Arc<Self>, scan: Scan) -> Later<ScanPage> {
+        Box::pin(async move { key_scan::page(&self.replicas.requester, scan.position, scan.wanted).await })
+    }
+
+    fn keys(self: Arc<Self>, mut matches: Matches) -> Later<Matches> {
+        Box::pin(async move {
+            key_scan::visit(&self.replicas.requester, Vec::new(), &mut |key| matches.offer(key))
+                .await
+                .map(|()| matches)
+        })
+    }
+
+    fn random_key(self: Arc<Self>, random: u64) -> Later<Option<Vec<u8>>> {
+        Box::pin(async move { key_scan::random_key(&self.replicas.requester, random).await })
+    }
+
+    fn count(self: Arc<Self>) -> Later<KeyCounts> {
+        Box::pin(async move { key_scan::count(&self.replicas.requester).await })
+    }
+
+    fn clear(self: Arc<Self>) -> Later<()> {
+        Box::pin(async move { key_scan::clear(&self.replicas.requester).await })
+    }
+}

@@ -1,0 +1,103 @@
+//! [`SingleCopy`]: a replicated keyspace of which this node has the only copy. Commands use the store directly, under its locks.
+
+use super::fetched::{Fetched, Slot, Version};
+use super::responses::failed;
+use crate::database::ReplicatedKeyspace;
+use esker::{Commit, Slice};
+use esker_cluster::store::{Change, KeyspaceId, Pair, Seen, StoreFailure, Update};
+use esker_redis::keyspace::{Local, Put, Work};
+use esker_redis::value::{StoredValue, now_ms};
+use esker_redis::{Args, ErrorReply, Options};
+use std::sync::Arc;
+
+/// A replicated keyspace in this node's store.
+pub(super) struct SingleCopy {
+    pub(super) keyspace: Arc<ReplicatedKeyspace>,
+    pub(super) id: KeyspaceId,
+    pub(super) options: Options,
+}
+
+fn stored((value, expires_at): (Slice, Option<u64>)) -> StoredValue {
+    StoredValue { value, expires_at }
+}
+
+fn update_of(slot: Slot<&[u8]>) -> Update {
+    match slot.change {
+        None => Update::Keep,
+        Some(Change::Delete) => Update::Delete,
+        Some(Change::Put { value, expires_at }) => Update::Put { value, expires_at },
+    }
+}
+
+/// Runs `work` on `slots`, and returns whether their changes are to be written. These must be within `limits`, if there are any.
+fn run(slots: &mut [Slot<&[u8]>], work: Work<'_>, limits: Option<&Options>) -> Result<bool, ErrorReply> {
+    let commits = work(&mut Fetched(&mut *slots));
+    limits.map_or(Ok(()), |limits| slots.iter().try_for_each(|slot| slot.check(limits))).map(|()| commits)
+}
+
+impl SingleCopy {
+    fn update_all(
+        &self,
+        keys: &[&[u8]],
+        work: Work<'_>,
+        limits: Option<&Options>,
+    ) -> Result<Option<Commit>, ErrorReply> {
+        let decide = |seen: &[Seen]| {
+            let mut slots: Vec<_> =
+                keys.iter().zip(seen).map(|(key, seen)| Slot::of_seen(*key, self.id, seen)).collect();
+            let commits = run(&mut slots, work, limits);
+            let update = |slot| if commits == Ok(true) { update_of(slot) } else { Update::Keep };
+            Ok::<_, StoreFailure>((slots.into_iter().map(update).collect(), commits))
+        };
+        let updated =
+            self.keyspace.node.store().update_all(self.id, keys, now_ms(), self.keyspace.durability, decide);
+        updated.map_err(failed).and_then(|(commits, commit)| commits.map(|_| commit))
+    }
+}
+
+impl Local for SingleCopy {
+    fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
+        Ok(self.keyspace.node.store().get(self.id, key, now_ms()).map_err(failed)?.map(stored))
+    }
+
+    fn get_all(&self, keys: Args<'_>) -> Result<Vec<Option<StoredValue>>, ErrorReply> {
+        if keys.len() == 1 {
+            return Ok(vec![self.get(keys.get(0))?]);
+        }
+        let found = self.keyspace.node.store().get_all(self.id, keys.iter(), now_ms()).map_err(failed)?;
+        Ok(found.into_iter().map(|value| value.map(stored)).collect())
+    }
+
+    fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
+        let pair =
+            |put: &Put<'_>| Pair { key: put.key.into(), value: put.value.into(), expires_at: put.expires_at };
+        let pairs: Vec<Pair> = puts.iter().map(pair).collect();
+        self.keyspace
+            .node
+            .store()
+            .put_all(self.id, &pairs, now_ms(), self.keyspace.durability)
+            .map_err(failed)
+    }
+
+    fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
+        if self.keyspace.single_copy() != Some(self.id) {
+            return Err(ErrorReply::fixed(
+                "TRYAGAIN another node joined while the script ran, and nothing of it was done",
+            ));
+        }
+        self.update_all(keys, work, None)
+    }
+
+    fn update(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
+        let [key] = keys else { return self.update_all(keys, work, Some(&self.options)) };
+        let decide = |value: Option<&[u8]>, expires_at| {
+            let stored = value.map(|value| StoredValue { value: Slice::copy_from(value), expires_at });
+            let mut slot = Slot::new(*key, stored, Version::Unknown);
+            let commits = run(std::slice::from_mut(&mut slot), work, Some(&self.options));
+            (if commits == Ok(true) { update_of(slot) } else { Update::Keep }, commits)
+        };
+        let updated =
+            self.keyspace.node.store().update(self.id, key, now_ms(), self.keyspace.durability, decide);
+        updated.map_err(failed).and_then(|(commits, commit)| commits.map(|_| commit))
+    }
+}
