@@ -118,17 +118,12 @@ impl BlockCursor {
     }
 
     fn enter_back(&mut self, handle: Option<Handle>, run: &mut Run, want: usize) -> Result<()> {
-        match handle {
-            Some(handle) => {
-                self.load(handle, Direction::Backwards)?;
-                let len = self.len()?;
-                self.fill_backwards(len, run, want)
-            }
-            None => {
-                self.position = Position::Begin;
-                Ok(())
-            }
-        }
+        let Some(handle) = handle else {
+            self.position = Position::Begin;
+            return Ok(());
+        };
+        self.load(handle, Direction::Backwards)?;
+        self.fill_backwards(self.len()?, run, want)
     }
 
     /// Loads the block for `(user_key, trailer)`. Returns the number of entries in that block before the key,

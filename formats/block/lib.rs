@@ -61,9 +61,7 @@ impl BlockFormat {
     pub const fn with_hash_index(self, _yes: bool) -> BlockFormat {
         self
     }
-}
 
-impl BlockFormat {
     /// Opens a table and returns the concrete reader type, for callers that know the format at compile time.
     ///
     /// # Errors

@@ -77,13 +77,10 @@ fn stored_len(bytes: &[u8], limit: usize, budget: &mut u64) -> Option<usize> {
     for (i, &byte) in bytes.iter().enumerate().take(limit) {
         crc = CRC[usize::from(crc as u8 ^ byte)] ^ crc >> 8;
         if matches!(byte, TAG_NONE | TAG_LZ4 | TAG_ZSTD) {
-            let Some(end) = bytes.get(i + 1..).and_then(<[u8]>::first_chunk) else {
+            let stored = bytes[i + 1..].first_chunk().map(|end| u32::from_le_bytes(*end));
+            if stored.is_none_or(|stored| stored == !crc) {
                 *budget = budget.saturating_sub(i as u64 + 1);
-                return None;
-            };
-            if u32::from_le_bytes(*end) == !crc {
-                *budget = budget.saturating_sub(i as u64 + 1);
-                return Some(i + FRAME);
+                return stored.map(|_| i + FRAME);
             }
         }
     }

@@ -7,12 +7,13 @@ use crate::loader::Access;
 use crate::reader::BlockTable;
 use crate::sections;
 use esker_table::key::{self, MAX_KEY_LEN, filter_hash};
+use esker_table::layout::entries::Entries;
 use esker_table::layout::gap;
 use esker_table::layout::readahead::Readahead;
 use esker_table::layout::sections::Section;
 use esker_table::layout::tail::{self, check_tiling, read_section};
 use esker_table::layout::tombstones;
-use esker_table::{Properties, ReadOptions, Result, TableError, TableReader, Trailer, Verify};
+use esker_table::{ReadOptions, Result, TableError, TableReader, Trailer, Verify};
 
 /// Verifies every meaningful byte of the table. See [`TableReader::verify`].
 pub(crate) fn verify(table: &BlockTable) -> Result<()> {
@@ -26,20 +27,17 @@ pub(crate) fn verify(table: &BlockTable) -> Result<()> {
     if data.len > 0 {
         walk_blocks(table, filter.as_ref(), &mut totals)?;
     }
-    if totals.end != data.end() || totals.blocks != data.extra & !sections::SOME_COMPRESSED {
+    if totals.end != data.end()
+        || totals.entries.counts.data_blocks != data.extra & !sections::SOME_COMPRESSED
+    {
         return Err(TableError::corruption(totals.end, "the data blocks do not fill their section"));
     }
     check_partitions(table)?;
-    let mut whole = Properties::default();
-    if totals.entries.entries > 0 {
-        whole.widen(&totals.smallest, &totals.largest, false);
-    }
-    whole.count_part(&totals.entries);
+    let mut ranges = Vec::new();
     if let Some(section) = table.sections.get(sections::TOMBSTONES) {
-        let fragments = tombstones::decode(&read_section(table.source(), &section)?, section.offset)?;
-        fragments.iter().for_each(|tombstone| whole.count_range_tombstone(&tombstone));
+        ranges.extend(tombstones::decode(&read_section(table.source(), &section)?, section.offset)?.iter());
     }
-    (whole.data_bytes, whole.data_blocks) = (totals.bytes, totals.blocks);
+    let mut whole = totals.entries.properties(&ranges);
     let stored = table.properties();
     whole.collected.clone_from(&stored.collected);
     whole.read_only = stored.read_only;
@@ -53,13 +51,17 @@ pub(crate) fn verify(table: &BlockTable) -> Result<()> {
 /// The counts of the data blocks that were checked so far, and the last entry.
 #[derive(Default)]
 struct Totals {
-    entries: Properties,
-    smallest: Vec<u8>,
-    largest: Vec<u8>,
+    entries: Entries,
     last_trailer: Trailer,
-    blocks: u64,
-    bytes: u64,
     end: u64,
+}
+
+impl Totals {
+    /// Whether `(user_key, trailer)` sorts after all entries so far.
+    fn is_above(&self, user_key: &[u8], trailer: Trailer) -> bool {
+        self.entries.first_key().is_none()
+            || key::compare(self.entries.last_key(), self.last_trailer, user_key, trailer).is_lt()
+    }
 }
 
 /// Checks that the index partitions fill their section. Their content is checked during the walk over the
@@ -89,23 +91,21 @@ fn walk_blocks(table: &BlockTable, filter: Option<&LoadedFilter>, totals: &mut T
     while let Some(handle) = next {
         let bad = |what: &str| TableError::corruption(handle.offset, what);
         gap::check(table.source(), totals.end, handle.offset)?;
-        if u64::from(handle.ordinal) != totals.blocks {
+        if u64::from(handle.ordinal) != totals.entries.counts.data_blocks {
             return Err(bad("a data block has another's number"));
         }
         let (separator, separator_trailer) = walk.separator()?;
-        let above_last = totals.blocks == 0
-            || key::compare(&totals.largest, totals.last_trailer, &separator, separator_trailer).is_lt();
         let body = table.loader.body(handle, &options, Access::Sequential(&mut ahead))?;
         let block = Block::parse(&body, handle.offset)?;
         block.check()?;
         let at_or_below_first =
             key::compare(&separator, separator_trailer, &block.key_vec(0)?, block.trailer(0)).is_le();
-        if !above_last || !at_or_below_first {
+        if !totals.is_above(&separator, separator_trailer) || !at_or_below_first {
             return Err(bad("the index's separator is not between the blocks"));
         }
         check_entries(&block, filter, totals, handle.offset)?;
-        totals.blocks += 1;
-        totals.bytes += u64::from(handle.len);
+        totals.entries.counts.data_blocks += 1;
+        totals.entries.counts.data_bytes += u64::from(handle.len);
         totals.end = handle.end();
         next = walk.next(table, &options)?;
     }
@@ -121,22 +121,17 @@ fn check_entries(
     for i in 0..block.len() {
         let (user_key, trailer) = (block.key_vec(i)?, block.trailer(i));
         let bad = |what: &str| Err(TableError::corruption(at, format!("entry {i} of a block: {what}")));
-        let any = totals.entries.entries > 0;
-        if any && !key::compare(&totals.largest, totals.last_trailer, &user_key, trailer).is_lt() {
+        if !totals.is_above(&user_key, trailer) {
             return bad("it is not above the one before");
         }
         if user_key.len() > MAX_KEY_LEN {
             return bad("its key is too long");
         }
-        let new_key = !any || totals.largest != user_key;
+        let new_key = totals.entries.is_new_key(&user_key);
         if new_key && filter.is_some_and(|filter| !filter.may_contain(filter_hash(&user_key))) {
             return bad("the filter does not know its key");
         }
-        if !any {
-            totals.smallest.clone_from(&user_key);
-        }
-        totals.entries.count(&user_key, trailer, block.ok(block.value(i))?, new_key);
-        totals.largest = user_key;
+        totals.entries.add(&user_key, trailer, block.ok(block.value(i))?, new_key);
         totals.last_trailer = trailer;
     }
     Ok(())

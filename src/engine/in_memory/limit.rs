@@ -12,10 +12,10 @@
 //! store.
 
 use super::sizes::{NewSizes, measured};
-use super::usage::{Entry, KeyId, Ledger, Pair, Size};
+use super::usage::{KeyId, Ledger, Pair, Size, TrackedKey};
 use super::{Eviction, MemoryUsage};
 use crate::background::{self, deletes_much, is_fifo};
-use crate::entry;
+use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
@@ -313,12 +313,12 @@ impl Limit {
 }
 
 /// Deletes as many keys from the end of `victims` as fit into one batch. Returns how many it deleted.
-fn delete_last(core: &Core, victims: &[Entry], no_stall: bool) -> Result<usize> {
+fn delete_last(core: &Core, victims: &[TrackedKey], no_stall: bool) -> Result<usize> {
     let (mut batch, mut victims) = (WriteBatch::new(), victims.iter());
     while batch.byte_len() < BATCH_BYTES
         && let Some(victim) = victims.next_back()
     {
-        batch.in_store(core.id).add(victim.keyspace, &victim.key, entry::Entry::Delete);
+        batch.in_store(core.id).add(victim.keyspace, &victim.key, Entry::Delete);
     }
     let options = WriteOptions::default().no_stall(no_stall);
     core.committer

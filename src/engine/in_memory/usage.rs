@@ -50,7 +50,7 @@ pub(super) struct Pair<'a> {
 
 /// A key that has a value.
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct TrackedKey {
     pub(super) id: KeyId,
     pub(super) keyspace: KeyspaceId,
     pub(super) key: Box<[u8]>,
@@ -63,7 +63,7 @@ pub(super) struct Entry {
     uses: u8,
 }
 
-impl Entry {
+impl TrackedKey {
     /// Returns the use count, decayed up to the time `clock`. `keys` is the number of keys in the store.
     fn uses(&self, clock: u64, keys: usize) -> u8 {
         let halvings = (clock - self.used_at) / (HALF_LIFE * keys as u64);
@@ -76,7 +76,7 @@ impl Entry {
 pub(super) struct Ledger {
     seed: RandomState,
     /// Unordered. A random index picks a random key for eviction sampling.
-    entries: Vec<Entry>,
+    entries: Vec<TrackedKey>,
     places: HashMap<KeyId, usize>,
     by_expiry: BTreeSet<(u64, KeyId)>,
     /// The writes to each keyspace, oldest first. Every key's newest write is here. Others stay until there are many of them.
@@ -105,7 +105,7 @@ impl Ledger {
         KeyId(self.seed.hash_one((keyspace, key)))
     }
 
-    pub(super) fn entries(&self) -> &[Entry] {
+    pub(super) fn entries(&self) -> &[TrackedKey] {
         &self.entries
     }
 
@@ -114,7 +114,7 @@ impl Ledger {
         self.entries.len() as u64 * OVERHEAD
     }
 
-    pub(super) fn entry(&self, id: KeyId) -> Option<&Entry> {
+    pub(super) fn entry(&self, id: KeyId) -> Option<&TrackedKey> {
         self.places.get(&id).map(|&place| &self.entries[place])
     }
 
@@ -139,20 +139,20 @@ impl Ledger {
     /// Corrects the size of a key, if it has a value. Does not count as a use.
     pub(super) fn resize(&mut self, id: KeyId, size: Size) {
         if let Some(known) = self.remove(id) {
-            self.insert(Entry { size, ..known });
+            self.insert(TrackedKey { size, ..known });
         }
     }
 
     /// Removes a key, and returns its entry with the new size. An existing key keeps its usage statistics.
-    fn take_resized(&mut self, &Pair { id, keyspace, key, size }: &Pair<'_>, written: SeqNo) -> Entry {
+    fn take_resized(&mut self, &Pair { id, keyspace, key, size }: &Pair<'_>, written: SeqNo) -> TrackedKey {
         match self.remove(id) {
-            Some(known) => Entry { size, written, ..known },
-            None => Entry { id, keyspace, key: key.into(), size, written, used_at: self.clock, uses: 0 },
+            Some(known) => TrackedKey { size, written, ..known },
+            None => TrackedKey { id, keyspace, key: key.into(), size, written, used_at: self.clock, uses: 0 },
         }
     }
 
     /// Adds an entry with its write. Its key must not be in the ledger yet.
-    pub(super) fn add(&mut self, entry: Entry) {
+    pub(super) fn add(&mut self, entry: TrackedKey) {
         let writes = self.by_age.entry(entry.keyspace).or_default();
         match writes.back() {
             Some(&(newest, _)) if newest > entry.written => {
@@ -167,7 +167,7 @@ impl Ledger {
         self.insert(entry);
     }
 
-    fn insert(&mut self, entry: Entry) {
+    fn insert(&mut self, entry: TrackedKey) {
         self.bytes += entry.size.bytes;
         if let Some(at) = entry.size.expires_at {
             self.expiring_bytes += entry.size.bytes;
@@ -180,7 +180,7 @@ impl Ledger {
         self.entries.push(entry);
     }
 
-    pub(super) fn remove(&mut self, id: KeyId) -> Option<Entry> {
+    pub(super) fn remove(&mut self, id: KeyId) -> Option<TrackedKey> {
         let place = self.places.remove(&id)?;
         let entry = self.entries.swap_remove(place);
         if let Some(moved) = self.entries.get(place) {
@@ -198,7 +198,7 @@ impl Ledger {
     }
 
     /// Returns the ids of all entries that match `is_wanted`. Scans the whole ledger.
-    pub(super) fn ids_where(&self, is_wanted: impl Fn(&Entry) -> bool) -> Vec<KeyId> {
+    pub(super) fn ids_where(&self, is_wanted: impl Fn(&TrackedKey) -> bool) -> Vec<KeyId> {
         self.entries
             .iter()
             .inspect(|_| step())
@@ -252,10 +252,10 @@ impl Ledger {
         seqno: SeqNo,
         by: Eviction,
         max_bytes: u64,
-    ) -> Vec<Entry> {
+    ) -> Vec<TrackedKey> {
         self.forget_replaced_writes();
         // The written keys are outside the ledger while the victims are chosen, so that they are not evicted.
-        let entries: Vec<Entry> = written.iter().map(|pair| self.take_resized(pair, seqno)).collect();
+        let entries: Vec<TrackedKey> = written.iter().map(|pair| self.take_resized(pair, seqno)).collect();
         let counted = written.iter().filter(|pair| self.counts(pair.size));
         let room = max_bytes.saturating_sub(counted.map(|pair| pair.size.bytes).sum());
         let victims = std::iter::from_fn(|| (self.bytes > room).then(|| self.take_victim(by))?).collect();
@@ -265,7 +265,7 @@ impl Ledger {
     }
 
     /// Removes and returns the next key to evict. `None` if the policy allows none.
-    fn take_victim(&mut self, by: Eviction) -> Option<Entry> {
+    fn take_victim(&mut self, by: Eviction) -> Option<TrackedKey> {
         let (clock, keys) = (self.clock, self.entries.len());
         let id = match by {
             Eviction::None => None,
@@ -278,7 +278,7 @@ impl Ledger {
         self.remove(id?)
     }
 
-    fn lowest_sample(&mut self, rank: impl Fn(&Entry) -> (u8, u64)) -> Option<KeyId> {
+    fn lowest_sample(&mut self, rank: impl Fn(&TrackedKey) -> (u8, u64)) -> Option<KeyId> {
         let places = [(); SAMPLES].map(|()| self.roll() % self.entries.len().max(1));
         let samples = places.iter().filter_map(|&place| self.entries.get(place));
         samples.min_by_key(|entry| rank(entry)).map(|entry| entry.id)

@@ -19,8 +19,8 @@
 use super::arena::{Arena, Node};
 use esker_table::SeqNo;
 use esker_table::key::head;
-use std::cell::Cell;
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A segment tree that finds the range deletes covering a key. See the module documentation.
@@ -131,29 +131,27 @@ impl RangeDeleteIndex {
         }
     }
 
-    /// Returns the end of the deleted range around `user_key`. Only range deletes with sequence numbers from `seqno` to
-    /// `snapshot` count. The end is the start of the next interval that none of them covers, or else the last bound.
-    /// Also returns the number of pieces that the range consists of. Returns `None` if `user_key` is before all bounds.
-    pub(crate) fn reach_end(&self, user_key: &[u8], seqno: SeqNo, snapshot: SeqNo) -> Option<(&[u8], u64)> {
-        let (from, pieces) = (self.interval_of(user_key)?, Cell::new(0));
-        let bare = self.first_bare(1, 0..self.leaves, from, &self.covers(seqno, snapshot, &pieces));
-        Some((self.bound(bare.unwrap_or(self.leaves).min(self.bounds.len() - 1)), pieces.get()))
-    }
-
-    /// Like [`reach_end`](Self::reach_end), but searches backwards and returns the start of the deleted range.
-    pub(crate) fn reach_start(&self, user_key: &[u8], seqno: SeqNo, snapshot: SeqNo) -> Option<(&[u8], u64)> {
-        let (from, pieces) = (self.interval_of(user_key)?, Cell::new(0));
-        let bare = self.last_bare(1, 0..self.leaves, from, &self.covers(seqno, snapshot, &pieces));
-        Some((self.bound(bare.map_or(0, |bare| (bare + 1).min(from))), pieces.get()))
-    }
-
-    /// Returns a test of whether a tree node has a range delete from `seqno` to `snapshot`. `pieces` counts the nodes that do.
-    fn covers(&self, seqno: SeqNo, snapshot: SeqNo, pieces: &Cell<u64>) -> impl Fn(usize) -> bool {
-        move |node| {
+    /// Returns where the deleted range around `user_key` ends in this direction, and the number of pieces that it consists of up to
+    /// there. Only range deletes with sequence numbers from `seqno` to `snapshot` count. The range ends at the nearest interval that
+    /// none of them covers, or else at the outermost bound. Returns `None` if `user_key` is before all bounds.
+    pub(crate) fn reach(
+        &self,
+        user_key: &[u8],
+        seqno: SeqNo,
+        snapshot: SeqNo,
+        forward: bool,
+    ) -> Option<(&[u8], u64)> {
+        let (from, mut pieces) = (self.interval_of(user_key)?, 0);
+        let mut covers = |node| {
             let covers = self.newest_of(node, snapshot) >= Some(seqno);
-            pieces.set(pieces.get() + u64::from(covers));
+            pieces += u64::from(covers);
             covers
-        }
+        };
+        let bound = match nearest_bare(1, 0..self.leaves, from, forward, &mut covers) {
+            bare if forward => bare.unwrap_or(self.leaves).min(self.bounds.len() - 1),
+            bare => bare.map_or(0, |bare| (bare + 1).min(from)),
+        };
+        Some((self.bound(bound), pieces))
     }
 
     fn bound(&self, i: usize) -> &[u8] {
@@ -195,45 +193,29 @@ impl RangeDeleteIndex {
         }
         newest
     }
+}
 
-    /// Returns the first uncovered leaf below `node`, at or after `from`. A leaf is uncovered if `covers` is false for
-    /// every node on the path from `node` to the leaf, including both ends. `of` is the range of leaves below `node`.
-    fn first_bare(
-        &self,
-        node: usize,
-        of: std::ops::Range<usize>,
-        from: usize,
-        covers: &impl Fn(usize) -> bool,
-    ) -> Option<usize> {
-        if of.end <= from || covers(node) {
-            return None;
-        }
-        if of.len() == 1 {
-            return Some(of.start);
-        }
-        let middle = of.start + of.len() / 2;
-        self.first_bare(2 * node, of.start..middle, from, covers)
-            .or_else(|| self.first_bare(2 * node + 1, middle..of.end, from, covers))
+/// Returns the uncovered leaf below `node` that is nearest to `from` in this direction, which may be `from` itself. A leaf is
+/// uncovered if `covers` is false for every node on the path from `node` to the leaf, including both ends. `of` is the range of
+/// leaves below `node`.
+fn nearest_bare(
+    node: usize,
+    of: Range<usize>,
+    from: usize,
+    forward: bool,
+    covers: &mut impl FnMut(usize) -> bool,
+) -> Option<usize> {
+    let is_behind = if forward { of.end <= from } else { of.start > from };
+    if is_behind || covers(node) {
+        return None;
     }
-
-    /// Like [`first_bare`](Self::first_bare), but finds the last leaf at or before `from`.
-    fn last_bare(
-        &self,
-        node: usize,
-        of: std::ops::Range<usize>,
-        from: usize,
-        covers: &impl Fn(usize) -> bool,
-    ) -> Option<usize> {
-        if of.start > from || covers(node) {
-            return None;
-        }
-        if of.len() == 1 {
-            return Some(of.start);
-        }
-        let middle = of.start + of.len() / 2;
-        self.last_bare(2 * node + 1, middle..of.end, from, covers)
-            .or_else(|| self.last_bare(2 * node, of.start..middle, from, covers))
+    if of.len() == 1 {
+        return Some(of.start);
     }
+    let middle = of.start + of.len() / 2;
+    let (left, right) = ((2 * node, of.start..middle), (2 * node + 1, middle..of.end));
+    let children = if forward { [left, right] } else { [right, left] };
+    children.into_iter().find_map(|(child, of)| nearest_bare(child, of, from, forward, covers))
 }
 
 impl RangeBound {

@@ -269,8 +269,8 @@ fn cuts_agree(memtable: &Memtable, model: &[RangeTombstone], random: &mut Random
             let part = cut.interval(&key, snapshot);
             assert!(within(&key, part.start, part.end));
             let Some(seqno) = part.seqno else { continue };
-            let (start, _) = cut.reach_start(&key, seqno, snapshot).expect("a part with a number");
-            let (end, _) = cut.reach_end(&key, seqno, snapshot).expect("a part with a number");
+            let (start, _) = cut.reach(&key, seqno, snapshot, false).expect("a part with a number");
+            let (end, _) = cut.reach(&key, seqno, snapshot, true).expect("a part with a number");
             let reaches = |n: u64| cut.interval(&key_of(n), snapshot).seqno >= Some(seqno);
             for n in 0..2100 {
                 let inside = within(&key_of(n), Some(start), Some(end));

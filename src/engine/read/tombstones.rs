@@ -123,8 +123,7 @@ impl ScanTombstones {
     /// as new as the returned tombstone.
     pub(crate) fn reach(&self, user_key: &[u8], forward: bool) -> Result<(&[u8], u64)> {
         let reach = match &self.sets[self.set].content {
-            SetContent::Memtable(index) if forward => index.reach_end(user_key, self.newest(), self.snapshot),
-            SetContent::Memtable(index) => index.reach_start(user_key, self.newest(), self.snapshot),
+            SetContent::Memtable(index) => index.reach(user_key, self.newest(), self.snapshot, forward),
             SetContent::Level(view) => self.row(view, user_key)?.and_then(|(all, i)| {
                 let joins = |left: usize, next: usize| {
                     all[left].end == all[left + 1].start && self.is_as_new(&all[next])

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | this file | the handle: its snapshot, locks and savepoints, and the commit |
 //! | [`reads`], [`range`], [`writes`] | its methods for keys |
-//! | [`own_writes`], [`range_deletes`] | its batch, and the indexes by which it reads that batch |
+//! | [`own_writes`], [`own_range_deletes`] | its batch, and the indexes by which it reads that batch |
 //! | [`retry`] | the form that takes a closure and runs it again after a conflict |
 //! | [`single_key`] | `compare_and_swap`, `update` and `insert_if_absent` |
 //!

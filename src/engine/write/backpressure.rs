@@ -103,16 +103,10 @@ impl Progress {
 
     /// Waits until the count is no longer `seen`, for at most `limit`.
     fn wait(&self, seen: u64, limit: Option<Duration>) {
-        let mut count = std_lock(&self.count);
-        while *count == seen {
-            count = match limit {
-                Some(limit) => match self.changed.wait_timeout(count, limit) {
-                    Ok((_, timeout)) if timeout.timed_out() => return,
-                    Ok((count, _)) => count,
-                    Err(poisoned) => poisoned.into_inner().0,
-                },
-                None => self.changed.wait(count).unwrap_or_else(std::sync::PoisonError::into_inner),
-            };
+        let (count, is_unchanged) = (std_lock(&self.count), |count: &mut u64| *count == seen);
+        match limit {
+            Some(limit) => drop(self.changed.wait_timeout_while(count, limit, is_unchanged)),
+            None => drop(self.changed.wait_while(count, is_unchanged)),
         }
     }
 }
@@ -319,7 +313,7 @@ impl Backpressure {
 const AVERAGED: u64 = 256;
 
 /// How far compaction of one keyspace is behind, and how fast its flushes and merges have been lately.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Backlog {
     /// The numbers of the [`Limits`]. While they change, a writer may see some old ones and some new ones, which does no harm.
     limits: [AtomicU64; 4],
@@ -367,15 +361,8 @@ impl Ratio {
 
 impl Backlog {
     pub(crate) fn new(version: &Version, strategy: &CompactionStrategy) -> Backlog {
-        let backlog = Backlog {
-            limits: Default::default(),
-            l0_runs: AtomicU64::new(0),
-            l0_average: AtomicU64::new(version.levels[0].runs.len() as u64 * AVERAGED),
-            debt: AtomicU64::new(0),
-            flush_rate: AtomicU64::new(0),
-            merge_rate: AtomicU64::new(0),
-            measured: Mutex::default(),
-        };
+        let l0_average = AtomicU64::new(version.levels[0].runs.len() as u64 * AVERAGED);
+        let backlog = Backlog { l0_average, ..Backlog::default() };
         backlog.change_strategy(strategy);
         backlog.note_version(version, strategy);
         backlog

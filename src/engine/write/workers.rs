@@ -2,7 +2,7 @@
 
 use crate::fs::Background;
 use crate::sync::std_lock;
-use std::sync::{Condvar, Mutex};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// What a background thread does.
@@ -90,10 +90,7 @@ impl Workers {
         let mut work = std_lock(&self.work);
         let mut was_woken = work.take(duty);
         if !was_woken && !work.stopped {
-            work = match self.changed.wait_timeout(work, limit) {
-                Ok((work, _)) => work,
-                Err(poisoned) => poisoned.into_inner().0,
-            };
+            work = self.changed.wait_timeout(work, limit).unwrap_or_else(PoisonError::into_inner).0;
             was_woken = work.take(duty);
         }
         (!work.stopped).then_some(was_woken)
