@@ -371,7 +371,7 @@ impl Keyspace {
         Ok(Entry::Value { bytes, expires_at: Some(expiry.millis(|| self.core().store.env.now_millis())) })
     }
 
-    #[inline]
+    #[inline(always)]
     fn add_to<'b>(&self, batch: &'b mut WriteBatch, key: &[u8], entry: Entry<&[u8]>) -> &'b mut WriteBatch {
         batch.in_store(self.core().id).add(self.state.id, key, entry)
     }
@@ -381,7 +381,7 @@ impl Keyspace {
         WriteOptions::new(durability)
     }
 
-    #[inline]
+    #[inline(always)]
     fn write_one(&self, key: &[u8], entry: Entry<&[u8]>, options: WriteOptions) -> Result<()> {
         let (kind, stored) = entry.encode();
         self.write_op(Op { kind, keyspace: self.state.id, key, value: &stored }, options)

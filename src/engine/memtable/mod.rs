@@ -38,7 +38,7 @@ pub(crate) use cursor::MemtableCursor;
 pub(crate) use gaps::{FoundGap, GapList, Gaps};
 pub(crate) use range_delete_index::{Interval, RangeDeleteIndex};
 
-use crate::entry::{Entry, is_range_delete};
+use crate::entry::{Entry, is_lasting, is_range_delete};
 use crate::sync::{Apart, AtomicU64, AtomicUsize, Ordering};
 use arena::Arena;
 use bloom::Filter;
@@ -158,6 +158,9 @@ impl Memtable {
         }
         // `SeqCst` orders this update against readers that are recording a gap. See the `gaps` module.
         self.written.0.max_seqno.fetch_max(trailer.seqno(), Ordering::SeqCst);
+        if is_lasting(trailer) {
+            return self.note_put(user_key);
+        }
         match Entry::decode(trailer, value) {
             Some(Entry::Delete) => {
                 self.written.0.deletes.fetch_add(1, Ordering::Relaxed);

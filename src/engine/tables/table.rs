@@ -265,7 +265,7 @@ impl TableRuns {
     }
 
     /// Ends a move of the format's cursor: names the file in an error, or corrects the batch.
-    #[inline]
+    #[inline(always)]
     fn correct(&self, moved: Result<(), TableError>, run: &mut Run) -> Result<()> {
         if moved.is_ok() && !self.plain && !run.is_empty() {
             self.adjust(run);

@@ -184,16 +184,18 @@ impl Backpressure {
         named.max_by_key(|keyspace| self.pace_of(keyspace).urgency()).cloned()
     }
 
-    #[inline]
+    #[inline(always)]
     fn pace(&self, keyspace: Option<&KeyspaceState>) -> Pace {
-        match keyspace {
-            Some(keyspace) => self.pace_of(keyspace),
-            None => {
-                let keyspaces = self.keyspaces.read();
-                let paces = keyspaces.iter().map(|keyspace| self.pace_of(keyspace));
-                paces.max_by_key(|pace| pace.urgency()).unwrap_or(Pace::Free)
-            }
-        }
+        keyspace.map_or_else(|| self.slowest_pace(), |keyspace| self.pace_of(keyspace))
+    }
+
+    fn slowest_pace(&self) -> Pace {
+        let keyspaces = self.keyspaces.read();
+        keyspaces
+            .iter()
+            .map(|keyspace| self.pace_of(keyspace))
+            .max_by_key(|pace| pace.urgency())
+            .unwrap_or(Pace::Free)
     }
 
     fn pace_of(&self, keyspace: &KeyspaceState) -> Pace {

@@ -172,7 +172,7 @@ impl WriteBatch {
     }
 
     /// Adds an operation. Unless `keyspace` is the default one, call [`in_store`](WriteBatch::in_store) first.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add(&mut self, keyspace: KeyspaceId, key: &[u8], entry: Entry<&[u8]>) -> &mut WriteBatch {
         let (kind, stored) = entry.encode();
         self.add_op(Op { kind, keyspace, key, value: &stored })
@@ -332,10 +332,26 @@ impl<'a> Op<'a> {
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        let mut scratch = OpHeaders::default();
-        for part in scratch.parts(self) {
+        for part in self.parts(&mut ShortBuffer::<MAX_OP_HEADER_LEN>::default(), &mut ShortBuffer::default())
+        {
             out.extend_from_slice(part);
         }
+    }
+
+    /// The encoding in four parts. The fields before the key are appended to `head`, and the value's length to `len`.
+    #[inline(always)]
+    fn parts<'b, const N: usize>(
+        &'b self,
+        head: &'b mut ShortBuffer<N>,
+        len: &'b mut ShortBuffer<5>,
+    ) -> [&'b [u8]; 4] {
+        head.push(self.kind as u8);
+        head.push_varint(u64::from(self.keyspace));
+        head.push_varint(self.key.len() as u64);
+        if self.kind != Kind::Delete {
+            len.push_varint(self.value.len() as u64);
+        }
+        [head.bytes(), self.key, len.bytes(), self.value]
     }
 
     fn decode(reader: &mut Reader<'a>) -> Option<Op<'a>> {
@@ -352,27 +368,6 @@ impl<'a> Op<'a> {
             _ => return None,
         };
         Some(Op { kind, keyspace, key, value }).filter(|op| op.check().is_ok())
-    }
-}
-
-/// Buffers for the header fields of an encoded operation: one for the fields before the key, and one for the value's length.
-#[derive(Debug, Default)]
-pub(crate) struct OpHeaders {
-    key: ShortBuffer<MAX_OP_HEADER_LEN>,
-    value: ShortBuffer<5>,
-}
-
-impl OpHeaders {
-    /// The encoding of `op`, in four parts.
-    #[inline]
-    pub(crate) fn parts<'b>(&'b mut self, op: &Op<'b>) -> [&'b [u8]; 4] {
-        self.key.push(op.kind as u8);
-        self.key.push_varint(u64::from(op.keyspace));
-        self.key.push_varint(op.key.len() as u64);
-        if op.kind != Kind::Delete {
-            self.value.push_varint(op.value.len() as u64);
-        }
-        [self.key.bytes(), op.key, self.value.bytes(), op.value]
     }
 }
 
@@ -460,9 +455,11 @@ impl<'a> Iterator for OpIter<'a> {
     }
 }
 
-/// The header of a payload.
+/// The header of a payload. It has room for the first fields of a single operation, which then need no copy of their own.
 #[derive(Debug)]
-pub(crate) struct PayloadHeader(ShortBuffer<{ MAX_TIME_HEADER_LEN + varint::MAX_LEN + 5 }>);
+pub(crate) struct PayloadHeader(
+    ShortBuffer<{ MAX_TIME_HEADER_LEN + varint::MAX_LEN + 5 + MAX_OP_HEADER_LEN }>,
+);
 
 impl PayloadHeader {
     #[cfg(test)]
@@ -471,7 +468,7 @@ impl PayloadHeader {
     }
 
     /// `millis` is the time of the commit, if it carries one.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn dated(millis: Option<u64>, first_seqno: SeqNo, count: u32) -> PayloadHeader {
         let mut buffer = ShortBuffer::default();
         if let Some(millis) = millis {
@@ -485,6 +482,15 @@ impl PayloadHeader {
 
     pub(crate) fn bytes(&self) -> &[u8] {
         self.0.bytes()
+    }
+
+    /// Passes the parts of the whole payload to `append`: this header, and then `ops`.
+    #[inline(always)]
+    pub(crate) fn with_ops<T>(&mut self, ops: &Ops<'_>, append: impl FnOnce(&[&[u8]]) -> T) -> T {
+        match ops {
+            Ops::Single(op) => append(&op.parts(&mut self.0, &mut ShortBuffer::default())),
+            Ops::Encoded { bytes, .. } => append(&[self.bytes(), bytes]),
+        }
     }
 }
 

@@ -19,7 +19,7 @@
 //! commit lock. A thread may take the MANIFEST's lock while it holds the writer's lock or the next segment's lock, but
 //! never while it holds the commit lock.
 
-use super::batch::{OpHeaders, Ops, PayloadHeader};
+use super::batch::{Ops, PayloadHeader};
 use super::committer::Committer;
 use super::signposts::{SPACING, Signposts};
 use crate::error::{Error, Result};
@@ -210,17 +210,10 @@ impl LogBuffer {
     }
 
     /// Appends one commit as one record. `millis` is its time, if it carries one.
+    #[inline(always)]
     pub(crate) fn append(&mut self, millis: Option<u64>, first_seqno: SeqNo, ops: &Ops<'_>) -> Lsn {
-        let header = PayloadHeader::dated(millis, first_seqno, ops.count());
-        let (header, start) = (header.bytes(), self.offset);
-        let lsn = match ops {
-            Ops::Single(op) => {
-                let mut headers = OpHeaders::default();
-                let [a, b, c, d] = headers.parts(op);
-                self.append_payload(&[header, a, b, c, d])
-            }
-            Ops::Encoded { bytes, .. } => self.append_payload(&[header, bytes]),
-        };
+        let (mut header, start) = (PayloadHeader::dated(millis, first_seqno, ops.count()), self.offset);
+        let lsn = header.with_ops(ops, |parts| self.append_payload(parts));
         self.logged = first_seqno + u64::from(ops.count()) - 1;
         if start / SPACING != self.offset / SPACING {
             self.signposts.add(self.logged + 1, self.end());
