@@ -1,6 +1,6 @@
 //! [`Arguments`]: what a script passes to a function in Rust. Conversions and errors are those of Lua's own functions.
 
-use super::failure::position_of_caller;
+use super::failure::{position_of_caller, type_name};
 use super::limits::Running;
 use mlua::{Function, IntoLuaMulti, Lua, LuaString, MultiValue, Value};
 use std::rc::Rc;
@@ -27,15 +27,6 @@ pub(super) fn function<R: IntoLuaMulti>(
             other => other,
         })
     })
-}
-
-/// The name of a value's type in Lua 5.1.
-pub(super) fn type_name(value: &Value) -> &'static str {
-    match value {
-        Value::Integer(_) => "number",
-        Value::LightUserData(_) | Value::Error(_) => "userdata",
-        other => other.type_name(),
-    }
 }
 
 impl Arguments<'_> {

@@ -1,6 +1,5 @@
 //! Errors in scripts: what the script itself sees of them, and what the client gets.
 
-use super::arguments::type_name;
 use super::limits::{Running, Stopped};
 use super::redis::Raised;
 use mlua::{Lua, LuaString, Value};
@@ -52,6 +51,15 @@ pub(super) fn position_of_caller(lua: &Lua, running: &Running) -> String {
     match frame(lua, 1) {
         Some((chunk, Some(_))) if chunk != PCALL => position(lua, running),
         _ => String::new(),
+    }
+}
+
+/// The name of a value's type in Lua 5.1.
+pub(super) fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Integer(_) => "number",
+        Value::LightUserData(_) | Value::Error(_) => "userdata",
+        other => other.type_name(),
     }
 }
 

@@ -9,7 +9,7 @@
 //! | [`limits`] | when a script must stop |
 //! | [`failure`], [`arguments`] | the errors of scripts; the arguments of functions in Rust |
 //! | [`values`], [`numbers`] | conversions between Lua and the protocol |
-//! | [`redis`], [`json`], [`json_reader`], [`bits`], [`random`] | the libraries `redis`, `cjson` and `bit`; `math.random` |
+//! | [`redis`], [`json`], [`bits`], [`random`] | the libraries `redis`, `cjson` and `bit`; `math.random` |
 
 mod arguments;
 mod bits;
@@ -18,7 +18,6 @@ mod failure;
 mod header;
 mod interpreter;
 mod json;
-mod json_reader;
 mod limits;
 mod numbers;
 mod patterns;

@@ -1,73 +1,17 @@
-//! The library `cjson`: its settings, and `encode`. [`json_reader`](super::json_reader) has `decode`.
+//! The functions of `cjson`: those that change its settings, and `encode`.
 
-use super::arguments::{Arguments, function, type_name};
-use super::json_reader::decode;
-use super::limits::Running;
-use super::numbers::general;
+use super::reader::decode;
+use super::settings::{DIGITS, Settings, Switch};
+use crate::scripts::arguments::{Arguments, function};
+use crate::scripts::failure::type_name;
+use crate::scripts::limits::Running;
+use crate::scripts::numbers::general;
 use mlua::{Lua, MultiValue, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// How deeply tables may be nested, whatever the settings say. Each level takes space on the thread's stack.
-const MAX_DEPTH: i32 = 1000;
-
-/// The most significant digits of encoded numbers.
-const DIGITS: i32 = 14;
-
 /// The limits are checked after this many bytes of a string have been encoded.
 const CHECK_AFTER: usize = 64 << 10;
-
-/// The value of a setting that is on or off. For `encode_invalid_numbers` it may also be null.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Switch {
-    Off,
-    On,
-    Null,
-}
-
-/// The settings of one instance of the library.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Settings {
-    /// Whether a sparse array becomes an object instead of an error.
-    converts_sparse: bool,
-    /// An array is sparse if its largest index is above `sparse_from`, and more than `sparse_ratio` times the number of its
-    /// elements. With a ratio of 0, none is.
-    sparse_ratio: i32,
-    sparse_from: i32,
-    encode_depth: i32,
-    pub(super) decode_depth: i32,
-    digits: i32,
-    /// This has no effect.
-    keeps_buffer: bool,
-    encodes_invalid_numbers: Switch,
-    pub(super) decodes_invalid_numbers: bool,
-}
-
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
-            converts_sparse: false,
-            sparse_ratio: 2,
-            sparse_from: 10,
-            encode_depth: MAX_DEPTH,
-            decode_depth: MAX_DEPTH,
-            digits: DIGITS,
-            keeps_buffer: true,
-            encodes_invalid_numbers: Switch::Off,
-            decodes_invalid_numbers: true,
-        }
-    }
-}
-
-impl Settings {
-    /// Whether a table within `depth` others is too deep for `setting`.
-    pub(super) fn is_too_deep(depth: i32, setting: i32, running: &Running) -> bool {
-        if depth == MAX_DEPTH && setting > MAX_DEPTH {
-            running.is_refused.set(true);
-        }
-        depth >= setting.min(MAX_DEPTH)
-    }
-}
 
 /// Changes `setting` if there is an argument at the position `at`, and returns it.
 fn set_number(
@@ -133,7 +77,7 @@ fn only_argument<'a>(args: &'a Arguments<'_>) -> mlua::Result<&'a Value> {
 }
 
 /// Creates an instance of the library.
-pub(super) fn library(
+pub(in crate::scripts) fn library(
     lua: &Lua,
     running: &Rc<Running>,
     settings: &Rc<Cell<Settings>>,

@@ -1,8 +1,8 @@
 //! `cjson.decode`. It takes what Redis takes, which is more than JSON: any bytes in strings, and every number that C reads, such as
 //! `NaN` and `0x10`.
 
-use super::json::Settings;
-use super::limits::Running;
+use super::settings::Settings;
+use crate::scripts::limits::Running;
 use mlua::{Lua, Value};
 
 enum Token {
