@@ -55,28 +55,22 @@ pub(crate) enum FileName {
 impl FileName {
     /// Parses a name. Returns `None` if Esker does not create files with such a name.
     pub(crate) fn parse(name: &str) -> Option<FileName> {
-        let number = |digits: &str| -> Option<u64> {
+        let number = |prefix: &str, suffix: &str| -> Option<u64> {
+            let digits = name.strip_prefix(prefix)?.strip_suffix(suffix)?;
             let plain = digits.len() >= 6 && digits.bytes().all(|b| b.is_ascii_digit());
             (plain && (digits.len() == 6 || !digits.starts_with('0'))).then(|| digits.parse().ok())?
         };
-        Some(match name {
-            LOCK => FileName::Lock,
-            CURRENT => FileName::Current,
-            CURRENT_TMP => FileName::CurrentTmp,
-            _ => {
-                if let Some(digits) = name.strip_prefix("MANIFEST-") {
-                    FileName::Manifest(number(digits)?)
-                } else if let Some(digits) = name.strip_suffix(".wal") {
-                    FileName::Wal(number(digits)?)
-                } else if let Some(digits) = name.strip_suffix(".wal.tmp") {
-                    FileName::WalTmp(number(digits)?)
-                } else if let Some(digits) = name.strip_suffix(".sst") {
-                    FileName::Table(number(digits)?)
-                } else {
-                    FileName::TableTmp(number(name.strip_suffix(".sst.tmp")?)?)
-                }
-            }
-        })
+        match name {
+            LOCK => Some(FileName::Lock),
+            CURRENT => Some(FileName::Current),
+            CURRENT_TMP => Some(FileName::CurrentTmp),
+            _ => number("MANIFEST-", "")
+                .map(FileName::Manifest)
+                .or_else(|| number("", ".wal").map(FileName::Wal))
+                .or_else(|| number("", ".wal.tmp").map(FileName::WalTmp))
+                .or_else(|| number("", ".sst").map(FileName::Table))
+                .or_else(|| number("", ".sst.tmp").map(FileName::TableTmp)),
+        }
     }
 
     /// The number in the name.
@@ -89,6 +83,11 @@ impl FileName {
             | FileName::Table(n)
             | FileName::TableTmp(n) => Some(n),
         }
+    }
+
+    /// The number, if this is a segment of the log.
+    pub(crate) fn segment(self) -> Option<u64> {
+        if let FileName::Wal(number) = self { Some(number) } else { None }
     }
 
     /// The path of this file in the store's directory.

@@ -10,7 +10,7 @@ use super::mapped_log::MappedLog;
 use super::positioned::Positioned;
 use super::{DirLock, Env, LocalEnv, LockMode, WritableFile, local, mmap};
 use esker_table::ByteSource;
-use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags};
+use rustix::fs::{AtFlags, CWD, Dir, DirEntry, Mode, OFlags};
 use rustix::io::retry_on_intr;
 use std::fs::File;
 use std::io;
@@ -70,28 +70,12 @@ impl PathAt<'_> {
         Ok(File::from(retry_on_intr(open)?))
     }
 
-    fn names(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in Dir::new(self.open(OFlags::RDONLY | OFlags::DIRECTORY)?)? {
-            let entry = entry?;
-            // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if name != "." && name != ".." {
-                names.push(name);
-            }
-        }
-        Ok(names)
-    }
-
     /// Removes everything in this directory.
     fn clear(&self) -> io::Result<()> {
         let dir = self.open(OFlags::RDONLY | OFlags::DIRECTORY)?;
-        for entry in Dir::read_from(&dir)? {
+        for entry in entries(Dir::read_from(&dir)?) {
             let entry = entry?;
             let name = entry.file_name();
-            if name == c"." || name == c".." {
-                continue;
-            }
             let removed = rustix::fs::unlinkat(&dir, name, AtFlags::empty());
             // These errors are what `unlinkat` returns for a directory.
             if matches!(removed, Err(rustix::io::Errno::ISDIR | rustix::io::Errno::PERM)) {
@@ -103,6 +87,11 @@ impl PathAt<'_> {
         }
         Ok(())
     }
+}
+
+/// The entries of a directory, without `.` and `..`.
+fn entries(dir: Dir) -> impl Iterator<Item = rustix::io::Result<DirEntry>> {
+    dir.filter(|entry| !entry.as_ref().is_ok_and(|entry| [c".", c".."].contains(&entry.file_name())))
 }
 
 impl LockDir for HeldDir {
@@ -188,7 +177,9 @@ impl Env for HeldEnv {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.0.path_at(path).names()
+        let dir = Dir::new(self.open_file(path, OFlags::RDONLY | OFlags::DIRECTORY)?)?;
+        // Esker's file names are ASCII, so the lossy conversion of a non-UTF-8 name never matches one of them.
+        entries(dir).map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

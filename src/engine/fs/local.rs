@@ -173,14 +173,11 @@ pub(super) fn truncate(file: &File, len: u64) -> io::Result<()> {
 #[cfg(unix)]
 pub(super) fn write_again(file: &File, from: u64, end: u64) -> io::Result<()> {
     use std::os::unix::fs::FileExt;
-    let mut piece =
-        vec![0; WRITTEN_AT_ONCE.min(usize::try_from(end.saturating_sub(from)).unwrap_or(usize::MAX))];
-    let mut at = from;
-    while at < end {
-        let len = piece.len().min(usize::try_from(end - at).unwrap_or(usize::MAX));
-        file.read_exact_at(&mut piece[..len], at)?;
-        file.write_all_at(&piece[..len], at)?;
-        at += len as u64;
+    let mut piece = Vec::new();
+    for at in (from..end).step_by(WRITTEN_AT_ONCE) {
+        piece.resize((end - at).min(WRITTEN_AT_ONCE as u64) as usize, 0);
+        file.read_exact_at(&mut piece, at)?;
+        file.write_all_at(&piece, at)?;
     }
     truncate(file, end)
 }
@@ -196,13 +193,10 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 /// Writes zeros from `from` to `end`.
 #[cfg(unix)]
 pub(super) fn write_zeros(file: &File, from: u64, end: u64) -> io::Result<()> {
-    let mut at = from;
-    while at < end {
-        let zeros = &ZEROS[..ZEROS.len().min(usize::try_from(end - at).unwrap_or(usize::MAX))];
-        std::os::unix::fs::FileExt::write_all_at(file, zeros, at)?;
-        at += zeros.len() as u64;
-    }
-    Ok(())
+    (from..end).step_by(ZEROS.len()).try_for_each(|at| {
+        let len = (end - at).min(ZEROS.len() as u64) as usize;
+        std::os::unix::fs::FileExt::write_all_at(file, &ZEROS[..len], at)
+    })
 }
 
 /// A file that is written by system calls.

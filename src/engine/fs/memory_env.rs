@@ -6,7 +6,7 @@
 
 use super::{DirLock, Env, LocalEnv, LockMode, WritableFile, within};
 use crate::sync::std_lock;
-use esker_table::{ByteSource, Slice};
+use esker_table::{BlockSource, ByteSource, Slice};
 use memmap2::MmapMut;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -101,29 +101,9 @@ impl ByteSource for Opened {
     }
 }
 
-/// The bytes of a finished file.
-struct Mapped(Slice);
-
-impl ByteSource for Mapped {
-    fn len(&self) -> u64 {
-        self.0.len() as u64
-    }
-
-    fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        part(&self.0, offset, len as u64)
-    }
-
-    fn is_mapped(&self) -> bool {
-        true
-    }
-
-    fn whole(&self) -> Option<Slice> {
-        Some(self.0.clone())
-    }
-}
-
-fn part(bytes: &Slice, offset: u64, len: u64) -> io::Result<Slice> {
-    Ok(bytes.slice(within(bytes.len() as u64, offset, len)?))
+/// The first `len` bytes.
+fn front(bytes: Slice, len: u64) -> io::Result<Slice> {
+    Ok(bytes.slice(within(bytes.len() as u64, 0, len)?))
 }
 
 /// Nobody else can reach the files, so the lock has nothing to do.
@@ -170,7 +150,7 @@ impl Env for MemoryEnv {
             return LocalEnv.map(path, len);
         }
         let bytes = std_lock(&self.file(path)?.0).share();
-        Ok(Arc::new(Mapped(part(&bytes, 0, len)?)))
+        Ok(BlockSource::from_memory(front(bytes, len)?).bytes().clone())
     }
 
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {
@@ -179,7 +159,7 @@ impl Env for MemoryEnv {
         }
         let file = self.file(path)?;
         let mut content = std_lock(&file.0);
-        *content = Content::Shared(part(&content.share(), 0, len)?);
+        *content = Content::Shared(front(content.share(), len)?);
         Ok(())
     }
 

@@ -16,6 +16,7 @@
 
 #![allow(unsafe_code)]
 
+use super::within;
 #[cfg(unix)]
 use esker_table::Advice;
 use esker_table::{ByteSource, Slice};
@@ -23,7 +24,8 @@ use std::fs::File;
 #[cfg(target_os = "linux")]
 use std::fs::Metadata;
 use std::io;
-use std::ptr::NonNull;
+#[cfg(target_os = "linux")]
+use std::ops::Range;
 use std::sync::Arc;
 #[cfg(target_os = "linux")]
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,9 +43,10 @@ pub(super) fn map(file: &File, len: u64) -> io::Result<Arc<dyn ByteSource>> {
 /// A mapped file. Its slices share the map.
 struct MappedFile {
     /// `None` for an empty file only.
-    owner: Option<Arc<memmap2::Mmap>>,
-    data: NonNull<u8>,
-    len: usize,
+    #[cfg(unix)]
+    map: Option<Arc<memmap2::Mmap>>,
+    /// All of the map.
+    bytes: Slice,
     #[cfg(target_os = "linux")]
     pages: SeenPages,
 }
@@ -82,11 +85,6 @@ impl SeenPages {
     }
 }
 
-// SAFETY: `data` points into the map that `owner` holds, which is Send and Sync and never changes.
-unsafe impl Send for MappedFile {}
-// SAFETY: as above.
-unsafe impl Sync for MappedFile {}
-
 impl MappedFile {
     fn new(file: &File, len: u64) -> io::Result<MappedFile> {
         let metadata = file.metadata()?;
@@ -96,26 +94,16 @@ impl MappedFile {
         let len = usize::try_from(len)
             .map_err(|_| io::Error::other("the file is larger than the address space; use TableIo::Pread"))?;
         // An empty file cannot be mapped, and reading nothing needs no map.
-        let (mut owner, mut data) = (None, NonNull::dangling());
-        if len > 0 {
-            // SAFETY: nobody changes or shortens the file, see the head of this file.
-            let map = unsafe { memmap2::MmapOptions::new().len(len).map(file)? };
-            data = NonNull::from(&map[..]).cast();
-            owner = Some(Arc::new(map));
-        }
+        // SAFETY: nobody changes or shortens the file, see the head of this file.
+        let map = (len > 0).then(|| unsafe { memmap2::MmapOptions::new().len(len).map(file) });
+        let map = map.transpose()?.map(Arc::new);
         Ok(MappedFile {
-            owner,
-            data,
-            len,
+            bytes: map.clone().map(Slice::from_owner).unwrap_or_default(),
+            #[cfg(unix)]
+            map,
             #[cfg(target_os = "linux")]
             pages: SeenPages::of(&metadata, len),
         })
-    }
-
-    /// The start and the length of the range as `usize`s, if it lies within the map.
-    fn range(&self, offset: u64, len: usize) -> Option<(usize, usize)> {
-        let start = usize::try_from(offset).ok()?;
-        (start.checked_add(len)? <= self.len).then_some((start, len))
     }
 
     /// Whether all pages of a range are known to have been in memory. Short ranges are checked in whole stretches, so the
@@ -136,7 +124,7 @@ impl MappedFile {
                 return true;
             }
             let from = number * stretch;
-            let is_there = self.lies_in_memory(from, stretch.min(self.len - from));
+            let is_there = self.lies_in_memory(from, stretch.min(self.bytes.len() - from));
             if is_there {
                 word.fetch_or(bit, Ordering::Relaxed);
             }
@@ -158,7 +146,11 @@ impl MappedFile {
         // SAFETY: the map begins on a page boundary, the range lies within it, and `states` has a byte for each
         // of its pages.
         let told = unsafe {
-            libc::mincore(self.data.as_ptr().add(first).cast(), start + len - first, states.as_mut_ptr())
+            libc::mincore(
+                self.bytes[first..].as_ptr().cast_mut().cast(),
+                start + len - first,
+                states.as_mut_ptr(),
+            )
         };
         told == 0 && states[..pages].iter().all(|state| state & 1 == 1)
     }
@@ -166,20 +158,12 @@ impl MappedFile {
 
 impl ByteSource for MappedFile {
     fn len(&self) -> u64 {
-        self.len as u64
+        self.bytes.len() as u64
     }
 
     #[inline]
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        let Some((start, len)) = self.range(offset, len) else {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        };
-        let Some(owner) = &self.owner else {
-            return Ok(Slice::new());
-        };
-        // SAFETY: the range lies within the map, which `owner` keeps alive. The bytes never change; see the
-        // head of this file.
-        Ok(unsafe { Slice::from_raw(self.data.add(start), len, owner.clone()) })
+        Ok(self.bytes.slice(within(self.len(), offset, len as u64)?))
     }
 
     fn is_mapped(&self) -> bool {
@@ -187,12 +171,12 @@ impl ByteSource for MappedFile {
     }
 
     fn whole(&self) -> Option<Slice> {
-        self.read(0, self.len).ok()
+        Some(self.bytes.clone())
     }
 
     #[cfg(target_os = "linux")]
     fn populate(&self, offset: u64, len: usize) -> io::Result<()> {
-        let (Some((start, len)), Some(map)) = (self.range(offset, len), &self.owner) else {
+        let (Ok(Range { start, .. }), Some(map)) = (within(self.len(), offset, len as u64), &self.map) else {
             return Ok(());
         };
         if self.is_in_memory(start, len) {
@@ -212,9 +196,9 @@ impl ByteSource for MappedFile {
 
     #[cfg(unix)]
     fn advise(&self, advice: Advice, offset: u64, len: u64) {
-        let Some(map) = &self.owner else { return };
-        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(self.len);
-        let len = usize::try_from(len).unwrap_or(usize::MAX).min(self.len - start);
+        let Some(map) = &self.map else { return };
+        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(self.bytes.len());
+        let len = usize::try_from(len).unwrap_or(usize::MAX).min(self.bytes.len() - start);
         if len == 0 {
             return;
         }
@@ -270,8 +254,8 @@ mod tests {
         assert!(mapped.is_in_memory(40 * size + 6, 1) && seen() == 0b101);
         assert!(!mapped.is_in_memory(0, 0));
         let even = untouched(dir.path(), 2 * STRETCH, 0).unwrap();
-        even.populate(0, even.len).unwrap();
-        assert!(even.is_in_memory(even.len - 1, 1) && !even.is_in_memory(0, 0));
+        even.populate(0, even.bytes.len()).unwrap();
+        assert!(even.is_in_memory(even.bytes.len() - 1, 1) && !even.is_in_memory(0, 0));
     }
 
     #[test]

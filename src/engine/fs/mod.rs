@@ -66,14 +66,13 @@ pub(crate) fn copy_front(
     append: &dyn Fn(&[u8]) -> Result<()>,
 ) -> Result<()> {
     (0..len).step_by(1 << 20).try_for_each(|at| {
-        append(
-            &source
-                .read(at, (len - at).min(1 << 20) as usize)
-                .map_err(|error| Error::io(path, "read", error))?,
-        )
+        let piece = source.read(at, (len - at).min(1 << 20) as usize);
+        append(&piece.map_err(|error| Error::io(path, "read", error))?)
     })
 }
 
+/// The range of `len` bytes at `offset`. `UnexpectedEof` unless it lies within a file of `file_len` bytes.
+#[inline]
 fn within(file_len: u64, offset: u64, len: u64) -> io::Result<Range<usize>> {
     match offset.checked_add(len).filter(|&end| end <= file_len) {
         Some(end) => Ok(offset as usize..end as usize),

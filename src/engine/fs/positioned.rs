@@ -64,9 +64,7 @@ impl ByteSource for Positioned {
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
         // Check this before allocating memory. Otherwise a damaged length could cost more memory than the file has bytes.
-        if offset.checked_add(len as u64).is_none_or(|end| end > self.len) {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+        super::within(self.len, offset, len as u64)?;
         let mut bytes = vec![0; len];
         self.fill(offset, &mut bytes)?;
         Ok(Slice::from(bytes))

@@ -83,16 +83,9 @@ pub struct Call {
 impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:6} {:?} {}", self.number, self.op, self.path.display())?;
-        match self.op {
-            Op::Append
-            | Op::Read
-            | Op::Truncate
-            | Op::WriteAgain
-            | Op::Reserve
-            | Op::TakeBack
-            | Op::Populate => write!(f, " {}", self.len),
-            _ => Ok(()),
-        }
+        let moves_bytes = matches!(self.op, Op::Append | Op::Read | Op::Populate);
+        let sets_len = matches!(self.op, Op::Truncate | Op::WriteAgain | Op::Reserve | Op::TakeBack);
+        if moves_bytes || sets_len { write!(f, " {}", self.len) } else { Ok(()) }
     }
 }
 
@@ -145,18 +138,3 @@ impl fmt::Display for PowerLoss {
 }
 
 impl std::error::Error for PowerLoss {}
-
-/// A fault that is planned for call number `at`, and for all later calls if `and_later` is set.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct PlannedFault {
-    pub(super) at: u64,
-    pub(super) fault: Fault,
-    pub(super) and_later: bool,
-}
-
-impl PlannedFault {
-    pub(super) fn meets(&self, number: u64, op: Op) -> bool {
-        let due = if self.and_later { number >= self.at } else { number == self.at };
-        due && self.fault.meets(op)
-    }
-}

@@ -83,8 +83,9 @@ impl File {
         self.end > 0
     }
 
-    /// Reserves zeros after the end if there are none.
-    pub(super) fn make_room(&mut self) {
+    /// Appends, and reserves zeros after the end if there are none.
+    pub(super) fn append_with_room(&mut self, bytes: &[u8]) {
+        self.append(bytes);
         if self.end == self.live.len() {
             self.reserve(self.end, usize::MAX);
         }
@@ -152,20 +153,24 @@ pub(super) struct Dir {
     pub(super) durable: BTreeMap<String, Inode>,
 }
 
-/// A change of names that is not durable yet.
+/// A directory, and a name in it.
+type Name = (Id, String);
+
+/// A change of names that is not durable yet: `node` loses the name `from` and gets the name `to`. Only a rename has both.
 #[derive(Clone, Debug)]
-pub(super) enum NameChange {
-    Set { dir: Id, name: String, node: Inode },
-    Remove { dir: Id, name: String, node: Inode },
-    Rename { from: (Id, String), to: (Id, String), node: Inode },
+pub(super) struct NameChange {
+    node: Inode,
+    from: Option<Name>,
+    to: Option<Name>,
 }
 
 impl NameChange {
+    fn dirs(&self) -> impl Iterator<Item = Id> {
+        self.from.iter().chain(&self.to).map(|(dir, _)| *dir)
+    }
+
     fn touches(&self, dirs: &BTreeSet<Id>) -> bool {
-        match self {
-            NameChange::Set { dir, .. } | NameChange::Remove { dir, .. } => dirs.contains(dir),
-            NameChange::Rename { from, to, .. } => dirs.contains(&from.0) || dirs.contains(&to.0),
-        }
+        self.dirs().any(|dir| dirs.contains(&dir))
     }
 }
 
@@ -201,10 +206,6 @@ fn names(path: &Path) -> Vec<String> {
     names
 }
 
-fn not_found() -> io::Error {
-    io::ErrorKind::NotFound.into()
-}
-
 impl Disk {
     fn fresh(&mut self) -> Id {
         self.next += 1;
@@ -219,15 +220,15 @@ impl Disk {
         let mut node = Inode::Dir(ROOT);
         for name in names {
             let Inode::Dir(dir) = node else { return Err(io::ErrorKind::NotADirectory.into()) };
-            node = self.child(dir, name).ok_or_else(not_found)?;
+            node = self.child(dir, name).ok_or(io::ErrorKind::NotFound)?;
         }
         Ok(node)
     }
 
     /// The parent directory of a path, and the last name.
-    fn parent(&self, path: &Path) -> io::Result<(Id, String)> {
+    fn parent(&self, path: &Path) -> io::Result<Name> {
         let mut names = names(path);
-        let name = names.pop().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
+        let name = names.pop().ok_or(io::ErrorKind::InvalidInput)?;
         match self.descend(&names)? {
             Inode::Dir(dir) => Ok((dir, name)),
             Inode::File(_) => Err(io::ErrorKind::NotADirectory.into()),
@@ -257,6 +258,10 @@ impl Disk {
         self.files.entry(id).or_default()
     }
 
+    pub(super) fn file_at(&mut self, path: &Path) -> io::Result<&mut File> {
+        self.find_file(path).map(|id| self.file(id))
+    }
+
     pub(super) fn hold(&mut self, id: Id) {
         self.file(id).handles += 1;
     }
@@ -266,9 +271,15 @@ impl Disk {
         file.handles = file.handles.saturating_sub(1);
     }
 
-    fn set(&mut self, dir: Id, name: String, node: Inode) {
-        self.dirs.entry(dir).or_default().live.insert(name.clone(), node);
-        self.pending.push(NameChange::Set { dir, name, node });
+    /// Changes the live names. The durable ones follow with the next sync.
+    fn change(&mut self, node: Inode, from: Option<Name>, to: Option<Name>) {
+        if let Some((dir, name)) = &from {
+            self.dirs.entry(*dir).or_default().live.remove(name);
+        }
+        if let Some((dir, name)) = &to {
+            self.dirs.entry(*dir).or_default().live.insert(name.clone(), node);
+        }
+        self.pending.push(NameChange { node, from, to });
     }
 
     /// The file of this name. Creates it if it is missing.
@@ -280,7 +291,7 @@ impl Disk {
             None => {
                 let id = self.fresh();
                 self.files.insert(id, File::default());
-                self.set(dir, name, Inode::File(id));
+                self.change(Inode::File(id), None, Some((dir, name)));
                 Ok(id)
             }
         }
@@ -295,7 +306,7 @@ impl Disk {
                 None => {
                     let id = self.fresh();
                     self.dirs.insert(id, Dir::default());
-                    self.set(dir, name, Inode::Dir(id));
+                    self.change(Inode::Dir(id), None, Some((dir, name)));
                     self.sync_names(dir);
                     id
                 }
@@ -306,14 +317,13 @@ impl Disk {
 
     pub(super) fn remove(&mut self, path: &Path, tree: bool) -> io::Result<()> {
         let (dir, name) = self.parent(path)?;
-        let node = self.child(dir, &name).ok_or_else(not_found)?;
+        let node = self.child(dir, &name).ok_or(io::ErrorKind::NotFound)?;
         match (node, tree) {
             (Inode::Dir(_), false) => return Err(io::ErrorKind::IsADirectory.into()),
             (Inode::File(_), true) => return Err(io::ErrorKind::NotADirectory.into()),
             _ => {}
         }
-        self.dirs.entry(dir).or_default().live.remove(&name);
-        self.pending.push(NameChange::Remove { dir, name, node });
+        self.change(node, Some((dir, name)), None);
         self.collect();
         Ok(())
     }
@@ -329,9 +339,7 @@ impl Disk {
             }
             _ => {}
         }
-        self.dirs.entry(from.0).or_default().live.remove(&from.1);
-        self.dirs.entry(to.0).or_default().live.insert(to.1.clone(), node);
-        self.pending.push(NameChange::Rename { from, to, node });
+        self.change(node, Some(from), Some(to));
         Ok(())
     }
 
@@ -341,7 +349,7 @@ impl Disk {
         if self.child(dir, &name).is_some() {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        self.set(dir, name, node);
+        self.change(node, None, Some((dir, name)));
         Ok(())
     }
 
@@ -349,18 +357,12 @@ impl Disk {
     /// directory's changes become durable too, so that all changes keep their order.
     pub(super) fn sync_names(&mut self, dir: Id) {
         let mut dirs = BTreeSet::from([dir]);
-        loop {
-            let before = dirs.len();
-            for change in &self.pending {
-                if let NameChange::Rename { from, to, .. } = change
-                    && change.touches(&dirs)
-                {
-                    dirs.extend([from.0, to.0]);
-                }
-            }
-            if dirs.len() == before {
-                break;
-            }
+        while let Some(rename) = self
+            .pending
+            .iter()
+            .find(|change| change.touches(&dirs) && change.dirs().any(|dir| !dirs.contains(&dir)))
+        {
+            dirs.extend(rename.dirs());
         }
         for change in std::mem::take(&mut self.pending) {
             if change.touches(&dirs) {
@@ -374,21 +376,14 @@ impl Disk {
 
     /// Applies a name change to the durable directories.
     pub(super) fn apply(&mut self, change: &NameChange) {
-        let mut remove = |dir: Id, name: &String, node: Inode| {
-            let names = &mut self.dirs.entry(dir).or_default().durable;
-            if names.get(name) == Some(&node) {
+        if let Some((dir, name)) = &change.from {
+            let names = &mut self.dirs.entry(*dir).or_default().durable;
+            if names.get(name) == Some(&change.node) {
                 names.remove(name);
             }
-        };
-        match change {
-            NameChange::Remove { dir, name, node } => remove(*dir, name, *node),
-            NameChange::Set { dir, name, node } => {
-                self.dirs.entry(*dir).or_default().durable.insert(name.clone(), *node);
-            }
-            NameChange::Rename { from, to, node } => {
-                remove(from.0, &from.1, *node);
-                self.dirs.entry(to.0).or_default().durable.insert(to.1.clone(), *node);
-            }
+        }
+        if let Some((dir, name)) = &change.to {
+            self.dirs.entry(*dir).or_default().durable.insert(name.clone(), change.node);
         }
     }
 
@@ -397,16 +392,8 @@ impl Disk {
         if self.files.len() <= 2 * self.kept + 64 {
             return;
         }
-        let mut reached: BTreeSet<Inode> = BTreeSet::new();
-        for dir in self.dirs.values() {
-            reached.extend(dir.live.values().chain(dir.durable.values()));
-        }
-        for change in &self.pending {
-            let (NameChange::Set { node, .. }
-            | NameChange::Remove { node, .. }
-            | NameChange::Rename { node, .. }) = change;
-            reached.insert(*node);
-        }
+        let named = self.dirs.values().flat_map(|dir| dir.live.values().chain(dir.durable.values()));
+        let reached: BTreeSet<&Inode> = named.chain(self.pending.iter().map(|change| &change.node)).collect();
         self.files.retain(|id, file| file.handles > 0 || reached.contains(&Inode::File(*id)));
         self.kept = self.files.len();
     }

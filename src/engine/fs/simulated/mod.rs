@@ -16,7 +16,6 @@ pub use open_files::HeldSyncs;
 
 use super::{Background, DirLock, Env, LockMode, WritableFile};
 use crate::sync::std_lock;
-use call::PlannedFault;
 #[cfg(test)]
 use disk::SECTOR;
 use disk::{Disk, Id, Inode};
@@ -24,6 +23,7 @@ use esker_table::ByteSource;
 use open_files::{Gate, SimFile, SimLock, SimMap, SimSource};
 use std::collections::HashMap;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -51,10 +51,17 @@ pub struct SimEnv {
     memory_limit: Option<u64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SimShared {
     state: Mutex<SimState>,
     gate: Gate,
+}
+
+impl SimShared {
+    fn new(disk: Disk, clock: Duration) -> Arc<SimShared> {
+        let state = Mutex::new(SimState { disk, clock, ..SimState::default() });
+        Arc::new(SimShared { state, gate: Gate::default() })
+    }
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +69,8 @@ struct SimState {
     disk: Disk,
     locks: HashMap<Id, Holders>,
     calls: u64,
-    rules: Vec<PlannedFault>,
+    /// The planned faults, each with the numbers of the calls that it meets.
+    rules: Vec<(RangeInclusive<u64>, Fault)>,
     stopped: bool,
     fired: u64,
     trace: Option<Vec<Call>>,
@@ -85,8 +93,8 @@ impl Default for SimEnv {
 impl SimEnv {
     /// An empty disk. The clock stands at a fixed time in 2024, and background work is [stepped](Background::Stepped).
     pub fn new() -> SimEnv {
-        let state = SimState { clock: Duration::from_secs(1_704_067_200), ..SimState::default() };
-        SimEnv::with_state(state, Background::Stepped)
+        let shared = SimShared::new(Disk::default(), Duration::from_secs(1_704_067_200));
+        SimEnv { shared, background: Background::Stepped, memory_limit: None }
     }
 
     /// Sets how background work runs. The disk stays the same.
@@ -103,16 +111,6 @@ impl SimEnv {
         self
     }
 
-    fn with_state(state: SimState, background: Background) -> SimEnv {
-        let shared = Arc::new(SimShared { state: Mutex::new(state), gate: Gate::default() });
-        SimEnv { shared, background, memory_limit: None }
-    }
-
-    /// Creates an environment from `state`, with the same settings as `self`.
-    fn same_machine(&self, state: SimState) -> SimEnv {
-        SimEnv::with_state(state, self.background).with_memory_limit(self.memory_limit)
-    }
-
     fn state(&self) -> MutexGuard<'_, SimState> {
         std_lock(&self.shared.state)
     }
@@ -124,12 +122,12 @@ impl SimEnv {
 
     /// Makes call `number` fail, if calls of its kind can fail in this way.
     pub fn fail_at(&self, number: u64, fault: Fault) {
-        self.state().rules.push(PlannedFault { at: number, fault, and_later: false });
+        self.state().rules.push((number..=number, fault));
     }
 
     /// Makes call `number` and all later calls fail, if calls of their kind can fail in this way.
     pub fn fail_from(&self, number: u64, fault: Fault) {
-        self.state().rules.push(PlannedFault { at: number, fault, and_later: true });
+        self.state().rules.push((number..=u64::MAX, fault));
     }
 
     /// Removes all planned faults. Does not undo a power failure that has already happened.
@@ -162,8 +160,7 @@ impl SimEnv {
     #[must_use]
     pub fn power_loss(&self, mode: CrashMode) -> SimEnv {
         let state = self.state();
-        let disk = crash::after_power_loss(&state.disk, mode);
-        self.same_machine(SimState { disk, clock: state.clock, ..SimState::default() })
+        SimEnv { shared: SimShared::new(crash::after_power_loss(&state.disk, mode), state.clock), ..*self }
     }
 
     /// The machine after the process was killed: written data is readable, but no more durable than before.
@@ -171,8 +168,7 @@ impl SimEnv {
     #[must_use]
     pub fn kill(&self) -> SimEnv {
         let state = self.state();
-        let disk = crash::after_kill(&state.disk);
-        self.same_machine(SimState { disk, clock: state.clock, ..SimState::default() })
+        SimEnv { shared: SimShared::new(crash::after_kill(&state.disk), state.clock), ..*self }
     }
 
     /// Advances the clock.
@@ -191,9 +187,7 @@ impl SimEnv {
     /// # Errors
     /// If the file does not exist.
     pub fn read_file(&self, path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-        let mut state = self.state();
-        let id = state.disk.find_file(path.as_ref())?;
-        Ok(state.disk.file(id).live.clone())
+        Ok(self.state().disk.file_at(path.as_ref())?.live.clone())
     }
 
     /// Creates a file or replaces its content, durably. For tests that damage files.
@@ -216,9 +210,7 @@ impl SimEnv {
     /// # Errors
     /// If the file does not exist.
     pub fn flip(&self, path: impl AsRef<Path>, offset: u64, mask: u8) -> io::Result<()> {
-        let mut state = self.state();
-        let id = state.disk.find_file(path.as_ref())?;
-        state.disk.file(id).flip(offset as usize, mask);
+        self.state().disk.file_at(path.as_ref())?.flip(offset as usize, mask);
         Ok(())
     }
 
@@ -227,9 +219,7 @@ impl SimEnv {
     /// # Errors
     /// If the file does not exist.
     pub fn unsynced_bytes(&self, path: impl AsRef<Path>) -> io::Result<u64> {
-        let mut state = self.state();
-        let id = state.disk.find_file(path.as_ref())?;
-        Ok(state.disk.file(id).unsynced() as u64)
+        Ok(self.state().disk.file_at(path.as_ref())?.unsynced() as u64)
     }
 
     /// All files by their paths from the root, with their lengths.
@@ -239,16 +229,22 @@ impl SimEnv {
         paths.into_iter().map(|(path, id)| (path, state.disk.file(id).live.len() as u64)).collect()
     }
 
-    /// Numbers a call and decides whether it fails.
-    fn begin(
-        &self,
-        op: Op,
-        path: &Path,
-        len: u64,
-    ) -> (MutexGuard<'_, SimState>, Result<(), (Fault, io::Error)>) {
+    /// Numbers a call and returns its fault, if one is planned. After a power failure, calls fail and are not counted.
+    fn begin(&self, op: Op, path: &Path, len: u64) -> io::Result<(MutexGuard<'_, SimState>, Option<Fault>)> {
         let mut state = self.state();
-        let verdict = state.admit(op, path, len);
-        (state, verdict)
+        if state.stopped {
+            return Err(Fault::Stop.error());
+        }
+        let number = state.calls;
+        state.calls += 1;
+        if let Some(trace) = &mut state.trace {
+            trace.push(Call { number, op, path: path.to_owned(), len });
+        }
+        let rule = state.rules.iter().find(|(numbers, fault)| numbers.contains(&number) && fault.meets(op));
+        let fault = rule.map(|&(_, fault)| fault);
+        state.fired += u64::from(fault.is_some());
+        state.stopped = fault == Some(Fault::Stop);
+        Ok((state, fault))
     }
 
     /// Runs a call that changes directory entries or a file's zeros. A failed call has no effect, unless the fault is a power failure. In that case
@@ -260,17 +256,15 @@ impl SimEnv {
         len: u64,
         act: impl FnOnce(&mut Disk) -> io::Result<T>,
     ) -> io::Result<T> {
-        let (mut state, verdict) = self.begin(op, path, len);
-        match verdict {
-            Ok(()) => act(&mut state.disk),
-            Err((Fault::Stop, error)) => {
-                if !std::mem::replace(&mut state.stopped, true) {
+        match self.begin(op, path, len)? {
+            (mut state, None) => act(&mut state.disk),
+            (mut state, Some(fault)) => {
+                if fault == Fault::Stop {
                     // The result does not matter any more.
                     let _ = act(&mut state.disk);
                 }
-                Err(error)
+                Err(fault.error())
             }
-            Err((_, error)) => Err(error),
         }
     }
 
@@ -282,20 +276,17 @@ impl SimEnv {
         len: u64,
         act: impl FnOnce(&mut disk::File),
     ) -> io::Result<()> {
-        let (mut state, verdict) = self.begin(op, path, len);
-        let stopped = std::mem::replace(&mut state.stopped, matches!(verdict, Err((Fault::Stop, _))));
-        if stopped || matches!(verdict, Err((Fault::Io, _))) {
-            return verdict.map_err(|(_, error)| error);
+        let (mut state, fault) = self.begin(op, path, len)?;
+        if fault != Some(Fault::Io) {
+            let file = state.disk.file_at(path)?;
+            act(file);
+            match fault {
+                None => file.sync(),
+                Some(Fault::FailedSync) => file.lose(),
+                Some(_) => {}
+            }
         }
-        let id = state.disk.find_file(path)?;
-        let file = state.disk.file(id);
-        act(file);
-        match verdict {
-            Ok(()) => file.sync(),
-            Err((Fault::FailedSync, _)) => file.lose(),
-            Err(_) => {}
-        }
-        verdict.map_err(|(_, error)| error)
+        outcome(fault)
     }
 
     /// Runs a call that has no effect if it fails, even if the fault is a power failure.
@@ -306,46 +297,24 @@ impl SimEnv {
         len: u64,
         act: impl FnOnce(&mut SimState) -> io::Result<T>,
     ) -> io::Result<T> {
-        let (mut state, verdict) = self.begin(op, path, len);
-        match verdict {
-            Ok(()) => act(&mut state),
-            Err((fault, error)) => {
-                state.stopped |= fault == Fault::Stop;
-                Err(error)
-            }
-        }
+        let (mut state, fault) = self.begin(op, path, len)?;
+        outcome(fault).and_then(|()| act(&mut state))
     }
 
-    fn create_file(&self, path: &Path) -> io::Result<SimFile> {
+    fn create_file(&self, path: &Path, makes_room: bool) -> io::Result<Box<dyn WritableFile>> {
         let id = self.change(Op::Create, path, 0, |disk| {
             let id = disk.create(path)?;
             disk.file(id).truncate(0);
             disk.hold(id);
             Ok(id)
         })?;
-        Ok(SimFile::new(self.clone(), id, path))
+        Ok(Box::new(SimFile::new(self.clone(), id, path, makes_room)))
     }
 }
 
-impl SimState {
-    /// Numbers a call and returns its fault, if one is planned. After a power failure calls are not counted.
-    fn admit(&mut self, op: Op, path: &Path, len: u64) -> Result<(), (Fault, io::Error)> {
-        if self.stopped {
-            return Err((Fault::Stop, Fault::Stop.error()));
-        }
-        let number = self.calls;
-        self.calls += 1;
-        if let Some(trace) = &mut self.trace {
-            trace.push(Call { number, op, path: path.to_owned(), len });
-        }
-        match self.rules.iter().find(|rule| rule.meets(number, op)) {
-            Some(rule) => {
-                self.fired += 1;
-                Err((rule.fault, rule.fault.error()))
-            }
-            None => Ok(()),
-        }
-    }
+/// The result of a call that has met `fault`.
+fn outcome(fault: Option<Fault>) -> io::Result<()> {
+    fault.map_or(Ok(()), |fault| Err(fault.error()))
 }
 
 /// An offset or a length as an index into the bytes of a file.
@@ -355,11 +324,11 @@ fn place(at: u64) -> usize {
 
 impl Env for SimEnv {
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
-        Ok(Box::new(self.create_file(path)?))
+        self.create_file(path, false)
     }
 
     fn create_mapped(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
-        Ok(Box::new(self.create_file(path)?.with_room()))
+        self.create_file(path, true)
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
@@ -368,16 +337,15 @@ impl Env for SimEnv {
             state.disk.hold(id);
             Ok((id, state.disk.file(id).live.len() as u64))
         })?;
-        Ok(Arc::new(SimSource::new(SimFile::new(self.clone(), id, path), len)))
+        Ok(Arc::new(SimSource { file: SimFile::new(self.clone(), id, path, false), len }))
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         let bytes = self.look(Op::Map, path, 0, |state| {
-            let id = state.disk.find_file(path)?;
-            let bytes = state.disk.file(id).live.get(..place(len));
+            let bytes = state.disk.file_at(path)?.live.get(..place(len));
             bytes.map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
         })?;
-        Ok(Arc::new(SimMap::new(self.clone(), path, bytes)))
+        Ok(Arc::new(SimMap { env: self.clone(), path: path.to_owned(), bytes: bytes.into() }))
     }
 
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {
@@ -389,10 +357,7 @@ impl Env for SimEnv {
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
-        self.look(Op::FileLen, path, 0, |state| {
-            let id = state.disk.find_file(path)?;
-            Ok(state.disk.file(id).live.len() as u64)
-        })
+        self.look(Op::FileLen, path, 0, |state| Ok(state.disk.file_at(path)?.live.len() as u64))
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -449,7 +414,7 @@ impl Env for SimEnv {
             }
             Ok(Some(id))
         })?;
-        Ok(Box::new(SimLock::new(self.clone(), id, mode)))
+        Ok(Box::new(SimLock { env: self.clone(), id, mode }))
     }
 
     fn now_millis(&self) -> u64 {

@@ -1,6 +1,6 @@
 //! The handles of the simulated file system: open files, maps, locks, and the guard that holds back syncs.
 
-use super::{Fault, Op, SimEnv, SimShared, place};
+use super::{Fault, Op, SimEnv, SimShared, outcome, place};
 use crate::fs::{DirLock, LockMode, WritableFile, within};
 use crate::sync::std_lock;
 use esker_table::{ByteSource, Slice};
@@ -15,20 +15,14 @@ pub(super) struct SimFile {
     env: SimEnv,
     id: u64,
     path: PathBuf,
-    /// Whether each append also writes zeros ahead.
+    /// Whether each append leaves zeros after its data, like a log that is written through a map.
     makes_room: AtomicBool,
 }
 
 impl SimFile {
     /// The caller has already counted this handle with `Disk::hold`.
-    pub(super) fn new(env: SimEnv, id: u64, path: &Path) -> SimFile {
-        SimFile { env, id, path: path.to_owned(), makes_room: AtomicBool::new(false) }
-    }
-
-    /// From now on, each append leaves zeros after its data, like a log that is written through a map.
-    pub(super) fn with_room(self) -> SimFile {
-        self.makes_room.store(true, Ordering::Relaxed);
-        self
+    pub(super) fn new(env: SimEnv, id: u64, path: &Path, makes_room: bool) -> SimFile {
+        SimFile { env, id, path: path.to_owned(), makes_room: AtomicBool::new(makes_room) }
     }
 }
 
@@ -40,39 +34,18 @@ impl Drop for SimFile {
 
 impl WritableFile for SimFile {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        let (mut state, verdict) = self.env.begin(Op::Append, &self.path, bytes.len() as u64);
-        match verdict {
-            Ok(()) => {
-                let file = state.disk.file(self.id);
-                file.append(bytes);
-                if self.makes_room.load(Ordering::Relaxed) {
-                    file.make_room();
-                }
-                Ok(())
-            }
-            Err((Fault::Stop, error)) => {
-                if !std::mem::replace(&mut state.stopped, true) {
-                    let file = state.disk.file(self.id);
-                    if self.makes_room.load(Ordering::Relaxed) && file.has_records() {
-                        // A process that dies while it copies into a map leaves a part of the record. A system
-                        // call would leave all of it.
-                        file.append(&bytes[..bytes.len() / 2]);
-                        file.make_room();
-                    } else {
-                        file.append(bytes);
-                    }
-                }
-                Err(error)
-            }
-            Err((Fault::NoSpace, error)) => {
-                state.disk.file(self.id).spill(&bytes[..bytes.len() / 2]);
-                Err(error)
-            }
-            Err((_, error)) => {
-                state.disk.file(self.id).append(&bytes[..bytes.len() / 2]);
-                Err(error)
-            }
+        let (mut state, fault) = self.env.begin(Op::Append, &self.path, bytes.len() as u64)?;
+        let (file, half) = (state.disk.file(self.id), &bytes[..bytes.len() / 2]);
+        let makes_room = self.makes_room.load(Ordering::Relaxed);
+        match fault {
+            None if makes_room => file.append_with_room(bytes),
+            // A process that dies while it copies into a map leaves a part of the record. A system call would leave all of it.
+            Some(Fault::Stop) if makes_room && file.has_records() => file.append_with_room(half),
+            None | Some(Fault::Stop) => file.append(bytes),
+            Some(Fault::NoSpace) => file.spill(half),
+            Some(_) => file.append(half),
         }
+        outcome(fault)
     }
 
     fn appends_again(&self) -> bool {
@@ -96,34 +69,20 @@ impl WritableFile for SimFile {
 
     fn sync(&self) -> io::Result<()> {
         self.env.shared.gate.pass();
-        let (mut state, verdict) = self.env.begin(Op::Sync, &self.path, 0);
-        match verdict {
-            Ok(()) => {
-                state.disk.file(self.id).sync();
-                Ok(())
-            }
-            Err((Fault::Stop, error)) => {
-                state.stopped = true;
-                Err(error)
-            }
-            Err((_, error)) => {
-                state.disk.file(self.id).lose();
-                Err(error)
-            }
+        let (mut state, fault) = self.env.begin(Op::Sync, &self.path, 0)?;
+        match fault {
+            None => state.disk.file(self.id).sync(),
+            Some(Fault::Stop) => {}
+            Some(_) => state.disk.file(self.id).lose(),
         }
+        outcome(fault)
     }
 }
 
 /// A file opened for positioned reads.
 pub(super) struct SimSource {
-    file: SimFile,
-    len: u64,
-}
-
-impl SimSource {
-    pub(super) fn new(file: SimFile, len: u64) -> SimSource {
-        SimSource { file, len }
-    }
+    pub(super) file: SimFile,
+    pub(super) len: u64,
 }
 
 impl ByteSource for SimSource {
@@ -146,15 +105,9 @@ impl ByteSource for SimSource {
 
 /// A mapped file. It keeps the content from the time of mapping, because nobody may write to the file any more.
 pub(super) struct SimMap {
-    env: SimEnv,
-    path: PathBuf,
-    bytes: Slice,
-}
-
-impl SimMap {
-    pub(super) fn new(env: SimEnv, path: &Path, bytes: Vec<u8>) -> SimMap {
-        SimMap { env, path: path.to_owned(), bytes: Slice::from(bytes) }
-    }
+    pub(super) env: SimEnv,
+    pub(super) path: PathBuf,
+    pub(super) bytes: Slice,
 }
 
 impl ByteSource for SimMap {
@@ -178,16 +131,10 @@ impl ByteSource for SimMap {
 /// A held lock.
 #[derive(Debug)]
 pub(super) struct SimLock {
-    env: SimEnv,
+    pub(super) env: SimEnv,
     /// `None` if a reader found no file to lock.
-    id: Option<u64>,
-    mode: LockMode,
-}
-
-impl SimLock {
-    pub(super) fn new(env: SimEnv, id: Option<u64>, mode: LockMode) -> SimLock {
-        SimLock { env, id, mode }
-    }
+    pub(super) id: Option<u64>,
+    pub(super) mode: LockMode,
 }
 
 impl DirLock for SimLock {}
@@ -245,10 +192,7 @@ impl HeldSyncs {
     /// Waits until at least `count` syncs are held back.
     pub fn wait_for(&self, count: usize) {
         let gate = &self.shared.gate;
-        let mut state = std_lock(&gate.state);
-        while state.waiting < count {
-            state = gate.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
-        }
+        drop(gate.changed.wait_while(std_lock(&gate.state), |state| state.waiting < count));
     }
 
     /// How many syncs are held back now.
