@@ -252,7 +252,9 @@ impl fmt::Display for Error {
             Error::MissingFile { path, what } => {
                 write!(f, "{} is missing: {what}; restore it, or run `esker repair`", path.display())
             }
-            Error::Unsupported { path, what } => write!(f, "{}: {what}", path.display()),
+            Error::Unsupported { path, what } | Error::NotEmpty { path, what } => {
+                write!(f, "{}: {what}", path.display())
+            }
             Error::Locked { path } => {
                 let last = LOCKED_BY.lock().unwrap_or_else(PoisonError::into_inner);
                 let by = last.as_ref().filter(|(locked, _)| locked == path);
@@ -266,7 +268,6 @@ impl fmt::Display for Error {
                     path.display()
                 )
             }
-            Error::NotEmpty { path, what } => write!(f, "{}: {what}", path.display()),
             Error::ReadOnly { reason } => write!(f, "the store is read-only: {reason}"),
             Error::ChangesGone { path, since, what } => {
                 write!(

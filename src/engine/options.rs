@@ -283,12 +283,12 @@ impl Default for KeyspaceOptions {
 }
 
 macro_rules! setters {
-    ($($(#[$doc:meta])* $name:ident: $kind:ty => $given:ident),* $(,)?) => {$(
+    ($($(#[$doc:meta])* $name:ident: $kind:ty),* $(,)?) => {$(
         $(#[$doc])*
         #[must_use]
         pub fn $name(mut self, $name: $kind) -> Self {
             self.$name = $name;
-            self.given.add(SetOptions::$given);
+            self.given.$name = true;
             self
         }
     )*};
@@ -302,24 +302,24 @@ impl KeyspaceOptions {
 
     setters! {
         /// Sets the table format by level.
-        format: ByLevel<String> => FORMAT,
+        format: ByLevel<String>,
         /// Sets the compression by level.
-        compression: ByLevel<Compression> => COMPRESSION,
+        compression: ByLevel<Compression>,
         /// Sets the filter bits per key by level.
-        filter_bits: ByLevel<u32> => FILTER_BITS,
+        filter_bits: ByLevel<u32>,
         /// Sets the size at which data blocks are closed.
-        block_bytes: usize => BLOCK_BYTES,
+        block_bytes: usize,
         /// Sets the compaction strategy.
-        compaction: CompactionStrategy => COMPACTION,
+        compaction: CompactionStrategy,
         /// Sets whether writes go to the log.
-        log: bool => LOG,
+        log: bool,
     }
 
     /// Sets the age at which entries expire.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
-        self.given.add(SetOptions::TTL);
+        self.given.ttl = true;
         self
     }
 
@@ -338,7 +338,7 @@ impl KeyspaceOptions {
     #[must_use]
     pub fn no_ttl(mut self) -> Self {
         self.ttl = None;
-        self.given.add(SetOptions::TTL);
+        self.given.ttl = true;
         self
     }
 
@@ -383,9 +383,7 @@ impl KeyspaceOptions {
         self.kind = kind.into();
         self
     }
-}
 
-impl KeyspaceOptions {
     /// The time to live in milliseconds.
     pub(crate) fn ttl_millis(&self) -> Option<u64> {
         self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))
@@ -402,7 +400,7 @@ impl KeyspaceOptions {
 
     /// Returns the `log` option, or `None` if the caller did not set it.
     pub(crate) fn chosen_log(&self) -> Option<bool> {
-        (self.given.has(SetOptions::LOG) || !self.log).then_some(self.log)
+        (self.given.log || !self.log).then_some(self.log)
     }
 
     /// Returns an error if an option is out of range or conflicts with another.
@@ -422,10 +420,8 @@ impl KeyspaceOptions {
             return Err(Error::invalid("ttl", "a time to live would pass the fold by"));
         }
         if self.merge_operator.is_some() && (self.fold.is_some() || self.collector.is_some()) {
-            return Err(Error::invalid(
-                "merge_operator",
-                "folds and collectors do not take operands; use another keyspace",
-            ));
+            let what = "folds and collectors do not take operands; use another keyspace";
+            return Err(Error::invalid("merge_operator", what));
         }
         if let Some(operator) = self.merge_operator.as_deref().filter(|&one| has_reserved_name(one)) {
             let what = format!(
@@ -446,14 +442,13 @@ impl KeyspaceOptions {
             {
                 let what =
                     "leveled needs a trigger of at least 1, a ratio of at least 2, tables of at least 4 KiB";
-                return Err(Error::invalid("compaction", what));
+                Err(Error::invalid("compaction", what))
             }
-            CompactionStrategy::Tiered { runs, .. } if runs < 2 => {
-                return Err(Error::invalid("compaction", "tiered needs at least 2 runs"));
+            CompactionStrategy::Tiered { runs: ..2, .. } => {
+                Err(Error::invalid("compaction", "tiered needs at least 2 runs"))
             }
-            _ => {}
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 

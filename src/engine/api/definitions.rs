@@ -7,7 +7,7 @@ use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::memtable::Memtable;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::retention::Marked;
-use crate::store::{Core, check_formats, recorded, ttl};
+use crate::store::{check_formats, recorded, ttl};
 use crate::sync::std_lock;
 use crate::write::batch::DEFAULT_KEYSPACE;
 use crate::write::keyspace_state::KeyspaceState;
@@ -88,12 +88,8 @@ impl Db {
         core.store.health.check_writable()?;
         is_new()?;
         let id = core.store.versions.new_keyspace_id();
-        let edit = VersionEdit {
-            next_keyspace: Some(id + 1),
-            keyspaces: vec![KeyspaceEdit { id, record: Some(record.clone()), ..KeyspaceEdit::default() }],
-            ..VersionEdit::default()
-        };
-        core.log_and_apply(edit, |_| ())?;
+        let edit = KeyspaceEdit { id, record: Some(record.clone()), ..KeyspaceEdit::default() };
+        core.log_and_apply(VersionEdit::of(edit), |_| ())?;
         let mem = Arc::new(Memtable::new(core.committer.limits.memtable_capacity(0)));
         let version = core.store.versions.version(id)?;
         let tables = core.caches.tables.clone();
@@ -185,10 +181,11 @@ impl Db {
         // the drop.
         let (_compacting, _flushing) = (std_lock(&keyspace.compacting), std_lock(&keyspace.flushing));
         let pause = core.committer.pause();
+        let edit = |_| KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() };
         // Earlier writes may have copied this keyspace's data to another keyspace, so they must become durable before the drop
         // does.
         core.sync_log()
-            .and_then(|()| record_drop(core, &keyspace))
+            .and_then(|()| core.change_without_log(Marked::Drop, &keyspace, edit, |_, _| ()))
             // The keyspace is unchanged. If only the disk was full, writing to it can continue later.
             .inspect_err(|_| end(false))?;
         // Remove it from the committer first. After that, none of its memtables can be sealed any more.
@@ -254,7 +251,7 @@ impl Keyspace {
             let edit =
                 KeyspaceEdit { id: self.state.id, record: Some(record.clone()), ..KeyspaceEdit::default() };
             if in_force.ttl == current.ttl {
-                core.log_and_apply(VersionEdit { keyspaces: vec![edit], ..VersionEdit::default() }, |_| ())?;
+                core.log_and_apply(VersionEdit::of(edit), |_| ())?;
             } else {
                 ttl::change_ttl(core, &self.state, in_force.ttl_millis(), edit)?;
             }
@@ -265,23 +262,6 @@ impl Keyspace {
         core.committer.workers.wake();
         Ok(())
     }
-}
-
-/// Records in the MANIFEST that a keyspace is dropped. The drop gets a sequence number, which is its position in the change
-/// feed. Writers must be paused.
-fn record_drop(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
-    let (seqno, ticket) = core.committer.allocate_seqno();
-    let edit = VersionEdit {
-        last_seqno: Some(seqno),
-        keyspaces: vec![KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() }],
-        ..VersionEdit::default()
-    };
-    let recorded =
-        std_lock(&core.retention)
-            .mark_change(&core.committer, Marked::Drop, keyspace, seqno, || core.log_and_apply(edit, |_| ()));
-    // Publish the sequence number even after a failure, because later writes wait for it.
-    core.committer.publish.publish(ticket);
-    recorded
 }
 
 fn check_name(name: &str) -> Result<()> {

@@ -40,12 +40,8 @@ impl Handle {
             core.committer.workers.wake();
         }
         let handle = Arc::new(Handle { core, threads, limit });
-        directory::remember(
-            &*handle.core.store.env,
-            dir,
-            Arc::<Handle>::downgrade(&handle),
-            &handle.core.snapshots,
-        );
+        let Core { store, snapshots, .. } = &*handle.core;
+        directory::remember(&*store.env, dir, Arc::<Handle>::downgrade(&handle), snapshots);
         Ok(handle)
     }
 

@@ -11,7 +11,7 @@ use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::in_memory::{self, Limit};
-use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit, VersionEdit};
+use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::options::CompactionStrategy;
 use crate::retention::Marked;
 use crate::store::{Core, ttl};
@@ -166,31 +166,20 @@ fn add(core: &Core, keyspace: &Arc<KeyspaceState>, added: Vec<AddedFile>) -> Res
     let _pause = core.committer.pause();
     background::flush_keyspace(core, keyspace)?;
     // The tables must not become durable before earlier writes are.
-    core.note_failure(core.committer.sync_under_locks(core.committer.log_end().0))?;
+    core.sync_log()?;
     built.renumber()?;
-    let (seqno, ticket) = core.committer.allocate_seqno();
-    keyspace.lifetimes.note_write(seqno, false, || core.store.env.now_millis());
-    let edit = VersionEdit {
-        last_seqno: Some(seqno),
-        keyspaces: vec![KeyspaceEdit {
+    let edit = |seqno| {
+        keyspace.lifetimes.note_write(seqno, false, || core.store.env.now_millis());
+        KeyspaceEdit {
             id: keyspace.id,
             flushed_seqno: Some(seqno),
             added: built.as_of(seqno, core.store.versions.new_file_number()),
             ages: ttl::ages_up_to(core, keyspace, seqno),
             ..KeyspaceEdit::default()
-        }],
-        ..VersionEdit::default()
+        }
     };
-    let installed =
-        std_lock(&core.retention).mark_change(&core.committer, Marked::Ingest, keyspace, seqno, || {
-            core.log_and_apply(edit, |versions| {
-                for (_, version) in versions {
-                    keyspace.install_ingested(version.clone(), seqno);
-                }
-            })
-        });
-    // Publish the sequence number even after a failure, because later writes wait for it.
-    core.committer.publish.publish(ticket);
+    let install = |version, seqno| keyspace.install_ingested(version, seqno);
+    let installed = core.change_without_log(Marked::Ingest, keyspace, edit, install);
     core.choose_read_mode();
     let was_begun = !matches!(installed, Err(Error::ReadOnly { .. }));
     if installed.is_ok() || (was_begun && core.store.versions.has_failed()) {
@@ -226,12 +215,8 @@ impl Built<'_> {
     /// Returns the tables as the sorted run `run`, with `seqno` as the sequence number of all their entries.
     fn as_of(&self, seqno: SeqNo, run: u64) -> Vec<AddedFile> {
         let counted = |file: &AddedFile| {
-            let meta = FileMeta {
-                seqno_override: Some(seqno),
-                min_seqno: seqno,
-                max_seqno: seqno,
-                ..file.meta.as_ref().clone()
-            };
+            let (meta, seqno_override) = (FileMeta::clone(&file.meta), Some(seqno));
+            let meta = FileMeta { seqno_override, min_seqno: seqno, max_seqno: seqno, ..meta };
             AddedFile { level: file.level, run, meta: Arc::new(meta) }
         };
         self.files.iter().map(counted).collect()

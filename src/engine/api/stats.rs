@@ -1,6 +1,7 @@
 //! [`Stats`]: numbers about the contents and the work of a store.
 
 use crate::store::Core;
+use crate::write::keyspace_state::KeyspaceState;
 use std::fmt;
 use std::sync::atomic::Ordering;
 
@@ -120,40 +121,31 @@ fn ratio(a: u64, b: u64) -> f64 {
     if b == 0 { 0.0 } else { a as f64 / b as f64 }
 }
 
+fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
+    let version = keyspace.version();
+    let used = &version.levels[..version.bottom().map_or(0, |bottom| bottom + 1)];
+    let levels = Vec::from_iter(used.iter().enumerate().map(|(number, level)| LevelStats {
+        level: number,
+        runs: level.runs.len() as u64,
+        tables: level.tables().count() as u64,
+        bytes: level.bytes(),
+        entries: level.tables().map(|t| t.entries).sum(),
+        deletes: level.tables().map(|t| t.deletes).sum(),
+        range_deletes: level.tables().map(|t| t.range_tombstones).sum(),
+    }));
+    let (entries, sealed_memtables) =
+        (levels.iter().map(|l| l.entries).sum(), keyspace.sealed().len() as u64);
+    KeyspaceStats { name: keyspace.name().to_owned(), levels, entries, sealed_memtables }
+}
+
 pub(super) fn stats(core: &Core) -> Stats {
     let (read, write) = (&core.store.metrics.read, &core.store.metrics.write);
     let backpressure = &core.committer.backpressure;
     let stalls = &backpressure.counters;
-    let (mut bottom_bytes, mut unreadable_tables) = (0, 0);
-    let mut table_bytes = 0;
-    let keyspaces: Vec<KeyspaceStats> = core
-        .all_keyspaces()
-        .iter()
-        .map(|keyspace| {
-            let version = keyspace.version();
-            unreadable_tables += keyspace.unreadable.count() as u64;
-            table_bytes += version.bytes();
-            bottom_bytes += version.bottom().map_or(0, |level| version.levels[level].bytes());
-            let levels = version.levels.iter().enumerate().take(version.bottom().map_or(0, |b| b + 1));
-            let levels: Vec<LevelStats> = levels
-                .map(|(number, level)| LevelStats {
-                    level: number,
-                    runs: level.runs.len() as u64,
-                    tables: level.tables().count() as u64,
-                    bytes: level.bytes(),
-                    entries: level.tables().map(|t| t.entries).sum(),
-                    deletes: level.tables().map(|t| t.deletes).sum(),
-                    range_deletes: level.tables().map(|t| t.range_tombstones).sum(),
-                })
-                .collect();
-            KeyspaceStats {
-                name: keyspace.name().to_owned(),
-                entries: levels.iter().map(|l| l.entries).sum(),
-                levels,
-                sealed_memtables: keyspace.sealed().len() as u64,
-            }
-        })
-        .collect();
+    let all = core.all_keyspaces();
+    let keyspaces: Vec<KeyspaceStats> = all.iter().map(|keyspace| keyspace_stats(keyspace)).collect();
+    let table_bytes = keyspaces.iter().flat_map(|keyspace| &keyspace.levels).map(|level| level.bytes).sum();
+    let bottom_bytes = keyspaces.iter().filter_map(|keyspace| keyspace.levels.last()).map(|l| l.bytes).sum();
     let (open_tables, open_table_bytes) = core.caches.tables.open_tables();
     let written = write.wal_bytes.get() + write.flush_bytes.get() + write.compaction_bytes.get();
     Stats {
@@ -190,7 +182,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         sealed_bytes: backpressure.sealed_bytes() as u64,
         snapshots: core.snapshots.count() as u64,
         wal_segments: core.committer.log.closed_segments().len() as u64 + u64::from(!core.read_only),
-        unreadable_tables,
+        unreadable_tables: all.iter().map(|keyspace| keyspace.unreadable.count() as u64).sum(),
         read_only: core.store.health.reason(),
     }
 }

@@ -11,7 +11,7 @@
 //!   one sync of the directory, one of the log, one edit of the MANIFEST
 //! ```
 
-use super::new_tables::{discard, job_context};
+use super::new_tables::{discard, install, job_context};
 use crate::compaction::{self, UnsyncedTable};
 use crate::error::{Error, Result};
 use crate::event::Event;
@@ -252,16 +252,8 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
         keyspaces: keyspaces.collect(),
         ..VersionEdit::default()
     };
-    let installed = core.store.versions.log_and_apply(edit, |versions| {
-        for (flush, (_, version)) in flushes.iter().zip(versions) {
-            flush.keyspace.install(version.clone(), flush.sealed.len());
-        }
-    });
-    if let Err(Error::ReadOnly { .. }) = installed {
-        // The edit was refused before anything was written, so nothing will ever need the new tables.
-        discard(core, flushes.iter().flat_map(|flush| &flush.added));
-    }
-    core.note_failure(installed)?;
+    let flushed: Vec<_> = flushes.iter().map(|flush| (&**flush.keyspace, flush.sealed.len())).collect();
+    install(core, edit, &flushed)?;
     core.store.health.table_space.recover();
     core.choose_read_mode();
     let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();

@@ -51,12 +51,8 @@ fn replace_by_remains(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -
         outputs.finish()
     };
     let (added, _) = core.note_failure(write())?;
-    let removed = vec![(level, number)];
-    replace_tables(
-        core,
-        keyspace,
-        KeyspaceEdit { id: keyspace.id, removed, added, ..KeyspaceEdit::default() },
-    )?;
+    let edit = KeyspaceEdit { id: keyspace.id, removed: vec![(level, number)], added, ..Default::default() };
+    replace_tables(core, keyspace, edit)?;
     core.remove_obsolete();
     Ok(true)
 }

@@ -50,24 +50,28 @@ pub(super) fn panics(core: &Core, keyspace: &KeyspaceState) -> Arc<Panics> {
     Arc::new(Panics::new(move |what| store.events.report(&format_args!("keyspace `{name}`: {what}"))))
 }
 
-/// Records in the MANIFEST that new tables replace others, and shows the new ones to readers.
-pub(super) fn replace_tables(core: &Core, keyspace: &KeyspaceState, edit: KeyspaceEdit) -> Result<()> {
-    let (added, removed) = (edit.added.clone(), edit.removed.clone());
-    let edit = VersionEdit { keyspaces: vec![edit], ..VersionEdit::default() };
+/// Records new tables in the MANIFEST, and shows them to readers. For each keyspace of `edit`, `flushed` has its state and the
+/// number of sealed memtables that the tables replace.
+pub(super) fn install(core: &Core, edit: VersionEdit, flushed: &[(&KeyspaceState, usize)]) -> Result<()> {
+    let added: Vec<AddedFile> = edit.added().cloned().collect();
     let installed = core.store.versions.log_and_apply(edit, |versions| {
-        for (_, version) in versions {
-            keyspace.install(version.clone(), 0);
+        for ((keyspace, sealed), (_, version)) in flushed.iter().zip(versions) {
+            keyspace.install(version.clone(), *sealed);
         }
     });
     if let Err(Error::ReadOnly { .. }) = installed {
         // The edit was refused before anything was written, so nothing will ever need the new tables.
         discard(core, added.iter());
     }
-    core.note_failure(installed)?;
-    let is_moved = |number| added.iter().any(|file| file.meta.number == number);
-    for (_, number) in removed.into_iter().filter(|(_, number)| !is_moved(*number)) {
-        keyspace.unreadable.remove(number);
-    }
+    core.note_failure(installed)
+}
+
+/// Like [`install`], for new tables that replace others.
+pub(super) fn replace_tables(core: &Core, keyspace: &KeyspaceState, edit: KeyspaceEdit) -> Result<()> {
+    let is_moved = |number: &u64| edit.added.iter().any(|file| file.meta.number == *number);
+    let gone: Vec<u64> = edit.removed.iter().map(|&(_, number)| number).filter(|n| !is_moved(n)).collect();
+    install(core, VersionEdit::of(edit), &[(keyspace, 0)])?;
+    gone.into_iter().for_each(|number| keyspace.unreadable.remove(number));
     Ok(())
 }
 

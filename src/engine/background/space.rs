@@ -72,10 +72,8 @@ pub(super) fn seal_for_space(core: &Core) {
     if keyspaces.iter().all(|keyspace| keyspace.quiet_for(now) >= LOG_QUIET)
         && core.committer.log_bytes() >= LEAST_LOG.max(tables / WORTH_LOG)
     {
-        keyspaces
-            .iter()
-            .filter(|keyspace| keyspace.options.log)
-            .for_each(|keyspace| core.committer.seal(keyspace.id));
+        let logged = keyspaces.iter().filter(|keyspace| keyspace.options.log);
+        logged.for_each(|keyspace| core.committer.seal(keyspace.id));
     }
 }
 

@@ -37,13 +37,6 @@ pub(crate) struct KeyspaceRecord {
     pub(crate) overruled: Chosen,
 }
 
-impl KeyspaceRecord {
-    /// Whether the record holds options, which an older version of Esker would drop.
-    fn has_options(&self) -> bool {
-        !(self.own.is_empty() && self.inherited.is_empty())
-    }
-}
-
 /// A table that the edit adds, with its level and run.
 #[derive(Clone, Debug)]
 pub(crate) struct AddedFile {
@@ -94,9 +87,20 @@ pub(crate) struct VersionEdit {
 }
 
 impl VersionEdit {
-    /// Whether the edit records options of keyspaces.
+    /// An edit that changes only one keyspace.
+    pub(crate) fn of(keyspace: KeyspaceEdit) -> VersionEdit {
+        VersionEdit { keyspaces: vec![keyspace], ..VersionEdit::default() }
+    }
+
+    /// The tables that the edit adds or moves, in all keyspaces.
+    pub(crate) fn added(&self) -> impl Iterator<Item = &AddedFile> {
+        self.keyspaces.iter().flat_map(|keyspace| &keyspace.added)
+    }
+
+    /// Whether the edit records options of keyspaces, which an older version of Esker would drop.
     pub(super) fn has_options(&self) -> bool {
-        self.keyspaces.iter().filter_map(|k| k.record.as_ref()).any(KeyspaceRecord::has_options)
+        let mut records = self.keyspaces.iter().filter_map(|keyspace| keyspace.record.as_ref());
+        records.any(|record| !(record.own.is_empty() && record.inherited.is_empty()))
     }
 
     /// Describes the edit in human-readable form. Calls `line` once for each change.

@@ -6,10 +6,10 @@
 //! specification is damage.
 
 use super::ages::{AgeSample, Ages};
-use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
+use super::edit::{AddedFile, KeyspaceEdit, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, FileMeta, Reclaim};
 use esker_table::codec::varint::{self, Reader};
-use esker_table::{FormatId, RangeTombstone};
+use esker_table::{FormatId, Properties, RangeTombstone};
 use std::sync::Arc;
 
 /// A reader may skip an unknown tag that has this bit.
@@ -153,19 +153,12 @@ impl VersionEdit {
                 tag::NEXT_KEYSPACE => fields.once(&mut edit.next_keyspace, number_u32(value)?)?,
                 tag::REPAIRED => fields.once(&mut edit.repaired, number(value)?)?,
                 tag::CLOSED_WAL => {
-                    let mut reader = Reader::new(value);
-                    let pair = reader.varint().zip(reader.varint()).filter(|_| reader.is_empty());
-                    fields.once(&mut edit.closed_wal, pair.ok_or_else(|| fields.cut_off())?)?;
+                    fields.once(&mut edit.closed_wal, pair(value).ok_or_else(|| fields.cut_off())?)?
                 }
-                tag::OBSOLETE => {
-                    if !edit.obsolete.is_empty() {
-                        return Err(fields.twice());
-                    }
-                    let mut reader = Reader::new(value);
-                    while !reader.is_empty() {
-                        edit.obsolete.push(reader.varint().ok_or_else(|| fields.cut_off())?);
-                    }
+                tag::OBSOLETE if edit.obsolete.is_empty() => {
+                    edit.obsolete = varints(value).ok_or_else(|| fields.cut_off())?
                 }
+                tag::OBSOLETE => return Err(fields.twice()),
                 tag::KEYSPACE => edit.keyspaces.push(decode_keyspace(value, reclaim)?),
                 _ => fields.unknown()?,
             }
@@ -204,24 +197,22 @@ fn encode_keyspace(edit: &KeyspaceEdit, out: &mut Vec<u8>) {
 
 fn decode_keyspace(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<KeyspaceEdit, DecodeError> {
     let mut edit = KeyspaceEdit::default();
-    let mut id: Option<KeyspaceId> = None;
     let mut fields = Fields::new("keyspace", bytes);
     while let Some((tag, value)) = fields.next()? {
         match tag {
-            keyspace_tag::ID => fields.once(&mut id, number_u32(value)?)?,
+            keyspace_tag::ID => fields.once(&mut edit.id, number_u32(value)?)?,
             keyspace_tag::RECORD => fields.once(&mut edit.record, decode_record(value)?)?,
-            keyspace_tag::DROPPED => fields.flag(&mut edit.dropped, value)?,
+            keyspace_tag::DROPPED => fields.flag(&mut edit.dropped, true, value)?,
             keyspace_tag::FLUSHED => fields.once(&mut edit.flushed_seqno, number(value)?)?,
             keyspace_tag::REMOVED => {
-                let mut reader = Reader::new(value);
-                let level = level(&mut reader).ok_or_else(|| fields.cut_off())?;
-                let file = reader.varint().filter(|_| reader.is_empty()).ok_or_else(|| fields.cut_off())?;
-                edit.removed.push((level, file));
+                let removed =
+                    pair(value).and_then(|(level, file)| Some((usize::try_from(level).ok()?, file)));
+                edit.removed.push(removed.ok_or_else(|| fields.cut_off())?);
             }
             keyspace_tag::ADDED => {
                 let mut reader = Reader::new(value);
-                let level = level(&mut reader).ok_or_else(|| fields.cut_off())?;
-                let run = reader.varint().ok_or_else(|| fields.cut_off())?;
+                let level = reader.varint().and_then(|level| usize::try_from(level).ok());
+                let (level, run) = level.zip(reader.varint()).ok_or_else(|| fields.cut_off())?;
                 let meta = Arc::new(decode_file(reader.rest(), reclaim)?);
                 edit.added.push(AddedFile { level, run, meta });
             }
@@ -234,22 +225,14 @@ fn decode_keyspace(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<KeyspaceEdit,
             _ => fields.unknown()?,
         }
     }
-    edit.id = fields.required(id, "id")?;
+    fields.require(&[(keyspace_tag::ID, "id")])?;
     Ok(edit)
 }
 
 /// Decodes the age samples of a keyspace. `None` if there is no sample or the last one is cut off.
 fn age_samples(value: &[u8]) -> Option<Vec<AgeSample>> {
-    let mut reader = Reader::new(value);
-    let mut samples = Vec::new();
-    while samples.is_empty() || !reader.is_empty() {
-        samples.push(AgeSample { seqno: reader.varint()?, millis: reader.varint()? });
-    }
-    Some(samples)
-}
-
-fn level(reader: &mut Reader<'_>) -> Option<usize> {
-    usize::try_from(reader.varint()?).ok()
+    let numbers = varints(value).filter(|numbers| !numbers.is_empty() && numbers.len() % 2 == 0)?;
+    Some(numbers.chunks(2).map(|pair| AgeSample { seqno: pair[0], millis: pair[1] }).collect())
 }
 
 pub(super) fn encode_record(record: &KeyspaceRecord, out: &mut Vec<u8>) {
@@ -281,31 +264,24 @@ pub(super) fn encode_record(record: &KeyspaceRecord, out: &mut Vec<u8>) {
 }
 
 pub(super) fn decode_record(bytes: &[u8]) -> Result<KeyspaceRecord, DecodeError> {
-    let mut record = KeyspaceRecord::default();
-    let (mut name, mut kind, mut no_log) = (None, None, false);
-    let (mut own, mut inherited, mut overruled) = (None, None, None);
+    let mut record = KeyspaceRecord { log: true, ..KeyspaceRecord::default() };
     let mut fields = Fields::new("keyspace record", bytes);
     while let Some((tag, value)) = fields.next()? {
         match tag {
-            record_tag::NAME => fields.once(&mut name, text(value)?)?,
-            record_tag::NO_LOG => fields.flag(&mut no_log, value)?,
+            record_tag::NAME => fields.once(&mut record.name, text(value)?)?,
+            record_tag::NO_LOG => fields.flag(&mut record.log, false, value)?,
             record_tag::FILTER => fields.once(&mut record.filter, text(value)?)?,
             record_tag::FOLD => fields.once(&mut record.fold, text(value)?)?,
             record_tag::COLLECTOR => fields.once(&mut record.collector, text(value)?)?,
             record_tag::MERGE_OPERATOR => fields.once(&mut record.merge_operator, text(value)?)?,
-            record_tag::KIND => fields.once(&mut kind, text(value)?)?,
-            record_tag::OPTIONS => fields.once(&mut own, keyspace_options::decode(value)?)?,
-            record_tag::INHERITED => fields.once(&mut inherited, keyspace_options::decode(value)?)?,
-            record_tag::OVERRULED => fields.once(&mut overruled, keyspace_options::decode(value)?)?,
+            record_tag::KIND => fields.once(&mut record.kind, text(value)?)?,
+            record_tag::OPTIONS => fields.once(&mut record.own, keyspace_options::decode(value)?)?,
+            record_tag::INHERITED => fields.once(&mut record.inherited, keyspace_options::decode(value)?)?,
+            record_tag::OVERRULED => fields.once(&mut record.overruled, keyspace_options::decode(value)?)?,
             _ => fields.unknown()?,
         }
     }
-    record.name = fields.required(name, "name")?;
-    record.kind = kind.unwrap_or_default();
-    record.own = own.unwrap_or_default();
-    record.inherited = inherited.unwrap_or_default();
-    record.overruled = overruled.unwrap_or_default();
-    record.log = !no_log;
+    fields.require(&[(record_tag::NAME, "name")])?;
     Ok(record)
 }
 
@@ -342,50 +318,42 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
     }
 }
 
-/// The fields of a `FileMeta` during decoding. Required fields are `None` until they have been read.
-#[derive(Default)]
-struct FileFields {
-    number: Option<u64>,
-    format: Option<u32>,
-    size: Option<u64>,
-    smallest: Option<Vec<u8>>,
-    largest: Option<Vec<u8>>,
-    largest_exclusive: bool,
-    clipped: bool,
-    min_seqno: Option<u64>,
-    max_seqno: Option<u64>,
-    seqno_override: Option<u64>,
-    entries: Option<u64>,
-    deletes: Option<u64>,
-    range_tombstones: Option<u64>,
-    created: Option<u64>,
-    half_expired_at: Option<u64>,
-    foreign: bool,
-    kept_tombstones: Vec<RangeTombstone>,
-    kept_collected: Vec<(String, Vec<u8>)>,
-}
+/// The fields that every file has, with their names for errors.
+const REQUIRED_OF_FILES: &[(u64, &str)] = &[
+    (file_tag::NUMBER, "number"),
+    (file_tag::FORMAT, "format"),
+    (file_tag::SIZE, "size"),
+    (file_tag::SMALLEST, "smallest"),
+    (file_tag::LARGEST, "largest"),
+    (file_tag::MIN_SEQNO, "min seqno"),
+    (file_tag::MAX_SEQNO, "max seqno"),
+    (file_tag::ENTRIES, "entries"),
+    (file_tag::CREATED, "created"),
+];
 
 fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeError> {
-    let mut f = FileFields::default();
+    let guard = |number| FileGuard::new(number, Arc::clone(reclaim));
+    // The record of an empty table has the defaults of all optional fields.
+    let mut f = FileMeta::written(0, FormatId(0), 0, Properties::default(), 0, guard(0));
     let mut fields = Fields::new("file", bytes);
     while let Some((tag, value)) = fields.next()? {
         match tag {
             file_tag::NUMBER => fields.once(&mut f.number, number(value)?)?,
-            file_tag::FORMAT => fields.once(&mut f.format, number_u32(value)?)?,
+            file_tag::FORMAT => fields.once(&mut f.format, FormatId(number_u32(value)?))?,
             file_tag::SIZE => fields.once(&mut f.size, number(value)?)?,
             file_tag::SMALLEST => fields.once(&mut f.smallest, value.to_vec())?,
             file_tag::LARGEST => fields.once(&mut f.largest, value.to_vec())?,
-            file_tag::LARGEST_EXCLUSIVE => fields.flag(&mut f.largest_exclusive, value)?,
-            file_tag::CLIPPED => fields.flag(&mut f.clipped, value)?,
+            file_tag::LARGEST_EXCLUSIVE => fields.flag(&mut f.largest_exclusive, true, value)?,
+            file_tag::CLIPPED => fields.flag(&mut f.clipped, true, value)?,
             file_tag::MIN_SEQNO => fields.once(&mut f.min_seqno, number(value)?)?,
             file_tag::MAX_SEQNO => fields.once(&mut f.max_seqno, number(value)?)?,
             file_tag::SEQNO_OVERRIDE => fields.once(&mut f.seqno_override, number(value)?)?,
             file_tag::ENTRIES => fields.once(&mut f.entries, number(value)?)?,
             file_tag::DELETES => fields.once(&mut f.deletes, number(value)?)?,
             file_tag::RANGE_TOMBSTONES => fields.once(&mut f.range_tombstones, number(value)?)?,
-            file_tag::CREATED => fields.once(&mut f.created, number(value)?)?,
+            file_tag::CREATED => fields.once(&mut f.created_millis, number(value)?)?,
             file_tag::HALF_EXPIRED => fields.once(&mut f.half_expired_at, number(value)?)?,
-            file_tag::FOREIGN => fields.flag(&mut f.foreign, value)?,
+            file_tag::FOREIGN => fields.flag(&mut f.own, false, value)?,
             file_tag::KEPT_TOMBSTONE => {
                 f.kept_tombstones.push(tombstone(value).ok_or_else(|| fields.cut_off())?);
             }
@@ -397,28 +365,8 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
             _ => fields.unknown()?,
         }
     }
-    let number = fields.required(f.number, "number")?;
-    Ok(FileMeta {
-        number,
-        format: FormatId(fields.required(f.format, "format")?),
-        size: fields.required(f.size, "size")?,
-        smallest: fields.required(f.smallest, "smallest")?,
-        largest: fields.required(f.largest, "largest")?,
-        largest_exclusive: f.largest_exclusive,
-        clipped: f.clipped,
-        min_seqno: fields.required(f.min_seqno, "min seqno")?,
-        max_seqno: fields.required(f.max_seqno, "max seqno")?,
-        seqno_override: f.seqno_override,
-        entries: fields.required(f.entries, "entries")?,
-        deletes: f.deletes.unwrap_or(0),
-        range_tombstones: f.range_tombstones.unwrap_or(0),
-        created_millis: fields.required(f.created, "created")?,
-        half_expired_at: f.half_expired_at,
-        own: !f.foreign,
-        kept_tombstones: f.kept_tombstones,
-        kept_collected: f.kept_collected,
-        guard: FileGuard::new(number, Arc::clone(reclaim)),
-    })
+    fields.require(REQUIRED_OF_FILES)?;
+    Ok(FileMeta { guard: guard(f.number), ..f })
 }
 
 fn tombstone(value: &[u8]) -> Option<RangeTombstone> {
@@ -426,6 +374,16 @@ fn tombstone(value: &[u8]) -> Option<RangeTombstone> {
     let (start, end) = (reader.bytes()?.to_vec(), reader.bytes()?.to_vec());
     let seqno = reader.varint().filter(|_| reader.is_empty())?;
     Some(RangeTombstone { start, end, seqno })
+}
+
+/// The numbers that fill `value`. `None` if the last one is cut off.
+fn varints(value: &[u8]) -> Option<Vec<u64>> {
+    let mut reader = Reader::new(value);
+    std::iter::from_fn(|| (!reader.is_empty()).then(|| reader.varint())).collect()
+}
+
+fn pair(value: &[u8]) -> Option<(u64, u64)> {
+    <[u64; 2]>::try_from(varints(value)?).ok().map(Into::into)
 }
 
 fn number(value: &[u8]) -> Result<u64, DecodeError> {
@@ -446,11 +404,13 @@ struct Fields<'a> {
     of: &'static str,
     reader: Reader<'a>,
     tag: u64,
+    /// The tags that were read, of the fields that may be there only once.
+    seen: Vec<u64>,
 }
 
 impl<'a> Fields<'a> {
     fn new(of: &'static str, bytes: &'a [u8]) -> Fields<'a> {
-        Fields { of, reader: Reader::new(bytes), tag: 0 }
+        Fields { of, reader: Reader::new(bytes), tag: 0, seen: Vec::new() }
     }
 
     fn next(&mut self) -> Result<Option<(u64, &'a [u8])>, DecodeError> {
@@ -462,21 +422,22 @@ impl<'a> Fields<'a> {
         Ok(Some((self.tag, value)))
     }
 
-    fn once<T>(&self, slot: &mut Option<T>, value: T) -> Result<(), DecodeError> {
-        match slot.replace(value) {
-            None => Ok(()),
-            Some(_) => Err(self.twice()),
+    /// Stores the `value` of a field that may be there only once.
+    fn once<T, S: From<T>>(&mut self, slot: &mut S, value: T) -> Result<(), DecodeError> {
+        if self.seen.contains(&self.tag) {
+            return Err(self.twice());
         }
+        self.seen.push(self.tag);
+        *slot = value.into();
+        Ok(())
     }
 
-    fn flag(&self, slot: &mut bool, value: &[u8]) -> Result<(), DecodeError> {
+    /// Reads a field without a value, which sets `slot` to `to`.
+    fn flag(&mut self, slot: &mut bool, to: bool, value: &[u8]) -> Result<(), DecodeError> {
         if !value.is_empty() {
             return Err(damaged(format!("{}: field {} must be empty", self.of, self.tag)));
         }
-        match std::mem::replace(slot, true) {
-            false => Ok(()),
-            true => Err(self.twice()),
-        }
+        self.once(slot, to)
     }
 
     fn twice(&self) -> DecodeError {
@@ -497,8 +458,10 @@ impl<'a> Fields<'a> {
         )))
     }
 
-    fn required<T>(&self, value: Option<T>, name: &str) -> Result<T, DecodeError> {
-        value.ok_or_else(|| damaged(format!("{}: the {name} is missing", self.of)))
+    /// Fails unless all these fields were read.
+    fn require(&self, fields: &[(u64, &str)]) -> Result<(), DecodeError> {
+        let missing = fields.iter().find(|(tag, _)| !self.seen.contains(tag));
+        missing.map_or(Ok(()), |(_, name)| Err(damaged(format!("{}: the {name} is missing", self.of))))
     }
 }
 

@@ -62,14 +62,8 @@ pub(crate) fn read_current(env: &dyn Env, dir: &Path) -> Result<Option<u64>> {
         Err(e) => return Err(failed(e)),
     };
     let bytes = source.read(0, source.len().min(MAX_CURRENT_LEN) as usize).map_err(failed)?;
-    match decode_current(&bytes) {
-        Some(number) => Ok(Some(number)),
-        None => Err(Error::corruption(
-            &path,
-            0,
-            "it does not name a MANIFEST; run `esker repair` to rebuild it from the tables",
-        )),
-    }
+    let what = "it does not name a MANIFEST; run `esker repair` to rebuild it from the tables";
+    decode_current(&bytes).map(Some).ok_or_else(|| Error::corruption(&path, 0, what))
 }
 
 /// Writes and syncs `CURRENT.tmp`, pointing to MANIFEST `number`.
@@ -91,11 +85,11 @@ fn switch_current(env: &dyn Env, dir: &Path) -> Result<()> {
 /// A MANIFEST that accepts edits.
 #[derive(Debug)]
 pub(crate) struct Manifest {
-    number: u64,
+    pub(super) number: u64,
     path: PathBuf,
     file: Box<dyn WritableFile>,
     /// The bytes written.
-    len: u64,
+    pub(super) len: u64,
     /// The bytes synced: everything except the last seal, which is the empty record after an edit.
     synced: u64,
     /// The offset at which the first edit ends. That edit is a snapshot of the whole state.
@@ -150,23 +144,11 @@ impl Manifest {
         Ok(manifest)
     }
 
-    pub(crate) fn number(&self) -> u64 {
-        self.number
-    }
-
-    /// Whether the MANIFEST may record options of keyspaces.
-    pub(crate) fn guards_options(&self) -> bool {
-        self.guards_options
-    }
-
-    /// The length of the file in bytes.
-    pub(crate) fn len(&self) -> u64 {
-        self.len
-    }
-
-    /// Returns the size of the edits after the initial snapshot, and the size of the snapshot, in bytes.
-    pub(crate) fn growth(&self) -> (u64, u64) {
-        (self.len - self.snapshot_end, self.snapshot_end)
+    /// Whether a new MANIFEST must replace this one before `edit` is appended. That is so if the edits are larger than both
+    /// the snapshot and `least` bytes, or if `edit` records the first options.
+    pub(super) fn is_unfit_for(&self, edit: &VersionEdit, least: u64) -> bool {
+        self.len - self.snapshot_end > self.snapshot_end.max(least)
+            || (edit.has_options() && !self.guards_options)
     }
 
     /// Writes an edit and makes it durable. Then writes a seal: an empty record, which proves that the edit was synced.

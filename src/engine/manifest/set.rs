@@ -225,8 +225,7 @@ impl VersionSet {
         let (checked, new_tables) = {
             let state = std_lock(&self.state);
             let checked = state.check(&edit).map_err(|what| Error::invalid("version edit", what))?;
-            let added = edit.keyspaces.iter().flat_map(|k| &k.added);
-            let new = added.map(|a| &a.meta).filter(|m| !state.is_live(m.number)).cloned();
+            let new = edit.added().map(|a| &a.meta).filter(|m| !state.is_live(m.number)).cloned();
             (checked, new.collect::<Vec<_>>())
         };
         let mut unpublished = Vec::new();
@@ -241,7 +240,7 @@ impl VersionSet {
             *log = match &*log {
                 Log::Open(manifest) if error.is_out_of_space() => {
                     let unpublished = unpublished.iter().map(|file| file.temporary_name()).collect();
-                    Log::OutOfSpace { previous: manifest.number(), reason, unpublished }
+                    Log::OutOfSpace { previous: manifest.number, reason, unpublished }
                 }
                 _ => Log::Failed(reason),
             };
@@ -258,10 +257,8 @@ impl VersionSet {
 
     fn write(&self, log: &mut Log, edit: &VersionEdit) -> Result<()> {
         if let Log::Open(manifest) = log {
-            let (edits, snapshot) = manifest.growth();
-            let is_unguarded = edit.has_options() && !manifest.guards_options();
-            if edits > snapshot.max(self.rotate_after) || is_unguarded {
-                *manifest = self.rewrite(manifest.number(), edit.has_options())?;
+            if manifest.is_unfit_for(edit, self.rotate_after) {
+                *manifest = self.rewrite(manifest.number, edit.has_options())?;
             }
             manifest.append(edit)?;
         }
@@ -369,7 +366,7 @@ impl VersionSet {
     pub(crate) fn verify(&self) -> Result<()> {
         let log = std_lock(&self.log);
         let (mode, written) = match &*log {
-            Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number(), manifest.len()))),
+            Log::Open(manifest) => (Recovery::Absolute, Some((manifest.number, manifest.len))),
             // Tolerate a torn tail. A failed write may have left one, or it was already there when the store was opened.
             Log::Loaded(_) | Log::Failed(_) | Log::OutOfSpace { .. } | Log::Closed => {
                 (Recovery::TolerateTornTail, None)
@@ -413,15 +410,6 @@ impl VersionSet {
     #[cfg(test)]
     pub(crate) fn table_path(&self, number: u64) -> PathBuf {
         self.path(self.state().files().find(|file| file.number() == number).unwrap())
-    }
-
-    /// The length of the MANIFEST in bytes. 0 if none is being written.
-    #[cfg(test)]
-    pub(crate) fn manifest_len(&self) -> u64 {
-        match &*std_lock(&self.log) {
-            Log::Open(manifest) => manifest.len(),
-            _ => 0,
-        }
     }
 
     /// Returns the numbers of the obsolete tables whose last reader has finished since the previous call. The caller removes

@@ -167,7 +167,7 @@ impl StoreState {
         let removed: BTreeSet<u64> =
             edit.keyspaces.iter().flat_map(|k| &k.removed).map(|&(_, number)| number).collect();
         let mut added_here = BTreeSet::new();
-        for added in edit.keyspaces.iter().flat_map(|k| &k.added) {
+        for added in edit.added() {
             let number = added.meta.number;
             if number >= next_file {
                 return Err(format!("table {number} is added, but the number was never given out"));
@@ -184,7 +184,7 @@ impl StoreState {
     /// Applies the result that [`check`](StoreState::check) computed from this state. Marks tables that no
     /// version names any more, so that their files are removed after the last reader is gone.
     pub(crate) fn take(&mut self, edit: &VersionEdit, checked: Checked) {
-        let highest = edit.keyspaces.iter().flat_map(|k| &k.added).map(|a| a.meta.max_seqno).max();
+        let highest = edit.added().map(|a| a.meta.max_seqno).max();
         self.next_file = self.next_file.max(edit.next_file.unwrap_or(0));
         self.last_seqno = self.last_seqno.max(edit.last_seqno.unwrap_or(0)).max(highest.unwrap_or(0));
         self.oldest_wal = self.oldest_wal.max(edit.oldest_wal.unwrap_or(0));
@@ -194,8 +194,7 @@ impl StoreState {
         self.repaired = self.repaired.max(edit.repaired.unwrap_or(0));
         self.next_keyspace = self.next_keyspace.max(edit.next_keyspace.unwrap_or(0));
         self.obsolete.extend(&edit.obsolete);
-        let kept: BTreeSet<u64> =
-            edit.keyspaces.iter().flat_map(|k| &k.added).map(|a| a.meta.number).collect();
+        let kept: BTreeSet<u64> = edit.added().map(|a| a.meta.number).collect();
         for keyspace in &edit.keyspaces {
             let Some(before) = self.keyspaces.get(&keyspace.id) else { continue };
             let removed: BTreeSet<u64> = keyspace.removed.iter().map(|&(_, number)| number).collect();
@@ -234,25 +233,15 @@ impl StoreState {
 
     /// The edit that turns an empty state into this one.
     pub(crate) fn snapshot(&self) -> VersionEdit {
-        let keyspaces = self.keyspaces.iter().map(|(&id, keyspace)| {
-            let mut added = Vec::new();
-            for (level, runs) in keyspace.version.levels.iter().enumerate() {
-                for run in &runs.runs {
-                    added.extend(run.tables.iter().map(|table| AddedFile {
-                        level,
-                        run: run.id,
-                        meta: Arc::clone(table),
-                    }));
-                }
-            }
-            KeyspaceEdit {
-                id,
-                record: Some(keyspace.record.clone()),
-                flushed_seqno: Some(keyspace.flushed_seqno),
-                added,
-                ages: keyspace.ages.clone(),
-                ..KeyspaceEdit::default()
-            }
+        let add =
+            |(level, run, table): (usize, u64, &Arc<FileMeta>)| AddedFile { level, run, meta: table.clone() };
+        let keyspaces = self.keyspaces.iter().map(|(&id, keyspace)| KeyspaceEdit {
+            id,
+            record: Some(keyspace.record.clone()),
+            flushed_seqno: Some(keyspace.flushed_seqno),
+            added: keyspace.version.places().map(add).collect(),
+            ages: keyspace.ages.clone(),
+            ..KeyspaceEdit::default()
         });
         VersionEdit {
             next_file: Some(self.next_file),

@@ -97,13 +97,16 @@ impl Version {
         self.levels.iter().map(Level::bytes).sum()
     }
 
-    /// The level, the run and the record of a table.
-    pub(crate) fn find(&self, number: u64) -> Option<(usize, u64, &Arc<FileMeta>)> {
+    /// Every table, with its level and run.
+    pub(super) fn places(&self) -> impl Iterator<Item = (usize, u64, &Arc<FileMeta>)> {
         let runs =
             self.levels.iter().enumerate().flat_map(|(level, l)| l.runs.iter().map(move |run| (level, run)));
-        let mut tables =
-            runs.flat_map(|(level, run)| run.tables.iter().map(move |table| (level, run.id, table)));
-        tables.find(|(_, _, table)| table.number == number)
+        runs.flat_map(|(level, run)| run.tables.iter().map(move |table| (level, run.id, table)))
+    }
+
+    /// The level, the run and the record of a table.
+    pub(crate) fn find(&self, number: u64) -> Option<(usize, u64, &Arc<FileMeta>)> {
+        self.places().find(|(_, _, table)| table.number == number)
     }
 
     /// The last level that has a table.

@@ -8,27 +8,16 @@ use esker_table::codec::Compression;
 use std::fmt;
 use std::time::Duration;
 
-/// One bit for each option whose setter was called. The option counts as set even if its value equals the
-/// default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SetOptions(u8);
-
-impl SetOptions {
-    pub(crate) const FORMAT: SetOptions = SetOptions(1);
-    pub(crate) const COMPRESSION: SetOptions = SetOptions(1 << 1);
-    pub(crate) const FILTER_BITS: SetOptions = SetOptions(1 << 2);
-    pub(crate) const BLOCK_BYTES: SetOptions = SetOptions(1 << 3);
-    pub(crate) const COMPACTION: SetOptions = SetOptions(1 << 4);
-    pub(crate) const TTL: SetOptions = SetOptions(1 << 5);
-    pub(crate) const LOG: SetOptions = SetOptions(1 << 6);
-
-    pub(crate) fn add(&mut self, other: SetOptions) {
-        self.0 |= other.0;
-    }
-
-    pub(crate) fn has(self, other: SetOptions) -> bool {
-        self.0 & other.0 != 0
-    }
+/// The options whose setters were called. Such an option counts as set even if its value equals the default.
+#[derive(Clone, Copy, Default)]
+pub(super) struct SetOptions {
+    pub(super) format: bool,
+    pub(super) compression: bool,
+    pub(super) filter_bits: bool,
+    pub(super) block_bytes: bool,
+    pub(super) compaction: bool,
+    pub(super) ttl: bool,
+    pub(super) log: bool,
 }
 
 /// The options that were explicitly set for a keyspace. A field is `None` if its option was not set.
@@ -51,24 +40,12 @@ impl Chosen {
         }
         let (given, default) = (options.given, KeyspaceOptions::default());
         Chosen {
-            format: choice(given.has(SetOptions::FORMAT), &options.format, &default.format),
-            compression: choice(
-                given.has(SetOptions::COMPRESSION),
-                &options.compression,
-                &default.compression,
-            ),
-            filter_bits: choice(
-                given.has(SetOptions::FILTER_BITS),
-                &options.filter_bits,
-                &default.filter_bits,
-            ),
-            block_bytes: choice(
-                given.has(SetOptions::BLOCK_BYTES),
-                &options.block_bytes,
-                &default.block_bytes,
-            ),
-            compaction: choice(given.has(SetOptions::COMPACTION), &options.compaction, &default.compaction),
-            ttl: choice(given.has(SetOptions::TTL), &options.ttl, &default.ttl),
+            format: choice(given.format, &options.format, &default.format),
+            compression: choice(given.compression, &options.compression, &default.compression),
+            filter_bits: choice(given.filter_bits, &options.filter_bits, &default.filter_bits),
+            block_bytes: choice(given.block_bytes, &options.block_bytes, &default.block_bytes),
+            compaction: choice(given.compaction, &options.compaction, &default.compaction),
+            ttl: choice(given.ttl, &options.ttl, &default.ttl),
         }
     }
 
@@ -105,45 +82,32 @@ impl Chosen {
 
     /// Copies the options that were set into `options`.
     pub(crate) fn put_into(self, options: &mut KeyspaceOptions) {
-        fn put<T>(given: &mut SetOptions, which: SetOptions, field: &mut T, choice: Option<T>) {
+        fn put<T>(is_given: &mut bool, field: &mut T, choice: Option<T>) {
             if let Some(choice) = choice {
-                *field = choice;
-                given.add(which);
+                (*is_given, *field) = (true, choice);
             }
         }
-        let given = &mut options.given;
-        put(given, SetOptions::FORMAT, &mut options.format, self.format);
-        put(given, SetOptions::COMPRESSION, &mut options.compression, self.compression);
-        put(given, SetOptions::FILTER_BITS, &mut options.filter_bits, self.filter_bits);
-        put(given, SetOptions::BLOCK_BYTES, &mut options.block_bytes, self.block_bytes);
-        put(given, SetOptions::COMPACTION, &mut options.compaction, self.compaction);
-        put(given, SetOptions::TTL, &mut options.ttl, self.ttl);
+        put(&mut options.given.format, &mut options.format, self.format);
+        put(&mut options.given.compression, &mut options.compression, self.compression);
+        put(&mut options.given.filter_bits, &mut options.filter_bits, self.filter_bits);
+        put(&mut options.given.block_bytes, &mut options.block_bytes, self.block_bytes);
+        put(&mut options.given.compaction, &mut options.compaction, self.compaction);
+        put(&mut options.given.ttl, &mut options.ttl, self.ttl);
     }
 }
 
 /// One line, such as `format plain, ttl 3600s`.
 impl fmt::Display for Chosen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut said = Vec::new();
-        if let Some(format) = &self.format {
-            said.push(format!("format {}", by_level(format)));
-        }
-        if let Some(compression) = &self.compression {
-            said.push(format!("compression {}", by_level(compression)));
-        }
-        if let Some(bits) = &self.filter_bits {
-            said.push(format!("filter_bits {}", by_level(bits)));
-        }
-        if let Some(bytes) = self.block_bytes {
-            said.push(format!("block_bytes {bytes}"));
-        }
-        if let Some(compaction) = self.compaction {
-            said.push(format!("compaction {compaction}"));
-        }
-        if let Some(ttl) = self.ttl {
-            said.push(ttl.map_or("ttl none".to_owned(), |ttl| format!("ttl {ttl:?}")));
-        }
-        f.write_str(&said.join(", "))
+        let said = [
+            self.format.as_ref().map(|format| format!("format {}", by_level(format))),
+            self.compression.as_ref().map(|compression| format!("compression {}", by_level(compression))),
+            self.filter_bits.as_ref().map(|bits| format!("filter_bits {}", by_level(bits))),
+            self.block_bytes.map(|bytes| format!("block_bytes {bytes}")),
+            self.compaction.map(|compaction| format!("compaction {compaction}")),
+            self.ttl.map(|ttl| ttl.map_or("ttl none".to_owned(), |ttl| format!("ttl {ttl:?}"))),
+        ];
+        f.write_str(&Vec::from_iter(said.into_iter().flatten()).join(", "))
     }
 }
 

@@ -66,23 +66,16 @@ pub(crate) fn segment_features(keeps_changes: bool, is_marked: bool) -> Features
     }
 }
 
-/// The purpose of a log.
+/// The purpose of a log, with its code in the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogKind {
     /// A segment of the write-ahead log. Its payloads are write batches.
-    Wal,
+    Wal = 1,
     /// A MANIFEST. Its payloads are version edits.
-    Manifest,
+    Manifest = 2,
 }
 
 impl LogKind {
-    fn code(self) -> u32 {
-        match self {
-            LogKind::Wal => 1,
-            LogKind::Manifest => 2,
-        }
-    }
-
     /// The feature bits that this version of Esker knows.
     fn features(self) -> Features {
         match self {
@@ -92,11 +85,7 @@ impl LogKind {
     }
 
     fn from_code(code: u32) -> Option<LogKind> {
-        match code {
-            1 => Some(LogKind::Wal),
-            2 => Some(LogKind::Manifest),
-            _ => None,
-        }
+        [LogKind::Wal, LogKind::Manifest].into_iter().find(|&kind| kind as u32 == code)
     }
 }
 

@@ -95,7 +95,13 @@ pub(crate) enum LogEnd {
 
 /// Reads a log from front to back.
 pub(crate) struct LogReader {
-    file: ReadWindow,
+    source: Arc<dyn ByteSource>,
+    /// How many bytes of the file count.
+    len: u64,
+    /// The part of the file that is in memory: its offset and its bytes.
+    window: (u64, Slice),
+    /// How many bytes the next read takes.
+    ahead: usize,
     path: PathBuf,
     expect: Expect,
     header: Option<LogHeader>,
@@ -112,7 +118,17 @@ impl LogReader {
     /// `Corruption` if the header belongs to another log. Also if the header is damaged, and either it was durable or the
     /// recovery mode tolerates no damage. `Unsupported` if the log is from a newer version. `Io`.
     pub(crate) fn open(source: Arc<dyn ByteSource>, path: &Path, expect: Expect) -> Result<LogReader> {
-        let mut reader = LogReader::open_lenient(source, path, expect)?;
+        LogReader::open_up_to(source, path, expect, u64::MAX)
+    }
+
+    /// Like [`open`](LogReader::open), but treats the file as if it had at most `len` bytes.
+    pub(crate) fn open_up_to(
+        source: Arc<dyn ByteSource>,
+        path: &Path,
+        expect: Expect,
+        len: u64,
+    ) -> Result<LogReader> {
+        let mut reader = LogReader::unread(source, path, expect, len).with_header()?;
         if reader.header.is_none() {
             reader.at = 0;
             reader.end = Some(reader.judge("its header is damaged")?);
@@ -120,8 +136,8 @@ impl LogReader {
         Ok(reader)
     }
 
-    /// Creates a reader that starts at `offset`, which must be where a record begins or where the records end. Does not
-    /// read the header.
+    /// Creates a reader that starts at `offset`, which must be where a record begins or where the records end. It reads
+    /// neither the header nor anything after `expect.synced`.
     ///
     /// # Errors
     /// `Corruption` if the file ends before `offset`.
@@ -131,33 +147,29 @@ impl LogReader {
         expect: Expect,
         offset: u64,
     ) -> Result<LogReader> {
-        let mut reader = LogReader::unread(source, path, expect, offset);
-        reader.file.ahead = FIRST_WINDOW;
-        match reader.len() {
-            len if len < offset => {
-                Err(reader.corruption(len, format!("the file ends here, but it had {offset} bytes")))
-            }
-            _ => Ok(reader),
+        let reader = LogReader::unread(source, path, expect, expect.synced.max(offset));
+        if reader.len < offset {
+            return Err(
+                reader.corruption(reader.len, format!("the file ends here, but it had {offset} bytes"))
+            );
         }
+        Ok(LogReader { at: offset, ahead: FIRST_WINDOW, ..reader })
     }
 
-    fn unread(source: Arc<dyn ByteSource>, path: &Path, expect: Expect, at: u64) -> LogReader {
-        let file = ReadWindow { source, bytes: Slice::new(), at: 0, ahead: WINDOW };
-        LogReader { file, path: path.to_owned(), expect, header: None, read_only: false, at, end: None }
-    }
-
-    /// Reads the header, or continues without one if it is damaged. The next record is the first after the header.
-    pub(super) fn open_lenient(
-        source: Arc<dyn ByteSource>,
-        path: &Path,
-        expect: Expect,
-    ) -> Result<LogReader> {
-        let mut reader = LogReader::unread(source, path, expect, HEADER_LEN as u64);
-        if reader.file.len() >= HEADER_LEN as u64 {
-            let bytes = reader.bytes(0, HEADER_LEN)?;
-            reader.decode_header(&bytes)?;
+    /// A reader of the first `len` bytes. The next record is the first after the header.
+    pub(super) fn unread(source: Arc<dyn ByteSource>, path: &Path, expect: Expect, len: u64) -> LogReader {
+        LogReader {
+            len: len.min(source.len()),
+            source,
+            window: (0, Slice::new()),
+            ahead: WINDOW,
+            path: path.to_owned(),
+            expect,
+            header: None,
+            read_only: false,
+            at: HEADER_LEN as u64,
+            end: None,
         }
-        Ok(reader)
     }
 
     /// The log's header. `None` if it is damaged. After [`open`](LogReader::open), this means that the creation of the
@@ -178,7 +190,7 @@ impl LogReader {
 
     /// The length of the file.
     pub(super) fn len(&self) -> u64 {
-        self.file.len()
+        self.len
     }
 
     /// Sets the offset of the next record.
@@ -199,63 +211,57 @@ impl LogReader {
         if self.end.is_some() {
             return Ok(None);
         }
-        if self.at == self.file.len() {
+        if self.at == self.len {
             self.check_complete()?;
             self.end = Some(LogEnd::Clean);
             return Ok(None);
         }
         let mut budget = u64::MAX;
-        match self.record_at(self.at, &mut budget)? {
-            Some(record) => {
-                self.at = record.end;
-                Ok(Some(record))
-            }
-            None => {
-                self.end = Some(self.judge("a record is damaged")?);
-                Ok(None)
-            }
+        let record = self.record_at(self.at, &mut budget)?;
+        match &record {
+            Some(record) => self.at = record.end,
+            None => self.end = Some(self.judge("a record is damaged")?),
         }
+        Ok(record)
     }
 
-    /// Compares the header with what the caller expects. Leaves `header` empty if the bytes are not a header.
-    fn decode_header(&mut self, bytes: &[u8]) -> Result<()> {
-        let u32_at = |i: usize| u32::from_le_bytes([bytes[i], bytes[i + 1], bytes[i + 2], bytes[i + 3]]);
-        let u64_at = |i: usize| u64::from(u32_at(i)) | u64::from(u32_at(i + 4)) << 32;
-        if bytes[..8] != MAGIC || u32_at(60) != crc32c(&bytes[..60]) {
-            return Ok(());
-        }
+    /// Reads the header and compares it with what the caller expects. Continues without one if it is damaged.
+    pub(super) fn with_header(mut self) -> Result<LogReader> {
+        let bytes = if self.len < HEADER_LEN as u64 { Slice::new() } else { self.bytes(0, HEADER_LEN)? };
+        let Some(raw) = RawHeader::intact(&bytes) else { return Ok(self) };
         let unsupported = |what: String| Error::Unsupported { path: self.path.clone(), what };
-        let version = u32_at(8);
+        let version = raw.u32_at(8);
         if version > VERSION {
             return Err(unsupported(format!(
                 "the log has version {version}, and this Esker reads up to {VERSION}; open it with a newer one"
             )));
         }
-        let features =
-            Features { incompatible: u32_at(16), read_only_compatible: u32_at(20), compatible: u32_at(24) };
+        let features = Features {
+            incompatible: raw.u32_at(16),
+            read_only_compatible: raw.u32_at(20),
+            compatible: raw.u32_at(24),
+        };
         self.read_only =
             features.check(&self.expect.kind.features()).map_err(|e| Error::table(&self.path, e))?;
-        let kind = LogKind::from_code(u32_at(12));
-        if kind != Some(self.expect.kind) {
-            return Err(self.corruption(12, format!("a log of kind {} has this file's name", u32_at(12))));
+        if LogKind::from_code(raw.u32_at(12)) != Some(self.expect.kind) {
+            return Err(self.corruption(12, format!("a log of kind {} has this file's name", raw.u32_at(12))));
         }
         let header = LogHeader {
             kind: self.expect.kind,
-            number: u64_at(32),
-            previous: u64_at(40),
-            previous_end: u64_at(48),
+            number: raw.u64_at(32),
+            previous: raw.u64_at(40),
+            previous_end: raw.u64_at(48),
         };
         if header.number != self.expect.number {
             return Err(self.corruption(32, format!("log {} has this file's name", header.number)));
         }
-        self.header = Some(header);
-        Ok(())
+        Ok(LogReader { header: Some(header), ..self })
     }
 
     /// The record at `offset`, if there is one. Subtracts the cost of the checksum from `budget`, and returns `None`
     /// when the budget is used up.
     pub(super) fn record_at(&mut self, offset: u64, budget: &mut u64) -> Result<Option<Record>> {
-        let rest = self.file.len() - offset;
+        let rest = self.len - offset;
         let header = self.bytes(offset, rest.min(MAX_RECORD_HEADER_LEN as u64) as usize)?;
         let Some(RecordHeader { crc, header_len, len, synced }) =
             RecordHeader::parse(&header, self.expect.number)
@@ -295,7 +301,7 @@ impl LogReader {
     /// Classifies the rest of the file as a clean end, a torn tail or corruption. Called when there is no valid record at
     /// `self.at`.
     fn judge(&mut self, what: &str) -> Result<LogEnd> {
-        let (offset, len) = (self.at, self.file.len());
+        let (offset, len) = (self.at, self.len);
         if self.only_zeros(offset)? && (offset > 0 || self.expect.synced == 0) {
             self.check_complete()?;
             return Ok(LogEnd::Clean);
@@ -308,26 +314,19 @@ impl LogReader {
         let mut at = offset + 1;
         while let Some(found) = self.search(at, &mut budget)? {
             if found.synced > offset {
-                return Err(self.corruption(
-                    offset,
-                    format!("{what}, but a later one at {} proves that it was synced", found.offset),
-                ));
+                let what = format!("{what}, but a later one at {} proves that it was synced", found.offset);
+                return Err(self.corruption(offset, what));
             }
             records += 1;
             at = found.end;
         }
         if budget == 0 {
-            return Err(
-                self.corruption(offset, format!("{what}, and what follows looks like records without end"))
-            );
+            let what = format!("{what}, and what follows looks like records without end");
+            return Err(self.corruption(offset, what));
         }
         if self.expect.recovery == Recovery::Absolute {
-            return Err(self.corruption(
-                offset,
-                format!(
-                    "{what}; it was never synced, so opening without absolute recovery keeps what is before"
-                ),
-            ));
+            let why = "it was never synced, so opening without absolute recovery keeps what is before";
+            return Err(self.corruption(offset, format!("{what}; {why}")));
         }
         Ok(LogEnd::Torn { offset, bytes: len - offset, records })
     }
@@ -335,10 +334,8 @@ impl LogReader {
     /// Fails if the records end cleanly but too early: before the offset up to which the log is known to be synced.
     fn check_complete(&self) -> Result<()> {
         if self.expect.synced != u64::MAX && self.at < self.expect.synced {
-            return Err(self.corruption(
-                self.at,
-                format!("the records end here, but the log was synced up to {}", self.expect.synced),
-            ));
+            let what = format!("the records end here, but the log was synced up to {}", self.expect.synced);
+            return Err(self.corruption(self.at, what));
         }
         Ok(())
     }
@@ -347,8 +344,8 @@ impl LogReader {
     pub(super) fn search(&mut self, from: u64, budget: &mut u64) -> Result<Option<Record>> {
         let tag = super::tag(self.expect.number).to_le_bytes();
         let mut at = from;
-        while *budget > 0 && self.file.len().saturating_sub(at) >= MIN_RECORD_HEADER_LEN as u64 {
-            let len = (self.file.len() - at).min(WINDOW as u64) as usize;
+        while *budget > 0 && self.len.saturating_sub(at) >= MIN_RECORD_HEADER_LEN as u64 {
+            let len = (self.len - at).min(WINDOW as u64) as usize;
             let piece = self.bytes(at, len)?;
             let candidates = len - MIN_RECORD_HEADER_LEN + 1;
             for i in 0..candidates {
@@ -368,8 +365,8 @@ impl LogReader {
 
     pub(super) fn only_zeros(&mut self, from: u64) -> Result<bool> {
         let mut at = from;
-        while at < self.file.len() {
-            let piece = self.bytes(at, (self.file.len() - at).min(WINDOW as u64) as usize)?;
+        while at < self.len {
+            let piece = self.bytes(at, (self.len - at).min(WINDOW as u64) as usize)?;
             if piece.iter().any(|&b| b != 0) {
                 return Ok(false);
             }
@@ -380,11 +377,25 @@ impl LogReader {
 
     /// Returns `len` bytes at `offset` from the window, and moves the window if necessary. `len` must be at most [`WINDOW`].
     fn bytes(&mut self, offset: u64, len: usize) -> Result<Slice> {
-        self.file.bytes(offset, len).map_err(|e| Error::io(&self.path, "read", e))
+        let (at, bytes) = &self.window;
+        if offset < *at || offset + len as u64 > at + bytes.len() as u64 {
+            let take = (self.len - offset).min(self.ahead as u64) as usize;
+            self.ahead = (2 * self.ahead).min(WINDOW);
+            let bytes = match self.source.read(offset, take.max(len)) {
+                // The zeros after the records of an active log may have been truncated since the file was opened.
+                Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof && take > len => {
+                    self.read(offset, len)?
+                }
+                read => read.map_err(|e| Error::io(&self.path, "read", e))?,
+            };
+            self.window = (offset, bytes);
+        }
+        let start = (offset - self.window.0) as usize;
+        Ok(self.window.1.slice(start..start + len))
     }
 
     fn read(&self, offset: u64, len: usize) -> Result<Slice> {
-        self.file.source.read(offset, len).map_err(|e| Error::io(&self.path, "read", e))
+        self.source.read(offset, len).map_err(|e| Error::io(&self.path, "read", e))
     }
 
     fn corruption(&self, offset: u64, what: String) -> Error {
@@ -400,11 +411,27 @@ impl std::fmt::Debug for LogReader {
 
 /// Returns the kind and number of a log from its header, or `None` if `bytes` does not begin with an intact header.
 pub(crate) fn peek_header(bytes: &[u8]) -> Option<(LogKind, u64)> {
-    let bytes: &[u8; HEADER_LEN] = bytes.first_chunk()?;
-    let field = |i: usize| u32::from_le_bytes([bytes[i], bytes[i + 1], bytes[i + 2], bytes[i + 3]]);
-    let intact = bytes[..8] == MAGIC && field(60) == crc32c(&bytes[..60]);
-    let number = u64::from(field(32)) | u64::from(field(36)) << 32;
-    LogKind::from_code(field(12)).filter(|_| intact).map(|kind| (kind, number))
+    let raw = RawHeader::intact(bytes)?;
+    Some((LogKind::from_code(raw.u32_at(12))?, raw.u64_at(32)))
+}
+
+/// The bytes of a log's header.
+struct RawHeader<'a>(&'a [u8; HEADER_LEN]);
+
+impl RawHeader<'_> {
+    /// `None` unless `bytes` begins with the magic number and has the right checksum.
+    fn intact(bytes: &[u8]) -> Option<RawHeader<'_>> {
+        let raw = RawHeader(bytes.first_chunk()?);
+        (bytes[..8] == MAGIC && raw.u32_at(60) == crc32c(&bytes[..60])).then_some(raw)
+    }
+
+    fn u32_at(&self, at: usize) -> u32 {
+        u32::from_le_bytes(std::array::from_fn(|i| self.0[at + i]))
+    }
+
+    fn u64_at(&self, at: usize) -> u64 {
+        u64::from_le_bytes(std::array::from_fn(|i| self.0[at + i]))
+    }
 }
 
 /// The offset of the tag in a record.
@@ -429,39 +456,6 @@ impl RecordHeader {
         }
         let (len, synced) = (usize::try_from(reader.varint()?).ok()?, reader.varint()?);
         Some(RecordHeader { crc, header_len: bytes.len() - reader.rest().len(), len, synced })
-    }
-}
-
-/// A part of the file in memory.
-struct ReadWindow {
-    source: Arc<dyn ByteSource>,
-    bytes: Slice,
-    at: u64,
-    /// How many bytes the next read takes.
-    ahead: usize,
-}
-
-impl ReadWindow {
-    fn len(&self) -> u64 {
-        self.source.len()
-    }
-
-    fn bytes(&mut self, offset: u64, len: usize) -> std::io::Result<Slice> {
-        let inside = offset >= self.at && offset + len as u64 <= self.at + self.bytes.len() as u64;
-        if !inside {
-            let take = (self.len() - offset).min(self.ahead as u64) as usize;
-            self.ahead = (2 * self.ahead).min(WINDOW);
-            self.bytes = match self.source.read(offset, take.max(len)) {
-                // The zeros after the records of an active log may have been truncated since the file was opened.
-                Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof && take > len => {
-                    self.source.read(offset, len)?
-                }
-                read => read?,
-            };
-            self.at = offset;
-        }
-        let start = (offset - self.at) as usize;
-        Ok(self.bytes.slice(start..start + len))
     }
 }
 

@@ -42,7 +42,7 @@ impl Salvage {
     ) -> Result<Salvage> {
         let budget = source.len().saturating_mul(SEARCH_FACTOR);
         let expect = Expect { kind, number, recovery: Recovery::TolerateTornTail, synced: 0 };
-        let reader = LogReader::open_lenient(source, path, expect)?;
+        let reader = LogReader::unread(source, path, expect, u64::MAX).with_header()?;
         let mut damage = Vec::new();
         if reader.header().is_none() {
             damage.push(Damage { offset: 0, bytes: reader.len().min(HEADER_LEN as u64) });

@@ -15,7 +15,7 @@ pub(crate) fn encode_header_with(header: &LogHeader, features: Features) -> [u8;
     let mut out = [0; HEADER_LEN];
     out[..8].copy_from_slice(&MAGIC);
     out[8..12].copy_from_slice(&VERSION.to_le_bytes());
-    out[12..16].copy_from_slice(&header.kind.code().to_le_bytes());
+    out[12..16].copy_from_slice(&(header.kind as u32).to_le_bytes());
     out[16..20].copy_from_slice(&features.incompatible.to_le_bytes());
     out[20..24].copy_from_slice(&features.read_only_compatible.to_le_bytes());
     out[24..28].copy_from_slice(&features.compatible.to_le_bytes());

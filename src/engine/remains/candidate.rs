@@ -1,10 +1,10 @@
 //! [`Candidate`]: a table file in a store under repair, after a complete check.
 
-use super::entries::{Bounds, Entry, TableEntries};
+use super::entries::{Entry, TableEntries};
 use crate::entry::oldest_seqno;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
-use crate::manifest::{FileMeta, KeyspaceId, Stamp};
+use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp};
 use crate::tables::FormatRegistry;
 use crate::{Error, Result};
 use esker_table::footer::Footer;
@@ -63,13 +63,11 @@ impl Candidate {
             Some(meta) => formats.by_id(meta.format),
             None => formats.recognize(&tail),
         };
-        if format.is_none() {
-            let id = known.as_ref().map(|meta| meta.format).or(Footer::format_of(&tail));
-            if let Some(id) = id {
-                let what =
-                    format!("it has table format {id}, which repair was not given; add it to the options");
-                return Err(Error::Unsupported { path, what });
-            }
+        if format.is_none()
+            && let Some(id) = known.as_ref().map(|meta| meta.format).or(Footer::format_of(&tail))
+        {
+            let what = format!("it has table format {id}, which repair was not given; add it to the options");
+            return Err(Error::Unsupported { path, what });
         }
         let seqno_override = known.as_ref().and_then(|meta| meta.seqno_override);
         let mut candidate = Candidate {
@@ -122,7 +120,11 @@ impl Candidate {
     ///
     /// # Errors
     /// `Io`.
-    pub(crate) fn remains(&self, bounds: Option<&Bounds>, what: &mut Vec<String>) -> Result<Vec<Entry>> {
+    pub(crate) fn remains(
+        &self,
+        bounds: Option<&Arc<FileMeta>>,
+        what: &mut Vec<String>,
+    ) -> Result<Vec<Entry>> {
         let mut found = Vec::new();
         if let Some(reader) = &self.reader {
             let mut entries = TableEntries::new(reader, self.seqno_override, bounds.cloned());
@@ -134,7 +136,7 @@ impl Candidate {
             let mut each = |key: &[u8], trailer: Trailer, value: &[u8]| {
                 let trailer = self.seqno_override.map_or(trailer, |seqno| trailer.with_seqno(seqno));
                 let belongs = (seqnos.0..=seqnos.1).contains(&trailer.seqno())
-                    && bounds.is_none_or(|bounds| bounds.contain(key));
+                    && bounds.is_none_or(|bounds| bounds.contains(key));
                 if belongs {
                     found.push(Entry { key: key.to_vec(), trailer, value: Slice::copy_from(value) });
                 }
@@ -200,8 +202,7 @@ impl Candidate {
     /// `oldest_seqno`.
     fn has_entry(&self, key: &[u8], seqno: SeqNo, counts: impl Fn(SeqNo) -> bool) -> Result<bool> {
         let Some(reader) = &self.reader else { return Ok(false) };
-        let inside = |meta: &Arc<FileMeta>| meta.smallest[..] <= *key && !meta.ends_before(key);
-        if !self.known.as_ref().is_none_or(inside) {
+        if self.known.as_ref().is_some_and(|meta| !meta.contains(key)) {
             return Ok(false);
         }
         let failed = |e| Error::table(&self.path, e);
@@ -250,25 +251,15 @@ impl Candidate {
             (None, None, None) => (0, 0),
         }
     }
-}
 
-/// Describes a table for the new MANIFEST from the table's properties. For tables that the old MANIFEST does not know.
-pub(crate) fn describe(
-    candidate: &Candidate,
-    now: u64,
-    guard: Arc<crate::manifest::FileGuard>,
-) -> Option<FileMeta> {
-    let properties = candidate.properties()?;
-    let (min_seqno, max_seqno) = candidate.seqnos();
-    let format = candidate.format.as_ref()?.id();
-    let meta = FileMeta::written(candidate.number, format, candidate.len, properties.clone(), now, guard);
-    Some(FileMeta {
-        min_seqno,
-        max_seqno,
-        seqno_override: candidate.seqno_override,
+    /// Describes the table for the new MANIFEST from its properties. For tables that the old MANIFEST does not know.
+    pub(crate) fn describe(&self, now: u64, guard: Arc<FileGuard>) -> Option<FileMeta> {
+        let (properties, format) = (self.properties()?.clone(), self.format.as_ref()?.id());
+        let meta = FileMeta::written(self.number, format, self.len, properties, now, guard);
+        let (min_seqno, max_seqno) = self.seqnos();
         // A stamp (the table property that names the keyspace) shows that the engine wrote the table. Only such tables may be
         // mapped.
-        own: candidate.stamp().is_some(),
-        ..meta
-    })
+        let own = self.stamp().is_some();
+        Some(FileMeta { min_seqno, max_seqno, seqno_override: self.seqno_override, own, ..meta })
+    }
 }

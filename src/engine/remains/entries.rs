@@ -3,8 +3,10 @@
 use crate::entry::{is_in_tables, is_operand, oldest_seqno};
 use crate::manifest::FileMeta;
 use esker_table::key::compare;
-use esker_table::{ReadOptions, Run, SeqNo, Slice, TableCursor, TableError, TableReader, Trailer, Verify};
-use std::cmp::Ordering;
+use esker_table::{
+    Fragments, ReadOptions, Run, SeqNo, Slice, TableCursor, TableError, TableReader, Trailer, Verify,
+};
+use std::cmp::{Ordering, Reverse};
 use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
@@ -25,33 +27,13 @@ impl Entry {
     }
 }
 
-/// The key range that the MANIFEST gives for a table. Entries outside of it do not count.
-#[derive(Clone, Debug)]
-pub(crate) struct Bounds {
-    pub(crate) smallest: Vec<u8>,
-    pub(crate) largest: Vec<u8>,
-    pub(crate) exclusive: bool,
-}
-
-impl Bounds {
-    pub(crate) fn of(meta: &FileMeta) -> Bounds {
-        let (smallest, largest) = (meta.smallest.clone(), meta.largest.clone());
-        Bounds { smallest, largest, exclusive: meta.largest_exclusive }
+/// The parts of `tombstones` that lie within the bounds of `table`.
+pub(crate) fn clip(tombstones: &Fragments, table: &FileMeta) -> Fragments {
+    let mut end = table.largest.clone();
+    if !table.largest_exclusive {
+        end.push(0);
     }
-
-    /// The first key after the bounds.
-    pub(crate) fn end(&self) -> Vec<u8> {
-        let mut end = self.largest.clone();
-        if !self.exclusive {
-            end.push(0);
-        }
-        end
-    }
-
-    pub(crate) fn contain(&self, key: &[u8]) -> bool {
-        let before_end = if self.exclusive { key < &self.largest[..] } else { key <= &self.largest[..] };
-        &self.smallest[..] <= key && before_end
-    }
+    tombstones.clip(Some(&table.smallest), Some(&end))
 }
 
 /// The intact entries of a table, ascending. The table is read in parts of about one block. If a part cannot be read to
@@ -64,9 +46,10 @@ pub(crate) struct TableEntries {
     part: usize,
     queue: VecDeque<Entry>,
     /// The last entry read, to check the order across parts.
-    last: Option<(Vec<u8>, Trailer)>,
+    last: Option<Entry>,
     seqno_override: Option<SeqNo>,
-    bounds: Option<Bounds>,
+    /// Entries outside of the bounds in this record do not count.
+    bounds: Option<Arc<FileMeta>>,
     /// The damage that was skipped.
     pub(crate) problems: Vec<String>,
 }
@@ -75,7 +58,7 @@ impl TableEntries {
     pub(crate) fn new(
         reader: &Arc<dyn TableReader>,
         seqno_override: Option<SeqNo>,
-        bounds: Option<Bounds>,
+        bounds: Option<Arc<FileMeta>>,
     ) -> TableEntries {
         let options =
             ReadOptions::default().with_verify(Verify::Always).with_fill_cache(false).with_sequential(true);
@@ -101,7 +84,7 @@ impl TableEntries {
     pub(crate) fn next(&mut self) -> Option<Entry> {
         loop {
             while let Some(mut entry) = self.queue.pop_front() {
-                if self.bounds.as_ref().is_some_and(|bounds| !bounds.contain(&entry.key)) {
+                if self.bounds.as_ref().is_some_and(|bounds| !bounds.contains(&entry.key)) {
                     continue;
                 }
                 if let Some(seqno) = self.seqno_override {
@@ -130,7 +113,7 @@ impl TableEntries {
             found.extend(rest.into_iter().rev());
         }
         if let Some(last) = found.last() {
-            self.last = Some((last.key.clone(), last.trailer));
+            self.last = Some(last.clone());
         }
         self.queue.extend(found);
     }
@@ -159,9 +142,7 @@ impl TableEntries {
                     return Ok(());
                 }
                 let entry = entry_at(&self.run, i);
-                let before = found.last().map(|e| (&e.key, e.trailer));
-                let before = before.or(self.last.as_ref().map(|(key, trailer)| (key, *trailer)));
-                if before.is_some_and(|(key, t)| compare(key, t, &entry.key, entry.trailer).is_ge()) {
+                if found.last().or(self.last.as_ref()).is_some_and(|before| before.order(&entry).is_ge()) {
                     return Err(TableError::corruption(0, "its entries are out of order"));
                 }
                 if !is_in_tables(entry.trailer) {
@@ -183,8 +164,7 @@ impl TableEntries {
         reached: Option<&Entry>,
         rest: &mut Vec<Entry>,
     ) -> Result<(), TableError> {
-        let reached = reached.map(|e| (&e.key, e.trailer));
-        let reached = reached.or(self.last.as_ref().map(|(key, trailer)| (key, *trailer)));
+        let reached = reached.or(self.last.as_ref());
         match to {
             Some(key) => self.cursor.seek_before(key, Trailer::FIRST, &mut self.run, RUN_ENTRIES)?,
             None => self.cursor.last(&mut self.run, RUN_ENTRIES)?,
@@ -192,8 +172,7 @@ impl TableEntries {
         while !self.run.is_empty() {
             for i in (0..self.run.len()).rev() {
                 let entry = entry_at(&self.run, i);
-                let again =
-                    reached.is_some_and(|(key, t)| compare(&entry.key, entry.trailer, key, t).is_le());
+                let again = reached.is_some_and(|reached| entry.order(reached).is_le());
                 let outside = from.is_some_and(|from| &entry.key[..] < from);
                 let inverted = rest.last().is_some_and(|next: &Entry| entry.order(next).is_ge());
                 if again || outside || inverted {
@@ -218,72 +197,49 @@ pub(crate) enum Stream {
     Sorted(std::vec::IntoIter<Entry>),
 }
 
-impl Stream {
-    fn next(&mut self) -> Option<Entry> {
-        match self {
-            Stream::Table(entries) => entries.next(),
-            Stream::Sorted(entries) => entries.next(),
-        }
-    }
-}
-
 /// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind. Drops an
 /// operand if another entry with the same key and sequence number already includes it, as a combined operand or a value does.
 pub(crate) struct Merge {
     pub(crate) streams: Vec<Stream>,
-    heads: BinaryHeap<Head>,
+    heads: BinaryHeap<Reverse<Head>>,
     last: Option<(Vec<u8>, Trailer)>,
 }
 
+/// The next entry of a stream. The order of the fields is the order of the merge.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Head {
-    entry: Entry,
+    key: Vec<u8>,
+    seqno: Reverse<SeqNo>,
+    /// The sequence number of the oldest operand that the entry includes.
+    oldest: SeqNo,
+    trailer: Reverse<Trailer>,
     stream: usize,
+    value: Slice,
 }
-
-impl Ord for Head {
-    fn cmp(&self, other: &Head) -> Ordering {
-        // The heap returns its greatest element first, so the order is reversed.
-        let (a, b) = (&other.entry, &self.entry);
-        let oldest = |entry: &Entry| oldest_seqno(entry.trailer, &entry.value);
-        let by_age = a.key.cmp(&b.key).then(b.trailer.seqno().cmp(&a.trailer.seqno()));
-        by_age
-            .then_with(|| oldest(a).cmp(&oldest(b)))
-            .then(b.trailer.cmp(&a.trailer))
-            .then(other.stream.cmp(&self.stream))
-    }
-}
-
-impl PartialOrd for Head {
-    fn partial_cmp(&self, other: &Head) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Head {
-    fn eq(&self, other: &Head) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for Head {}
 
 impl Merge {
-    pub(crate) fn new(mut streams: Vec<Stream>) -> Merge {
-        let mut heads = BinaryHeap::with_capacity(streams.len());
-        for (stream, entries) in streams.iter_mut().enumerate() {
-            if let Some(entry) = entries.next() {
-                heads.push(Head { entry, stream });
-            }
+    pub(crate) fn new(streams: Vec<Stream>) -> Merge {
+        let mut merge = Merge { streams, heads: BinaryHeap::new(), last: None };
+        (0..merge.streams.len()).for_each(|stream| merge.advance(stream));
+        merge
+    }
+
+    fn advance(&mut self, stream: usize) {
+        let next = match &mut self.streams[stream] {
+            Stream::Table(entries) => entries.next(),
+            Stream::Sorted(entries) => entries.next(),
+        };
+        if let Some(Entry { key, trailer, value }) = next {
+            let (seqno, oldest) = (Reverse(trailer.seqno()), oldest_seqno(trailer, &value));
+            self.heads.push(Reverse(Head { key, seqno, oldest, trailer: Reverse(trailer), stream, value }));
         }
-        Merge { streams, heads, last: None }
     }
 
     pub(crate) fn next(&mut self) -> Option<Entry> {
         loop {
-            let Head { entry, stream } = self.heads.pop()?;
-            if let Some(entry) = self.streams[stream].next() {
-                self.heads.push(Head { entry, stream });
-            }
+            let Reverse(Head { key, trailer: Reverse(trailer), stream, value, .. }) = self.heads.pop()?;
+            let entry = Entry { key, trailer, value };
+            self.advance(stream);
             let again = self.last.as_ref().is_some_and(|(key, last)| {
                 let is_contained = is_operand(entry.trailer) && last.seqno() == entry.trailer.seqno();
                 *key == entry.key && (*last == entry.trailer || is_contained)

@@ -3,8 +3,8 @@
 mod candidate;
 mod entries;
 
-pub(crate) use candidate::{Candidate, HIGHEST_ID, describe};
-pub(crate) use entries::{Bounds, Entry, Merge, Stream, TableEntries};
+pub(crate) use candidate::{Candidate, HIGHEST_ID};
+pub(crate) use entries::{Entry, Merge, Stream, TableEntries, clip};
 
 use crate::error::Result;
 use crate::fs::Env;
@@ -51,9 +51,9 @@ impl Remains {
         let candidate = Candidate::examine(env, dir, name, table.number, formats, Some(table.clone()))?;
         let mut rewrite = Rewrite::default();
         rewrite.add(&candidate)?;
-        let (bounds, mut merge) = (Bounds::of(table), Merge::new(rewrite.streams));
+        let mut merge = Merge::new(rewrite.streams);
         let entries =
-            std::iter::from_fn(|| merge.next()).filter(|entry| bounds.contain(&entry.key)).collect();
+            std::iter::from_fn(|| merge.next()).filter(|entry| table.contains(&entry.key)).collect();
         Ok(Remains { entries, tombstones: Fragments::new(rewrite.tombstones) })
     }
 }
@@ -71,18 +71,16 @@ impl Rewrite {
     pub(crate) fn add(&mut self, candidate: &Candidate) -> Result<()> {
         let mut what: Vec<String> = candidate.damage.clone().into_iter().collect();
         let known = candidate.known.as_ref();
-        let bounds = known.filter(|meta| meta.clipped).map(|meta| Bounds::of(meta));
+        let bounds = known.filter(|meta| meta.clipped);
         self.tombstones.extend(known.iter().flat_map(|meta| meta.kept_tombstones.iter().cloned()));
         match candidate.reader.as_ref().map(|reader| reader.range_tombstones()) {
             Some(Ok(fragments)) => {
-                let inside = match &bounds {
-                    Some(bounds) => fragments.clip(Some(&bounds.smallest), Some(&bounds.end())),
-                    None => (*fragments).clone(),
+                let inside = bounds.map_or_else(|| (*fragments).clone(), |bounds| clip(&fragments, bounds));
+                let counted = |t: RangeTombstone| RangeTombstone {
+                    seqno: candidate.seqno_override.unwrap_or(t.seqno),
+                    ..t
                 };
-                self.tombstones.extend(inside.iter().map(|t| match candidate.seqno_override {
-                    Some(seqno) => RangeTombstone { seqno, ..t },
-                    None => t,
-                }));
+                self.tombstones.extend(inside.iter().map(counted));
             }
             Some(Err(error)) => what.push(format!("its range deletes are lost ({error})")),
             None if known.is_some_and(|meta| meta.range_tombstones > 0) => {
@@ -92,12 +90,12 @@ impl Rewrite {
         }
         if candidate.is_intact() && what.is_empty() {
             if let Some(reader) = &candidate.reader {
-                let entries = TableEntries::new(reader, candidate.seqno_override, bounds);
+                let entries = TableEntries::new(reader, candidate.seqno_override, bounds.cloned());
                 self.streams.push(Stream::Table(Box::new(entries)));
             }
             return Ok(());
         }
-        let found = candidate.remains(bounds.as_ref(), &mut what)?;
+        let found = candidate.remains(bounds, &mut what)?;
         what.dedup();
         let (kept, entries) = (found.len() as u64, candidate.entries());
         let path = candidate.path.with_file_name(FileName::Table(candidate.number).to_string());

@@ -89,10 +89,8 @@ impl Ledger {
             "ingest" | "drop" => {
                 let ([seqno, segment, keyspace], name) = numbers(rest)?;
                 let kind = if word == "drop" { Marked::Drop } else { Marked::Ingest };
-                self.marks.insert(
-                    seqno,
-                    Mark { kind, segment, keyspace: keyspace.try_into().ok()?, name: name.into() },
-                );
+                let mark = Mark { kind, segment, keyspace: keyspace.try_into().ok()?, name: name.into() };
+                self.marks.insert(seqno, mark);
             }
             _ => {
                 let all = [Standing::Kept, Standing::Interrupted, Standing::Copied];
@@ -109,10 +107,8 @@ impl Ledger {
             format!("{} {since} {segment} {name}", standing.word())
         });
         let marks = self.marks.iter().map(|(seqno, Mark { kind, segment, keyspace, name })| {
-            format!(
-                "{} {seqno} {segment} {keyspace} {name}",
-                if *kind == Marked::Drop { "drop" } else { "ingest" }
-            )
+            let word = if *kind == Marked::Drop { "drop" } else { "ingest" };
+            format!("{word} {seqno} {segment} {keyspace} {name}")
         });
         [format!("repaired {}", self.repaired)].into_iter().chain(subscriptions).chain(marks).collect()
     }

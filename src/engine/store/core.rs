@@ -7,15 +7,16 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs;
 use crate::fs::filename::FileName;
-use crate::manifest::{KeyspaceId, Version, VersionEdit};
+use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
 use crate::options::Durability;
 use crate::read::{ReadState, SnapshotList};
-use crate::retention::Retention;
+use crate::retention::{Marked, Retention};
 use crate::sync::std_lock;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::write::committer::Committer;
 use crate::write::context::StoreContext;
 use crate::write::keyspace_state::{KeyspaceState, Keyspaces};
+use esker_table::SeqNo;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
@@ -47,7 +48,6 @@ pub(crate) struct Caches {
     pub(crate) blocks: Arc<CachedBlocks>,
     /// The current capacity of the block cache.
     pub(crate) block_bytes: Mutex<u64>,
-    pub(crate) memory_budget: usize,
 }
 
 /// Locks for work that concerns the whole store.
@@ -84,7 +84,7 @@ impl Core {
     /// shrinks and grows with every flush would lose its history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
         let mut share = std_lock(&self.caches.block_bytes);
-        let bytes = cache_bytes(self.caches.memory_budget, self.committer.backpressure.sealed_bytes());
+        let bytes = cache_bytes(self.settings.memory_budget, self.committer.backpressure.sealed_bytes());
         if bytes < *share || (is_idle && bytes > *share) {
             *share = bytes;
             self.caches.blocks.resize(bytes);
@@ -97,7 +97,7 @@ impl Core {
         let tables = self.all_keyspaces().iter().map(|keyspace| keyspace.version().bytes()).sum();
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
         mode.set_file_limit(env.file_limit().unwrap_or(FEW_FILES));
-        mode.choose(tables, self.caches.memory_budget as u64, env.memory_limit());
+        mode.choose(tables, self.settings.memory_budget as u64, env.memory_limit());
     }
 
     /// Passes `result` through. If it is an error, makes the store read-only, unless the error is only a lack of disk space for
@@ -121,6 +121,26 @@ impl Core {
     ) -> Result<()> {
         let installed = self.store.versions.log_and_apply(edit, install);
         if self.store.versions.has_failed() { self.note_failure(installed) } else { installed }
+    }
+
+    /// Makes a change of `keyspace` that has no record in the log. The change gets a sequence number, which is its position in
+    /// the change feed. `install` gets the keyspace's new version, unless `edit` drops it. Writers must be paused, and the log
+    /// must be synced.
+    pub(crate) fn change_without_log(
+        &self,
+        kind: Marked,
+        keyspace: &KeyspaceState,
+        edit: impl FnOnce(SeqNo) -> KeyspaceEdit,
+        install: impl Fn(Arc<Version>, SeqNo),
+    ) -> Result<()> {
+        let (seqno, ticket) = self.committer.allocate_seqno();
+        let edit = VersionEdit { last_seqno: Some(seqno), ..VersionEdit::of(edit(seqno)) };
+        let apply =
+            || self.log_and_apply(edit, |new| new.iter().for_each(|(_, new)| install(new.clone(), seqno)));
+        let applied = std_lock(&self.retention).mark_change(&self.committer, kind, keyspace, seqno, apply);
+        // Publish the sequence number even after a failure, because later writes wait for it.
+        self.committer.publish.publish(ticket);
+        applied
     }
 
     /// Must be held by background work while it looks at tables that another thread may replace; see [`Locks::surveying`].

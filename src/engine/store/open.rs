@@ -105,11 +105,7 @@ fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
 fn create(settings: &Settings, registry: &FormatRegistry, dir: &Path) -> Result<VersionSet> {
     let record = recorded::first(settings, registry, DEFAULT_KEYSPACE_NAME)?;
     let default = KeyspaceEdit { id: DEFAULT_KEYSPACE, record: Some(record), ..KeyspaceEdit::default() };
-    let first = VersionEdit {
-        next_keyspace: Some(DEFAULT_KEYSPACE + 1),
-        keyspaces: vec![default],
-        ..VersionEdit::default()
-    };
+    let first = VersionEdit { next_keyspace: Some(DEFAULT_KEYSPACE + 1), ..VersionEdit::of(default) };
     VersionSet::create(settings.env.clone(), dir, first)
 }
 
@@ -202,7 +198,7 @@ fn caches(settings: &Settings, dir: &Path, registry: &Arc<FormatRegistry>, metri
     let (env, registry) = (settings.env.clone(), registry.clone());
     let tables = TableCache::new(env, dir, settings.table_io, registry, blocks.clone(), metrics.clone());
     tables.read_mode().set_polling(settings.poll_reads);
-    Caches { tables, blocks, block_bytes: Mutex::new(bytes), memory_budget: settings.memory_budget }
+    Caches { tables, blocks, block_bytes: Mutex::new(bytes) }
 }
 
 /// The log segments that are not written any more, with their lengths.

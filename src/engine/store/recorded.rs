@@ -155,10 +155,8 @@ pub(super) fn reopen(
         // A keyspace cannot be written without the fold and the collector that it took from the defaults when it was created.
         let (defaults, names) = (&settings.keyspace_defaults, record_of("", &settings.keyspace_defaults));
         own.fold = own.fold.take().or(defaults.fold.clone().filter(|_| names.fold == recorded.fold));
-        own.collector = own
-            .collector
-            .take()
-            .or(defaults.collector.clone().filter(|_| names.collector == recorded.collector));
+        let collector = defaults.collector.clone().filter(|_| names.collector == recorded.collector);
+        own.collector = own.collector.take().or(collector);
     }
     let mut record = recorded.clone();
     // The keyspace got its data without the defaults that the store had at the time. As long as the program does not change

@@ -106,20 +106,10 @@ impl Recovered {
             let KeyspaceRecord { own, inherited, .. } = &keyspace.record;
             let gets_ttl = options.ttl.is_some() && own.ttl.or(inherited.ttl).flatten().is_none();
             let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
-            let opened = KeyspaceState::new(
-                id,
-                record,
-                options,
-                tables.clone(),
-                mem,
-                keyspace.version.clone(),
-                keyspace.ages.clone(),
-            );
+            let (version, ages) = (keyspace.version.clone(), keyspace.ages.clone());
+            let state = Arc::new(KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages));
             let flushed_seqno = keyspace.flushed_seqno;
-            keyspaces.insert(
-                id,
-                RecoveredKeyspace { state: Arc::new(opened), flushed_seqno, first_segment: None, gets_ttl },
-            );
+            keyspaces.insert(id, RecoveredKeyspace { state, flushed_seqno, first_segment: None, gets_ttl });
         }
         let needs_mark = state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
             || state.tables().any(|table| table.half_expired_at.is_some());

@@ -88,8 +88,8 @@ pub(crate) fn change_ttl(
     core.sync_log()?;
     let newest = core.committer.visible();
     let record = |ages| {
-        let keyspaces = vec![KeyspaceEdit { ages, ..edit }];
-        core.log_and_apply(VersionEdit { last_seqno: Some(newest), keyspaces, ..Default::default() }, |_| ())
+        let edit = VersionEdit::of(KeyspaceEdit { ages, ..edit });
+        core.log_and_apply(VersionEdit { last_seqno: Some(newest), ..edit }, |_| ())
     };
     keyspace.lifetimes.change_ttl(ttl, newest, || core.store.env.now_millis(), record)?;
     keyspace.show_lifetimes();

@@ -37,14 +37,11 @@ impl VerifyReport {
 
     fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
-            Ok(value) => Ok(Some(value)),
-            Err(
-                error @ (Error::Corruption { .. } | Error::MissingFile { .. } | Error::Unsupported { .. }),
-            ) => {
+            Err(error) if error.is_corruption() || matches!(error, Error::Unsupported { .. }) => {
                 self.problems.push(error);
                 Ok(None)
             }
-            Err(error) => Err(error),
+            result => result.map(Some),
         }
     }
 }

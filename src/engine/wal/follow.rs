@@ -4,7 +4,6 @@
 //! damage is corruption. A segment may move from the store's directory to [`KEPT_LOG`], but never back. So a reader that
 //! looks in the directory first, and then in [`KEPT_LOG`], cannot miss it.
 
-use super::replay::Front;
 use crate::fs::Env;
 use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::record::{Expect, HEADER_LEN, LogKind, LogReader, Record};
@@ -131,10 +130,6 @@ impl Follower {
             }
         };
         let (source, path) = self.open_file(number)?;
-        let source = match len {
-            Some(len) if len < source.len() => Arc::new(Front { source, len: len.max(offset) }),
-            _ => source,
-        };
         Ok((LogReader::resume(source, &path, expect(number, len.unwrap_or(u64::MAX)), offset)?, following))
     }
 

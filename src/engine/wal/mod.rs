@@ -36,13 +36,7 @@ use std::path::Path;
 /// `Io` if the directory cannot be read.
 pub(crate) fn list(env: &dyn Env, dir: &Path) -> Result<Vec<u64>> {
     let names = env.read_dir(dir).map_err(|e| Error::io(dir, "list", e))?;
-    let mut numbers: Vec<u64> = names
-        .iter()
-        .filter_map(|name| match FileName::parse(name) {
-            Some(FileName::Wal(number)) => Some(number),
-            _ => None,
-        })
-        .collect();
+    let mut numbers = Vec::from_iter(names.iter().filter_map(|name| FileName::parse(name)?.segment()));
     numbers.sort_unstable();
     Ok(numbers)
 }

@@ -11,7 +11,7 @@ use crate::fs::filename::FileName;
 use crate::fs::{self, Env};
 use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Salvage};
 use crate::{Error, Recovery, Result};
-use esker_table::{ByteSource, Slice};
+use esker_table::ByteSource;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -152,8 +152,7 @@ pub(crate) fn replay(
     let mut report = Replay::default();
     let chain = follow(env, dir, segments, mode, known, &mut report)?;
     for (at, segment) in chain.iter().enumerate() {
-        let torn = read_segment(env, segment, mode, &mut report, each)?;
-        if let Some(torn) = torn {
+        if let Some(torn) = read_segment(env, segment, mode, &mut report, each)? {
             drop_behind(env, &chain[at..], torn, mode, &mut report)?;
             break;
         }
@@ -354,11 +353,8 @@ fn follow(
                 return Err(lost(dir, header.previous, number, report));
             }
             if header.previous != before.number {
-                return Err(Error::corruption(
-                    &segment.path,
-                    40,
-                    format!("it follows segment {}, not segment {}", header.previous, before.number),
-                ));
+                let what = format!("it follows segment {}, not segment {}", header.previous, before.number);
+                return Err(Error::corruption(&segment.path, 40, what));
             }
             if header.previous_end > 0 {
                 // A previous end is only recorded once everything before it is durable.
@@ -385,11 +381,8 @@ fn follow(
 fn lost(dir: &Path, number: u64, follower: u64, report: &Replay) -> Error {
     let path = FileName::Wal(number).path(dir);
     if report.unborn.contains(&number) {
-        return Error::corruption(
-            &path,
-            0,
-            format!("its header is damaged, and segment {follower} follows it"),
-        );
+        let what = format!("its header is damaged, and segment {follower} follows it");
+        return Error::corruption(&path, 0, what);
     }
     Error::MissingFile { path, what: format!("segment {follower} of the log follows it") }
 }
@@ -405,39 +398,19 @@ fn first_link(reader: &mut LogReader) -> Result<Option<record::Link>> {
 }
 
 fn open(env: &dyn Env, segment: &ChainSegment, recovery: Recovery) -> Result<LogReader> {
-    let source = open_file(env, &segment.path)?;
-    // Read nothing after the known end. If the segment is still in use, those bytes may be truncated at any time.
-    let source = match segment.end {
-        Some(end) if end < source.len() => Arc::new(Front { source, len: end }),
-        _ => source,
-    };
     let expect =
         Expect { kind: LogKind::Wal, number: segment.number, recovery, synced: segment.must_reach() };
-    LogReader::open(source, &segment.path, expect)
+    // Read nothing after the known end. If the segment is still in use, those bytes may be truncated at any time.
+    LogReader::open_up_to(
+        open_file(env, &segment.path)?,
+        &segment.path,
+        expect,
+        segment.end.unwrap_or(u64::MAX),
+    )
 }
 
 fn open_file(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
     env.open(path).map_err(|e| Error::of_needed(path, "open", e, "a segment of the log"))
-}
-
-/// The first `len` bytes of a file.
-pub(super) struct Front {
-    pub(super) source: Arc<dyn ByteSource>,
-    pub(super) len: u64,
-}
-
-impl ByteSource for Front {
-    fn len(&self) -> u64 {
-        self.len
-    }
-
-    fn read(&self, offset: u64, len: usize) -> std::io::Result<Slice> {
-        self.source.read(offset, len)
-    }
-
-    fn is_mapped(&self) -> bool {
-        self.source.is_mapped()
-    }
 }
 
 #[cfg(test)]

@@ -43,20 +43,7 @@ impl Segment {
     /// segment is unknown.
     #[cfg(test)]
     pub(crate) fn create(env: &dyn Env, dir: &Path, number: u64, previous: u64) -> Result<Segment> {
-        Segment::create_after(env, dir, number, previous, 0, TableIo::Pread)
-    }
-
-    /// Like [`create_with`](Segment::create_with), without features.
-    #[cfg(test)]
-    pub(crate) fn create_after(
-        env: &dyn Env,
-        dir: &Path,
-        number: u64,
-        previous: u64,
-        previous_end: u64,
-        io: TableIo,
-    ) -> Result<Segment> {
-        Segment::create_with(env, dir, number, (previous, previous_end), io, Features::default())
+        Segment::create_with(env, dir, number, (previous, 0), TableIo::Pread, Features::default())
     }
 
     /// Creates segment `number` after segment `previous` (0 if it is the first), and makes its header and its name durable.
@@ -134,14 +121,7 @@ impl Segment {
     pub(crate) fn make_room(&self) {
         let (len, room_end) = (self.len(), self.room_end.load(Ordering::Relaxed));
         if room_end < len + LITTLE_ROOM && len - self.synced() <= SHORT_SYNC {
-            let made = self.file.reserve(room_end.max(len), len + ROOM);
-            // If the disk has no space for more zeros, stop preallocating and truncate the existing zeros. If the
-            // truncation fails too, the zeros stay until the segment is closed.
-            let room_end = made.map_or(u64::MAX, |()| len + ROOM);
-            if room_end == u64::MAX {
-                drop(self.file.take_back(len));
-            }
-            self.room_end.store(room_end, Ordering::Relaxed);
+            let _ = self.reserve(room_end.max(len));
         }
     }
 
@@ -150,13 +130,16 @@ impl Segment {
     /// # Errors
     /// `Io` if there is no space. The zeros that were written are then cut off again.
     pub(crate) fn try_room(&self) -> Result<()> {
+        self.reserve(self.len()).map_err(|e| Error::io(&self.path, "make room in", e))
+    }
+
+    /// Writes zeros from `from` on. If the disk has no space for them, stops preallocating and truncates the existing zeros.
+    /// If the truncation fails too, the zeros stay until the segment is closed.
+    fn reserve(&self, from: u64) -> io::Result<()> {
         let len = self.len();
-        let made = self.file.reserve(len, len + ROOM);
+        let made = self.file.reserve(from, len + ROOM).inspect_err(|_| drop(self.file.take_back(len)));
         self.room_end.store(if made.is_ok() { len + ROOM } else { u64::MAX }, Ordering::Relaxed);
-        made.map_err(|e| {
-            drop(self.file.take_back(len));
-            Error::io(&self.path, "make room in", e)
-        })
+        made
     }
 
     /// Makes everything appended before this call durable.

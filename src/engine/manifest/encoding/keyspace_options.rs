@@ -1,6 +1,6 @@
 //! The bytes of the options that were set for a keyspace; see `FORMAT.md`.
 
-use super::{DecodeError, Fields, damaged, number, put_bytes, put_number, put_numbers, text};
+use super::{DecodeError, Fields, damaged, number, put_bytes, put_number, put_numbers, text, varints};
 use crate::options::{ByLevel, Chosen, CompactionStrategy};
 use esker_table::codec::compression::{Compression, TAG_LZ4, TAG_NONE, TAG_ZSTD};
 use esker_table::codec::varint::{self, Reader};
@@ -100,12 +100,7 @@ fn texts(value: &[u8]) -> Result<Vec<String>, DecodeError> {
 }
 
 fn numbers(value: &[u8]) -> Result<Vec<u64>, DecodeError> {
-    let mut reader = Reader::new(value);
-    let mut numbers = Vec::new();
-    while !reader.is_empty() {
-        numbers.push(reader.varint().ok_or_else(|| damaged("keyspace options: a number is cut off"))?);
-    }
-    Ok(numbers)
+    varints(value).ok_or_else(|| damaged("keyspace options: a number is cut off"))
 }
 
 fn size(number: u64) -> Result<usize, DecodeError> {

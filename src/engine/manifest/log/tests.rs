@@ -27,10 +27,10 @@ fn three(dir: &Path) -> (PathBuf, Vec<u64>) {
     let mut manifest = Manifest::create(&LocalEnv, dir, 1, 0, &keyspace(0, "a"), false).unwrap();
     let mut starts = vec![HEADER_LEN as u64];
     for (id, name) in [(1, "b"), (2, "c")] {
-        starts.push(manifest.len());
+        starts.push(manifest.len);
         manifest.append(&keyspace(id, name)).unwrap();
     }
-    starts.push(manifest.len());
+    starts.push(manifest.len);
     (manifest.path.clone(), starts)
 }
 
@@ -126,7 +126,7 @@ fn what_is_missing_is_said() {
 fn an_edit_that_breaks_an_invariant_is_corruption_at_its_offset() {
     let dir = tempfile::tempdir().unwrap();
     let mut manifest = Manifest::create(&LocalEnv, dir.path(), 1, 0, &keyspace(0, "a"), false).unwrap();
-    let at = manifest.len();
+    let at = manifest.len;
     manifest.append(&keyspace(1, "a")).unwrap();
     match read(dir.path(), Recovery::TolerateTornTail).unwrap_err() {
         Error::Corruption { offset, what, .. } => {

@@ -86,7 +86,9 @@ fn tables_are_named_when_the_edit_is_durable_and_found_again() {
 fn an_edit_that_is_refused_changes_nothing() {
     let (dir, set) = create();
     let added = write_table(dir.path(), &set);
-    let manifest = set.manifest_len();
+    let manifest_len =
+        || std::fs::metadata(FileName::Manifest(FIRST_MANIFEST).path(dir.path())).unwrap().len();
+    let manifest = manifest_len();
     let mut again = added.clone();
     again.level = 3;
     again.run = 0;
@@ -97,7 +99,7 @@ fn an_edit_that_is_refused_changes_nothing() {
     assert!(matches!(apply(&set, keyspace(&[], vec![added.clone()])), Err(Error::Corruption { .. })));
     fs::remove_file(&tmp).unwrap();
     assert!(matches!(apply(&set, keyspace(&[], vec![added.clone()])), Err(Error::MissingFile { .. })));
-    assert_eq!((set.manifest_len(), tables(&set).len()), (manifest, 0));
+    assert_eq!((manifest_len(), tables(&set).len()), (manifest, 0));
     fs::write(&tmp, &bytes).unwrap();
     apply(&set, keyspace(&[], vec![added])).unwrap();
 }

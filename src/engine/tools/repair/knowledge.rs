@@ -40,40 +40,26 @@ impl Knowledge {
     /// `Unsupported` if it is from a newer version. Only that version can repair the store. `Io`.
     pub(super) fn read(env: &dyn Env, dir: &Path, names: &BTreeSet<FileName>) -> Result<Knowledge> {
         let mut known = Knowledge::default();
-        let found = names.iter().rev().filter_map(|name| match name {
-            FileName::Manifest(number) => Some(*number),
-            _ => None,
-        });
-        let current = match manifest::read_current(env, dir) {
-            Ok(Some(number)) => Some(number),
-            Ok(None) => {
-                known.problems.push("CURRENT is missing".to_owned());
-                None
+        let problem = match manifest::read_current(env, dir) {
+            Ok(Some(number)) if names.contains(&FileName::Manifest(number)) => {
+                return known.read_manifest(env, dir, number).map(|_| known);
             }
-            Err(error) if error.is_corruption() => {
-                known.problems.push("CURRENT is damaged".to_owned());
-                None
-            }
+            Ok(Some(number)) => format!("{}, which CURRENT names, is missing", FileName::Manifest(number)),
+            Ok(None) => "CURRENT is missing".to_owned(),
+            Err(error) if error.is_corruption() => "CURRENT is damaged".to_owned(),
             Err(error) => return Err(error),
         };
-        if let Some(number) = current.filter(|&number| !names.contains(&FileName::Manifest(number))) {
-            known.problems.push(format!("{}, which CURRENT names, is missing", FileName::Manifest(number)));
-        }
-        let present = current.filter(|&number| names.contains(&FileName::Manifest(number)));
-        if let Some(number) = present {
-            known.read_manifest(env, dir, number)?;
-            return Ok(known);
-        }
-        let mut any = false;
-        for number in found {
-            any = true;
-            // The newest MANIFEST may be an unfinished replacement that has no edits yet. In that case, try the previous one.
-            if known.read_manifest(env, dir, number)? > 0 {
-                return Ok(known);
-            }
-        }
-        if !any {
+        known.problems.push(problem);
+        if !names.iter().any(|name| matches!(name, FileName::Manifest(_))) {
             known.problems.push("there is no MANIFEST".to_owned());
+        }
+        for &name in names.iter().rev() {
+            // The newest MANIFEST may be an unfinished replacement that has no edits yet. In that case, try the previous one.
+            if let FileName::Manifest(number) = name
+                && known.read_manifest(env, dir, number)? > 0
+            {
+                break;
+            }
         }
         Ok(known)
     }

@@ -6,15 +6,16 @@ use super::report::DamagedLog;
 use super::writer::Output;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
-use crate::manifest::KeyspaceId;
+use crate::manifest::{FileMeta, KeyspaceId};
 use crate::options::TableIo;
 use crate::record::{Damage, LogKind, Salvage, append_record, segment_features, with_times};
-use crate::remains::{Bounds, Entry};
+use crate::remains::Entry;
 use crate::write::batch::{Ops, decode_payload, split_time};
 use crate::{Error, Recovery, Result, wal};
 use esker_table::footer::Features;
 use esker_table::{RangeTombstone, SeqNo, Slice};
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// How many bytes are collected before they are appended to a copy.
@@ -24,7 +25,9 @@ const COPY_BYTES: usize = 1 << 20;
 type EachCommit<'a> = dyn FnMut(u64, &[u8], SeqNo, Ops<'_>) -> Result<()> + 'a;
 
 /// The segments of a store under repair.
-pub(super) struct OldLog {
+pub(super) struct OldLog<'a> {
+    env: &'a dyn Env,
+    dir: &'a Path,
     /// Ascending.
     pub(super) segments: Vec<u64>,
     /// Whether recovery could read the segments as they are.
@@ -42,12 +45,17 @@ pub(super) struct OldLog {
     features: Features,
 }
 
-impl OldLog {
+impl<'a> OldLog<'a> {
     /// Reads all segments. `known` is what a trusted MANIFEST says about them.
     ///
     /// # Errors
     /// `Unsupported` if a segment is from a newer version. `Io`.
-    pub(super) fn read(env: &dyn Env, dir: &Path, segments: Vec<u64>, known: &wal::Known) -> Result<OldLog> {
+    pub(super) fn read(
+        env: &'a dyn Env,
+        dir: &'a Path,
+        segments: Vec<u64>,
+        known: &wal::Known,
+    ) -> Result<Self> {
         let mut decodable = true;
         let mode = Recovery::TolerateTornTail;
         let replayed = wal::replay(env, dir, &segments, mode, known, &mut |_, _, bytes| {
@@ -76,6 +84,8 @@ impl OldLog {
             Err(error) => return Err(error),
         };
         let mut log = OldLog {
+            env,
+            dir,
             segments,
             is_sound,
             damage: Vec::new(),
@@ -87,7 +97,7 @@ impl OldLog {
         };
         let mut keyspaces = BTreeSet::new();
         let (mut last_used, mut is_marked, mut has_times) = (0, false, false);
-        let damage = log.each_commit(env, dir, &mut |number, payload, _, ops| {
+        let damage = log.each_commit(&mut |number, payload, _, ops| {
             last_used = number;
             keyspaces.extend(ops.iter().map(|op| op.keyspace));
             is_marked |= ops.iter().any(|op| op.needs_mark());
@@ -106,7 +116,8 @@ impl OldLog {
     }
 
     /// Calls `each` once for every intact commit, in the order of sequence numbers. Returns the damaged parts between them.
-    fn each_commit(&self, env: &dyn Env, dir: &Path, each: &mut EachCommit<'_>) -> Result<Vec<DamagedLog>> {
+    fn each_commit(&self, each: &mut EachCommit<'_>) -> Result<Vec<DamagedLog>> {
+        let (env, dir) = (self.env, self.dir);
         let mut damage = Vec::new();
         let mut next_seqno = 0;
         for &number in &self.segments {
@@ -143,26 +154,24 @@ impl OldLog {
         Ok(damage)
     }
 
-    /// Returns the logged operations of `keyspace` with sequence numbers in the inclusive range `seqnos`. Puts and deletes must
-    /// also have keys within `bounds`. Damaged tables may have lost these operations.
+    /// Returns the logged operations of `keyspace` with sequence numbers in `seqnos`. Puts and deletes must
+    /// also have keys within the bounds of `table`. Damaged tables may have lost these operations.
     pub(super) fn entries(
         &self,
-        env: &dyn Env,
-        dir: &Path,
         keyspace: KeyspaceId,
-        seqnos: (SeqNo, SeqNo),
-        bounds: Option<&Bounds>,
+        seqnos: RangeInclusive<SeqNo>,
+        table: Option<&FileMeta>,
     ) -> Result<(Vec<Entry>, Vec<RangeTombstone>)> {
         let (mut entries, mut tombstones) = (Vec::new(), Vec::new());
-        self.each_commit(env, dir, &mut |_, _, first, ops| {
+        self.each_commit(&mut |_, _, first, ops| {
             for (op, seqno) in ops.iter().zip(first..) {
-                if op.keyspace != keyspace || seqno < seqnos.0 || seqno > seqnos.1 {
+                if op.keyspace != keyspace || !seqnos.contains(&seqno) {
                     continue;
                 }
                 if let Some(end) = op.range_end() {
                     let (start, end) = (op.key.to_vec(), end.to_vec());
                     tombstones.push(RangeTombstone { start, end, seqno });
-                } else if bounds.is_none_or(|bounds| bounds.contain(op.key)) {
+                } else if table.is_none_or(|table| table.contains(op.key)) {
                     let trailer = op.trailer(seqno);
                     entries.push(Entry { key: op.key.to_vec(), trailer, value: Slice::copy_from(op.value) });
                 }
@@ -177,20 +186,14 @@ impl OldLog {
     /// numbers of the new segments.
     pub(super) fn copy(&self, output: &Output<'_>) -> Result<Vec<u64>> {
         let mut copies: Vec<Copy> = Vec::new();
-        self.each_commit(output.env, output.dir, &mut |number, payload, _, _| {
-            let old = copies.last().map(|copy| copy.old);
-            if old != Some(number) {
+        self.each_commit(&mut |number, payload, _, _| {
+            if copies.last().is_none_or(|copy| copy.old != number) {
                 let previous = copies.last_mut().map_or(Ok((0, 0)), Copy::finish)?;
                 copies.push(Copy::begin(output, number, previous, self.features)?);
             }
-            match copies.last_mut() {
-                Some(copy) => copy.add(payload),
-                None => Ok(()),
-            }
+            copies.last_mut().map_or(Ok(()), |copy| copy.add(payload))
         })?;
-        if let Some(copy) = copies.last_mut() {
-            copy.finish()?;
-        }
+        copies.last_mut().map(Copy::finish).transpose()?;
         Ok(copies.iter().map(|copy| copy.segment.number()).collect())
     }
 }

@@ -22,7 +22,7 @@ pub use report::{DamagedLog, RepairReport};
 
 use crate::fs::filename::{FileName, LOST};
 use crate::fs::{Env, LockMode, foreign, refuses_links};
-use crate::manifest::{self, StoreState, VersionEdit, VersionSet};
+use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
 use crate::remains::Candidate;
 use crate::store::{directory, known_log};
 use crate::tables::FormatRegistry;
@@ -142,7 +142,7 @@ struct Repair<'a> {
     /// The state in the MANIFEST, if it correctly says where each table belongs.
     trusted: Option<StoreState>,
     candidates: BTreeMap<u64, Candidate>,
-    log: OldLog,
+    log: OldLog<'a>,
     /// Files that are not part of the repaired store.
     replaced: BTreeSet<FileName>,
     report: RepairReport,
@@ -179,13 +179,8 @@ impl<'a> Repair<'a> {
             }
         }
         let oldest = trusted.as_ref().map_or(0, |state| state.oldest_wal);
-        let segments: Vec<u64> = names
-            .iter()
-            .filter_map(|name| match name {
-                FileName::Wal(number) if *number >= oldest => Some(*number),
-                _ => None,
-            })
-            .collect();
+        let segments =
+            names.iter().filter_map(|name| name.segment()).filter(|&number| number >= oldest).collect();
         let believed = trusted.as_ref().map_or(wal::Known::NOTHING, known_log);
         let log = OldLog::read(env, dir, segments, &believed)?;
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
@@ -237,13 +232,10 @@ impl<'a> Repair<'a> {
             None => self.rebuild()?,
         };
         self.finish_log(&mut edit)?;
-        self.report.keyspaces =
-            edit.keyspaces.iter().filter_map(|k| k.record.as_ref()).map(|r| r.name.clone()).collect();
-        for keyspace in &edit.keyspaces {
-            if let Some((name, collector)) =
-                keyspace.record.as_ref().and_then(|r| r.collector.as_ref().map(|c| (&r.name, c)))
-                && self.report.tables_rewritten > 0
-            {
+        for KeyspaceRecord { name, collector, .. } in edit.keyspaces.iter().filter_map(|k| k.record.as_ref())
+        {
+            self.report.keyspaces.push(name.clone());
+            if let Some(collector) = collector.as_ref().filter(|_| self.report.tables_rewritten > 0) {
                 self.report.notes.push(format!(
                     "tables of `{name}` that were written anew lack what the collector `{collector}` leaves; compact the keyspace"
                 ));
@@ -272,11 +264,10 @@ impl<'a> Repair<'a> {
     /// MANIFEST, removes the replaced files from the store's directory, and gives the new files their final names.
     fn commit(&mut self, mut edit: VersionEdit) -> Result<()> {
         let (env, dir) = (self.output.env, self.output.dir);
-        self.replaced.extend(self.names.iter().filter(|name| match **name {
-            // The new MANIFEST replaces all others. If the old one is intact, it need not be kept.
-            FileName::Manifest(_) => !self.report.manifest.is_empty(),
-            _ => false,
-        }));
+        // The new MANIFEST replaces all others. If the old one is intact, it need not be kept.
+        if !self.report.manifest.is_empty() {
+            self.replaced.extend(self.names.iter().filter(|name| matches!(name, FileName::Manifest(_))));
+        }
         let in_the_way = self.replaced.iter().filter_map(|name| match name {
             FileName::Table(number) => Some(*number),
             _ => None,
@@ -325,11 +316,9 @@ impl<'a> Repair<'a> {
         env.create_dir_all(&lost).map_err(|e| Error::io(&lost, "create", e))?;
         let taken = env.read_dir(&lost).map_err(|e| Error::io(&lost, "list", e))?;
         for &name in &self.replaced {
-            let free = (0u32..).map(|i| match i {
-                0 => name.to_string(),
-                _ => format!("{name}.{i}"),
-            });
-            let Some(free) = free.into_iter().find(|name| !taken.contains(name)) else { continue };
+            let numbered = (1u32..).map(|i| format!("{name}.{i}"));
+            let mut choices = std::iter::once(name.to_string()).chain(numbered);
+            let Some(free) = choices.find(|name| !taken.contains(name)) else { continue };
             let (from, to) = (name.path(dir), lost.join(free));
             let kept = match env.hard_link(&from, &to) {
                 Ok(()) => None,

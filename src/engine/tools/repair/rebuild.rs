@@ -1,12 +1,12 @@
 //! Decides where tables go in the repaired store: each in its old place, or all tables of a keyspace in a new order.
 
-use super::writer::{Output, TABLE_BYTES};
+use super::writer::TABLE_BYTES;
 use super::{Error, Repair, Result};
 use crate::fs::filename::FileName;
 use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
 };
-use crate::remains::{self, Bounds, Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream};
+use crate::remains::{Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream, clip};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Fragments, RangeTombstone, SeqNo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ impl Repair<'_> {
             let record = keyspace.record.clone().unwrap_or_default();
             let files = std::mem::take(&mut keyspace.added);
             for file in &files {
-                if self.candidates.get(&file.meta.number).is_some_and(Candidate::is_intact) {
+                if self.is_intact(file) {
                     self.report.tables_kept += 1;
                     keyspace.added.push(file.clone());
                 } else {
@@ -38,21 +38,23 @@ impl Repair<'_> {
         Ok(edit)
     }
 
+    fn is_intact(&self, file: &AddedFile) -> bool {
+        self.candidates.get(&file.meta.number).is_some_and(Candidate::is_intact)
+    }
+
     /// Returns the log entries that belong in the damaged table `file`, for a keyspace with a merge operator. Each operand must
     /// end up in exactly one table. The table's range of sequence numbers is not enough to decide which one, because an entry
     /// may include older operands.
     fn lost_operands(&self, id: KeyspaceId, file: &AddedFile, files: &[AddedFile]) -> Result<Vec<Entry>> {
-        let (meta, Output { env, dir, .. }) = (&file.meta, &self.output);
-        let (entries, tombstones) =
-            self.log.entries(*env, dir, id, (0, meta.max_seqno), Some(&Bounds::of(meta)))?;
+        let (entries, tombstones) = self.log.entries(id, 0..=file.meta.max_seqno, Some(&file.meta))?;
         let deleted = newest(&tombstones);
         let age = |file: &AddedFile| (file.level, std::cmp::Reverse(file.run));
-        let intact =
-            |other: &&AddedFile| self.candidates.get(&other.meta.number).is_some_and(Candidate::is_intact);
-        let (older, newer): (Vec<_>, Vec<_>) =
-            files.iter().filter(intact).partition(|other| age(other) > age(file));
-        let [older, newer] =
-            [older, newer].map(|files| files.iter().map(|file| file.meta.number).collect::<Vec<_>>());
+        let intact = |is_older: bool| {
+            let others =
+                files.iter().filter(|other| self.is_intact(other) && (age(other) > age(file)) == is_older);
+            others.map(|other| other.meta.number).collect::<Vec<_>>()
+        };
+        let (older, newer) = (intact(true), intact(false));
         let mut lost = Vec::new();
         for entry in entries {
             let (key, seqno) = (&entry.key, entry.trailer.seqno());
@@ -88,18 +90,14 @@ impl Repair<'_> {
                 rewrite.damaged.push(DamagedTable { path, what, kept: 0, entries });
             }
         }
-        let bounds = Bounds::of(meta);
         // The log may still have entries that the table has lost.
-        let seqnos = (meta.min_seqno, meta.max_seqno);
-        let (mut entries, tombstones) =
-            self.log.entries(self.output.env, self.output.dir, id, seqnos, Some(&bounds))?;
+        let (mut entries, tombstones) = self.log.entries(id, meta.min_seqno..=meta.max_seqno, Some(meta))?;
         if record.merge_operator.is_some() {
             entries = self.lost_operands(id, file, files)?;
             let what = "its keyspace has a merge operator, so values in its range may lack older operands";
             rewrite.damaged.iter_mut().for_each(|damaged| damaged.what.push(what.to_owned()));
         }
-        let clipped = newest(&tombstones).clip(Some(&bounds.smallest), Some(&bounds.end()));
-        rewrite.tombstones.extend(clipped.iter());
+        rewrite.tombstones.extend(clip(&newest(&tombstones), meta).iter());
         rewrite.streams.push(Stream::Sorted(entries.into_iter()));
         let (written, kept) = self.write(id, record, rewrite, u64::MAX)?;
         if let Some(damaged) = self.report.damaged_tables.last_mut() {
@@ -122,11 +120,7 @@ impl Repair<'_> {
         let tombstones = newest(&rewrite.tombstones);
         let mut merge = Merge::new(rewrite.streams);
         let mut kept = 0;
-        let mut next = || {
-            let entry = merge.next();
-            kept += u64::from(entry.is_some());
-            entry
-        };
+        let mut next = || merge.next().inspect(|_| kept += 1);
         let tables = self.output.write_tables((id, record), &mut next, &tombstones, table_bytes)?;
         for stream in &merge.streams {
             if let Stream::Table(entries) = stream
@@ -161,8 +155,7 @@ impl Repair<'_> {
             let numbers = by_keyspace.remove(&id).unwrap_or_default();
             edit.keyspaces.push(self.place(id, record, &numbers, losses)?);
         }
-        let kept: BTreeSet<u64> =
-            edit.keyspaces.iter().flat_map(|k| &k.added).map(|added| added.meta.number).collect();
+        let kept: BTreeSet<u64> = edit.added().map(|added| added.meta.number).collect();
         self.replaced.extend(self.names.iter().filter(|name| match **name {
             FileName::Table(number) => !kept.contains(&number),
             FileName::TableTmp(number) => {
@@ -273,26 +266,22 @@ impl Repair<'_> {
     /// Reports two kinds of lost tables: missing ones, and unopenable ones that the MANIFEST does not list. Returns whether
     /// there are any.
     fn report_unusable(&mut self) -> bool {
-        let mut lost = Vec::new();
-        for (number, (_, meta)) in &self.known.tables {
-            if !self.candidates.contains_key(number) {
-                lost.push((*number, "it is missing".to_owned(), Some(meta.entries)));
-            }
-        }
-        for candidate in self.candidates.values().filter(|c| !c.is_usable()) {
-            // A table that was never finished was never part of the store.
-            let unfinished = matches!(candidate.name, FileName::TableTmp(_)) && candidate.known.is_none();
-            if !unfinished {
-                let what = candidate.damage.clone().unwrap_or_default();
-                lost.push((candidate.number, what, candidate.entries()));
-            }
-        }
-        let any = !lost.is_empty();
-        for (number, what, entries) in lost {
+        let before = self.report.damaged_tables.len();
+        let mut report = |number, what: String, entries| {
             let path = FileName::Table(number).path(self.output.dir);
             self.report.damaged_tables.push(DamagedTable { path, what: vec![what], kept: 0, entries });
+        };
+        for (&number, (_, meta)) in &self.known.tables {
+            if !self.candidates.contains_key(&number) {
+                report(number, "it is missing".to_owned(), Some(meta.entries));
+            }
         }
-        any
+        // A table that was never finished was never part of the store.
+        let is_lost = |c: &&Candidate| !c.is_usable() && !matches!(c.name, FileName::TableTmp(_));
+        for candidate in self.candidates.values().filter(is_lost) {
+            report(candidate.number, candidate.damage.clone().unwrap_or_default(), candidate.entries());
+        }
+        self.report.damaged_tables.len() > before
     }
 
     fn any_holds(&self, numbers: &[u64], holds: impl Fn(&Candidate) -> Result<bool>) -> Result<bool> {
@@ -325,7 +314,7 @@ impl Repair<'_> {
                 flushed = flushed.max(candidate.seqnos().1);
             }
             let known = candidate.known.clone();
-            let described = || remains::describe(candidate, now, self.output.guard(*number)).map(Arc::new);
+            let described = || candidate.describe(now, self.output.guard(*number)).map(Arc::new);
             metas.extend(known.or_else(described));
         }
         let mut edit = KeyspaceEdit {
@@ -334,23 +323,21 @@ impl Repair<'_> {
             flushed_seqno: Some(flushed),
             ..KeyspaceEdit::default()
         };
+        // A table may be missing although no remaining file names it. If the log has entries that no table holds, they were in
+        // such a table. After a known loss, all entries of the log are taken.
+        let (entries, tombstones) = self.log.entries(id, 0..=flushed, None)?;
+        let takes_all = losses || damaged;
         let mut rescued = (Vec::new(), Vec::new());
-        let log = |seqnos| self.log.entries(self.output.env, self.output.dir, id, seqnos, None);
-        if losses || damaged {
-            rescued = log((0, flushed))?;
-        } else {
-            // A table may be missing although no remaining file names it. If the log has entries that no table holds, they
-            // were in such a table.
-            let (entries, tombstones) = log((0, flushed))?;
-            for entry in entries {
-                if !self.any_holds(numbers, |table| table.holds(&entry.key, entry.trailer.seqno()))? {
-                    rescued.0.push(entry);
-                }
+        for entry in entries {
+            if takes_all
+                || !self.any_holds(numbers, |table| table.holds(&entry.key, entry.trailer.seqno()))?
+            {
+                rescued.0.push(entry);
             }
-            for tombstone in tombstones {
-                if !self.any_holds(numbers, |table| table.holds_range(&tombstone))? {
-                    rescued.1.push(tombstone);
-                }
+        }
+        for tombstone in tombstones {
+            if takes_all || !self.any_holds(numbers, |table| table.holds_range(&tombstone))? {
+                rescued.1.push(tombstone);
             }
         }
         let nothing_rescued = rescued.0.is_empty() && rescued.1.is_empty();

@@ -178,8 +178,15 @@ impl Store {
         let number = self.set.new_file_number();
         let old = self.segment.number();
         let end = self.segment.len();
-        self.segment =
-            Segment::create_after(&self.env, Path::new(DIR), number, old, end, TableIo::Mmap).unwrap();
+        self.segment = Segment::create_with(
+            &self.env,
+            Path::new(DIR),
+            number,
+            (old, end),
+            TableIo::Mmap,
+            Default::default(),
+        )
+        .unwrap();
         let oldest_wal = drop_old.then_some(number);
         let edit = VersionEdit { newest_wal: Some(number), oldest_wal, ..VersionEdit::default() };
         self.set.log_and_apply(edit, |_| ()).unwrap();

@@ -59,15 +59,12 @@ impl Output<'_> {
                 .map_err(failed)?;
             let mut last: Option<Vec<u8>> = None;
             let mut expiring = ExpiryTally::new(self.env.now_millis(), Vec::new());
-            while let Some(e) = &entry {
-                let new_key = last.as_ref() != Some(&e.key);
-                if new_key && writer.estimated_size() >= table_bytes {
-                    break;
-                }
+            while let Some(e) =
+                entry.take_if(|e| last.as_ref() == Some(&e.key) || writer.estimated_size() < table_bytes)
+            {
                 writer.add(&e.key, e.trailer, &e.value).map_err(failed)?;
                 expiring.add(&e.key, e.trailer, &e.value);
-                last = Some(std::mem::take(&mut entry).map(|e| e.key).unwrap_or_default());
-                entry = next();
+                (last, entry) = (Some(e.key), next());
             }
             let upper = entry.as_ref().map(|e| e.key.clone());
             for tombstone in tombstones.clip(lower.as_deref(), upper.as_deref()).iter() {

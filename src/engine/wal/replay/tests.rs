@@ -139,7 +139,15 @@ fn a_torn_tail_is_reported_cut_and_then_gone() {
     assert_eq!(report.torn, []);
     // The log continues, and from now on states where segment 1 ends.
     let (previous, end) = report.last.unwrap();
-    let next = Segment::create_after(&LocalEnv, log.dir.path(), 2, previous, end, TableIo::Mmap).unwrap();
+    let next = Segment::create_with(
+        &LocalEnv,
+        log.dir.path(),
+        2,
+        (previous, end),
+        TableIo::Mmap,
+        Default::default(),
+    )
+    .unwrap();
     fill(&next, &["next"], true);
     assert_eq!(log.payloads(), ["kept", "next"]);
     log.edit(1, |bytes| bytes.truncate(HEADER_LEN));
@@ -256,8 +264,15 @@ fn what_was_lost_of_segments_left_unsynced_takes_the_later_ones_along() {
             assert!(again.iter().map(|(_, payload)| &payload[..]).collect::<String>() == seen);
             assert_eq!(settled.last, report.last);
             let (previous, end) = report.last.unwrap();
-            let next =
-                Segment::create_after(&LocalEnv, log.dir.path(), 4, previous, end, TableIo::Mmap).unwrap();
+            let next = Segment::create_with(
+                &LocalEnv,
+                log.dir.path(),
+                4,
+                (previous, end),
+                TableIo::Mmap,
+                Default::default(),
+            )
+            .unwrap();
             fill(&next, &["x"], true);
             assert_eq!(log.payloads().concat(), format!("{seen}x"));
             // From then on the ends of all segments are known.
@@ -470,7 +485,8 @@ fn what_a_failed_sync_left_in_the_page_cache_is_settled_for_good() {
     assert_eq!(seen, ["first", "second"]);
     settle(&env, dir, &report).unwrap();
     let (previous, end) = report.last.unwrap();
-    let next = Segment::create_after(&env, dir, 2, previous, end, TableIo::Mmap).unwrap();
+    let next =
+        Segment::create_with(&env, dir, 2, (previous, end), TableIo::Mmap, Default::default()).unwrap();
     fill(&next, &["third"], false);
     next.sync().unwrap();
     for mode in [CrashMode::LoseAll, CrashMode::KeepAll] {
@@ -533,7 +549,8 @@ fn a_closing_record_that_was_never_synced_is_not_counted_upon() {
     let (_, report) = read(&env);
     settle(&env, dir, &report).unwrap();
     let (previous, end) = report.last.unwrap();
-    let next = Segment::create_after(&env, dir, 2, previous, end, TableIo::Mmap).unwrap();
+    let next =
+        Segment::create_with(&env, dir, 2, (previous, end), TableIo::Mmap, Default::default()).unwrap();
     fill(&next, &["second"], true);
     for mode in [CrashMode::LoseAll, CrashMode::KeepAll] {
         assert_eq!(read(&env.power_loss(mode)).0, ["first", "second"]);
@@ -561,7 +578,9 @@ fn room_behind_the_records_is_no_part_of_the_log() {
         settle(env.as_ref(), &dir, &report).unwrap();
         assert_eq!(env.file_len(&path).unwrap(), written);
         // A closed segment has no zeros either.
-        let segment = Segment::create_after(env.as_ref(), &dir, 2, 1, written, TableIo::Mmap).unwrap();
+        let segment =
+            Segment::create_with(env.as_ref(), &dir, 2, (1, written), TableIo::Mmap, Default::default())
+                .unwrap();
         fill(&segment, &["third"], true);
         segment.make_room();
         segment.end_here().unwrap();
