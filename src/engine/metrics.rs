@@ -88,20 +88,12 @@ pub(crate) struct ReadMetrics {
     pub(crate) hits: Counter,
     /// Tables that point lookups searched, including those whose filter excluded the key.
     pub(crate) table_probes: Counter,
-    /// Tables in which point lookups did not find the key, including those that the filter excluded.
-    pub(crate) table_misses: Counter,
     /// Tables whose filter excluded the key, so that no block was read.
     pub(crate) filter_negatives: Counter,
     /// Blocks found in the block cache.
     pub(crate) cache_hits: Counter,
     /// Blocks not found in the block cache.
     pub(crate) cache_misses: Counter,
-    /// Tables opened.
-    pub(crate) tables_opened: Counter,
-    /// Cursors created. A range creates one for each end that is read.
-    pub(crate) cursors: Counter,
-    /// Calls of the `seek` methods of cursors. Ranges make none.
-    pub(crate) seeks: Counter,
     /// Deleted entries that cursors and ranges stepped over.
     pub(crate) deletes_passed: Counter,
 }

@@ -51,12 +51,7 @@ impl Cursor {
         bounds: Bounds,
         options: &ReadOptions,
     ) -> Cursor {
-        state.metrics().read.cursors.add(1);
         Cursor { visible: state.visible(point, options.snapshot.clone(), bounds, &options.tables) }
-    }
-
-    fn note_seek(&mut self) {
-        self.visible.state().metrics().read.seeks.add(1);
     }
 
     /// The current value with its expiry.
@@ -75,7 +70,6 @@ impl Cursor {
     /// `Corruption`, `MissingFile` or `Io` if a table cannot be read. `Unsupported` if a table or an entry needs a newer
     /// version of Esker or a feature that is not built in. `Closed` if a table was removed after the store was closed.
     pub fn seek_first(&mut self) -> Result<bool> {
-        self.note_seek();
         self.visible.seek_first()
     }
 
@@ -84,7 +78,6 @@ impl Cursor {
     /// # Errors
     /// As [`seek_first`](Cursor::seek_first).
     pub fn seek_last(&mut self) -> Result<bool> {
-        self.note_seek();
         self.visible.seek_last()
     }
 
@@ -93,7 +86,6 @@ impl Cursor {
     /// # Errors
     /// As [`seek_first`](Cursor::seek_first).
     pub fn seek(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.note_seek();
         self.visible.seek(key.as_ref())
     }
 
@@ -102,7 +94,6 @@ impl Cursor {
     /// # Errors
     /// As [`seek_first`](Cursor::seek_first).
     pub fn seek_for_prev(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.note_seek();
         self.visible.seek_for_prev(key.as_ref())
     }
 

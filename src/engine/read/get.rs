@@ -121,7 +121,6 @@ struct Lookup<'a> {
 #[derive(Default)]
 struct ProbeCounts {
     probes: u64,
-    misses: u64,
     filter_negatives: u64,
 }
 
@@ -133,7 +132,6 @@ impl Lookup<'_> {
         read.gets.add(1);
         read.hits.add(u64::from(matches!(found, Ok(Some(_)))));
         read.table_probes.add(counts.probes);
-        read.table_misses.add(counts.misses);
         read.filter_negatives.add(counts.filter_negatives);
         found
     }
@@ -159,7 +157,6 @@ impl Lookup<'_> {
             } else if let Some(found) = table.get(key, self.options)? {
                 return self.value_of(found, cover, Some(table.path()));
             }
-            counts.misses += 1;
             if cover.is_some() {
                 break;
             }

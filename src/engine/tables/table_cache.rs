@@ -152,7 +152,6 @@ impl TableCacheInner {
         let bytes = self.bytes(&path, meta)?;
         let source = BlockSource::with_cache(bytes, self.blocks.clone(), meta.number);
         let reader = format.open(source).map_err(|e| Error::table(&path, e))?;
-        self.metrics.read.tables_opened.add(1);
         Ok(Table::new(meta.clone(), path, reader))
     }
 
