@@ -1,6 +1,6 @@
 //! [`CommandContext`]: what a command gets, and how it reaches its keys.
 //!
-//! There are three kinds of access: reads, blind writes, and read-modify-writes, which run in a [transaction](super::transact).
+//! There are three kinds of access: reads, blind writes, and read-modify-writes, which run in a [transaction](mod@super::transact).
 //! Inside `EXEC` or a script, all three use the workspace instead of the keyspace.
 
 use super::command::{Command, Flag, HELP};

@@ -3,7 +3,7 @@
 //! A transaction without scripts names all its keys and is quick, so it runs while they are locked. A script may use any key and
 //! may take long, so a job with scripts runs without locks, and reads keys as it needs them. Afterwards it locks them. If they
 //! still hold the values that it read, it writes its changes in one batch. Otherwise it runs again. On several nodes, both
-//! kinds of job run in [attempts](super::transact), which do the same.
+//! kinds of job run in [attempts](mod@super::transact), which do the same.
 //!
 //! Until then a run has no effect, so it can be given up at any point:
 //!

@@ -8,7 +8,7 @@
 //!   for `client-write-timeout`.
 //! - *Memory*: there is a limit for all clients together; see [`ClientMemory`](crate::clients::ClientMemory).
 //! - *Idle connections* have a task and a socket, but no buffers. Bytes are received into a buffer of the thread. A
-//!   [`Pipeline`](super::pipeline::Pipeline) is taken from the pool only when bytes have arrived.
+//!   [`Pipeline`] is taken from the pool only when bytes have arrived.
 //! - *Stopping*: the requests that were received are answered. The runtime limits how long that may take.
 //! - *Durability*: replies are sent once the last of their writes is durable. No thread blocks until then.
 //! - *Many connections*: connections that are ready at the same time all run their requests before any of them waits for
