@@ -1,4 +1,4 @@
-//! A model of settling, for one key on a few replicas. The model checker tries all orders of its steps.
+//! A model of settling, for one key on a few replicas. A breadth-first search tries all orders of its steps.
 //!
 //! A write begins on one replica, and copies bring it to the others in any order. A copy may also arrive very late, like a hint that
 //! waited for weeks, or bring back an old state, like a restored backup. Compaction drops what the watermark allows.
@@ -6,7 +6,7 @@
 use crate::causality::{
     Actor, ConflictMode, Context, Dot, MILLIS_SHIFT, Period, Periods, Sibling, SiblingSet,
 };
-use stateright::{Checker as _, Model, Property};
+use std::collections::{HashSet, VecDeque};
 use std::hash::{Hash, Hasher};
 
 /// Each period is one millisecond long.
@@ -105,6 +105,21 @@ impl State {
         all
     }
 
+    fn loses_a_value(&self) -> bool {
+        let all = self.everything();
+        let is_there = |dot: &Dot| all.siblings().iter().any(|sibling| sibling.dot == *dot);
+        let mut values = self.writes.iter().filter(|(_, is_value)| *is_value).map(|(dot, _)| dot);
+        !values.all(|dot| is_there(dot) || self.replaced.contains(dot))
+    }
+
+    fn has_a_deleted_value(&self) -> bool {
+        self.everything().siblings().iter().any(|sibling| self.replaced.contains(&sibling.dot))
+    }
+
+    fn has_nothing_left_of_a_delete(&self) -> bool {
+        self.writes.len() > 1 && self.replicas.iter().all(|replica| replica.record == Record::default())
+    }
+
     fn write(&mut self, at: usize, is_value: bool, keeps_promises: bool) {
         let replica = &mut self.replicas[at];
         let (mut set, actor) = (replica.read(), Actor(at as u64 + 1));
@@ -128,15 +143,21 @@ impl State {
     }
 }
 
-impl Model for Settling {
-    type State = State;
-    type Action = Step;
-
-    fn init_states(&self) -> Vec<State> {
-        vec![State { replicas: vec![Replica::default(); self.replicas], ..State::default() }]
+impl Settling {
+    /// Visits every state that the steps can reach, the nearest first.
+    fn states(self) -> impl Iterator<Item = State> {
+        let first = State { replicas: vec![Replica::default(); self.replicas], ..State::default() };
+        let (mut seen, mut queue) = (HashSet::from([first.clone()]), VecDeque::from([first]));
+        std::iter::from_fn(move || {
+            let state = queue.pop_front()?;
+            let next = self.steps(&state).into_iter().filter_map(|step| self.next_state(&state, step));
+            queue.extend(next.filter(|next| seen.insert(next.clone())));
+            Some(state)
+        })
     }
 
-    fn actions(&self, state: &State, steps: &mut Vec<Step>) {
+    fn steps(&self, state: &State) -> Vec<Step> {
+        let mut steps = Vec::new();
         if state.now.0 < self.last_period {
             steps.push(Step::NextPeriod);
         }
@@ -150,6 +171,7 @@ impl Model for Settling {
                 steps.extend([Step::Copy { from: at, to: other }, Step::Compare { replica: at, other }]);
             }
         }
+        steps
     }
 
     fn next_state(&self, before: &State, step: Step) -> Option<State> {
@@ -210,25 +232,6 @@ impl Model for Settling {
         }
         (state != *before).then_some(state)
     }
-
-    fn properties(&self) -> Vec<Property<Self>> {
-        vec![
-            Property::always("no value is lost", |_, state: &State| {
-                let all = state.everything();
-                let is_there = |dot: &Dot| all.siblings().iter().any(|sibling| sibling.dot == *dot);
-                let mut values = state.writes.iter().filter(|(_, is_value)| *is_value).map(|(dot, _)| dot);
-                values.all(|dot| is_there(dot) || state.replaced.contains(dot))
-            }),
-            Property::always("no deleted value returns", |_, state: &State| {
-                let all = state.everything();
-                all.siblings().iter().all(|sibling| !state.replaced.contains(&sibling.dot))
-            }),
-            Property::sometimes("a delete leaves nothing", |_, state: &State| {
-                let is_gone = |replica: &Replica| replica.record == Record::default();
-                state.writes.len() > 1 && state.replicas.iter().all(is_gone)
-            }),
-        ]
-    }
 }
 
 const MODEL: Settling =
@@ -236,16 +239,16 @@ const MODEL: Settling =
 
 #[test]
 fn no_order_of_steps_loses_a_write_or_brings_a_deleted_value_back() {
-    let checker = MODEL.checker().threads(2).spawn_bfs().join();
-    println!("{} states", checker.unique_state_count());
-    checker.assert_properties();
+    let states: Vec<State> = MODEL.states().collect();
+    println!("{} states", states.len());
+    assert_eq!(states.iter().find(|state| state.loses_a_value()), None);
+    assert_eq!(states.iter().find(|state| state.has_a_deleted_value()), None);
+    assert!(states.iter().any(State::has_nothing_left_of_a_delete));
 }
 
 #[test]
 fn without_a_rule_the_model_fails() {
     for model in [Settling { keeps_promises: false, ..MODEL }, Settling { verifies: false, ..MODEL }] {
-        let checker = model.checker().threads(2).spawn_bfs().join();
-        let failed = ["no value is lost", "no deleted value returns"];
-        assert!(failed.iter().any(|property| checker.discovery(property).is_some()));
+        assert!(model.states().any(|state| state.loses_a_value() || state.has_a_deleted_value()));
     }
 }
