@@ -153,6 +153,11 @@ impl ClusterView {
         self.members.keys().copied().filter(|node| *node != self.me)
     }
 
+    /// The members except this node, each with its [progress](MemberView::periods) towards settled periods.
+    pub(crate) fn reports(&self) -> impl Iterator<Item = (NodeId, Option<PeriodReport>)> + '_ {
+        self.others().map(|node| (node, self.members[&node].periods))
+    }
+
     /// The members that are reachable and have all their data.
     pub(crate) fn readable(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.keys().copied().filter(|node| self.is_readable(*node))
@@ -209,10 +214,14 @@ impl ClusterView {
 
     /// The replicas of a key. Empty without a ring, or for an unknown keyspace.
     pub(crate) fn replicas(&self, keyspace: KeyspaceId, key: &[u8]) -> KeyReplicas {
-        let (Some(ring), Some(keyspace)) = (&self.ring, self.keyspace(keyspace)) else {
-            return KeyReplicas::default();
-        };
-        self.replicas_of(ring.partition_of(Token::of_key(key)), self.copies(keyspace))
+        let Some((_, partition, copies)) = self.locate(keyspace, key) else { return KeyReplicas::default() };
+        self.replicas_of(partition, copies)
+    }
+
+    /// Returns the ring, the partition of `key`, and its numbers of replicas. `None` without a ring, or for an unknown keyspace.
+    fn locate(&self, keyspace: KeyspaceId, key: &[u8]) -> Option<(&Ring, Partition, Copies)> {
+        let (ring, keyspace) = (self.ring.as_ref()?, self.keyspace(keyspace)?);
+        Some((ring, ring.partition_of(Token::of_key(key)), self.copies(keyspace)))
     }
 
     /// Returns the number of replicas that `keyspace` has in each ring.
@@ -228,7 +237,7 @@ impl ClusterView {
 
     /// Returns the replicas of `partition`. `copies` gives the keyspace's number of replicas in each ring.
     fn replicas_of(&self, partition: Partition, copies: Copies) -> KeyReplicas {
-        let row = |ring: &Ring, count| row(ring, partition, count).collect();
+        let row = |ring: &Ring, count| ring.first_replicas(partition, count).collect();
         let ring: Vec<NodeId> = self.ring.as_ref().map(|ring| row(ring, copies.ring)).unwrap_or_default();
         let previous = match self.is_moving() {
             true => self.changed_ring().map(|other| row(other, copies.other)),
@@ -356,9 +365,8 @@ impl ClusterView {
 
     /// Whether `node` is a replica of `key` whose answers count towards quorums.
     pub(crate) fn counts(&self, keyspace: KeyspaceId, key: &[u8], node: NodeId) -> bool {
-        let (Some(ring), Some(keyspace)) = (&self.ring, self.keyspace(keyspace)) else { return false };
-        let (partition, copies) = (ring.partition_of(Token::of_key(key)), self.copies(keyspace));
-        let has = |ring: &Ring, count| row(ring, partition, count).any(|replica| replica == node);
+        let Some((ring, partition, copies)) = self.locate(keyspace, key) else { return false };
+        let has = |ring: &Ring, count| ring.first_replicas(partition, count).any(|replica| replica == node);
         has(ring, copies.ring)
             || self.is_moving() && self.changed_ring().is_some_and(|other| has(other, copies.other))
     }
@@ -368,7 +376,7 @@ impl ClusterView {
     pub(crate) fn answers_for(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
         let had = |ring: &Ring| {
             let count = self.keyspace(keyspace).map_or(0, |keyspace| self.copies(keyspace).former);
-            row(ring, ring.partition_of(Token::of_key(key)), count).any(|node| node == self.me)
+            ring.first_replicas(ring.partition_of(Token::of_key(key)), count).any(|node| node == self.me)
         };
         self.is_replica(keyspace, key, self.me) || self.former_ring.as_ref().is_some_and(had)
     }
@@ -380,9 +388,9 @@ impl ClusterView {
         if self.joins_all() {
             return self.joining.filter(|_| usize::from(copies.ring) > ring.replicas()).into_iter().collect();
         }
-        let is_new = |id: &NodeId| row(ring, partition, copies.ring).all(|had| had != *id);
+        let is_new = |id: &NodeId| ring.first_replicas(partition, copies.ring).all(|had| had != *id);
         self.changed_ring()
-            .map_or(Vec::new(), |next| row(next, partition, copies.other).filter(is_new).collect())
+            .map_or(Vec::new(), |next| next.first_replicas(partition, copies.other).filter(is_new).collect())
     }
 
     /// Whether a member is joining as a replica of every partition. Such a member counts towards quorums as soon as it has copied
@@ -393,20 +401,15 @@ impl ClusterView {
 
     /// The nodes that copy a key now and will be replicas of it.
     pub(crate) fn next_replicas(&self, keyspace: KeyspaceId, key: &[u8]) -> Vec<NodeId> {
-        match (self.ring.as_ref().filter(|_| self.is_copying), self.keyspace(keyspace)) {
-            (Some(ring), Some(keyspace)) => {
-                self.copiers(ring.partition_of(Token::of_key(key)), self.copies(keyspace))
-            }
-            _ => Vec::new(),
-        }
+        let place = self.is_copying.then(|| self.locate(keyspace, key)).flatten();
+        place.map_or(Vec::new(), |(_, partition, copies)| self.copiers(partition, copies))
     }
 
     /// The nodes that stand in for absent replicas of a key, in order of preference.
     pub(crate) fn fallbacks(&self, keyspace: KeyspaceId, key: &[u8]) -> Vec<NodeId> {
-        let (Some(ring), Some(definition)) = (&self.ring, self.keyspace(keyspace)) else { return Vec::new() };
-        let partition = ring.partition_of(Token::of_key(key));
-        let replicas = self.replicas_of(partition, self.copies(definition)).into_all();
-        let further = ring.preference_list(partition).skip(usize::from(definition.replicas));
+        let Some((ring, partition, copies)) = self.locate(keyspace, key) else { return Vec::new() };
+        let replicas = self.replicas_of(partition, copies).into_all();
+        let further = ring.preference_list(partition).skip(usize::from(copies.ring));
         further.chain(ring.fallbacks(partition)).filter(|node| !replicas.contains(node)).collect()
     }
 
@@ -504,11 +507,6 @@ impl ClusterView {
     pub(crate) fn conflict_mode(&self, keyspace: KeyspaceId) -> ConflictMode {
         self.keyspace(keyspace).map_or(ConflictMode::Causal, |keyspace| keyspace.mode)
     }
-}
-
-/// Returns the nodes that store `partition` in `ring`, for a keyspace with `count` replicas.
-fn row(ring: &Ring, partition: Partition, count: u8) -> impl Iterator<Item = NodeId> {
-    ring.preference_list(partition).take(usize::from(count))
 }
 
 fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {

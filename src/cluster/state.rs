@@ -303,9 +303,8 @@ impl ClusterState {
                 let (now, changed) = ((ring, replicas), (other, other_replicas));
                 let (previous, next) = if is_copying { (now, changed) } else { (changed, now) };
                 (0..self.partitions).map(Partition).map(move |partition| {
-                    let row = |(ring, replicas): (&Ring, u8)| {
-                        ring.preference_list(partition).take(usize::from(replicas)).collect::<Vec<_>>()
-                    };
+                    let row =
+                        |(ring, count): (&Ring, u8)| Vec::from_iter(ring.first_replicas(partition, count));
                     let (previous, next) = (row(previous), row(next));
                     let has_room = previous.len() < usize::from(replicas);
                     Placement { keyspace: keyspace.id, partition, previous, next, has_room }

@@ -150,9 +150,9 @@ impl Comparison {
         self.progress_at + PATIENCE
     }
 
-    /// The keys that differed since the last call.
-    pub(super) fn take_keys(&mut self) -> BTreeSet<Token> {
-        std::mem::take(&mut self.keys)
+    /// The keys that differed, and the unreadable records that were found, since the last call.
+    pub(super) fn take_findings(&mut self) -> (BTreeSet<Token>, Vec<DamagedRecord>) {
+        (std::mem::take(&mut self.keys), std::mem::take(&mut self.transfers.unreadable))
     }
 
     /// Returns the examined leaves in which only writes with counters above `watermark` differed.
@@ -160,14 +160,8 @@ impl Comparison {
         self.oldest.iter().filter(move |(_, oldest)| **oldest > watermark).map(|(leaf, _)| *leaf)
     }
 
-    /// The unreadable records that were found since the last call.
-    pub(super) fn take_unreadable(&mut self) -> Vec<DamagedRecord> {
-        std::mem::take(&mut self.transfers.unreadable)
-    }
-
-    pub(super) fn tick(&self, view: &ClusterView, now: Duration) -> Progress {
-        let is_over = now >= self.deadline() || !view.is_reachable(self.peer);
-        if is_over { Progress::Failed } else { Progress::Waiting }
+    pub(super) fn is_stuck(&self, view: &ClusterView, now: Duration) -> bool {
+        now >= self.deadline() || !view.is_reachable(self.peer)
     }
 
     /// Examines these leaves: lists their keys on both sides.
@@ -284,10 +278,7 @@ impl Comparison {
     /// Compares this node's list of keys with the other node's, and queues transfers for the keys that differ. Either list may be
     /// cut short, so only the keys before the earlier cut are compared.
     fn compare_keys(&mut self, mine: &KeyList, theirs: &KeyList) {
-        let end = match (mine.next, theirs.next) {
-            (Some(mine), Some(theirs)) => Some(mine.min(theirs)),
-            (mine, theirs) => mine.or(theirs),
-        };
+        let end = mine.next.into_iter().chain(theirs.next).min();
         let listed = |list: &KeyList| -> BTreeMap<Token, KeyDigest> {
             let keys = list.keys.iter().filter(|key| end.is_none_or(|end| key.token < end));
             keys.map(|key| (key.token, *key)).collect_tree()

@@ -32,7 +32,7 @@ mod transfers;
 mod verification;
 
 use crate::causality::Period;
-use crate::cluster_view::{ClusterView, MemberView};
+use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::Ticket;
 use crate::id::{Address, NodeId};
@@ -248,10 +248,8 @@ impl AntiEntropy {
         if self.next_removal.take_if(|at| out.now.monotonic >= *at).is_some() {
             remove_ended(out);
         }
-        if let Some(comparison) = &self.comparison {
-            let progress = comparison.tick(view, out.now.monotonic);
-            self.on_progress(progress, view, out);
-        }
+        self.failed |=
+            self.comparison.take_if(|comparison| comparison.is_stuck(view, out.now.monotonic)).is_some();
         if self.comparison.is_some() {
             return;
         }
@@ -287,8 +285,8 @@ impl AntiEntropy {
             self.verification = self.wanted.take().map(|(period, mark)| Verification::new(period, mark));
         }
         (self.in_round, self.examined, self.failed) = (true, false, false);
-        let is_old = |(_, member): &(&NodeId, &MemberView)| member.periods.is_none();
-        self.missed = others(view).filter(is_old).map(|(node, _)| *node).collect_tree();
+        self.missed =
+            view.reports().filter(|(_, report)| report.is_none()).map(|(node, _)| node).collect_tree();
         let wanted = self.repair.as_ref().and_then(|repair| repair.keyspace);
         let mut peers = peers(view);
         peers.sort_by_key(|peer| !self.overflowed.contains(peer));
@@ -338,8 +336,14 @@ impl AntiEntropy {
         }
     }
 
-    fn on_progress(&mut self, progress: Progress, view: &ClusterView, out: &mut Outbox<'_>) {
-        let Some(comparison) = &mut self.comparison else { return };
+    /// Follows a step of the comparison. Returns the unreadable records that the step found.
+    fn on_progress(
+        &mut self,
+        progress: Progress,
+        view: &ClusterView,
+        out: &mut Outbox<'_>,
+    ) -> Vec<DamagedRecord> {
+        let Some(comparison) = &mut self.comparison else { return Vec::new() };
         let subject = comparison.subject();
         let progress = match progress {
             Progress::Leaves(found) => {
@@ -359,7 +363,7 @@ impl AntiEntropy {
         if let Some(verification) = self.verification.as_mut().filter(|_| progress == Progress::Done) {
             verification.equal(subject, comparison.equal_up_to(verification.watermark));
         }
-        let keys = comparison.take_keys();
+        let (keys, unreadable) = comparison.take_findings();
         if let Some(repair) = &mut self.repair {
             repair.keys.extend(keys.into_iter().map(|token| (subject.1, token)));
         }
@@ -367,6 +371,7 @@ impl AntiEntropy {
         if progress != Progress::Waiting {
             self.comparison = None;
         }
+        unreadable
     }
 
     /// Handles the outcome of a store operation. Returns records that cannot be read.
@@ -397,9 +402,7 @@ impl AntiEntropy {
             self.recount.get_or_insert(Recount { keyspace, ticket: None, asked_at: now, next_at: now });
         }
         let progress = comparison.on_store_outcome(ticket, outcome, view, out);
-        let unreadable = comparison.take_unreadable();
-        self.on_progress(progress, view, out);
-        unreadable
+        self.on_progress(progress, view, out)
     }
 
     /// Handles an answer of another node. Returns records that cannot be read.
@@ -411,9 +414,7 @@ impl AntiEntropy {
     ) -> Vec<DamagedRecord> {
         let Some(comparison) = &mut self.comparison else { return Vec::new() };
         let progress = comparison.on_answer(answer, view, &mut self.counters, out);
-        let unreadable = comparison.take_unreadable();
-        self.on_progress(progress, view, out);
-        unreadable
+        self.on_progress(progress, view, out)
     }
 
     /// Ends a comparison with a node that cannot be reached any more.
@@ -470,13 +471,9 @@ fn remove_ended(out: &mut Outbox<'_>) {
     out.store(Component::AntiEntropy, StoreOperation::RemoveEnded { wall_millis });
 }
 
-fn others(view: &ClusterView) -> impl Iterator<Item = (&NodeId, &MemberView)> {
-    view.members.iter().filter(|(node, _)| **node != view.me)
-}
-
 /// The members that support comparisons.
 fn peers(view: &ClusterView) -> Vec<NodeId> {
-    others(view).filter(|(_, member)| member.periods.is_some()).map(|(node, _)| *node).collect()
+    view.reports().filter(|(_, report)| report.is_some()).map(|(node, _)| node).collect()
 }
 
 /// Returns the differing leaves to examine now. `found` maps each differing leaf to the difference of its digests. The remaining

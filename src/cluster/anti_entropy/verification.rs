@@ -30,12 +30,8 @@ impl Verification {
     /// leaves are now verified.
     pub(super) fn compared(&mut self, subject: (NodeId, KeyspaceId), found: impl Iterator<Item = u16>) {
         let found: BTreeSet<u16> = found.collect_tree();
-        match self.differing.get_mut(&subject) {
-            Some(differing) => differing.retain(|leaf| found.contains(leaf)),
-            None => {
-                self.differing.insert(subject, found);
-            }
-        }
+        let known = self.differing.entry(subject);
+        known.and_modify(|differing| differing.retain(|leaf| found.contains(leaf))).or_insert(found);
     }
 
     /// Marks `leaves` as verified, because only writes above the watermark differ in them.
@@ -49,11 +45,10 @@ impl Verification {
 
     /// Whether all leaves are verified, for each other replica.
     pub(super) fn is_done(&self, view: &ClusterView) -> bool {
-        view.others().flat_map(|node| view.keyspaces.iter().map(move |keyspace| (node, keyspace.id))).all(
-            |subject| {
-                view.shared_leaves(subject.1, subject.0).is_empty()
-                    || self.differing.get(&subject).is_some_and(BTreeSet::is_empty)
-            },
-        )
+        let is_verified = |node, keyspace| {
+            view.shared_leaves(keyspace, node).is_empty()
+                || self.differing.get(&(node, keyspace)).is_some_and(BTreeSet::is_empty)
+        };
+        view.others().all(|node| view.keyspaces.iter().all(|keyspace| is_verified(node, keyspace.id)))
     }
 }

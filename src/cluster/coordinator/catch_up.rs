@@ -12,32 +12,27 @@ use super::task::TaskEnv;
 use crate::causality::{ConflictMode, Context, SiblingSet};
 use crate::id::NodeId;
 use crate::store::KeyspaceId;
-use esker::{Durability, Slice};
+use esker::Slice;
 
 /// Fetches, before a write, the siblings that the client's context lists and this node's store lacks.
 #[derive(Debug)]
 pub(super) struct CatchUp {
-    keyspace: KeyspaceId,
-    key: Slice,
     seen: Context,
     mode: ConflictMode,
     /// Replicas whose answer is outstanding.
     asked: Vec<NodeId>,
     /// The joined answers.
     merged: SiblingSet,
-    /// Whether the joined answers were sent to this node's store.
-    sent: bool,
-    /// The durability of the write. The joined answers need it too, because they become part of the same record.
-    durability: Durability,
-    /// If this node acts as a fallback: the absent replica for which it stores the write.
-    stands_in_for: Option<NodeId>,
+    /// Whether the joined answers were [found](CatchUpState::Found).
+    is_found: bool,
 }
 
 /// The progress of a `CatchUp`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CatchUpState {
     /// Answers are outstanding.
     Waiting,
+    /// The joined answers cover all exceptions. The caller sends them to this node's store.
+    Found(SiblingSet),
     /// The store knows all exceptions.
     Complete,
     /// The answers of the other replicas do not cover all exceptions, or this node's store refused the join.
@@ -51,30 +46,17 @@ impl CatchUp {
         key: &Slice,
         seen: &Context,
         replicas: &[NodeId],
-        durability: Durability,
-        stands_in_for: Option<NodeId>,
         env: &mut TaskEnv<'_, '_>,
     ) -> Option<CatchUp> {
         let mut asked = replicas.to_vec();
         asked.retain(|&node| {
             node != env.me() && env.view.is_readable(node) && env.read(node, keyspace, key, true)
         });
-        let task = CatchUp {
-            keyspace,
-            key: key.clone(),
-            seen: seen.clone(),
-            asked,
-            merged: SiblingSet::new(),
-            sent: false,
-            durability,
-            stands_in_for,
-            mode: env.view.conflict_mode(keyspace),
-        };
-        (!task.asked.is_empty()).then_some(task)
+        let (seen, mode, merged) = (seen.clone(), env.view.conflict_mode(keyspace), SiblingSet::new());
+        (!asked.is_empty()).then_some(CatchUp { seen, mode, asked, merged, is_found: false })
     }
 
-    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> CatchUpState {
-        let me = env.me();
+    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, me: NodeId) -> CatchUpState {
         match reply {
             Reply::Write(result) if node == me => {
                 return if result.is_ok() { CatchUpState::Complete } else { CatchUpState::Failed };
@@ -85,15 +67,13 @@ impl CatchUp {
             _ => {}
         }
         self.asked.retain(|id| *id != node);
-        if self.sent {
+        if self.is_found {
             return CatchUpState::Waiting;
         }
         if self.merged.unknown_to(&self.seen).is_some() {
             return if self.asked.is_empty() { CatchUpState::Failed } else { CatchUpState::Waiting };
         }
-        self.sent = true;
-        let (place, set) = ((self.keyspace, &self.key), self.merged.clone());
-        let sent = env.send_siblings(me, place, set, self.durability, self.stands_in_for);
-        if sent { CatchUpState::Waiting } else { CatchUpState::Failed }
+        self.is_found = true;
+        CatchUpState::Found(self.merged.clone())
     }
 }

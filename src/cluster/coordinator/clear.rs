@@ -11,18 +11,17 @@
 use super::Reply;
 use super::coverage::Coverage;
 use super::read::refusal_text;
-use super::task::{Progress, Requester, TaskEnv};
+use super::task::{Begun, Progress, Task, TaskEnv, Terms};
 use crate::causality::{Context, VectorClock};
 use crate::id::NodeId;
 use crate::message::Message;
-use crate::request::{Rejection, Request, Response};
+use crate::request::{Rejection, Response};
 use crate::store::KeyspaceId;
 use std::time::Duration;
 
 /// A request to delete everything in a keyspace.
 #[derive(Debug)]
 pub(super) struct ClearTask {
-    requester: Requester,
     keyspace: KeyspaceId,
     coverage: Coverage,
     /// Covers the writes to delete.
@@ -35,31 +34,27 @@ pub(super) struct ClearTask {
 }
 
 impl ClearTask {
-    /// Asks all readable nodes for their clocks. Returns `None` if the request was answered at once.
-    pub(super) fn begin(
-        requester: Requester,
-        request: Request,
-        env: &mut TaskEnv<'_, '_>,
-    ) -> Option<ClearTask> {
+    /// Asks all readable nodes for their clocks.
+    pub(super) fn begin(terms: Terms, env: &mut TaskEnv<'_, '_>) -> Begun {
         if !env.view.all_support_clear() {
             let what = "a node of this cluster runs an earlier release, which cannot delete a keyspace in one step, or \
                         nothing was heard of it yet: delete the keys";
-            env.respond(&requester, Response::Rejected(Rejection::Invalid(what.to_owned())));
-            return None;
+            return Err(Rejection::Invalid(what.to_owned()));
         }
-        let mut coverage =
-            Coverage::new(&request, env.view).map_err(|no| env.respond(&requester, no)).ok()?;
-        let (keyspace, step_timeout) = (request.keyspace, request.timeout);
+        let mut coverage = Coverage::new(terms, env.view)?;
+        let Terms { keyspace, deadline, .. } = terms;
         coverage.waiting.retain(|&node| env.ask(node, |question| Message::Known { question, keyspace }));
-        let (clock, deadline) = (VectorClock::new(), env.now() + step_timeout);
-        Some(ClearTask { requester, keyspace, coverage, clock, deleting: false, step_timeout, deadline })
+        let (clock, step_timeout) = (VectorClock::new(), deadline - env.now());
+        Ok(Box::new(ClearTask { keyspace, coverage, clock, deleting: false, step_timeout, deadline }))
     }
+}
 
-    pub(super) fn next_timer(&self) -> Duration {
+impl Task for ClearTask {
+    fn next_timer(&self) -> Duration {
         self.deadline
     }
 
-    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.deleting && matches!(reply, Reply::Read(_)) {
             // An answer from the first step that came too late. The node must still confirm the second step.
             return Progress::Waiting;
@@ -76,11 +71,11 @@ impl ClearTask {
             }
             _ => {}
         }
-        if self.coverage.waiting.is_empty() { self.advance(env) } else { Progress::Waiting }
+        if self.coverage.waiting.is_empty() { self.on_timer(env) } else { Progress::Waiting }
     }
 
     /// Ends the current step. Called when no answer is outstanding, or at the deadline.
-    fn advance(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let is_enough = self.coverage.is_met(env.view);
         let acks = self.coverage.answered.len() as u32;
         if self.deleting {
@@ -88,12 +83,10 @@ impl ClearTask {
                 true => Response::Written { context: Context::default(), acks, fallbacks: 0 },
                 false => Response::Unknown { acks, why: self.coverage.last_refusal.clone() },
             };
-            env.respond(&self.requester, response);
-            return Progress::Done;
+            return env.finish(response);
         }
         if !is_enough {
-            env.respond(&self.requester, self.coverage.rejection(env.view));
-            return Progress::Done;
+            return env.reject(self.coverage.rejection(env.view));
         }
         self.deleting = true;
         self.coverage.answered.clear();
@@ -108,9 +101,7 @@ impl ClearTask {
         Progress::Waiting
     }
 
-    /// At the deadline the task continues without the nodes that have not answered.
-    pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        self.coverage.waiting.clear();
-        self.advance(env)
+    fn times_reads(&self) -> bool {
+        false
     }
 }

@@ -1,16 +1,17 @@
 //! [`Coverage`]: a question to all readable nodes. It checks whether those that answered include enough replicas of every
 //! partition of a keyspace.
 
+use super::task::Terms;
 use crate::cluster_view::{ClusterView, KeyReplicas};
 use crate::id::NodeId;
-use crate::request::{Level, Rejection, Request, Response};
+use crate::request::{Level, Rejection};
 
 /// Which nodes have answered, and which of them the request needs.
 #[derive(Debug)]
 pub(super) struct Coverage {
     /// The distinct sets of replicas of all partitions. Empty without a ring, or for an unknown keyspace.
     sets: Vec<KeyReplicas>,
-    pub(super) level: Level,
+    level: Level,
     pub(super) waiting: Vec<NodeId>,
     pub(super) answered: Vec<NodeId>,
     pub(super) last_refusal: String,
@@ -18,10 +19,10 @@ pub(super) struct Coverage {
 
 impl Coverage {
     /// Waits for all readable nodes. Returns the rejection of the request if they are too few.
-    pub(super) fn new(request: &Request, view: &ClusterView) -> Result<Coverage, Response> {
+    pub(super) fn new(terms: Terms, view: &ClusterView) -> Result<Coverage, Rejection> {
         let coverage = Coverage {
-            sets: view.keyspace(request.keyspace).map_or(Vec::new(), |keyspace| view.replica_sets(keyspace)),
-            level: request.level,
+            sets: view.keyspace(terms.keyspace).map_or(Vec::new(), |keyspace| view.replica_sets(keyspace)),
+            level: terms.level,
             waiting: view.readable().collect(),
             answered: Vec::new(),
             last_refusal: "the others are down, unreachable, or being rebuilt".to_owned(),
@@ -40,8 +41,7 @@ impl Coverage {
         !self.sets.is_empty() && (has_all || self.sets.iter().all(is_met))
     }
 
-    pub(super) fn rejection(&self, view: &ClusterView) -> Response {
-        let (have, need) = (self.answered.len() as u32, view.members.len() as u32);
-        Response::Rejected(Rejection::Unavailable { have, need, why: self.last_refusal.clone() })
+    pub(super) fn rejection(&self, view: &ClusterView) -> Rejection {
+        Rejection::unavailable(self.answered.len(), view.members.len(), &self.last_refusal)
     }
 }

@@ -5,7 +5,7 @@
 //! has answered that it did nothing. If two replicas accepted the same write, they would create two versions.
 
 use super::Reply;
-use super::task::{Progress, Requester, TaskEnv};
+use super::task::{Begun, Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::{Rejection, Request, Response};
@@ -14,7 +14,6 @@ use std::time::Duration;
 /// A write that another node coordinates.
 #[derive(Debug)]
 pub(super) struct ForwardTask {
-    requester: Requester,
     request: Request,
     /// Replicas that were not asked yet. The best one is last.
     remaining: Vec<NodeId>,
@@ -27,40 +26,22 @@ pub(super) struct ForwardTask {
 const MARGIN: Duration = Duration::from_millis(20);
 
 impl ForwardTask {
-    /// Forwards the request to the best node of `candidates`. The client waits until `deadline`.
+    /// Forwards the request to the first of these nodes that accepts it. This node may be one of them. The client waits
+    /// until `deadline`.
     pub(super) fn begin(
-        requester: Requester,
-        request: Request,
-        candidates: Vec<NodeId>,
-        deadline: Duration,
-        env: &mut TaskEnv<'_, '_>,
-    ) -> Option<ForwardTask> {
-        let me = env.me();
-        let candidates = env.by_preference(candidates.into_iter().filter(|&node| node != me));
-        ForwardTask::in_order(requester, request, candidates, deadline, env)
-    }
-
-    /// Forwards the request to the first of these nodes that accepts it. This node may be one of them.
-    pub(super) fn in_order(
-        requester: Requester,
         request: Request,
         mut remaining: Vec<NodeId>,
         deadline: Duration,
         env: &mut TaskEnv<'_, '_>,
-    ) -> Option<ForwardTask> {
+    ) -> Begun {
         remaining.reverse();
-        let mut task = ForwardTask { requester, request, remaining, asked: None, deadline };
-        env.counters.forwarded += 1;
+        let mut task = ForwardTask { request, remaining, asked: None, deadline };
+        env.shared.counters.forwarded += 1;
         if !task.forward_next(env) {
             let what = "no replica of the key can be reached that takes writes and has been heard of";
-            env.respond(&task.requester, Response::not_ready(what));
-            return None;
+            return Err(Rejection::NotReady(what.to_owned()));
         }
-        Some(task)
-    }
-
-    pub(super) fn next_timer(&self) -> Duration {
-        self.deadline
+        Ok(Box::new(task))
     }
 
     /// Forwards the request to the next replica. Returns whether there was one.
@@ -80,29 +61,32 @@ impl ForwardTask {
         }
         false
     }
+}
 
-    pub(super) fn on_reply(&mut self, _node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
-        let response = match reply {
+impl Task for ForwardTask {
+    fn next_timer(&self) -> Duration {
+        self.deadline
+    }
+
+    fn on_reply(&mut self, _node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let may_go_on = match &reply {
             // This replica did nothing, so another one may take the write.
-            Reply::Forward(Response::Rejected(Rejection::NotReady(why))) => {
-                if self.forward_next(env) {
-                    return Progress::Waiting;
-                }
-                Response::Rejected(Rejection::NotReady(why))
-            }
+            Reply::Forward(Response::Rejected(Rejection::NotReady(_))) => true,
             // The next proposer may reach a majority.
-            Reply::Forward(Response::Rejected(Rejection::Unavailable { .. }))
-                if env.view.is_linearizable(self.request.keyspace) && self.forward_next(env) =>
-            {
-                return Progress::Waiting;
+            Reply::Forward(Response::Rejected(Rejection::Unavailable { .. })) => {
+                env.view.is_linearizable(self.request.keyspace)
             }
             // A read can be repeated.
-            Reply::Forward(Response::Unknown { .. }) | Reply::ConnectionLost
-                if !self.request.operation.is_write() =>
-            {
-                if self.forward_next(env) {
-                    return Progress::Waiting;
-                }
+            Reply::Forward(Response::Unknown { .. }) | Reply::ConnectionLost => {
+                !self.request.operation.is_write()
+            }
+            _ => false,
+        };
+        if may_go_on && self.forward_next(env) {
+            return Progress::Waiting;
+        }
+        let response = match reply {
+            Reply::Forward(Response::Unknown { .. }) | Reply::ConnectionLost if may_go_on => {
                 Response::not_ready("no replica of the key can be reached")
             }
             Reply::Forward(response) => response,
@@ -111,20 +95,18 @@ impl ForwardTask {
                 why: "the connection to the replica that had the write broke before its answer".to_owned(),
             },
         };
-        env.respond(&self.requester, response);
-        Progress::Done
+        env.finish(response)
     }
 
-    pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if let Some(node) = self.asked {
-            env.latencies.record_overdue(node);
+            env.shared.latencies.record_overdue(node);
         }
         let why = "the replica that had the write did not answer in time".to_owned();
         let response = match self.request.operation.is_write() {
             true => Response::Unknown { acks: 0, why },
             false => Response::Rejected(Rejection::Timeout { have: 0, need: 1 }),
         };
-        env.respond(&self.requester, response);
-        Progress::Done
+        env.finish(response)
     }
 }

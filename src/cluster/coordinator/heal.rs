@@ -6,7 +6,7 @@
 //! joined result replaces the record.
 
 use super::Reply;
-use super::task::{Progress, TaskEnv};
+use super::task::{Progress, Task, TaskEnv};
 use crate::causality::{ConflictMode, SiblingSet};
 use crate::id::NodeId;
 use crate::message::Message;
@@ -35,7 +35,7 @@ pub(super) struct HealTask {
 
 impl HealTask {
     /// Reads the other replicas. Returns `None` if too few of them can be read.
-    pub(super) fn begin(damaged: DamagedRecord, env: &mut TaskEnv<'_, '_>) -> Option<HealTask> {
+    pub(super) fn begin(damaged: &DamagedRecord, env: &mut TaskEnv<'_, '_>) -> Option<HealTask> {
         let DamagedRecord { keyspace, key, node } = damaged.clone();
         let replicas = env.view.replicas(keyspace, &key);
         if !env.view.is_writable(node) {
@@ -47,17 +47,14 @@ impl HealTask {
             replicas.by_ring().filter(|list| list.contains(&node)).map(without).collect();
         let is_source = |other: &NodeId| is_other(other) && env.view.is_readable(*other);
         let readable: Vec<NodeId> = replicas.into_all().into_iter().filter(is_source).collect();
-        let is_readable = |other: &NodeId| readable.contains(other);
-        let has_all =
-            |list: &Vec<NodeId>| env.view.have_acknowledged_writes(list, node, is_readable, is_readable);
-        if others.is_empty() || !others.iter().all(has_all) {
+        if others.is_empty() || !suffice(&readable, &others, node, env) {
             return None;
         }
         for &other in &readable {
             env.read(other, keyspace, &key, true);
         }
         Some(HealTask {
-            damaged,
+            damaged: damaged.clone(),
             mode: env.view.conflict_mode(keyspace),
             others,
             waiting: readable,
@@ -68,22 +65,32 @@ impl HealTask {
         })
     }
 
-    pub(super) fn damaged(&self) -> &DamagedRecord {
-        &self.damaged
+    /// Sends the joined result to the damaged replica, if enough others answered.
+    fn send(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let DamagedRecord { keyspace, key, node } = self.damaged.clone();
+        if !suffice(&self.confirmed, &self.others, node, env) {
+            return Progress::Done;
+        }
+        (self.sent, self.deadline) = (true, env.now() + STEP_TIMEOUT);
+        let set = self.merged.clone();
+        let sent = env.ask(node, |question| Message::known(question, keyspace, key, set, true));
+        if sent { Progress::Waiting } else { Progress::Done }
     }
+}
 
-    pub(super) fn next_timer(&self) -> Duration {
+impl Task for HealTask {
+    fn next_timer(&self) -> Duration {
         self.deadline
     }
 
-    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         match reply {
             Reply::Read(Ok(set)) => {
                 self.merged.join(&set, self.mode);
                 self.confirmed.push(node);
             }
             Reply::Write(result) => {
-                env.counters.healed += u64::from(result.is_ok());
+                env.shared.counters.healed += u64::from(result.is_ok());
                 return Progress::Done;
             }
             _ if self.sent => return Progress::Done,
@@ -96,25 +103,15 @@ impl HealTask {
         self.send(env)
     }
 
-    /// Sends the joined result to the damaged replica, if enough others answered.
-    fn send(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        let DamagedRecord { keyspace, key, node } = self.damaged.clone();
-        let is_confirmed = |other: &NodeId| self.confirmed.contains(other);
-        let has_all =
-            |list: &Vec<NodeId>| env.view.have_acknowledged_writes(list, node, is_confirmed, is_confirmed);
-        if !self.others.iter().all(has_all) {
-            return Progress::Done;
-        }
-        (self.sent, self.deadline) = (true, env.now() + STEP_TIMEOUT);
-        let set = self.merged.clone();
-        let sent = env.ask(node, |question| Message::known(question, keyspace, key, set, true));
-        if sent { Progress::Waiting } else { Progress::Done }
-    }
-
     /// At the deadline the task continues without slow replicas. If the damaged replica itself does not answer, the
     /// task ends; the next read that meets the damage starts another one.
-    pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        self.waiting.clear();
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.sent { Progress::Done } else { self.send(env) }
     }
+}
+
+/// Whether the replicas `read` have every acknowledged write of the replica `damaged`, in each list of its `others`.
+fn suffice(read: &[NodeId], others: &[Vec<NodeId>], damaged: NodeId, env: &TaskEnv<'_, '_>) -> bool {
+    let is_read = |other: &NodeId| read.contains(other);
+    others.iter().all(|list| env.view.have_acknowledged_writes(list, damaged, is_read, is_read))
 }

@@ -37,20 +37,17 @@ use crate::handoff::Handoff;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::replica::{DamagedRecord, Replica, VersionResult};
+use crate::replica::{DamagedRecord, Replica};
 use crate::request::{Operation, Rejection, Request, Response};
-use crate::store::{Page, StoreFailure};
+use crate::store::{Page, StoreFailure, StoreOutcome};
 use clear::ClearTask;
-use forward::ForwardTask;
 use heal::HealTask;
-use latency::Latencies;
-use linearizable::{EarlyPromiseTask, EarlyPromises, ProposalTask, Proposer, VoteReadTask};
+use linearizable::EarlyPromises;
 use read::ReadTask;
 use scan::ScanTask;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use task::{OpenQuestion, Progress, TaskEnv, TaskId};
-use write::WriteTask;
+use task::{Begun, OpenQuestion, Progress, Shared, Task, TaskEnv, TaskId, Terms};
 
 /// Counts what a coordinator has done since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,36 +69,6 @@ pub struct Counters {
     pub unknown: u64,
     /// Entries dropped from truncated version vectors.
     pub clock_truncated: u64,
-}
-
-#[derive(Debug)]
-enum Task {
-    Read(ReadTask),
-    Write(WriteTask),
-    Forward(ForwardTask),
-    Scan(ScanTask),
-    Heal(HealTask),
-    Clear(ClearTask),
-    VoteRead(VoteReadTask),
-    EarlyPromise(EarlyPromiseTask),
-    Proposal(ProposalTask),
-}
-
-impl Task {
-    /// When the task's timer is due.
-    fn next_timer(&self) -> Duration {
-        match self {
-            Task::Read(task) => task.next_timer(),
-            Task::Write(task) => task.next_timer(),
-            Task::Forward(task) => task.next_timer(),
-            Task::Scan(task) => task.next_timer(),
-            Task::Heal(task) => task.next_timer(),
-            Task::Clear(task) => task.next_timer(),
-            Task::VoteRead(task) => task.next_timer(),
-            Task::EarlyPromise(task) => task.next_timer(),
-            Task::Proposal(task) => task.next_timer(),
-        }
-    }
 }
 
 /// An input of a task: an answer from a node or from the local store, or a lost connection.
@@ -142,50 +109,30 @@ pub(crate) struct Coordinator {
     tasks: BTreeMap<TaskId, ScheduledTask>,
     timers: BTreeSet<(Duration, TaskId)>,
     last_task: u64,
-    /// The number of tasks whose client has no answer yet.
-    open: usize,
-    /// Unreadable records that are being healed.
-    healing: BTreeSet<DamagedRecord>,
+    /// Unreadable records that are being healed, by their task.
+    healing: BTreeMap<TaskId, DamagedRecord>,
     shared: Shared,
 }
 
-/// A task, and the time at which its timer is due.
+/// A task, who still waits for its answer, and the time at which its timer is due.
 #[derive(Debug)]
 struct ScheduledTask {
-    /// Boxed because a task is large and the map moves its entries.
-    task: Box<Task>,
+    task: Box<dyn Task>,
+    requester: Option<Requester>,
     wake_at: Duration,
 }
 
-/// The data that all tasks use.
-#[derive(Debug, Default)]
-struct Shared {
-    questions: BTreeMap<QuestionId, OpenQuestion>,
-    latencies: Latencies,
-    counters: Counters,
-    /// Unreadable records for which no healing has begun.
-    damaged: Vec<DamagedRecord>,
-    proposer: Proposer,
-}
-
-impl Shared {
+impl<'b> NodeEnv<'_, 'b> {
     /// Builds the environment in which the task `id` runs.
-    fn task_env<'a, 'b>(&'a mut self, id: TaskId, node_env: &'a mut NodeEnv<'_, 'b>) -> TaskEnv<'a, 'b> {
-        TaskEnv {
-            id,
-            out: node_env.out,
-            config: node_env.config,
-            view: node_env.view,
-            replica: node_env.replica,
-            handoff: node_env.handoff,
-            may_create_versions: node_env.may_create_versions,
-            questions: &mut self.questions,
-            latencies: &mut self.latencies,
-            counters: &mut self.counters,
-            damaged: &mut self.damaged,
-            proposer: &mut self.proposer,
-            answered: false,
-        }
+    fn of_task<'a>(
+        &'a mut self,
+        id: TaskId,
+        requester: &'a mut Option<Requester>,
+        shared: &'a mut Shared,
+    ) -> TaskEnv<'a, 'b> {
+        let NodeEnv { ref mut out, config, view, ref mut replica, ref mut handoff, may_create_versions } =
+            *self;
+        TaskEnv { id, out, config, view, replica, handoff, may_create_versions, shared, requester }
     }
 }
 
@@ -201,7 +148,7 @@ impl Coordinator {
 
     /// The number of requests without an answer.
     pub(crate) fn open(&self) -> usize {
-        self.open
+        self.shared.open
     }
 
     /// The number of the last task that began.
@@ -222,37 +169,21 @@ impl Coordinator {
     /// Begins a request.
     pub(crate) fn request(&mut self, requester: Requester, request: Request, node_env: &mut NodeEnv<'_, '_>) {
         self.shared.counters.requests += 1;
-        if self.open >= node_env.config.max_requests || self.tasks.len() >= 4 * node_env.config.max_requests {
+        let most = node_env.config.max_requests;
+        if self.shared.open >= most || self.tasks.len() >= 4 * most {
             self.shared.counters.shed += 1;
-            requester.answer(Response::Rejected(Rejection::Overloaded), node_env.out);
-            return;
+            return requester.answer(Response::Rejected(Rejection::Overloaded), node_env.out);
         }
         if let Err(rejection) = check(&request, node_env) {
-            requester.answer(Response::Rejected(rejection), node_env.out);
-            return;
+            return requester.answer(Response::Rejected(rejection), node_env.out);
         }
         self.last_task += 1;
-        let id = TaskId(self.last_task);
-        self.open += 1;
-        let mut env = self.shared.task_env(id, node_env);
-        let begun = match request.operation {
-            Operation::Atomic { .. } => linearizable::begin(requester, request, &mut env),
-            Operation::Get { .. } | Operation::Write { .. } | Operation::Clear
-                if env.view.is_linearizable(request.keyspace) =>
-            {
-                linearizable::begin(requester, request, &mut env)
-            }
-            Operation::Get { .. } => ReadTask::begin(requester, request, &mut env).map(Task::Read),
-            Operation::Scan { .. } => ScanTask::begin(requester, request, &mut env).map(Task::Scan),
-            Operation::Write { .. } => write::begin(requester, request, &mut env),
-            Operation::Clear => ClearTask::begin(requester, request, &mut env).map(Task::Clear),
-        };
-        let answered = env.answered;
-        if answered {
-            self.open -= 1;
-        }
-        if let Some(task) = begun {
-            self.insert_task(id, Box::new(task));
+        self.shared.open += 1;
+        let (id, mut requester) = (TaskId(self.last_task), Some(requester));
+        let mut env = node_env.of_task(id, &mut requester, &mut self.shared);
+        match begin(request, &mut env) {
+            Ok(task) => self.insert_task(id, task, requester),
+            Err(rejection) => env.respond(Response::Rejected(rejection)),
         }
         self.wake_proposals(node_env);
         self.begin_healing(node_env);
@@ -270,50 +201,37 @@ impl Coordinator {
         for damaged in std::mem::take(&mut self.shared.damaged) {
             if !protected!(node_env.config, Healing)
                 || self.healing.len() >= MAX_HEALING
-                || self.healing.contains(&damaged)
+                || self.healing.values().any(|healed| *healed == damaged)
             {
                 continue;
             }
             self.last_task += 1;
             let id = TaskId(self.last_task);
-            let mut env = self.shared.task_env(id, node_env);
-            if let Some(task) = HealTask::begin(damaged.clone(), &mut env) {
-                self.healing.insert(damaged);
-                self.insert_task(id, Box::new(Task::Heal(task)));
+            let begun = HealTask::begin(&damaged, &mut node_env.of_task(id, &mut None, &mut self.shared));
+            if let Some(task) = begun {
+                self.healing.insert(id, damaged);
+                self.insert_task(id, Box::new(task), None);
             }
         }
     }
 
     /// Keeps a task until its next answer or timer.
-    fn insert_task(&mut self, id: TaskId, task: Box<Task>) {
+    fn insert_task(&mut self, id: TaskId, task: Box<dyn Task>, requester: Option<Requester>) {
         let wake_at = task.next_timer();
         self.timers.insert((wake_at, id));
-        self.tasks.insert(id, ScheduledTask { task, wake_at });
+        self.tasks.insert(id, ScheduledTask { task, requester, wake_at });
     }
 
     /// Passes a reply to its task.
     fn deliver(&mut self, id: TaskId, node: NodeId, reply: Reply, node_env: &mut NodeEnv<'_, '_>) {
-        self.step_task(id, node_env, |task, env| match task {
-            Task::Read(task) => task.on_reply(node, reply, env),
-            Task::Write(task) => task.on_reply(node, reply, env),
-            Task::Forward(task) => task.on_reply(node, reply, env),
-            Task::Scan(task) => task.on_reply(node, reply, env),
-            Task::Heal(task) => task.on_reply(node, reply, env),
-            Task::Clear(task) => task.on_reply(node, reply, env),
-            Task::VoteRead(task) => task.on_reply(node, reply, env),
-            Task::EarlyPromise(task) => task.on_reply(reply, env),
-            Task::Proposal(task) => task.on_reply(node, reply, env),
-        });
+        self.step_task(id, node_env, |task, env| task.on_reply(node, reply, env));
         self.wake_proposals(node_env);
     }
 
     /// Runs the proposals that have reached the front of their queue. Call it after each step of a task.
     fn wake_proposals(&mut self, node_env: &mut NodeEnv<'_, '_>) {
         while let Some(id) = self.shared.proposer.next_woken() {
-            self.step_task(id, node_env, |task, env| match task {
-                Task::Proposal(task) => task.on_turn(env),
-                _ => Progress::Waiting,
-            });
+            self.step_task(id, node_env, |task, env| task.on_turn(env));
         }
     }
 
@@ -321,38 +239,23 @@ impl Coordinator {
         &mut self,
         id: TaskId,
         node_env: &mut NodeEnv<'_, '_>,
-        step: impl FnOnce(&mut Task, &mut TaskEnv<'_, '_>) -> Progress,
+        step: impl FnOnce(&mut dyn Task, &mut TaskEnv<'_, '_>) -> Progress,
     ) {
-        let Some(ScheduledTask { task, wake_at }) = self.tasks.get_mut(&id) else { return };
-        let mut env = self.shared.task_env(id, node_env);
-        let progress = step(task, &mut env);
-        if env.answered {
-            self.open -= 1;
+        let Some(ScheduledTask { task, requester, wake_at }) = self.tasks.get_mut(&id) else { return };
+        let progress = step(&mut **task, &mut node_env.of_task(id, requester, &mut self.shared));
+        let is_done = matches!(progress, Progress::Done);
+        if let Progress::ReplacedBy(other) = progress {
+            *task = other;
         }
-        let next = match progress {
-            Progress::Waiting => Some(task.next_timer()),
-            Progress::ReplacedBy(other) => {
-                *task = other;
-                Some(task.next_timer())
-            }
-            Progress::Done => None,
-        };
-        // Most replies do not change the task's timer.
-        if next != Some(*wake_at) {
+        if is_done {
             self.timers.remove(&(*wake_at, id));
-            match next {
-                Some(next) => {
-                    *wake_at = next;
-                    self.timers.insert((next, id));
-                }
-                None => {
-                    if let Some(removed) = self.tasks.remove(&id)
-                        && let Task::Heal(task) = &*removed.task
-                    {
-                        self.healing.remove(task.damaged());
-                    }
-                }
-            }
+            self.tasks.remove(&id);
+            self.healing.remove(&id);
+        } else if task.next_timer() != *wake_at {
+            // Most replies do not change the task's timer.
+            self.timers.remove(&(*wake_at, id));
+            *wake_at = task.next_timer();
+            self.timers.insert((*wake_at, id));
         }
         self.begin_healing(node_env);
     }
@@ -369,28 +272,32 @@ impl Coordinator {
         let Some(asked) = self.shared.questions.remove(&question) else { return };
         // Only key reads measure a replica's response time. A write also waits for the disk, a forwarded request waits for other
         // nodes, and clearing a keyspace reads all records.
-        let is_clear = |scheduled: &ScheduledTask| matches!(*scheduled.task, Task::Clear(_));
-        if matches!(reply, Reply::Read(Ok(_))) && !self.tasks.get(&asked.task).is_some_and(is_clear) {
-            self.shared
-                .latencies
-                .record_answer(asked.node, node_env.out.now.monotonic.saturating_sub(asked.at));
+        let times_reads = |scheduled: &ScheduledTask| scheduled.task.times_reads();
+        if matches!(reply, Reply::Read(Ok(_))) && self.tasks.get(&asked.task).is_none_or(times_reads) {
+            let elapsed = node_env.out.now.monotonic.saturating_sub(asked.at);
+            self.shared.latencies.record_answer(asked.node, elapsed);
         }
         self.deliver(asked.task, asked.node, reply, node_env);
     }
 
     /// Handles the local store's result of creating a version. The result arrives before the version is durable.
-    pub(crate) fn on_version_result(&mut self, result: VersionResult, node_env: &mut NodeEnv<'_, '_>) {
-        let (question, reply) = match result {
-            VersionResult::Created { question, set, context, truncated } => {
+    pub(crate) fn on_version_result(
+        &mut self,
+        question: QuestionId,
+        outcome: StoreOutcome,
+        node_env: &mut NodeEnv<'_, '_>,
+    ) {
+        let reply = match outcome {
+            StoreOutcome::Minted { set, context, truncated } => {
                 self.shared.counters.clock_truncated += truncated as u64;
-                (question, Reply::VersionCreated(set, context))
+                Reply::VersionCreated(set, context)
             }
-            VersionResult::Accepted { question } => (question, Reply::Accepted),
-            VersionResult::Failed { question, failure } => (question, Reply::VersionFailed(failure)),
+            StoreOutcome::Accepted => Reply::Accepted,
+            StoreOutcome::Failed(failure) => Reply::VersionFailed(failure),
+            _ => return,
         };
         // If the version was created, the question stays open: its answer will say whether the write is durable.
-        let Some(asked) = self.shared.questions.get(&question) else { return };
-        let (task, node) = (asked.task, asked.node);
+        let Some(&OpenQuestion { task, node, .. }) = self.shared.questions.get(&question) else { return };
         if matches!(reply, Reply::VersionFailed(_)) {
             self.shared.questions.remove(&question);
         }
@@ -399,14 +306,8 @@ impl Coordinator {
 
     /// Handles a lost connection. Fails the open questions to the node at `address`, because their answers will not arrive.
     pub(crate) fn on_connection_lost(&mut self, address: &Address, node_env: &mut NodeEnv<'_, '_>) {
-        let view = node_env.view;
-        let gone: Vec<QuestionId> = self
-            .shared
-            .questions
-            .iter()
-            .filter(|(_, asked)| view.address(asked.node) == Some(address))
-            .map(|(question, _)| *question)
-            .collect();
+        let is_gone = |(_, asked): &(_, &OpenQuestion)| node_env.view.address(asked.node) == Some(address);
+        let gone: Vec<QuestionId> = self.shared.questions.iter().filter(is_gone).map(|(id, _)| *id).collect();
         for question in gone {
             if let Some(asked) = self.shared.questions.remove(&question) {
                 self.deliver(asked.task, asked.node, Reply::ConnectionLost, node_env);
@@ -414,23 +315,10 @@ impl Coordinator {
         }
     }
 
-    /// Runs the timers that are due. A task's `on_timer` is never called before its `next_timer`.
+    /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, node_env: &mut NodeEnv<'_, '_>) {
-        while let Some(&(at, id)) = self.timers.first() {
-            if at > node_env.out.now.monotonic {
-                break;
-            }
-            self.step_task(id, node_env, |task, env| match task {
-                Task::Read(task) => task.on_timer(env),
-                Task::Write(task) => task.on_timer(env),
-                Task::Forward(task) => task.on_timer(env),
-                Task::Scan(task) => task.on_timer(env),
-                Task::Heal(task) => task.on_timer(env),
-                Task::Clear(task) => task.on_timer(env),
-                Task::VoteRead(task) => task.on_timer(env),
-                Task::EarlyPromise(task) => task.on_timer(env),
-                Task::Proposal(task) => task.on_timer(env),
-            });
+        while let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= node_env.out.now.monotonic) {
+            self.step_task(id, node_env, |task, env| task.on_timer(env));
             self.wake_proposals(node_env);
         }
         self.shared.proposer.forget_old(node_env.out.now.monotonic);
@@ -450,6 +338,20 @@ const MAX_HEALING: usize = 64;
 
 /// The longest timeout that a client may choose.
 pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Begins the task that a valid request needs.
+fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
+    let Request { keyspace, level, timeout, .. } = request;
+    let terms = Terms { keyspace, level, deadline: env.now() + timeout };
+    match request.operation {
+        Operation::Scan { from, limit, values } => ScanTask::begin(from, limit, values, terms, env),
+        Operation::Atomic { .. } => linearizable::begin(request, env),
+        _ if env.view.is_linearizable(keyspace) => linearizable::begin(request, env),
+        Operation::Get { key, context } => ReadTask::begin(key, context, terms, env),
+        Operation::Write { ref key, .. } => write::begin(key.clone(), request, env),
+        Operation::Clear => ClearTask::begin(terms, env),
+    }
+}
 
 /// Rejects invalid requests before anything is done.
 fn check(request: &Request, node_env: &NodeEnv<'_, '_>) -> Result<(), Rejection> {

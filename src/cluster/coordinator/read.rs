@@ -9,14 +9,14 @@
 //! never returns older data (Attiya, Bar-Noy and Dolev, 1995).
 
 use super::Reply;
-use super::task::{Progress, ReplicaSet, Requester, TaskEnv};
+use super::task::{Begun, Progress, Task, TaskEnv, Terms};
 use crate::causality::{Body, ConflictMode, Content, Context, SiblingSet};
 use crate::config::protected;
 use crate::consensus::without_vote;
 use crate::id::NodeId;
 use crate::message::{Message, Refusal};
-use crate::request::{Level, Operation, Quota, Rejection, Request, Response, Version};
-use crate::store::{KeyspaceId, StoreFailure};
+use crate::request::{Quota, Rejection, Response, Version};
+use crate::store::StoreFailure;
 use esker::Slice;
 use std::borrow::Cow;
 use std::time::Duration;
@@ -24,12 +24,10 @@ use std::time::Duration;
 /// A read in progress.
 #[derive(Debug)]
 pub(super) struct ReadTask {
-    requester: Requester,
-    keyspace: KeyspaceId,
+    terms: Terms,
     key: Slice,
     /// The answer must cover this context, unless all replicas of the key have answered.
     context: Option<Context>,
-    level: Level,
     /// The epoch that the quota belongs to.
     epoch: u64,
     quota: Quota,
@@ -50,36 +48,28 @@ pub(super) struct ReadTask {
     repairing: Vec<(NodeId, SiblingSet)>,
     /// The reason of the last refusal.
     last_refusal: Cow<'static, str>,
-    deadline: Duration,
     hedge_at: Duration,
 }
 
 impl ReadTask {
-    /// Begins a read by asking as many replicas as the level needs. Returns `None` if the request was answered at once.
+    /// Begins a read by asking as many replicas as the level needs.
     pub(super) fn begin(
-        requester: Requester,
-        request: Request,
+        key: Slice,
+        context: Option<Context>,
+        terms: Terms,
         env: &mut TaskEnv<'_, '_>,
-    ) -> Option<ReadTask> {
-        let Operation::Get { key, context } = request.operation else { return None };
-        let ReplicaSet { replicas, quota } =
-            env.replica_set(&requester, request.keyspace, &key, request.level)?;
-        let count = replicas.len();
-        let readable = replicas.into_iter().filter(|&node| env.view.is_readable(node));
-        let candidates = env.by_preference(readable);
-        let mode = env.view.conflict_mode(request.keyspace);
-        let now = env.now();
+    ) -> Begun {
+        let (replicas, quota) = env.replica_set(terms.keyspace, &key, terms.level)?;
         let mut task = ReadTask {
-            requester,
-            keyspace: request.keyspace,
+            terms,
             key,
             context,
-            level: request.level,
             epoch: env.view.epoch,
             quota,
-            replicas: count,
-            mode,
-            candidates,
+            replicas: replicas.len(),
+            mode: env.view.conflict_mode(terms.keyspace),
+            candidates: env
+                .by_preference(replicas.into_iter().filter(|&node| env.view.is_readable(node)).collect()),
             asked: Vec::new(),
             answers: Vec::new(),
             refused: Vec::new(),
@@ -87,28 +77,22 @@ impl ReadTask {
             fetching: Vec::new(),
             repairing: Vec::new(),
             last_refusal: Cow::Borrowed("the others are down, unreachable, or being rebuilt"),
-            deadline: now + request.timeout,
-            hedge_at: now + request.timeout,
+            hedge_at: terms.deadline,
         };
         let first = task.quota.choose(&task.candidates);
         if !task.quota.is_met(&first) {
-            task.reject_unavailable(first.len(), env);
-            return None;
+            return Err(task.unavailable(first.len()));
         }
         for (index, node) in first.into_iter().enumerate() {
             task.ask(node, index == 0, env);
         }
-        task.hedge_at = now + task.hedge_delay(env);
-        Some(task)
-    }
-
-    pub(super) fn next_timer(&self) -> Duration {
-        self.deadline.min(self.hedge_at)
+        task.hedge_at = env.now() + task.hedge_delay(env);
+        Ok(Box::new(task))
     }
 
     fn ask(&mut self, node: NodeId, bodies: bool, env: &mut TaskEnv<'_, '_>) {
         self.asked.push(node);
-        env.read(node, self.keyspace, &self.key, bodies);
+        env.read(node, self.terms.keyspace, &self.key, bodies);
     }
 
     /// Replicas that were asked and have neither answered nor refused.
@@ -123,7 +107,7 @@ impl ReadTask {
             .unanswered()
             .chain(self.repairing.iter().map(|(id, _)| *id))
             .filter(|&node| node != env.me());
-        let longest = waiting.map(|node| env.latencies.hedge_delay(node)).max();
+        let longest = waiting.map(|node| env.shared.latencies.hedge_delay(node)).max();
         longest.unwrap_or(Duration::from_secs(1))
     }
 
@@ -136,46 +120,6 @@ impl ReadTask {
         next.is_some()
     }
 
-    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
-        if self.epoch != env.view.epoch {
-            let operation = Operation::Get { key: self.key.clone(), context: self.context.take() };
-            let request = env.request_until(self.deadline, self.keyspace, self.level, operation);
-            return env.begin_again(self.requester.clone(), request);
-        }
-        match reply {
-            Reply::Read(Ok(set)) => {
-                // The record may hold a vote from a time when the keyspace was linearizable. Read repair cannot copy
-                // votes.
-                self.merged.join(&without_vote(&set), self.mode);
-                self.fetching.retain(|asked| *asked != node);
-                match self.answers.iter_mut().find(|(id, _)| *id == node) {
-                    Some((_, earlier)) => {
-                        earlier.join(&set, self.mode);
-                    }
-                    None => self.answers.push((node, set)),
-                }
-                self.advance(env)
-            }
-            Reply::Write(Ok(())) => {
-                // The replica now has what it was sent. Other answers may have arrived since.
-                let sent = self.repairing.extract_if(.., |(id, _)| *id == node).next();
-                let answer = self.answers.iter_mut().find(|(id, _)| *id == node);
-                if let (Some((_, sent)), Some((_, set))) = (sent, answer) {
-                    set.join(&sent, self.mode);
-                }
-                self.advance(env)
-            }
-            Reply::Read(Err(refusal)) | Reply::Write(Err(refusal)) => {
-                self.last_refusal = refusal_text(&refusal).into();
-                if matches!(refusal, Refusal::Store(StoreFailure::Unreadable(_))) {
-                    env.heal(self.keyspace, &self.key, node);
-                }
-                self.drop_replica(node, env)
-            }
-            _ => self.drop_replica(node, env),
-        }
-    }
-
     /// Continues without this replica.
     fn drop_replica(&mut self, node: NodeId, env: &mut TaskEnv<'_, '_>) -> Progress {
         self.refused.push(node);
@@ -185,8 +129,7 @@ impl ReadTask {
         self.ask_another(env);
         while !self.may_suffice() {
             if !self.ask_another(env) {
-                self.reject_unavailable(self.answers.len(), env);
-                return Progress::Done;
+                return env.reject(self.unavailable(self.answers.len()));
             }
         }
         self.advance(env)
@@ -198,10 +141,8 @@ impl ReadTask {
         self.quota.is_met(&asked.collect::<Vec<NodeId>>())
     }
 
-    fn reject_unavailable(&self, have: usize, env: &mut TaskEnv<'_, '_>) {
-        let (have, need) = (have as u32, self.quota.need() as u32);
-        let rejection = Rejection::Unavailable { have, need, why: self.last_refusal.to_string() };
-        env.respond(&self.requester, Response::Rejected(rejection));
+    fn unavailable(&self, have: usize) -> Rejection {
+        Rejection::unavailable(have, self.quota.need(), &self.last_refusal)
     }
 
     /// Advances the read as far as the answers allow: asks more replicas, fetches values, repairs, or answers the client.
@@ -231,11 +172,12 @@ impl ReadTask {
                 self.repair(node, env);
             }
         }
-        if self.quota.is_met(&fresh) {
-            self.answer(env);
-            return Progress::Done;
+        if !self.quota.is_met(&fresh) {
+            return Progress::Waiting;
         }
-        Progress::Waiting
+        let versions = versions(&self.merged, env.out.now.wall_millis);
+        let context = Context::from(self.merged.clock().clone());
+        env.finish(Response::Found { versions, context, replied: self.answers.len() as u32 })
     }
 
     /// Whether `set`, the answer of one replica, contains everything in the joined answers.
@@ -266,13 +208,12 @@ impl ReadTask {
         for node in holders {
             if !self.fetching.contains(&node) {
                 self.fetching.push(node);
-                env.read(node, self.keyspace, &self.key, true);
+                env.read(node, self.terms.keyspace, &self.key, true);
             }
         }
         if self.fetching.is_empty() {
             // The only replica that had the value has dropped out of this read.
-            self.reject_unavailable(self.answers.len(), env);
-            return Progress::Done;
+            return env.reject(self.unavailable(self.answers.len()));
         }
         Progress::Waiting
     }
@@ -280,39 +221,73 @@ impl ReadTask {
     /// Sends the joined answers to the stale replica `node`.
     fn repair(&mut self, node: NodeId, env: &mut TaskEnv<'_, '_>) {
         self.repairing.push((node, self.merged.clone()));
-        env.counters.read_repairs += 1;
+        env.shared.counters.read_repairs += 1;
         // The repair is synced, whatever durability this reader asks for: the answer may show writes that were
         // acknowledged as synced.
-        let (keyspace, key, set) = (self.keyspace, self.key.clone(), self.merged.clone());
+        let (keyspace, key, set) = (self.terms.keyspace, self.key.clone(), self.merged.clone());
         env.ask(node, |question| Message::known(question, keyspace, key, set, false));
     }
+}
 
-    fn answer(&self, env: &mut TaskEnv<'_, '_>) {
-        let wall = env.out.now.wall_millis;
-        let versions = versions(&self.merged, wall);
-        let context = Context::from(self.merged.clock().clone());
-        let replied = self.answers.len() as u32;
-        env.respond(&self.requester, Response::Found { versions, context, replied });
+impl Task for ReadTask {
+    fn next_timer(&self) -> Duration {
+        self.terms.deadline.min(self.hedge_at)
+    }
+
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+        if self.epoch != env.view.epoch {
+            let again =
+                ReadTask::begin(self.key.clone(), self.context.take(), env.start_over(self.terms), env);
+            return env.hand_over(again);
+        }
+        match reply {
+            Reply::Read(Ok(set)) => {
+                // The record may hold a vote from a time when the keyspace was linearizable. Read repair cannot copy
+                // votes.
+                self.merged.join(&without_vote(&set), self.mode);
+                self.fetching.retain(|asked| *asked != node);
+                match self.answers.iter_mut().find(|(id, _)| *id == node) {
+                    Some((_, earlier)) => {
+                        earlier.join(&set, self.mode);
+                    }
+                    None => self.answers.push((node, set)),
+                }
+                self.advance(env)
+            }
+            Reply::Write(Ok(())) => {
+                // The replica now has what it was sent. Other answers may have arrived since.
+                let sent = self.repairing.extract_if(.., |(id, _)| *id == node).next();
+                let answer = self.answers.iter_mut().find(|(id, _)| *id == node);
+                if let (Some((_, sent)), Some((_, set))) = (sent, answer) {
+                    set.join(&sent, self.mode);
+                }
+                self.advance(env)
+            }
+            Reply::Read(Err(refusal)) | Reply::Write(Err(refusal)) => {
+                self.last_refusal = refusal_text(&refusal).into();
+                if matches!(refusal, Refusal::Store(StoreFailure::Unreadable(_))) {
+                    env.heal(self.terms.keyspace, &self.key, node);
+                }
+                self.drop_replica(node, env)
+            }
+            _ => self.drop_replica(node, env),
+        }
     }
 
     /// Handles the deadline, and asks another replica if one is slow.
-    pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let now = env.now();
-        if now >= self.deadline {
+        if now >= self.terms.deadline {
             let (have, need) = (self.answers.len() as u32, self.quota.need() as u32);
-            env.respond(&self.requester, Response::Rejected(Rejection::Timeout { have, need }));
-            return Progress::Done;
+            return env.reject(Rejection::Timeout { have, need });
         }
         if now >= self.hedge_at {
-            let slow: Vec<NodeId> = self.unanswered().collect();
-            for node in slow {
-                env.latencies.record_overdue(node);
-            }
+            self.unanswered().for_each(|node| env.shared.latencies.record_overdue(node));
             if self.ask_another(env) {
-                env.counters.hedges += 1;
+                env.shared.counters.hedges += 1;
                 self.hedge_at = now + self.hedge_delay(env);
             } else {
-                self.hedge_at = self.deadline;
+                self.hedge_at = self.terms.deadline;
             }
         }
         Progress::Waiting

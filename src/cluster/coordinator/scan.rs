@@ -8,14 +8,14 @@
 use super::Reply;
 use super::coverage::Coverage;
 use super::read::{refusal_text, versions};
-use super::task::{Progress, Requester, TaskEnv};
+use super::task::{Begun, Progress, Task, TaskEnv, Terms};
 use crate::causality::{ConflictMode, SiblingSet};
 use crate::consensus::is_journal;
 use crate::id::NodeId;
 use crate::message::Message;
-use crate::request::{Operation, Request, Response};
+use crate::request::Response;
 use crate::ring::Token;
-use crate::store::{KeyspaceId, Page, Record};
+use crate::store::{Page, Record};
 use esker::Slice;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +23,7 @@ use std::time::Duration;
 /// A scan in progress.
 #[derive(Debug)]
 pub(super) struct ScanTask {
-    requester: Requester,
-    keyspace: KeyspaceId,
+    terms: Terms,
     mode: ConflictMode,
     /// The epoch that the coverage belongs to.
     epoch: u64,
@@ -36,7 +35,6 @@ pub(super) struct ScanTask {
     joined: BTreeMap<Vec<u8>, (Slice, SiblingSet)>,
     /// The smallest key at which a page ended.
     end: Option<Vec<u8>>,
-    deadline: Duration,
 }
 
 /// The storage key of a user key: its token, followed by the key itself.
@@ -48,46 +46,33 @@ fn storage_key(key: &[u8]) -> Vec<u8> {
 
 impl ScanTask {
     pub(super) fn begin(
-        requester: Requester,
-        request: Request,
+        from: Vec<u8>,
+        limit: usize,
+        values: bool,
+        terms: Terms,
         env: &mut TaskEnv<'_, '_>,
-    ) -> Option<ScanTask> {
-        let mut coverage =
-            Coverage::new(&request, env.view).map_err(|no| env.respond(&requester, no)).ok()?;
-        let Request { keyspace, operation: Operation::Scan { from, limit, values }, timeout, .. } = request
-        else {
-            return None;
-        };
+    ) -> Begun {
+        let (mut coverage, keyspace) = (Coverage::new(terms, env.view)?, terms.keyspace);
         let records = u32::try_from(limit).unwrap_or(u32::MAX).max(1);
         coverage.waiting.retain(|&node| {
             let (from, bodies, replica) = (from.clone(), values, None);
             env.ask(node, |question| Message::Page { question, keyspace, from, records, bodies, replica })
         });
-        Some(ScanTask {
-            requester,
-            keyspace,
-            mode: env.view.conflict_mode(keyspace),
-            epoch: env.view.epoch,
-            from,
-            limit,
-            values,
-            coverage,
-            joined: BTreeMap::new(),
-            end: None,
-            deadline: env.now() + timeout,
-        })
+        let (mode, epoch, joined) = (env.view.conflict_mode(keyspace), env.view.epoch, BTreeMap::new());
+        Ok(Box::new(ScanTask { terms, mode, epoch, from, limit, values, coverage, joined, end: None }))
+    }
+}
+
+impl Task for ScanTask {
+    fn next_timer(&self) -> Duration {
+        self.terms.deadline
     }
 
-    pub(super) fn next_timer(&self) -> Duration {
-        self.deadline
-    }
-
-    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.epoch != env.view.epoch {
-            let operation =
-                Operation::Scan { from: self.from.clone(), limit: self.limit, values: self.values };
-            let request = env.request_until(self.deadline, self.keyspace, self.coverage.level, operation);
-            return env.begin_again(self.requester.clone(), request);
+            let terms = env.start_over(self.terms);
+            let again = ScanTask::begin(self.from.clone(), self.limit, self.values, terms, env);
+            return env.hand_over(again);
         }
         self.coverage.waiting.retain(|id| *id != node);
         match reply {
@@ -98,11 +83,11 @@ impl ScanTask {
                     self.coverage.last_refusal = "a replica has records that it cannot read".to_owned();
                 }
                 for key in &page.unreadable {
-                    env.heal(self.keyspace, key, node);
+                    env.heal(self.terms.keyspace, key, node);
                 }
                 let Page { records, next, .. } = page;
                 // Skip leftover records of keys that have moved from this node to others. Such records lack later changes.
-                let is_its = |record: &Record| env.view.counts(self.keyspace, &record.key, node);
+                let is_its = |record: &Record| env.view.counts(self.terms.keyspace, &record.key, node);
                 for Record { key, set } in records.into_iter().filter(is_its) {
                     match self.joined.get_mut(storage_key(&key).as_slice()) {
                         Some((_, known)) => {
@@ -113,26 +98,19 @@ impl ScanTask {
                         }
                     }
                 }
-                self.end = match (self.end.take(), next) {
-                    (Some(a), Some(b)) => Some(a.min(b)),
-                    (a, b) => a.or(b),
-                };
+                self.end = self.end.take().into_iter().chain(next).min();
             }
             Reply::Page(Err(refusal)) => self.coverage.last_refusal = refusal_text(&refusal),
             _ => {}
         }
-        let is_enough = self.coverage.is_met(env.view);
-        if !self.coverage.waiting.is_empty() && !is_enough {
-            return Progress::Waiting;
-        }
-        self.finish(env);
-        Progress::Done
+        let is_over = self.coverage.waiting.is_empty() || self.coverage.is_met(env.view);
+        if is_over { self.on_timer(env) } else { Progress::Waiting }
     }
 
-    fn finish(&mut self, env: &mut TaskEnv<'_, '_>) {
+    /// Answers without the nodes that are still missing, if the others suffice.
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if !self.coverage.is_met(env.view) {
-            env.respond(&self.requester, self.coverage.rejection(env.view));
-            return;
+            return env.reject(self.coverage.rejection(env.view));
         }
         let wall = env.out.now.wall_millis;
         let end = self.end.take();
@@ -144,13 +122,6 @@ impl ScanTask {
             .filter(|(key, versions)| !versions.is_empty() && !is_journal(key))
             .map(|(key, versions)| (key, if self.values { versions } else { Vec::new() }))
             .collect();
-        env.respond(&self.requester, Response::Scanned { pairs, next: end });
-    }
-
-    /// At the deadline the task continues without the nodes that have not answered.
-    pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        self.coverage.waiting.clear();
-        self.finish(env);
-        Progress::Done
+        env.finish(Response::Scanned { pairs, next: end })
     }
 }

@@ -1,11 +1,8 @@
-//! What all tasks share: the requester, open questions, and the [`TaskEnv`].
+//! What all tasks share: the trait [`Task`], the requester, open questions, and the [`TaskEnv`].
 
 use super::latency::Latencies;
 use super::linearizable::Proposer;
-use super::read::ReadTask;
-use super::scan::ScanTask;
-use super::{Counters, Task};
-use crate::causality::SiblingSet;
+use super::{Counters, Reply};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::config::NodeConfig;
@@ -15,11 +12,44 @@ use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId};
 use crate::outbox::Outbox;
 use crate::replica::{DamagedRecord, Replica};
-use crate::request::{Level, Operation, Quota, Rejection, Request, Response};
+use crate::request::{Impossible, Level, Quota, Rejection, Response};
 use crate::store::KeyspaceId;
-use esker::{Durability, Slice};
+use esker::Slice;
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::time::Duration;
+
+/// A request, or the healing of a record, as a small state machine.
+pub(super) trait Task: Debug + Send + Sync {
+    /// When the task's timer is due.
+    fn next_timer(&self) -> Duration;
+
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress;
+
+    /// Never called before `next_timer`.
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress;
+
+    /// Runs a proposal that has reached the front of its queue.
+    fn on_turn(&mut self, _: &mut TaskEnv<'_, '_>) -> Progress {
+        Progress::Waiting
+    }
+
+    /// Whether a [`Reply::Read`] for this task shows a replica's response time.
+    fn times_reads(&self) -> bool {
+        true
+    }
+}
+
+/// A task that has begun, or the reason why its request is rejected at once.
+pub(super) type Begun = Result<Box<dyn Task>, Rejection>;
+
+/// What a read, a scan or a clear asks for besides its operation.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Terms {
+    pub(super) keyspace: KeyspaceId,
+    pub(super) level: Level,
+    pub(super) deadline: Duration,
+}
 
 /// The number of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,16 +80,9 @@ impl Requester {
         }
     }
 
-    /// Whether the request may be forwarded. Only the node that the client asked forwards a request.
     pub(crate) fn is_client(&self) -> bool {
         matches!(self, Requester::Client(_))
     }
-}
-
-/// The replicas of a key, and how many of them a request's level needs.
-pub(super) struct ReplicaSet {
-    pub(super) replicas: Vec<NodeId>,
-    pub(super) quota: Quota,
 }
 
 /// A request to a node that has not been answered yet.
@@ -76,9 +99,22 @@ pub(super) enum Progress {
     /// The task waits for more.
     Waiting,
     /// Another task takes over.
-    ReplacedBy(Box<Task>),
+    ReplacedBy(Box<dyn Task>),
     /// The task is finished.
     Done,
+}
+
+/// The data that all tasks use.
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    /// The number of requests without an answer.
+    pub(super) open: usize,
+    pub(super) questions: BTreeMap<QuestionId, OpenQuestion>,
+    pub(super) latencies: Latencies,
+    pub(super) counters: Counters,
+    /// Unreadable records for which no healing has begun.
+    pub(super) damaged: Vec<DamagedRecord>,
+    pub(super) proposer: Proposer,
 }
 
 /// What a task can use while it runs.
@@ -90,14 +126,9 @@ pub(super) struct TaskEnv<'a, 'b> {
     pub(super) replica: &'a mut Replica,
     pub(super) handoff: &'a mut Handoff,
     pub(super) may_create_versions: bool,
-    pub(super) questions: &'a mut BTreeMap<QuestionId, OpenQuestion>,
-    pub(super) latencies: &'a mut Latencies,
-    pub(super) counters: &'a mut Counters,
-    /// Records that replicas reported as unreadable.
-    pub(super) damaged: &'a mut Vec<DamagedRecord>,
-    pub(super) proposer: &'a mut Proposer,
-    /// Whether the task has answered its request.
-    pub(super) answered: bool,
+    pub(super) shared: &'a mut Shared,
+    /// Who waits for the answer. `None` once it is sent, and for a task that heals.
+    pub(super) requester: &'a mut Option<Requester>,
 }
 
 impl TaskEnv<'_, '_> {
@@ -105,57 +136,46 @@ impl TaskEnv<'_, '_> {
         self.view.me
     }
 
-    /// A read or a scan that times out at `deadline`.
-    pub(super) fn request_until(
-        &self,
-        deadline: Duration,
-        keyspace: KeyspaceId,
-        level: Level,
-        operation: Operation,
-    ) -> Request {
-        let timeout = deadline.saturating_sub(self.now());
-        Request { keyspace, operation, level, sloppy: false, durability: Durability::Synced, timeout }
+    /// Whether the request may be forwarded. Only the node that the client asked forwards a request.
+    pub(super) fn may_forward(&self) -> bool {
+        self.requester.as_ref().is_some_and(Requester::is_client)
     }
 
-    /// Begins a read or a scan again, because the ring has changed under it. Answers to its earlier questions are dropped.
-    pub(super) fn begin_again(&mut self, requester: Requester, request: Request) -> Progress {
-        self.questions.retain(|_, question| question.task != self.id);
-        let task = match request.operation {
-            Operation::Scan { .. } => ScanTask::begin(requester, request, self).map(Task::Scan),
-            _ => ReadTask::begin(requester, request, self).map(Task::Read),
-        };
-        task.map_or(Progress::Done, |task| Progress::ReplacedBy(Box::new(task)))
+    /// Drops the questions of a read or a scan, because the ring has changed under it. Returns the terms on which it begins again.
+    pub(super) fn start_over(&mut self, terms: Terms) -> Terms {
+        self.shared.questions.retain(|_, question| question.task != self.id);
+        Terms { deadline: terms.deadline.max(self.now()), ..terms }
+    }
+
+    /// Ends the task, and leaves its request to another one.
+    pub(super) fn hand_over(&mut self, begun: Begun) -> Progress {
+        begun.map_or_else(|rejection| self.reject(rejection), Progress::ReplacedBy)
     }
 
     pub(super) fn now(&self) -> Duration {
         self.out.now.monotonic
     }
 
-    /// The replicas of a key and the quota of a level. If the level is impossible on these replicas, rejects the
-    /// request and returns `None`.
+    /// The replicas of a key and the quota of a level. Fails if the level is impossible on these replicas.
     pub(super) fn replica_set(
-        &mut self,
-        requester: &Requester,
+        &self,
         keyspace: KeyspaceId,
         key: &[u8],
         level: Level,
-    ) -> Option<ReplicaSet> {
+    ) -> Result<(Vec<NodeId>, Quota), Rejection> {
         let replicas = self.view.replicas(keyspace, key);
-        match self.view.quota(level, &replicas) {
-            Ok(quota) => Some(ReplicaSet { replicas: replicas.into_all(), quota }),
-            Err(impossible) => {
-                let why = format!("level {level} is not possible on {} replicas", impossible.have);
-                let (have, need) = (impossible.have as u32, impossible.need as u32);
-                self.respond(requester, Response::Rejected(Rejection::Unavailable { have, need, why }));
-                None
-            }
-        }
+        let quota = self.view.quota(level, &replicas).map_err(|Impossible { have, need }| {
+            Rejection::unavailable(have, need, &format!("level {level} is not possible on {have} replicas"))
+        })?;
+        Ok((replicas.into_all(), quota))
     }
 
     /// Allocates the id for a request to `node`, and registers it so that the answer reaches this task.
     pub(super) fn question(&mut self, node: NodeId) -> QuestionId {
         let question = self.out.question(Component::Coordinator);
-        self.questions.insert(question, OpenQuestion { task: self.id, node, at: self.out.now.monotonic });
+        self.shared
+            .questions
+            .insert(question, OpenQuestion { task: self.id, node, at: self.out.now.monotonic });
         question
     }
 
@@ -173,50 +193,36 @@ impl TaskEnv<'_, '_> {
         self.ask(node, |question| Message::Read { question, keyspace, key: key.clone(), bodies })
     }
 
-    /// Sends `node` a key's sibling set to store. With `stands_in_for`, the node stores the set as a fallback for that absent
-    /// replica.
-    pub(super) fn send_siblings(
-        &mut self,
-        node: NodeId,
-        (keyspace, key): (KeyspaceId, &Slice),
-        set: SiblingSet,
-        durability: Durability,
-        stands_in_for: Option<NodeId>,
-    ) -> bool {
-        let (key, heals) = (key.clone(), false);
-        self.ask(node, |question| Message::Write {
-            question,
-            keyspace,
-            key,
-            set,
-            durability,
-            stands_in_for,
-            heals,
-        })
-    }
-
     /// Reports that a node cannot read its record of a key, so that the record is healed.
     pub(super) fn heal(&mut self, keyspace: KeyspaceId, key: &Slice, node: NodeId) {
-        self.damaged.push(DamagedRecord { keyspace, key: key.clone(), node });
+        self.shared.damaged.push(DamagedRecord { keyspace, key: key.clone(), node });
     }
 
     /// Answers the request. A task must call this only once.
-    pub(super) fn respond(&mut self, requester: &Requester, response: Response) {
-        debug_assert!(!self.answered, "a request is answered once");
-        self.answered = true;
-        if matches!(response, Response::Unknown { .. }) {
-            self.counters.unknown += 1;
-        }
+    pub(super) fn respond(&mut self, response: Response) {
+        debug_assert!(self.requester.is_some(), "a request is answered once");
+        let Some(requester) = self.requester.take() else { return };
+        self.shared.open -= 1;
+        self.shared.counters.unknown += u64::from(matches!(response, Response::Unknown { .. }));
         requester.answer(response, self.out);
     }
 
+    /// Answers the request, and ends the task.
+    pub(super) fn finish(&mut self, response: Response) -> Progress {
+        self.respond(response);
+        Progress::Done
+    }
+
+    pub(super) fn reject(&mut self, rejection: Rejection) -> Progress {
+        self.finish(Response::Rejected(rejection))
+    }
+
     /// Sorts nodes by preference: this node first, then its data centre, then by response time.
-    pub(super) fn by_preference(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = nodes.into_iter().collect();
+    pub(super) fn by_preference(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
         let my_dc = self.view.my_dc();
         nodes.sort_by_cached_key(|&node| {
             let is_far = self.view.members.get(&node).is_none_or(|entry| entry.dc != my_dc);
-            (node != self.me(), is_far, self.latencies.response_time(node))
+            (node != self.me(), is_far, self.shared.latencies.response_time(node))
         });
         nodes
     }

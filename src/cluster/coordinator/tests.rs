@@ -129,7 +129,9 @@ impl Bench {
         });
         self.view = view;
         match result {
-            Some(result) => self.run(|coordinator, node_env| coordinator.on_version_result(result, node_env)),
+            Some((question, outcome)) => {
+                self.run(|coordinator, node_env| coordinator.on_version_result(question, outcome, node_env))
+            }
             None => Vec::new(),
         }
     }

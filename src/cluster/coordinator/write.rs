@@ -9,14 +9,15 @@
 //! ```
 //! Each replica is sent the whole sibling set of the key and joins it. Repeated, late or reordered messages do no harm.
 
+use super::Reply;
 use super::catch_up::{CatchUp, CatchUpState};
 use super::forward::ForwardTask;
 use super::read::{failure_text, refusal_text};
-use super::task::{Progress, ReplicaSet, Requester, TaskEnv};
-use super::{Reply, Task};
+use super::task::{Begun, Progress, Task, TaskEnv};
 use crate::causality::{Context, Dot, SiblingSet};
 use crate::config::protected;
 use crate::id::NodeId;
+use crate::message::Message;
 use crate::replica::NewVersion;
 use crate::request::{Level, Operation, Quota, Rejection, Request, Response};
 use crate::store::{Copy, StoreFailure};
@@ -27,7 +28,6 @@ use std::time::Duration;
 /// A write in progress.
 #[derive(Debug)]
 pub(super) struct WriteTask {
-    requester: Requester,
     /// The request, for forwarding it if this store cannot take it.
     request: Request,
     key: Slice,
@@ -43,8 +43,8 @@ pub(super) struct WriteTask {
     as_fallback: bool,
     /// Fetches exceptions of the context that this store lacks, before the new version is created.
     catch_up: Option<Box<CatchUp>>,
-    /// The key's sibling set with the new version, once that exists.
-    set: Option<SiblingSet>,
+    /// The key's sibling set with the new version. Empty until that exists.
+    set: SiblingSet,
     /// What the client has seen after the write.
     context: Context,
     acked: Vec<NodeId>,
@@ -55,59 +55,70 @@ pub(super) struct WriteTask {
     /// Fallbacks that were sent the write, each with the replica that it stands in for.
     fallback_writes: Vec<(NodeId, NodeId)>,
     last_refusal: Cow<'static, str>,
-    answered: bool,
     deadline: Duration,
 }
 
 /// Starts a write. This node coordinates the write if it is a replica and its store can create the new version. Otherwise it
 /// forwards the request to another replica. If no replica accepts writes, this node may coordinate the write as a fallback.
-/// Returns `None` if the request was answered at once.
-pub(super) fn begin(requester: Requester, request: Request, env: &mut TaskEnv<'_, '_>) -> Option<Task> {
-    let Operation::Write { key, .. } = &request.operation else { return None };
-    let mut replica_set = env.replica_set(&requester, request.keyspace, key, request.level)?;
-    let me = env.me();
-    let copiers = env.view.next_replicas(request.keyspace, key);
+pub(super) fn begin(key: Slice, request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
+    let (replicas, mut quota) = env.replica_set(request.keyspace, &key, request.level)?;
+    let (me, copiers) = (env.me(), env.view.next_replicas(request.keyspace, &key));
     if copiers.iter().any(|node| *node != me) {
-        replica_set.quota = quota(&request, key, env).unwrap_or(replica_set.quota);
+        quota = current_quota(&request, &key, env).unwrap_or(quota);
     }
-    let ReplicaSet { replicas, quota } = &replica_set;
-    let mut candidates: Vec<NodeId> =
-        replicas.iter().copied().filter(|&node| node != me && env.view.is_writable(node)).collect();
+    let mut candidates = other_coordinators(&replicas, &quota, env);
     let can_create_here = replicas.contains(&me) && env.may_create_versions;
-    // LOCAL levels count the replicas in the coordinator's data centre. So only replicas in this data centre may
-    // coordinate such a write.
-    candidates.retain(|node| quota.counts(*node));
     if can_create_here {
         candidates.push(me);
     }
     let fallbacks_count = counts_fallbacks(&request);
     let is_available = |node: &NodeId| *node != me && env.view.is_writable(*node);
     let writable: Vec<NodeId> =
-        candidates.iter().copied().chain(copiers.into_iter().filter(is_available)).collect();
+        candidates.iter().copied().chain(copiers.iter().copied().filter(is_available)).collect();
     if !quota.is_met(&writable) && !fallbacks_count {
-        let (have, need) = (quota.have(&writable) as u32, quota.need() as u32);
-        let why = "the others are down, unreachable, or take no writes".to_owned();
-        env.respond(&requester, Response::Rejected(Rejection::Unavailable { have, need, why }));
-        return None;
+        let why = "the others are down, unreachable, or take no writes";
+        return Err(Rejection::unavailable(quota.have(&writable), quota.need(), why));
     }
     let deadline = env.now() + request.timeout;
-    if !can_create_here && !candidates.is_empty() && requester.is_client() {
-        return ForwardTask::begin(requester, request, candidates, deadline, env).map(Task::Forward);
+    if !can_create_here && !candidates.is_empty() && env.may_forward() {
+        return ForwardTask::begin(request, env.by_preference(candidates), deadline, env);
     }
-    let as_fallback =
-        !can_create_here && fallbacks_count && env.may_create_versions && !replicas.contains(&me);
-    if can_create_here || as_fallback {
-        return WriteTask::begin(requester, request, replica_set, as_fallback, deadline, env)
-            .map(Task::Write);
+    let as_fallback = fallbacks_count && env.may_create_versions && !replicas.contains(&me);
+    if !can_create_here && !as_fallback {
+        let why = "this node cannot take the write: its store is being rebuilt, takes no writes, or is not a replica";
+        return Err(Rejection::NotReady(why.to_owned()));
     }
-    let why =
-        "this node cannot take the write: its store is being rebuilt, takes no writes, or is not a replica";
-    env.respond(&requester, Response::not_ready(why));
-    None
+    let task = WriteTask {
+        request,
+        key,
+        quota,
+        replicas,
+        copiers,
+        epoch: env.view.epoch,
+        as_fallback,
+        catch_up: None,
+        set: SiblingSet::new(),
+        context: Context::default(),
+        acked: Vec::new(),
+        fallback_acks: Vec::new(),
+        waiting: Vec::new(),
+        fallback_writes: Vec::new(),
+        last_refusal: Cow::Borrowed("the others did not acknowledge it in time"),
+        deadline,
+    };
+    task.create_version(env);
+    Ok(Box::new(task))
+}
+
+/// The other replicas that can coordinate a write. LOCAL levels count the replicas in the coordinator's data centre. So only
+/// replicas in this data centre may coordinate such a write.
+fn other_coordinators(replicas: &[NodeId], quota: &Quota, env: &TaskEnv<'_, '_>) -> Vec<NodeId> {
+    let can = |&node: &NodeId| node != env.me() && quota.counts(node) && env.view.is_writable(node);
+    replicas.iter().copied().filter(can).collect()
 }
 
 /// How many replicas a write needs at present. `None` if the level is not possible.
-fn quota(request: &Request, key: &[u8], env: &TaskEnv<'_, '_>) -> Option<Quota> {
+fn current_quota(request: &Request, key: &[u8], env: &TaskEnv<'_, '_>) -> Option<Quota> {
     let replicas = env.view.replicas(request.keyspace, key);
     let counts_joining = matches!(request.level, Level::All | Level::EachQuorum) && env.view.joins_all();
     let joining = if counts_joining { env.view.next_replicas(request.keyspace, key) } else { Vec::new() };
@@ -126,39 +137,6 @@ fn counts_fallbacks(request: &Request) -> bool {
 }
 
 impl WriteTask {
-    fn begin(
-        requester: Requester,
-        request: Request,
-        replica_set: ReplicaSet,
-        as_fallback: bool,
-        deadline: Duration,
-        env: &mut TaskEnv<'_, '_>,
-    ) -> Option<WriteTask> {
-        let Operation::Write { key, .. } = &request.operation else { return None };
-        let task = WriteTask {
-            requester,
-            key: key.clone(),
-            quota: replica_set.quota,
-            replicas: replica_set.replicas,
-            copiers: env.view.next_replicas(request.keyspace, key),
-            epoch: env.view.epoch,
-            as_fallback,
-            catch_up: None,
-            set: None,
-            context: Context::default(),
-            acked: Vec::new(),
-            fallback_acks: Vec::new(),
-            waiting: Vec::new(),
-            fallback_writes: Vec::new(),
-            last_refusal: Cow::Borrowed("the others did not acknowledge it in time"),
-            answered: false,
-            deadline,
-            request,
-        };
-        task.create_version(env);
-        Some(task)
-    }
-
     /// Asks this node's store to create the new version.
     fn create_version(&self, env: &mut TaskEnv<'_, '_>) {
         let Operation::Write { change, context, .. } = &self.request.operation else { return };
@@ -181,44 +159,6 @@ impl WriteTask {
         self.replicas.first().copied().filter(|_| self.as_fallback)
     }
 
-    pub(super) fn next_timer(&self) -> Duration {
-        self.deadline
-    }
-
-    pub(super) fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
-        if let Some(catch_up) = &mut self.catch_up {
-            return match catch_up.on_reply(node, reply, env) {
-                CatchUpState::Waiting => Progress::Waiting,
-                CatchUpState::Complete => {
-                    self.catch_up = None;
-                    self.create_version(env);
-                    Progress::Waiting
-                }
-                CatchUpState::Failed => self.reject_unknown_writes(env),
-            };
-        }
-        match reply {
-            Reply::VersionCreated(set, context) => {
-                self.context = match protected!(env.config, SeenContexts) {
-                    true => context,
-                    false => Context::from(set.clock().clone()),
-                };
-                self.replicate(set, env);
-                self.advance(env)
-            }
-            Reply::VersionFailed(failure) => self.on_version_failed(failure, env),
-            Reply::Write(Ok(())) => {
-                self.acknowledged(node);
-                self.advance(env)
-            }
-            Reply::Write(Err(refusal)) => {
-                self.last_refusal = refusal_text(&refusal).into();
-                self.on_missed(node, env)
-            }
-            _ => self.on_missed(node, env),
-        }
-    }
-
     fn acknowledged(&mut self, node: NodeId) {
         if let Some(at) = self.fallback_writes.iter().position(|(fallback, _)| *fallback == node) {
             self.fallback_writes.swap_remove(at);
@@ -238,13 +178,13 @@ impl WriteTask {
     /// hint. If this node is itself a fallback, it stores one copy for each replica instead.
     fn replicate(&mut self, set: SiblingSet, env: &mut TaskEnv<'_, '_>) {
         let me = env.me();
-        self.set = Some(set);
+        self.set = set;
         if self.as_fallback {
             self.fallback_writes.push((me, self.replicas[0]));
             env.handoff.count_hint(self.replicas[0]);
             for target in self.replicas.clone().into_iter().skip(1) {
                 self.fallback_writes.push((me, target));
-                self.send(me, Some(target), env);
+                self.send(me, self.set.clone(), Some(target), env);
             }
             return;
         }
@@ -261,31 +201,41 @@ impl WriteTask {
             }
             if env.view.is_reachable(target) {
                 self.waiting.push(target);
-                self.send(target, None, env);
+                self.send(target, self.set.clone(), None, env);
             } else if let Some(fallback) = fallbacks.pop() {
                 self.fallback_writes.push((fallback, target));
-                self.send(fallback, Some(target), env);
+                self.send(fallback, self.set.clone(), Some(target), env);
             } else {
                 self.hint(target, env);
             }
         }
     }
 
-    fn send(&mut self, to: NodeId, stands_in_for: Option<NodeId>, env: &mut TaskEnv<'_, '_>) {
-        let Some(set) = self.set.clone() else { return };
-        env.send_siblings(
-            to,
-            (self.request.keyspace, &self.key),
+    /// Sends `to` a sibling set of the key. With `stands_in_for`, it stores the set as a fallback for that absent replica.
+    fn send(
+        &self,
+        to: NodeId,
+        set: SiblingSet,
+        stands_in_for: Option<NodeId>,
+        env: &mut TaskEnv<'_, '_>,
+    ) -> bool {
+        let Request { keyspace, durability, .. } = self.request;
+        let (key, heals) = (self.key.clone(), false);
+        env.ask(to, |question| Message::Write {
+            question,
+            keyspace,
+            key,
             set,
-            self.request.durability,
+            durability,
             stands_in_for,
-        );
+            heals,
+        })
     }
 
-    fn hint(&mut self, target: NodeId, env: &mut TaskEnv<'_, '_>) {
+    fn hint(&self, target: NodeId, env: &mut TaskEnv<'_, '_>) {
         // A permanently lost replica is no longer a member, and needs no hint.
-        if let Some(set) = self.set.as_ref().filter(|_| env.view.members.contains_key(&target)) {
-            env.handoff.store_hint(target, self.request.keyspace, &self.key, set, env.config, env.out);
+        if env.view.members.contains_key(&target) {
+            env.handoff.store_hint(target, self.request.keyspace, &self.key, &self.set, env.config, env.out);
         }
     }
 
@@ -320,37 +270,30 @@ impl WriteTask {
             StoreFailure::BehindContext { missing } => return self.catch_up(missing, env),
             other => return self.forward_or_reject(&other, env),
         };
-        env.respond(&self.requester, Response::Rejected(rejection));
-        Progress::Done
+        env.reject(rejection)
     }
 
     /// Forwards the write to another replica, because this node's store cannot take it. Rejects it if there is none.
     fn forward_or_reject(&mut self, failure: &StoreFailure, env: &mut TaskEnv<'_, '_>) -> Progress {
-        let me = env.me();
         if matches!(failure, StoreFailure::Unreadable(_)) && !self.as_fallback {
-            env.heal(self.request.keyspace, &self.key, me);
+            env.heal(self.request.keyspace, &self.key, env.me());
         }
-        let mut candidates = self.replicas.clone();
-        candidates.retain(|&node| node != me && self.quota.counts(node) && env.view.is_writable(node));
-        if self.requester.is_client() && !candidates.is_empty() {
-            let (requester, request) = (self.requester.clone(), self.request.clone());
-            return match ForwardTask::begin(requester, request, candidates, self.deadline, env) {
-                Some(task) => Progress::ReplacedBy(Box::new(Task::Forward(task))),
-                None => Progress::Done,
-            };
+        let candidates = other_coordinators(&self.replicas, &self.quota, env);
+        if env.may_forward() && !candidates.is_empty() {
+            let forward =
+                ForwardTask::begin(self.request.clone(), env.by_preference(candidates), self.deadline, env);
+            return env.hand_over(forward);
         }
         let rejection = match failure {
             StoreFailure::Busy(_) => Rejection::Overloaded,
             other => Rejection::NotReady(failure_text(other)),
         };
-        env.respond(&self.requester, Response::Rejected(rejection));
-        Progress::Done
+        env.reject(rejection)
     }
 
     /// Fetches the write `missing` from other replicas, so that the new version can be created afterwards. The client's context
     /// lists that write as an exception (a sibling that the client has not seen), and this store lacks it.
     fn catch_up(&mut self, missing: Dot, env: &mut TaskEnv<'_, '_>) -> Progress {
-        let stands_in_for = self.stands_in_for();
         let Operation::Write { context: Some(seen), .. } = &mut self.request.operation else {
             return self.reject_unknown_writes(env);
         };
@@ -362,9 +305,8 @@ impl WriteTask {
             self.create_version(env);
             return Progress::Waiting;
         }
-        let (keyspace, key, durability) = (self.request.keyspace, &self.key, self.request.durability);
         self.catch_up =
-            CatchUp::begin(keyspace, key, seen, &self.replicas, durability, stands_in_for, env).map(Box::new);
+            CatchUp::begin(self.request.keyspace, &self.key, seen, &self.replicas, env).map(Box::new);
         if self.catch_up.is_some() { Progress::Waiting } else { self.reject_unknown_writes(env) }
     }
 
@@ -372,8 +314,7 @@ impl WriteTask {
     fn reject_unknown_writes(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let why = "the context stands beside a write that no replica which can be reached knows of: read the key, and write with \
                    the context of that read";
-        env.respond(&self.requester, Response::not_ready(why));
-        Progress::Done
+        env.finish(Response::not_ready(why))
     }
 
     /// Answers the client once enough nodes have acknowledged, and ends the task once no answer is outstanding.
@@ -382,37 +323,82 @@ impl WriteTask {
             // A write that is not answered yet needs enough of the current replicas. Otherwise reads that use the new ring could
             // miss the write.
             self.epoch = env.view.epoch;
-            if let Some(quota) = quota(&self.request, &self.key, env) {
+            if let Some(quota) = current_quota(&self.request, &self.key, env) {
                 self.quota = quota;
             }
         }
         let acks = self.quota.have(&self.acked);
         let enough = self.quota.is_met(&self.acked)
             || (counts_fallbacks(&self.request) && acks + self.fallback_acks.len() >= self.quota.need());
-        if enough && !self.answered {
+        if enough && env.requester.is_some() {
             let context = std::mem::take(&mut self.context);
             let (acks, fallbacks) = (acks as u32, self.fallback_acks.len() as u32);
-            self.answer(Response::Written { context, acks, fallbacks }, env);
+            env.respond(Response::Written { context, acks, fallbacks });
             self.deadline = env.now() + env.config.hint_after;
         }
-        if !self.waiting.is_empty() || !self.fallback_writes.is_empty() || self.set.is_none() {
+        if !self.waiting.is_empty() || !self.fallback_writes.is_empty() || self.set.is_empty() {
             return Progress::Waiting;
         }
-        if !self.answered {
-            let why = self.last_refusal.to_string();
-            self.answer(Response::Unknown { acks: acks as u32, why }, env);
+        self.end(env)
+    }
+
+    /// Ends the task. If the client has no answer yet, the outcome is unknown.
+    fn end(&self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        if env.requester.is_some() {
+            let (acks, why) = (self.quota.have(&self.acked) as u32, self.last_refusal.to_string());
+            env.respond(Response::Unknown { acks, why });
         }
         Progress::Done
     }
+}
 
-    fn answer(&mut self, response: Response, env: &mut TaskEnv<'_, '_>) {
-        self.answered = true;
-        env.respond(&self.requester, response);
+impl Task for WriteTask {
+    fn next_timer(&self) -> Duration {
+        self.deadline
+    }
+
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+        if let Some(catch_up) = &mut self.catch_up {
+            return match catch_up.on_reply(node, reply, env.me()) {
+                // The joined answers need the durability of the write, because they become part of the same record.
+                CatchUpState::Found(set) => match self.send(env.me(), set, self.stands_in_for(), env) {
+                    true => Progress::Waiting,
+                    false => self.reject_unknown_writes(env),
+                },
+                CatchUpState::Waiting => Progress::Waiting,
+                CatchUpState::Complete => {
+                    self.catch_up = None;
+                    self.create_version(env);
+                    Progress::Waiting
+                }
+                CatchUpState::Failed => self.reject_unknown_writes(env),
+            };
+        }
+        match reply {
+            Reply::VersionCreated(set, context) => {
+                self.context = match protected!(env.config, SeenContexts) {
+                    true => context,
+                    false => Context::from(set.clock().clone()),
+                };
+                self.replicate(set, env);
+                self.advance(env)
+            }
+            Reply::VersionFailed(failure) => self.on_version_failed(failure, env),
+            Reply::Write(Ok(())) => {
+                self.acknowledged(node);
+                self.advance(env)
+            }
+            Reply::Write(Err(refusal)) => {
+                self.last_refusal = refusal_text(&refusal).into();
+                self.on_missed(node, env)
+            }
+            _ => self.on_missed(node, env),
+        }
     }
 
     /// Handles the timer. It is due at the client's deadline or, if the client has its answer, `hint_after` after that answer.
     /// Replicas that have not acknowledged by then get a hint.
-    pub(super) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         if self.catch_up.is_some() {
             return self.reject_unknown_writes(env);
         }
@@ -427,10 +413,6 @@ impl WriteTask {
                 self.hint(target, env);
             }
         }
-        if !self.answered {
-            let (acks, why) = (self.quota.have(&self.acked) as u32, self.last_refusal.to_string());
-            self.answer(Response::Unknown { acks, why }, env);
-        }
-        Progress::Done
+        self.end(env)
     }
 }

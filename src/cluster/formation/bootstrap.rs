@@ -8,7 +8,7 @@
 //! data, answers too: the first may have begun by mistake a moment ago, on a disk that was lost.
 
 use super::state_change::StateChange;
-use super::{AssignedIdentity, Formation, REQUEST_EXPIRY, RETRY_INTERVAL};
+use super::{Formation, REQUEST_EXPIRY, RETRY_INTERVAL};
 use crate::config::NodeConfig;
 use crate::id::Address;
 use crate::membership::MemberInfo;
@@ -75,7 +75,7 @@ impl Formation {
         let has_one = bootstrap.addresses(config).nth(1).is_none();
         let is_sure = is_only && (has_one || has_waited || bootstrap.addresses(config).all(is_settled));
         if self.state.is_none() && self.assigned.is_none() && is_sure {
-            self.assigned = Some(AssignedIdentity { node: answer.you, generation: answer.generation });
+            self.assigned = Some((answer.you, answer.generation));
             self.queue.push_back(StateChange::Adopt { state: Box::new(answer.state), joined: true });
         }
     }

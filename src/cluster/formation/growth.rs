@@ -32,9 +32,10 @@
 //! to others; see [`shrinking`](super::shrinking).
 
 use super::shrinking::Step;
-use super::state_change::{OtherStates, StateChange, ring_member};
+use super::state_change::{OtherStates, StateChange, place, ring_member};
 use super::{Formation, resizing};
 use crate::id::NodeId;
+use crate::message::WantedChange::{ChangeKeyspace, Forget};
 use crate::ring::{Ring, RingMember};
 use crate::state::ClusterState;
 use crate::store::KeyspaceDefinition;
@@ -48,7 +49,7 @@ impl Formation {
         let is_current = |change: &StateChange| match change {
             StateChange::Join { info, .. } => known.may_grow && !self.blocked.has(info.id, state, known),
             // Dropping this change is safe: the node that the operator contacted repeats the request.
-            StateChange::ChangeKeyspace { name, mode, replicas } => {
+            StateChange::Wanted(ChangeKeyspace { name, mode, replicas }) => {
                 let takes_back = |keyspace: &KeyspaceDefinition| {
                     mode.is_none_or(|mode| mode == keyspace.mode)
                         && replicas.is_none_or(|replicas| {
@@ -58,7 +59,9 @@ impl Formation {
                 known.may_resize
                     || state.keyspaces.iter().find(|keyspace| keyspace.name == *name).is_some_and(takes_back)
             }
-            StateChange::RemoveMember(node) if !state.can_remove(*node) && state.leaving() != Some(*node) => {
+            StateChange::Wanted(Forget(node))
+                if !state.can_remove(*node) && state.leaving() != Some(*node) =>
+            {
                 known.down.contains(node) && (known.all_mend || !state.is_changing())
             }
             change => !changes_ring(change),
@@ -120,9 +123,7 @@ pub(super) fn without(mut state: ClusterState, node: NodeId) -> Option<ClusterSt
         return None;
     }
     state.members.retain(|member| member.id != node);
-    let members: Vec<RingMember> = state.members.iter().map(ring_member).collect();
-    let placed = Ring::place(state.partitions, usize::from(state.replicas), &members, state.ring.as_ref());
-    state.ring = Some(placed.ok()?);
+    state.ring = Some(place(&state, state.ring.as_ref()).ok()?);
     Some(state)
 }
 

@@ -34,7 +34,7 @@
 
 use super::kept::Decisions;
 use super::state_change::{OtherStates, StateChange};
-use super::{AssignedIdentity, Formation, RETRY_INTERVAL};
+use super::{Formation, RETRY_INTERVAL};
 use crate::event::Notice;
 use crate::id::{Address, NodeId};
 use crate::membership::{MemberInfo, Vote};
@@ -204,7 +204,7 @@ impl Formation {
     /// Handles a request to change the cluster. A node that does not lead sends its own requests to the leader, and drops
     /// requests from other nodes. Otherwise two nodes that each consider the other the leader would pass a request back and forth
     /// forever.
-    pub(crate) fn on_wanted(&mut self, change: WantedChange, from: NodeId, out: &mut Outbox<'_>) {
+    pub(crate) fn on_wanted(&mut self, mut change: WantedChange, from: NodeId, out: &mut Outbox<'_>) {
         let me = out.sender.me;
         if !self.acts(me) {
             // Skip the leader's recorded address if this node itself runs there, because the request would come straight back.
@@ -215,29 +215,19 @@ impl Formation {
             }
             return;
         }
-        let change = match change {
-            WantedChange::DefineKeyspace { name, mode, replicas } => {
-                StateChange::DefineKeyspace { name, mode, replicas }
-            }
-            WantedChange::Forget(node) => StateChange::RemoveMember(node),
-            WantedChange::Replace { member, address } => {
-                let address = match address.is_empty() {
-                    true => self.only_asking(out.now.monotonic).unwrap_or_default(),
-                    false => address,
-                };
+        match &mut change {
+            WantedChange::AllowMove(node) => return self.address_changes.allow(*node),
+            WantedChange::Replace { member, address } if address.is_empty() => {
+                *address = self.only_asking(out.now.monotonic).unwrap_or_default();
                 if address.is_empty() {
                     let what =
                         format!("no single node asks to join, so none can replace the member {member}");
                     return out.notice(Notice::Warning(what));
                 }
-                StateChange::Replace { member, address }
             }
-            WantedChange::AllowMove(node) => return self.address_changes.allow(node),
-            WantedChange::ChangeKeyspace { name, mode, replicas } => {
-                StateChange::ChangeKeyspace { name, mode, replicas }
-            }
-        };
-        self.queue.push_back(change);
+            _ => {}
+        }
+        self.queue.push_back(StateChange::Wanted(change));
     }
 
     /// Handles another member's claim to lead from `epoch` on. With epoch 0, the member only asks what this node has promised.
@@ -450,13 +440,10 @@ impl Formation {
         let promise = self.leadership.promise;
         // A new member has promised nothing yet, and any promise in its directory may belong to another cluster. But a member
         // that got its old identity back may have made promises and forgotten them.
-        let is_new =
-            |assigned: &AssignedIdentity| (assigned.node, assigned.generation) == (mine.id, mine.generation);
+        let is_new = self.assigned == Some((mine.id, mine.generation));
         match change {
             StateChange::Promise { promise, .. } => *promise,
-            StateChange::Adopt { joined: true, .. } => {
-                Promise { epoch: 0, is_forgetful: !self.assigned.as_ref().is_some_and(is_new) }
-            }
+            StateChange::Adopt { joined: true, .. } => Promise { epoch: 0, is_forgetful: !is_new },
             StateChange::SkipEpoch => Promise { is_forgetful: false, ..promise },
             _ => promise,
         }

@@ -13,7 +13,7 @@
 
 use super::leadership::TERM;
 use super::next_epoch::remove_member;
-use super::state_change::StateChange;
+use super::state_change::{StateChange, place};
 use super::{Formation, resizing, shrinking};
 use crate::id::NodeId;
 use crate::ring::Ring;
@@ -62,8 +62,7 @@ pub(super) fn forget(mut state: ClusterState, node: NodeId) -> Option<ClusterSta
     }
     if state.members.len() == 1 && state.lost().is_some() {
         // The last member has nobody to copy from, and nobody to compare with.
-        let last = [super::state_change::ring_member(&state.members[0])];
-        state.ring = Some(Ring::place(state.partitions, usize::from(state.replicas), &last, None).ok()?);
+        state.ring = Some(place(&state, None).ok()?);
         state.other_ring = None;
     }
     Some(state)

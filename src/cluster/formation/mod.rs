@@ -81,13 +81,6 @@ pub(crate) enum StateUpdate {
     Joined { you: NodeId, generation: u64 },
 }
 
-/// The identity that the leader assigned to a joining node.
-#[derive(Debug)]
-struct AssignedIdentity {
-    node: NodeId,
-    generation: u64,
-}
-
 /// A change whose new state is being stored.
 #[derive(Debug)]
 struct PendingChange {
@@ -102,7 +95,7 @@ struct PendingChange {
 }
 
 /// Creates, stores and spreads the cluster state.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Formation {
     state: Option<ClusterState>,
     /// Whether a majority of the members is known to have the sealed ring.
@@ -114,8 +107,8 @@ pub(crate) struct Formation {
     /// New keyspaces whose definition a majority may not have stored yet. They cannot be used until a majority has, because a new
     /// leader might not know them.
     undecided: BTreeSet<KeyspaceId>,
-    /// The identity that this joining node takes when the state is durable.
-    assigned: Option<AssignedIdentity>,
+    /// The id and the generation that this joining node takes when the state is durable.
+    assigned: Option<(NodeId, u64)>,
     next_try: Duration,
     /// Whether a request waits for the sealed ring.
     seal_wanted: bool,
@@ -150,28 +143,14 @@ impl Formation {
     ) -> Formation {
         Formation {
             confirmed,
-            queue: VecDeque::new(),
-            pending: None,
-            stored_by: BTreeSet::new(),
-            undecided: BTreeSet::new(),
-            assigned: None,
-            next_try: Duration::ZERO,
-            seal_wanted: false,
             // Without a cluster state, the node contacts the join addresses anyway.
             has_contacted: state.is_none(),
-            founded_at: None,
-            joins_from: Duration::ZERO,
-            blocked: Blocked::default(),
             leadership: Leadership::new(!identity.ready),
-            waits_for_members: false,
             digest: state.as_ref().map_or(0, digest_of),
             state,
             seed,
             bootstrap: Bootstrap::new(!identity.alone),
-            asking: BTreeMap::new(),
-            address_changes: AddressChanges::default(),
-            address_changes_at: Duration::ZERO,
-            moved: Vec::new(),
+            ..Formation::default()
         }
     }
 
@@ -274,10 +253,7 @@ impl Formation {
 
     /// If a majority has stored the current state, marks the sealed ring and the new keyspaces as usable.
     fn confirm(&mut self) {
-        if !self.is_state_decided() {
-            return;
-        }
-        if !self.confirmed || !self.undecided.is_empty() {
+        if self.is_state_decided() && (!self.confirmed || !self.undecided.is_empty()) {
             self.confirmed = true;
             self.undecided.clear();
             self.queue.push_back(StateChange::Confirm);
@@ -418,7 +394,7 @@ impl Formation {
         let promise = self.promise_after(&change, mine);
         let undecided = self.undecided_in(&next).len().min(usize::from(u8::MAX)) as u8;
         let bytes = keep_with(&next, self.confirmed, Decisions { promise, undecided });
-        let me = self.assigned.as_ref().map_or(mine.id, |assigned| assigned.node);
+        let me = self.assigned.map_or(mine.id, |(node, _)| node);
         let (keyspaces, gained) = (next.keyspaces.clone(), next.gained_since(self.state.as_ref(), me));
         let operation = StoreOperation::KeepClusterState { bytes, keyspaces, gained };
         let ticket = out.store(Component::Formation, operation);
@@ -512,14 +488,12 @@ impl Formation {
         match change {
             StateChange::Confirm => return None,
             StateChange::Promise { to, .. } => {
-                if let Some((node, address)) = to {
-                    self.grant(node, &address, me, out);
-                }
+                let (node, address) = to?;
+                self.grant(node, &address, me, out);
                 return None;
             }
             StateChange::Adopt { joined: true, .. } => {
-                let AssignedIdentity { node, generation } = self.assigned.take()?;
-                return Some(StateUpdate::Joined { you: node, generation });
+                return self.assigned.take().map(|(you, generation)| StateUpdate::Joined { you, generation });
             }
             // In a cluster with data, the joining node gets its answer only when it asks again; see `join`.
             StateChange::Join { info, reply_to } if state.ring.is_none() => {

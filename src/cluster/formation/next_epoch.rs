@@ -1,13 +1,14 @@
 //! The next epoch: the cluster state after a [`StateChange`]. Only the member that leads creates it.
 
 use super::growth::{ring_with, without};
-use super::state_change::{OtherStates, StateChange, record_of, remove_down_members, ring_member};
+use super::state_change::{OtherStates, StateChange, place, record_of, remove_down_members, ring_member};
 use super::{address_changes, lost, resizing, shrinking};
 use crate::causality::ConflictMode;
 use crate::event::Notice;
 use crate::id::NodeId;
+use crate::message::WantedChange::{AllowMove, ChangeKeyspace, DefineKeyspace, Forget, Replace};
 use crate::outbox::Outbox;
-use crate::ring::{MAX_REPLICAS, Ring, RingMember};
+use crate::ring::MAX_REPLICAS;
 use crate::state::{ClusterState, MemberRecord};
 use crate::store::{KeyspaceDefinition, KeyspaceId};
 use std::collections::BTreeSet;
@@ -23,10 +24,10 @@ pub(super) fn next_epoch(
     match change {
         StateChange::Join { info, .. } => join(&mut state, record_of(info), absent)?,
         StateChange::Seal => seal(&mut state, down, out)?,
-        StateChange::DefineKeyspace { name, mode, replicas } => {
+        StateChange::Wanted(DefineKeyspace { name, mode, replicas }) => {
             define_keyspace(&mut state, name, *mode, *replicas)?;
         }
-        StateChange::ChangeKeyspace { name, mode, replicas } => {
+        StateChange::Wanted(ChangeKeyspace { name, mode, replicas }) => {
             let what;
             (state, what) = resizing::change(state, name, *mode, *replicas)?;
             inform(what);
@@ -42,15 +43,15 @@ pub(super) fn next_epoch(
                 inform(format!("the member {node} is known at its new address, {address}"));
             }
         }
-        StateChange::Replace { member, address } => {
+        StateChange::Wanted(Replace { member, address }) => {
             replace(&mut state, *member, address, down)?;
             inform(format!("the node at {address} replaces the member {member}"));
         }
-        StateChange::RemoveMember(node) if state.leaving() == Some(*node) => {
+        StateChange::Wanted(Forget(node)) if state.leaving() == Some(*node) => {
             state = shrinking::take_back(state)?;
             inform(format!("the member {node} stays in the cluster"));
         }
-        StateChange::RemoveMember(node) => {
+        StateChange::Wanted(Forget(node)) => {
             let is_needed = !state.can_remove(*node);
             state = (!is_needed || down.contains(node)).then(|| lost::forget(state, *node))??;
             inform(match is_needed {
@@ -83,7 +84,8 @@ pub(super) fn next_epoch(
             inform(what);
         }
         StateChange::SkipEpoch => state.epoch += 1,
-        StateChange::Found
+        StateChange::Wanted(AllowMove(_))
+        | StateChange::Found
         | StateChange::Adopt { .. }
         | StateChange::Confirm
         | StateChange::Promise { .. }
@@ -117,8 +119,7 @@ fn seal(state: &mut ClusterState, down: &[NodeId], out: &mut Outbox<'_>) -> Opti
         return None;
     }
     remove_down_members(state, down, out);
-    let members: Vec<RingMember> = state.members.iter().map(ring_member).collect();
-    match Ring::place(state.partitions, usize::from(state.replicas), &members, None) {
+    match place(state, None) {
         Ok(ring) => state.ring = Some(ring),
         Err(e) => {
             out.notice(Notice::Fatal(format!("the ring cannot be placed: {e}")));

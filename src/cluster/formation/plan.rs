@@ -109,16 +109,24 @@ impl Plan {
         let (mut nodes, mut sources) = (Vec::new(), BTreeSet::new());
         for node in after.members().iter().map(|member| member.id) {
             let is_empty = empty == Some(node);
-            let (mut gains, mut receives) = Default::default();
+            let (mut gains, mut receives) = (DataSize::default(), DataSize::default());
             for keyspace in &state.keyspaces {
+                let (mut gained, mut copies) = (0, 0);
+                let had = |partition| !is_empty && has(before, keyspace, partition, node);
+                for partition in partitions(&after).filter(|p| has(&after, keyspace, *p, node) && !had(*p)) {
+                    let holders = || before.first_replicas(partition, keyspace.replicas);
+                    let gives_up = |id: &NodeId| !has(&after, keyspace, partition, *id);
+                    let senders: Vec<NodeId> = match proposal {
+                        // Every other replica sends its whole copy to a node that replaces a member.
+                        Proposal::Replace(_) => holders().filter(|id| *id != node).collect(),
+                        // Otherwise one replica sends it, if possible one that gives up the partition.
+                        _ => holders().find(gives_up).or(holders().next()).into_iter().collect(),
+                    };
+                    (gained, copies) = (gained + 1, copies + senders.len());
+                    sources.extend(senders);
+                }
                 let size = sizes.get(&keyspace.id).copied().unwrap_or_default();
-                let copying = Copying { before, after: &after, keyspace, size, node, is_empty };
-                gains = gains + size * copying.gained().count() as f64;
-                let sent = match proposal {
-                    Proposal::Replace(_) => copying.sent_by_all(&mut sources),
-                    _ => copying.sent_once(&mut sources),
-                };
-                receives = receives + sent;
+                (gains, receives) = (gains + size * f64::from(gained), receives + size * copies as f64);
             }
             let (share_before, share_after) = (share(before, node), share(&after, node));
             let node = (!is_empty).then_some(node);
@@ -145,59 +153,6 @@ impl Plan {
             (node.receives.bytes / BYTES_PER_SECOND as f64).max(node.receives.records / RECORDS_PER_SECOND)
         };
         AGREEMENT_SECONDS + self.nodes.iter().map(of_node).sum::<f64>() as u64
-    }
-}
-
-/// Computes how much data one node must copy for one keyspace.
-struct Copying<'a> {
-    before: &'a Ring,
-    after: &'a Ring,
-    keyspace: &'a KeyspaceDefinition,
-    /// The size of a partition.
-    size: DataSize,
-    node: NodeId,
-    /// Whether the node has no data yet.
-    is_empty: bool,
-}
-
-impl Copying<'_> {
-    fn had(&self, partition: Partition) -> bool {
-        !self.is_empty && has(self.before, self.keyspace, partition, self.node)
-    }
-
-    fn gains(&self, partition: Partition) -> bool {
-        has(self.after, self.keyspace, partition, self.node) && !self.had(partition)
-    }
-
-    fn gained(&self) -> impl Iterator<Item = Partition> {
-        partitions(self.after).filter(|partition| self.gains(*partition))
-    }
-
-    /// Returns how much the node receives when it replaces a member: every other replica sends its whole copy of each partition.
-    /// Adds the senders to `sources`.
-    fn sent_by_all(&self, sources: &mut BTreeSet<NodeId>) -> DataSize {
-        let mut copies = 0;
-        for partition in self.gained() {
-            let others = replicas(self.before, self.keyspace, partition).filter(|id| *id != self.node);
-            others.for_each(|source| {
-                copies += 1;
-                sources.insert(source);
-            });
-        }
-        self.size * f64::from(copies)
-    }
-
-    /// Returns how much the node receives when a member joins or leaves: one copy of each partition that it gains. Adds the
-    /// senders to `sources`. The preferred sender is a replica that gives up the partition.
-    fn sent_once(&self, sources: &mut BTreeSet<NodeId>) -> DataSize {
-        let mut copies = 0;
-        for partition in self.gained() {
-            let had = || replicas(self.before, self.keyspace, partition);
-            let gives = |id: &NodeId| !has(self.after, self.keyspace, partition, *id);
-            sources.extend(had().find(gives).or(had().next()));
-            copies += 1;
-        }
-        self.size * f64::from(copies)
     }
 }
 
@@ -250,16 +205,8 @@ fn partitions(ring: &Ring) -> impl Iterator<Item = Partition> + use<> {
     (0..ring.partitions()).map(Partition)
 }
 
-fn replicas(
-    ring: &Ring,
-    keyspace: &KeyspaceDefinition,
-    partition: Partition,
-) -> impl Iterator<Item = NodeId> {
-    ring.preference_list(partition).take(usize::from(keyspace.replicas))
-}
-
 fn has(ring: &Ring, keyspace: &KeyspaceDefinition, partition: Partition, node: NodeId) -> bool {
-    replicas(ring, keyspace, partition).any(|replica| replica == node)
+    ring.first_replicas(partition, keyspace.replicas).any(|replica| replica == node)
 }
 
 /// Returns the fraction of all partition replicas that `node` stores, in thousandths.

@@ -2,16 +2,16 @@
 
 use super::leadership::Promise;
 use super::{DEFAULT_KEYSPACE, resizing, shrinking};
-use crate::causality::ConflictMode;
 use crate::config::NodeConfig;
 use crate::event::Notice;
 use crate::id::{Address, NodeId};
 use crate::membership::{MemberInfo, Vote};
+use crate::message::WantedChange;
 use crate::message::encoding::encode_state;
 use crate::outbox::Outbox;
 use crate::random::Random;
 use crate::request::majority;
-use crate::ring::RingMember;
+use crate::ring::{Ring, RingError, RingMember};
 use crate::state::{ClusterState, MemberRecord};
 use crate::store::KeyspaceDefinition;
 use std::collections::BTreeSet;
@@ -26,23 +26,12 @@ pub(super) enum StateChange {
         reply_to: Address,
     },
     Seal,
-    DefineKeyspace {
-        name: String,
-        mode: ConflictMode,
-        replicas: u8,
-    },
-    /// Changes the mode of a keyspace, and begins to change its number of copies.
-    ChangeKeyspace {
-        name: String,
-        mode: Option<ConflictMode>,
-        replicas: Option<u8>,
-    },
+    /// What an operator or a client has asked for.
+    Wanted(WantedChange),
     /// A step of a change of the number of copies.
     Resize(resizing::Step),
     /// Records new addresses of members.
     SetAddresses(Vec<(NodeId, String)>),
-    /// Removes a member that the cluster does not need, or that is permanently lost. For a leaving member, cancels the departure.
-    RemoveMember(NodeId),
     /// Adds the member that is joining to the ring.
     Admit,
     /// Ends a move of partitions. The replicas that gave them up no longer count towards quorums.
@@ -54,11 +43,6 @@ pub(super) enum StateChange {
     /// Skips one epoch, which the leader may have published before it lost its directory. Used if the leader cannot begin a new
     /// term.
     SkipEpoch,
-    /// Replaces `member`, which is down, by the node at `address`.
-    Replace {
-        member: NodeId,
-        address: String,
-    },
     /// Makes a promise durable, and then tells the candidate that asked for it.
     Promise {
         promise: Promise,
@@ -176,6 +160,12 @@ pub(super) fn record_of(info: &MemberInfo) -> MemberRecord {
 pub(super) fn ring_member(member: &MemberRecord) -> RingMember {
     let MemberRecord { id, weight, zone, dc, .. } = member.clone();
     RingMember { id, weight, zone, dc }
+}
+
+/// Places a ring on all members of `state`.
+pub(super) fn place(state: &ClusterState, previous: Option<&Ring>) -> Result<Ring, RingError> {
+    let members: Vec<RingMember> = state.members.iter().map(ring_member).collect();
+    Ring::place(state.partitions, usize::from(state.replicas), &members, previous)
 }
 
 /// Whether a cluster of `all` members can seal its ring with only `there` of them. That takes at least `replicas` members.

@@ -8,7 +8,7 @@
 //! and at level ONE if the request is sloppy. Hints are sent in batches. The next batch follows when the last one is
 //! acknowledged.
 
-use crate::causality::SiblingSet;
+use crate::causality::{Sibling, SiblingSet};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::config::{NodeConfig, protected};
@@ -16,7 +16,8 @@ use crate::event::{Notice, Ticket};
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::store::{Copy, Hint, HintKey, KeyspaceId, StoreFailure, StoreOperation, StoreOutcome};
+use crate::request::{Level, Operation, Request};
+use crate::store::{Change, Copy, Hint, HintKey, KeyspaceId, StoreFailure, StoreOperation, StoreOutcome};
 use crate::tree::CollectTree;
 use esker::{Durability, Slice};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,16 +40,18 @@ struct Delivery {
     /// The last hint listed. The next batch begins after it.
     after: Option<HintKey>,
     listing: Option<Ticket>,
-    sent: BTreeMap<QuestionId, SentHint>,
+    /// The hints that were sent and not acknowledged, each with its stamp.
+    sent: BTreeMap<QuestionId, (HintKey, u64)>,
     asked_at: Duration,
     next_try: Duration,
 }
 
-/// A hint that was sent and not acknowledged.
-#[derive(Debug)]
-struct SentHint {
-    key: HintKey,
-    stamp: u64,
+impl Delivery {
+    /// Gives up on the hints that were sent, and lists all hints again after a pause.
+    fn start_over(&mut self, now: Duration) {
+        self.sent.clear();
+        (self.after, self.next_try) = (None, now + RETRY_DELAY);
+    }
 }
 
 /// What happened to hints since the node started.
@@ -215,8 +218,11 @@ impl Handoff {
         delivery.asked_at = out.now.monotonic;
         for Hint { key, stamp, set } in hints {
             let question = out.question(Component::Handoff);
-            let message = hint_message(question, &key, set, view, config);
-            delivery.sent.insert(question, SentHint { key, stamp });
+            let message = match protected!(config, MergedHints) {
+                true => Message::known(question, key.keyspace, key.key.clone(), set, false),
+                false => as_new_write(question, &key, &set, view),
+            };
+            delivery.sent.insert(question, (key, stamp));
             out.send(address, message);
         }
     }
@@ -236,7 +242,7 @@ impl Handoff {
     ) -> Option<HintKey> {
         let found = self.targets.iter_mut().find(|(_, delivery)| delivery.sent.contains_key(&question));
         let (&node, delivery) = found?;
-        let SentHint { key: hint, stamp } = delivery.sent.remove(&question)?;
+        let (hint, stamp) = delivery.sent.remove(&question)?;
         match result {
             Ok(()) => {
                 self.totals.delivered += 1;
@@ -255,11 +261,9 @@ impl Handoff {
     pub(crate) fn on_connection_lost(&mut self, address: &Address, view: &ClusterView, now: Duration) {
         for (node, delivery) in &mut self.targets {
             if view.address(*node) == Some(address) {
-                delivery.sent.clear();
-                delivery.after = None;
+                delivery.start_over(now);
                 // A listing in progress may have started in the middle, so it cannot prove that no hints are left.
                 delivery.may_have_more = true;
-                delivery.next_try = now + RETRY_DELAY;
             }
         }
     }
@@ -269,9 +273,7 @@ impl Handoff {
         let now = out.now.monotonic;
         for (&node, delivery) in &mut self.targets {
             if !delivery.sent.is_empty() && now >= delivery.asked_at + ANSWER_TIMEOUT {
-                delivery.sent.clear();
-                delivery.after = None;
-                delivery.next_try = now + RETRY_DELAY;
+                delivery.start_over(now);
             }
             let idle = delivery.sent.is_empty() && delivery.listing.is_none() && now >= delivery.next_try;
             let takes_hints = has_left(node, view) || (view.is_writable(node) && node != view.me);
@@ -312,44 +314,19 @@ impl Handoff {
     }
 }
 
-/// The message that delivers a hint.
-fn hint_message(
-    question: QuestionId,
-    hint: &HintKey,
-    set: SiblingSet,
-    view: &ClusterView,
-    config: &NodeConfig,
-) -> Message {
-    let (keyspace, key) = (hint.keyspace, hint.key.clone());
-    if protected!(config, MergedHints) {
-        return Message::known(question, keyspace, key, set, false);
-    }
-    let life = view.generation(hint.target).unwrap_or_default();
-    as_new_write(question, life, keyspace, key, &set)
-}
-
 /// Delivers a hint as a new write, as a store without causality would. Tests use it to show that this loses data.
-fn as_new_write(
-    question: QuestionId,
-    life: u64,
-    keyspace: KeyspaceId,
-    key: Slice,
-    set: &SiblingSet,
-) -> Message {
-    use crate::request::{Level, Operation, Request};
-    use crate::store::Change;
-    let last = set.siblings().iter().max_by_key(|sibling| sibling.dot.age());
-    let change = match last.and_then(|sibling| sibling.bytes()) {
+fn as_new_write(question: QuestionId, hint: &HintKey, set: &SiblingSet, view: &ClusterView) -> Message {
+    let change = match set.newest().and_then(Sibling::bytes) {
         Some(value) => Change::Put { value: value.clone(), expires_at: None },
         None => Change::Delete,
     };
     let request = Request {
-        keyspace,
-        operation: Operation::Write { key, change, context: None },
+        keyspace: hint.keyspace,
+        operation: Operation::Write { key: hint.key.clone(), change, context: None },
         level: Level::One,
         sloppy: false,
         durability: Durability::Synced,
         timeout: ANSWER_TIMEOUT,
     };
-    Message::Forward { question, life, request }
+    Message::Forward { question, life: view.generation(hint.target).unwrap_or_default(), request }
 }

@@ -62,13 +62,9 @@ impl Membership {
     fn merge(&mut self, now: Duration, entry: &Entry, changes: &mut Vec<Change>) {
         let id = entry.info.id;
         if id == self.me.info.id {
-            self.merge_own(entry, changes);
-            return;
+            return self.merge_own(entry, changes);
         }
-        let Some(member) = self.members.get_mut(&id) else {
-            self.add_member(now, entry, changes);
-            return;
-        };
+        let Some(member) = self.members.get_mut(&id) else { return self.add_member(now, entry, changes) };
         let known = member.info.clone();
         match member.merge(now, entry, self.config.suspect_after) {
             MergeResult::Unchanged => {}
@@ -190,14 +186,7 @@ impl Membership {
             // The sender is not at the address that is known for its id.
             _ => Target::Address(from.info.peer.clone()),
         };
-        let answer = Gossip {
-            cluster: self.cluster,
-            answer: true,
-            from: self.own_entry(wall_ms),
-            members: newer,
-            suspicions,
-            marks: self.marks_to_send(),
-        };
-        out.push((target, answer));
+        let marks = self.marks_to_send();
+        out.push((target, Gossip { members: newer, suspicions, marks, ..self.own_gossip(wall_ms) }));
     }
 }

@@ -70,16 +70,10 @@ impl Membership {
         self.next_round = now + (interval - tenth) + jitter;
         self.me.heartbeat += 1;
         self.me.advanced_at = now;
-        let from = self.own_entry(wall_ms);
         let duplicates = self.conflicts.duplicates(now, self.config.suspect_after);
-        let gossip = Gossip {
-            cluster: self.cluster,
-            answer: false,
-            from,
-            members: self.members.values().map(|member| member.entry(now)).chain(duplicates).collect(),
-            suspicions: self.suspicions(),
-            marks: self.marks_to_send(),
-        };
+        let members = self.members.values().map(|member| member.entry(now)).chain(duplicates).collect();
+        let (suspicions, marks) = (self.suspicions(), self.marks_to_send());
+        let gossip = Gossip { answer: false, members, suspicions, marks, ..self.own_gossip(wall_ms) };
         for target in self.choose_targets() {
             out.push((target, gossip.clone()));
         }
@@ -89,28 +83,20 @@ impl Membership {
     pub fn tell_all(&mut self, now: Duration, wall_ms: u64, out: &mut Vec<(Target, Gossip)>) {
         self.me.heartbeat += 1;
         self.me.advanced_at = now;
-        let from = self.own_entry(wall_ms);
+        // Marked as an answer, so that nobody answers: a node that stops has nothing to learn.
+        let gossip = self.own_gossip(wall_ms);
         let near = self.members.iter().filter(|(_, member)| member.liveness != Liveness::Down);
-        for id in near.map(|(id, _)| *id).collect::<Vec<_>>() {
-            // Marked as an answer, so that nobody answers: a node that stops has nothing to learn.
-            let gossip = Gossip {
-                cluster: self.cluster,
-                answer: true,
-                from: from.clone(),
-                members: Vec::new(),
-                suspicions: Vec::new(),
-                marks: Vec::new(),
-            };
-            out.push((Target::Node(id), gossip));
-        }
+        out.extend(near.map(|(id, _)| (Target::Node(*id), gossip.clone())));
     }
 
-    /// This node's own entry.
-    pub(super) fn own_entry(&mut self, wall_ms: u64) -> Entry {
+    /// An answer that holds only this node's own entry.
+    pub(super) fn own_gossip(&mut self, wall_ms: u64) -> Gossip {
         if self.me.info.wall_ms != wall_ms {
             Arc::make_mut(&mut self.me.info).wall_ms = wall_ms;
         }
-        Entry { info: self.me.info.clone(), heartbeat: self.me.heartbeat, silent: Duration::ZERO }
+        let from = Entry { info: self.me.info.clone(), heartbeat: self.me.heartbeat, silent: Duration::ZERO };
+        let (members, suspicions, marks) = Default::default();
+        Gossip { cluster: self.cluster, answer: true, from, members, suspicions, marks }
     }
 
     /// Chooses the recipients of a round: random members that are not down. Sometimes adds a member that is down, or a seed that

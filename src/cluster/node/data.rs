@@ -146,9 +146,9 @@ impl Data {
                 {
                     self.handoff.count_hint(target);
                 }
-                if let Some(told) = self.replica.on_store_outcome(ticket, outcome, view, out) {
+                if let Some((question, outcome)) = self.replica.on_store_outcome(ticket, outcome, view, out) {
                     self.coordinate(cluster, out, |coordinator, env| {
-                        coordinator.on_version_result(told, env)
+                        coordinator.on_version_result(question, outcome, env)
                     });
                 }
             }

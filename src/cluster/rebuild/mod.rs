@@ -64,14 +64,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for a page.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What to read after the current page.
-#[derive(Debug)]
-enum AfterPage {
-    /// The page that begins at this storage key.
-    NextPage(Vec<u8>),
-    NextKeyspace,
-}
-
 /// The progress of copying from one source (another member).
 #[derive(Debug, Default)]
 struct SourceProgress {
@@ -80,8 +72,8 @@ struct SourceProgress {
     /// The storage key at which the next page begins.
     from: Vec<u8>,
     asked: Option<QuestionId>,
-    /// Set while the records of a page are being stored.
-    after_page: Option<AfterPage>,
+    /// The next values of `keyspace` and `from`. Set while the records of a page are being stored.
+    after_page: Option<(usize, Vec<u8>)>,
     /// The number of records of the current page that are not stored yet.
     records_left: usize,
     next_try: Duration,
@@ -229,9 +221,6 @@ impl Rebuild {
             self.sources = sources_of(std::mem::take(&mut self.rest));
             self.reads_rest = true;
         }
-        // A copy is urgent, and is throttled less, if it replaces lost data: the data of this whole store, or of a member that is
-        // gone.
-        let has_lost_member = view.has_lost;
         let unread = self.sources.values().filter(|source| !source.done).count();
         for (&node, source) in &mut self.sources {
             if source.asked.is_some() && now >= source.next_try {
@@ -250,7 +239,9 @@ impl Rebuild {
                 source.done = true;
                 continue;
             };
-            let is_urgent = source.gained.is_none() || has_lost_member;
+            // A copy is urgent, and is throttled less, if it replaces lost data: the data of this whole store, or of a member that
+            // is gone.
+            let is_urgent = source.gained.is_none() || view.has_lost;
             let is_in_use = source.requested.1 != served && copy_pause > 0 && !is_urgent;
             let records = if is_in_use { RECORDS_IN_USE } else { COPIED_RECORDS };
             if let Some(message) = source.next_question(keyspace, records, view, out) {
@@ -317,7 +308,8 @@ impl Rebuild {
             // Skip records without siblings. They hold only a clock, which the other replicas have anyway.
             records.retain(|record| !record.set.siblings().is_empty());
         }
-        source.after_page = Some(next.map_or(AfterPage::NextKeyspace, AfterPage::NextPage));
+        source.after_page =
+            Some(next.map_or((source.keyspace + 1, Vec::new()), |next| (source.keyspace, next)));
         source.records_left = records.len();
         for Record { key, set } in records {
             let operation = StoreOperation::Join {
@@ -351,8 +343,7 @@ impl Rebuild {
     /// Handles the report that the record with `ticket` became durable, or failed to.
     pub(crate) fn on_durable(&mut self, ticket: Ticket, is_durable: bool, now: Duration) {
         if !is_durable {
-            self.record_failed(ticket, now);
-            return;
+            return self.record_failed(ticket, now);
         }
         self.records += u64::from(self.tickets.contains_key(&ticket));
         self.record_done(ticket, now);
@@ -442,24 +433,15 @@ impl SourceProgress {
 /// Moves `source` to its next page once all records of the current page are stored. If the node is serving clients, delays the
 /// next request, so that the clients have the node to themselves for a while.
 fn advance(source: &mut SourceProgress, served: u64, now: Duration) {
-    if source.records_left > 0 {
-        return;
-    }
+    let Some(next) = source.after_page.take_if(|_| source.records_left == 0) else { return };
+    (source.keyspace, source.from) = next;
     let (requested_at, served_before) = source.requested;
-    if source.after_page.is_some() && served != served_before {
+    if served != served_before {
         let took = now.saturating_sub(requested_at);
         let fastest = source.fastest.map_or(took, |fastest| fastest.min(took));
         source.fastest = Some(fastest);
         // Subtract the network delay, because both nodes are idle during it. Estimate the delay from the fastest page so far.
         let work = took - fastest.saturating_sub(PAGE_WORK);
         source.next_try = now + work.saturating_mul(source.pause).min(LONGEST_PAUSE);
-    }
-    match source.after_page.take() {
-        Some(AfterPage::NextPage(next)) => source.from = next,
-        Some(AfterPage::NextKeyspace) => {
-            source.keyspace += 1;
-            source.from.clear();
-        }
-        None => {}
     }
 }

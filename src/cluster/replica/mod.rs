@@ -11,14 +11,14 @@ mod clear;
 mod pending;
 mod questions;
 
-pub(crate) use pending::{NewVersion, VersionResult};
+pub(crate) use pending::NewVersion;
 
 use crate::causality::{SiblingSet, VectorClock};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
 use crate::event::{Notice, Ticket};
 use crate::id::NodeId;
-use crate::message::{Message, Refusal};
+use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
 use crate::store::{Copy, KeyspaceId, Page, Record, StoreFailure, StoreOperation, StoreOutcome};
 use esker::Slice;
@@ -135,26 +135,21 @@ impl Replica {
         self.pending.get(&ticket).and_then(|pending| pending.stands_in_for)
     }
 
-    /// Handles the outcome of a store operation.
+    /// Handles the outcome of a store operation. Returns the outcome of a new version, with its question: this node's coordinator
+    /// needs it before the version is durable.
     pub(crate) fn on_store_outcome(
         &mut self,
         ticket: Ticket,
         outcome: StoreOutcome,
         view: &ClusterView,
         out: &mut Outbox<'_>,
-    ) -> Option<VersionResult> {
+    ) -> Option<(QuestionId, StoreOutcome)> {
         if let StoreOutcome::Failed(failure) = outcome {
             return self.on_failure(ticket, failure, out);
         }
         let pending = self.pending.get(&ticket)?;
-        let question = pending.question;
         match (&pending.kind, outcome) {
-            (OperationKind::NewVersion(_), StoreOutcome::Minted { set, context, truncated }) => {
-                return Some(VersionResult::Created { question, set, context, truncated });
-            }
-            (OperationKind::NewVersion(_), StoreOutcome::Accepted) => {
-                return Some(VersionResult::Accepted { question });
-            }
+            (OperationKind::NewVersion(_), outcome) => return Some((pending.question, outcome)),
             (&OperationKind::Clear(keyspace, _), StoreOutcome::Joined { changed: true }) => {
                 self.tidy(keyspace, Vec::new(), out)
             }
@@ -296,12 +291,9 @@ impl Replica {
         }
         let oldest =
             self.pending.iter().find(|(_, pending)| pending.kind.is_write()).map(|(ticket, _)| *ticket);
-        for answer in std::mem::take(&mut self.waiting_answers) {
-            if oldest.is_some_and(|oldest| oldest < answer.read) {
-                self.waiting_answers.push(answer);
-            } else {
-                out.send(&answer.reply_to, answer.message);
-            }
+        let is_due = |answer: &mut WaitingAnswer| oldest.is_none_or(|oldest| oldest >= answer.read);
+        for answer in self.waiting_answers.extract_if(.., is_due) {
+            out.send(&answer.reply_to, answer.message);
         }
     }
 
@@ -310,7 +302,7 @@ impl Replica {
         ticket: Ticket,
         failure: StoreFailure,
         out: &mut Outbox<'_>,
-    ) -> Option<VersionResult> {
+    ) -> Option<(QuestionId, StoreOutcome)> {
         let pending = self.pending.remove(&ticket)?;
         if let StoreFailure::ReadOnly(why) = &failure
             && !matches!(pending.kind, OperationKind::Digests | OperationKind::ListKeys)
@@ -320,7 +312,7 @@ impl Replica {
         match &pending.kind {
             OperationKind::NewVersion(key) => {
                 self.finish_write(key, ticket, Ok(()), out);
-                return Some(VersionResult::Failed { question: pending.question, failure });
+                return Some((pending.question, StoreOutcome::Failed(failure)));
             }
             OperationKind::Write(key) => self.finish_write(key, ticket, Ok(()), out),
             OperationKind::ReadClears => self.cleared = None,

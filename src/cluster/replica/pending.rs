@@ -1,12 +1,12 @@
 //! Store operations in progress, and answers that wait until the writes that they show are durable.
 
 use super::Key;
-use crate::causality::{Context, SiblingSet, VectorClock};
+use crate::causality::{Context, VectorClock};
 use crate::event::Ticket;
 use crate::id::{Address, NodeId};
 use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
-use crate::store::{Change, Copy, KeyspaceId, StoreFailure};
+use crate::store::{Change, Copy, KeyspaceId};
 use esker::{Durability, Slice};
 use std::collections::VecDeque;
 
@@ -99,17 +99,6 @@ pub(crate) struct NewVersion {
     pub(crate) seen: Option<Context>,
     pub(crate) copy: Copy,
     pub(crate) durability: Durability,
-}
-
-/// The store's result, for the coordinator of this node.
-#[derive(Debug)]
-pub(crate) enum VersionResult {
-    /// The new version was created. It is visible, but not durable yet.
-    Created { question: QuestionId, set: SiblingSet, context: Context, truncated: usize },
-    /// The writes of this node's proposal are visible, but not durable yet.
-    Accepted { question: QuestionId },
-    /// The new version was not created. Nothing changed.
-    Failed { question: QuestionId, failure: StoreFailure },
 }
 
 /// The tickets of writes, in ascending order.

@@ -220,6 +220,12 @@ pub enum Rejection {
     NotReady(String),
 }
 
+impl Rejection {
+    pub(crate) fn unavailable(have: usize, need: usize, why: &str) -> Rejection {
+        Rejection::Unavailable { have: have as u32, need: need as u32, why: why.to_owned() }
+    }
+}
+
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -241,6 +241,11 @@ impl Ring {
         self.row(p).iter().map(|at| self.members[usize::from(*at)].id)
     }
 
+    /// The nodes that store a partition for a keyspace with `count` replicas: the start of the preference list.
+    pub(crate) fn first_replicas(&self, p: Partition, count: u8) -> impl Iterator<Item = NodeId> + '_ {
+        self.preference_list(p).take(usize::from(count))
+    }
+
     /// The members that are not replicas of a partition, in the order in which they act as fallbacks. The order differs
     /// between partitions, so that the load of an absent node is spread. Members with a higher weight tend to come
     /// earlier.

@@ -72,10 +72,8 @@ impl Settling {
 
     /// The member with the least progress, if it is behind this node.
     pub(crate) fn waits_for(&self, view: &ClusterView) -> Option<NodeId> {
-        let others = view.members.iter().filter(|(node, _)| **node != view.me);
-        let (node, least) = others
-            .map(|(node, member)| (*node, member.periods.unwrap_or_default()))
-            .min_by_key(|(_, report)| (report.prepared, report.verified))?;
+        let others = view.reports().map(|(node, report)| (node, report.unwrap_or_default()));
+        let (node, least) = others.min_by_key(|(_, report)| (report.prepared, report.verified))?;
         let is_behind = least.prepared < self.prepared || least.verified < self.stored.verified;
         is_behind.then_some(node)
     }
@@ -96,13 +94,12 @@ impl Settling {
             return;
         }
         let Some(periods) = self.periods else { return self.store(Settlement::default(), out) };
-        let others = || view.members.iter().filter(|(node, _)| **node != view.me).map(|(_, member)| member);
-        let reports = || others().filter_map(|member| member.periods);
+        let reports = || view.reports().filter_map(|(_, report)| report);
         let mut next = self.stored;
         next.settled = reports().map(|other| other.settled).fold(next.settled, Period::max);
         // Promise and verify only if every member has sent a report. A member without a report may run 0.1.0, which
         // does not support watermarks.
-        if reports().count() == others().count() {
+        if reports().count() == view.others().count() {
             let prepared = reports().map(|other| other.prepared).fold(self.prepared, Period::min);
             if !protected!(config, Verification) {
                 next.verified = next.verified.max(prepared);

@@ -20,7 +20,8 @@ use super::proposer::{KEPT_BYTES, KEPT_LEADS, group_of};
 use super::round::{GRACE, Round};
 use crate::consensus::{Ballot, Group};
 use crate::coordinator::Reply;
-use crate::coordinator::task::{Progress, TaskEnv};
+use crate::coordinator::forward::ForwardTask;
+use crate::coordinator::task::{Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use crate::message::{EarlyPromise, Message, QuestionId};
 use crate::store::{KeyspaceId, Record, Vote};
@@ -98,7 +99,7 @@ fn is_small(records: &[Record]) -> bool {
 
 /// A write that waits for the promise of this node's store, and is then forwarded.
 #[derive(Debug)]
-pub(in crate::coordinator) struct EarlyPromiseTask {
+pub(super) struct EarlyPromiseTask {
     intent: Intent,
     /// The replicas that may propose, best first.
     candidates: Vec<NodeId>,
@@ -116,22 +117,27 @@ impl EarlyPromiseTask {
         env: &mut TaskEnv<'_, '_>,
     ) -> Option<EarlyPromiseTask> {
         let (me, proposer, now) = (env.me(), *candidates.first()?, env.now());
-        if !intent.is_write() || !candidates.contains(&me) || env.proposer.early.on_forward(intent, now) {
+        if !intent.is_write()
+            || !candidates.contains(&me)
+            || env.shared.proposer.early.on_forward(intent, now)
+        {
             return None;
         }
-        let quoted = *env.proposer.early.questions.get(&proposer)?;
+        let quoted = *env.shared.proposer.early.questions.get(&proposer)?;
         let mut round = Round::new(intent, env).ok().filter(|round| round.quota.is_met(&[me, proposer]))?;
         let ballot = Ballot::at(env.out.now.wall_millis);
         round.ask(me, Vote::Prepare { ballot: Some(ballot), keys: intent.keys_to_read() }, env);
         let (intent, candidates) = (intent.clone(), candidates.to_vec());
         Some(EarlyPromiseTask { intent, candidates, round, ballot, quoted, forward_at: now + GRACE })
     }
+}
 
-    pub(in crate::coordinator) fn next_timer(&self) -> Duration {
+impl Task for EarlyPromiseTask {
+    fn next_timer(&self) -> Duration {
         self.forward_at
     }
 
-    pub(in crate::coordinator) fn on_reply(&mut self, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_reply(&mut self, _: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         if let Reply::Page(Ok(page)) = reply
             && page.is_whole()
             && is_small(&page.records)
@@ -149,9 +155,10 @@ impl EarlyPromiseTask {
         self.on_timer(env)
     }
 
-    pub(in crate::coordinator) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         self.round.close(env);
-        let task = super::forward(self.intent.clone(), std::mem::take(&mut self.candidates), env);
-        task.map_or(Progress::Done, |task| Progress::ReplacedBy(Box::new(task)))
+        let (request, candidates) = (self.intent.request.clone(), std::mem::take(&mut self.candidates));
+        let forward = ForwardTask::begin(request, candidates, self.intent.deadline, env);
+        env.hand_over(forward)
     }
 }

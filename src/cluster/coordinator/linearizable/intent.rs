@@ -3,7 +3,7 @@
 
 use crate::causality::{Context, Dot, Sibling, VectorClock};
 use crate::consensus::{Group, MAX_KEYS, is_journal};
-use crate::coordinator::task::{Requester, TaskEnv};
+use crate::coordinator::task::TaskEnv;
 use crate::request::{AtomicKey, Condition, Operation, Rejection, Request, Response, Version};
 use crate::store::{Change, KeyspaceId, MAX_ATOMIC_BYTES, MAX_USER_KEY_LEN};
 use esker::Slice;
@@ -13,7 +13,6 @@ use std::time::Duration;
 /// A valid request for a linearizable keyspace. Its level and durability have no effect.
 #[derive(Clone, Debug)]
 pub(super) struct Intent {
-    pub(super) requester: Requester,
     pub(super) request: Request,
     pub(super) group: Group,
     pub(super) keys: Vec<AtomicKey>,
@@ -32,11 +31,7 @@ pub(super) fn too_large() -> Rejection {
 }
 
 impl Intent {
-    pub(super) fn of(
-        requester: Requester,
-        request: Request,
-        env: &TaskEnv<'_, '_>,
-    ) -> Result<Intent, Rejection> {
+    pub(super) fn of(request: Request, env: &TaskEnv<'_, '_>) -> Result<Intent, Rejection> {
         let keys = match &request.operation {
             Operation::Get { key, .. } => vec![AtomicKey::read(key.clone())],
             Operation::Write { key, change, context } => {
@@ -52,7 +47,7 @@ impl Intent {
             }
         };
         let (group, deadline) = (check(&keys)?, env.now() + request.timeout);
-        Ok(Intent { requester, request, group, keys, deadline })
+        Ok(Intent { request, group, keys, deadline })
     }
 
     pub(super) fn keyspace(&self) -> KeyspaceId {

@@ -16,60 +16,44 @@ mod round;
 #[cfg(test)]
 mod tests;
 
-pub(super) use early::{EarlyPromiseTask, EarlyPromises};
+pub(super) use early::EarlyPromises;
 pub(super) use intent::pair_len;
-pub(super) use proposal::ProposalTask;
 pub(super) use proposer::Proposer;
-pub(super) use read::VoteReadTask;
 
-use super::Task;
 use super::forward::ForwardTask;
-use super::task::{Requester, TaskEnv};
-use crate::id::NodeId;
-use crate::request::{Rejection, Request, Response};
+use super::task::{Begun, TaskEnv};
+use crate::request::{Rejection, Request};
+use early::EarlyPromiseTask;
 use intent::Intent;
+use proposal::ProposalTask;
+use read::VoteReadTask;
 use round::Round;
 
-/// Begins a request. Returns `None` if it was answered at once.
-pub(super) fn begin(requester: Requester, request: Request, env: &mut TaskEnv<'_, '_>) -> Option<Task> {
-    let begun = Intent::of(requester.clone(), request, env)
-        .and_then(|intent| Ok((Round::new(&intent, env)?, intent)));
-    match begun {
-        Ok((round, intent)) if requester.is_client() && !intent.is_write() => {
-            Some(Task::VoteRead(VoteReadTask::begin(intent, round, env)))
-        }
-        Ok((_, intent)) => propose(intent, env),
-        Err(rejection) => {
-            env.respond(&requester, Response::Rejected(rejection));
-            None
-        }
+/// Begins a request.
+pub(super) fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
+    let intent = Intent::of(request, env)?;
+    let round = Round::new(&intent, env)?;
+    match env.may_forward() && !intent.is_write() {
+        true => Ok(Box::new(VoteReadTask::begin(intent, round, env))),
+        false => propose(intent, env),
     }
 }
 
 /// Begins a proposal, here or at the replica that proposes for the group.
-fn propose(intent: Intent, env: &mut TaskEnv<'_, '_>) -> Option<Task> {
+fn propose(intent: Intent, env: &mut TaskEnv<'_, '_>) -> Begun {
     let me = env.me();
     let mut candidates = env.view.replicas(intent.keyspace(), intent.group.key()).into_all();
     candidates.retain(|&node| match node == me {
         true => env.may_create_versions,
-        false => intent.requester.is_client() && env.view.is_readable(node) && env.view.is_writable(node),
+        false => env.may_forward() && env.view.is_readable(node) && env.view.is_writable(node),
     });
-    match candidates.first() {
-        Some(&first) if first == me => Some(Task::Proposal(ProposalTask::begin(intent, env))),
-        Some(_) => match EarlyPromiseTask::begin(&intent, &candidates, env) {
-            Some(task) => Some(Task::EarlyPromise(task)),
-            None => forward(intent, candidates, env),
-        },
-        None => {
-            env.respond(&intent.requester, Response::Rejected(cannot_propose()));
-            None
-        }
+    if *candidates.first().ok_or_else(cannot_propose)? == me {
+        return Ok(Box::new(ProposalTask::begin(intent, env)));
     }
-}
-
-fn forward(intent: Intent, candidates: Vec<NodeId>, env: &mut TaskEnv<'_, '_>) -> Option<Task> {
-    let Intent { requester, request, deadline, .. } = intent;
-    ForwardTask::in_order(requester, request, candidates, deadline, env).map(Task::Forward)
+    match EarlyPromiseTask::begin(&intent, &candidates, env) {
+        Some(task) => Ok(Box::new(task)),
+        None => ForwardTask::begin(intent.request, candidates, intent.deadline, env),
+    }
 }
 
 fn cannot_propose() -> Rejection {

@@ -12,13 +12,14 @@
 use super::cannot_propose;
 use super::intent::Intent;
 use super::lead::{Lead, NextRound, Writes};
+use super::proposer::origin_of;
 use super::round::{GRACE, Round};
 use crate::causality::{Dot, SiblingSet, VectorClock};
 use crate::component::Component;
 use crate::config::protected;
 use crate::consensus::{Ballot, KEPT_TURN};
 use crate::coordinator::Reply;
-use crate::coordinator::task::{Progress, TaskEnv};
+use crate::coordinator::task::{Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::{Operation, Rejection, Response};
@@ -31,7 +32,7 @@ const ROUND_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A request that this node runs as the proposer.
 #[derive(Debug)]
-pub(in crate::coordinator) struct ProposalTask {
+pub(super) struct ProposalTask {
     intent: Intent,
     phase: Phase,
     wake_at: Duration,
@@ -80,7 +81,7 @@ enum Changes {
 
 impl ProposalTask {
     pub(super) fn begin(intent: Intent, env: &mut TaskEnv<'_, '_>) -> ProposalTask {
-        env.proposer.enter(env.id, &intent);
+        env.shared.proposer.enter(env.id, &intent, origin_of(env));
         ProposalTask {
             wake_at: intent.deadline,
             intent,
@@ -91,68 +92,6 @@ impl ProposalTask {
             failures: 0,
             rejection: Rejection::Overloaded,
             acks: 0,
-        }
-    }
-
-    pub(in crate::coordinator) fn next_timer(&self) -> Duration {
-        self.wake_at.min(self.intent.deadline)
-    }
-
-    pub(in crate::coordinator) fn on_turn(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        let lead = env.proposer.take_lead(&self.intent, env.now());
-        if let Some((from, promise)) = env.proposer.early.take(&self.intent)
-            && let ballot = promise.ballot
-            && lead.as_ref().is_none_or(|lead| lead.ballot < ballot)
-            && let Some(round) =
-                self.new_round(env).ok().and_then(|round| round.prepare_early(from, promise, env))
-        {
-            self.phase = Phase::Preparing(Box::new(round), ballot);
-            return self.wait_for_round(env);
-        }
-        match lead {
-            Some(lead) => self.advance(lead, env),
-            None => self.prepare(self.intent.keys_to_read(), env),
-        }
-    }
-
-    pub(in crate::coordinator) fn on_reply(
-        &mut self,
-        node: NodeId,
-        reply: Reply,
-        env: &mut TaskEnv<'_, '_>,
-    ) -> Progress {
-        let round = match &mut self.phase {
-            Phase::Accepting(_) if matches!(reply, Reply::Accepted) => return self.ask_others(env),
-            Phase::Accepting(acceptance) => &mut acceptance.round,
-            Phase::Preparing(round, _) => round,
-            Phase::Idle | Phase::KeepingTurn => return Progress::Waiting,
-        };
-        round.on_reply(node, reply, env);
-        let is_granted = round.has_majority() && round.granted.contains(&env.me());
-        // Only a prepare needs to learn whether earlier values are chosen, and not even a prepare does for a single-key write.
-        let needs_votes = !(round.keys.is_empty() || self.intent.is_write() && self.intent.keys.len() == 1);
-        if !round.may_succeed(env.me())
-            || !round.is_waiting()
-            || is_granted && (!needs_votes || round.is_unanimous())
-        {
-            return self.end_round(env);
-        }
-        // If a replica refused the ballot, wait only briefly for the others. A retry with a higher ballot is probably faster.
-        if is_granted || round.outvoted > Ballot::default() {
-            self.wake_at = self.wake_at.min(env.now() + GRACE * (1 + self.failures));
-        }
-        Progress::Waiting
-    }
-
-    pub(in crate::coordinator) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        match &self.phase {
-            Phase::KeepingTurn => self.leave(env),
-            Phase::Idle => self.prepare(self.intent.keys_to_read(), env),
-            Phase::Accepting(acceptance) if acceptance.has_changes && !acceptance.is_stored => {
-                let why = "the store of the replica that had the write did not answer in time".to_owned();
-                self.answer(Response::Unknown { acks: 0, why }, env)
-            }
-            Phase::Preparing(..) | Phase::Accepting(_) => self.end_round(env),
         }
     }
 
@@ -316,11 +255,11 @@ impl ProposalTask {
                 self.intent.unchanged(held, self.acks)
             }
         };
-        env.proposer.keep_lead(&self.intent, lead);
+        env.shared.proposer.keep_lead(&self.intent, lead);
         match (&self.intent.request.operation, &response) {
             (&Operation::Atomic { losses, .. }, Response::Scanned { .. }) if losses > 0 => {
-                env.respond(&self.intent.requester, response);
-                env.proposer.keep_turn(&self.intent);
+                env.shared.proposer.keep_turn(&self.intent, origin_of(env));
+                env.respond(response);
                 (self.phase, self.wake_at) =
                     (Phase::KeepingTurn, env.now() + KEPT_TURN * u32::from(losses).pow(2));
                 Progress::Waiting
@@ -350,13 +289,72 @@ impl ProposalTask {
     }
 
     fn answer(&self, response: Response, env: &mut TaskEnv<'_, '_>) -> Progress {
-        env.respond(&self.intent.requester, response);
+        env.respond(response);
         self.leave(env)
     }
 
     fn leave(&self, env: &mut TaskEnv<'_, '_>) -> Progress {
-        env.proposer.leave(env.id, &self.intent);
+        env.shared.proposer.leave(env.id, &self.intent);
         Progress::Done
+    }
+}
+
+impl Task for ProposalTask {
+    fn next_timer(&self) -> Duration {
+        self.wake_at.min(self.intent.deadline)
+    }
+
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let round = match &mut self.phase {
+            Phase::Accepting(_) if matches!(reply, Reply::Accepted) => return self.ask_others(env),
+            Phase::Accepting(acceptance) => &mut acceptance.round,
+            Phase::Preparing(round, _) => round,
+            Phase::Idle | Phase::KeepingTurn => return Progress::Waiting,
+        };
+        round.on_reply(node, reply, env);
+        let is_granted = round.has_majority() && round.granted.contains(&env.me());
+        // Only a prepare needs to learn whether earlier values are chosen, and not even a prepare does for a single-key write.
+        let needs_votes = !(round.keys.is_empty() || self.intent.is_write() && self.intent.keys.len() == 1);
+        if !round.may_succeed(env.me())
+            || !round.is_waiting()
+            || is_granted && (!needs_votes || round.is_unanimous())
+        {
+            return self.end_round(env);
+        }
+        // If a replica refused the ballot, wait only briefly for the others. A retry with a higher ballot is probably faster.
+        if is_granted || round.outvoted > Ballot::default() {
+            self.wake_at = self.wake_at.min(env.now() + GRACE * (1 + self.failures));
+        }
+        Progress::Waiting
+    }
+
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        match &self.phase {
+            Phase::KeepingTurn => self.leave(env),
+            Phase::Idle => self.prepare(self.intent.keys_to_read(), env),
+            Phase::Accepting(acceptance) if acceptance.has_changes && !acceptance.is_stored => {
+                let why = "the store of the replica that had the write did not answer in time".to_owned();
+                self.answer(Response::Unknown { acks: 0, why }, env)
+            }
+            Phase::Preparing(..) | Phase::Accepting(_) => self.end_round(env),
+        }
+    }
+
+    fn on_turn(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+        let lead = env.shared.proposer.take_lead(&self.intent, env.now());
+        if let Some((from, promise)) = env.shared.proposer.early.take(&self.intent)
+            && let ballot = promise.ballot
+            && lead.as_ref().is_none_or(|lead| lead.ballot < ballot)
+            && let Some(round) =
+                self.new_round(env).ok().and_then(|round| round.prepare_early(from, promise, env))
+        {
+            self.phase = Phase::Preparing(Box::new(round), ballot);
+            return self.wait_for_round(env);
+        }
+        match lead {
+            Some(lead) => self.advance(lead, env),
+            None => self.prepare(self.intent.keys_to_read(), env),
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use super::early::EarlyPromises;
 use super::intent::Intent;
 use super::lead::Lead;
 use crate::consensus::Group;
-use crate::coordinator::task::{Requester, TaskId};
+use crate::coordinator::task::{Requester, TaskEnv, TaskId};
 use crate::id::Address;
 use crate::store::KeyspaceId;
 use std::collections::{BTreeMap, VecDeque};
@@ -33,17 +33,13 @@ struct Turn {
     kept_for: Option<Origin>,
 }
 
-/// The node that received the request from the client.
-#[derive(Debug, PartialEq, Eq)]
-enum Origin {
-    Here,
-    Peer(Address),
-}
+/// The node that received the request from the client: the address of another one, or `None` for this node.
+type Origin = Option<Address>;
 
-fn origin_of(intent: &Intent) -> Origin {
-    match &intent.requester {
-        Requester::Client(_) => Origin::Here,
-        Requester::Peer { address, .. } => Origin::Peer(address.clone()),
+pub(super) fn origin_of(env: &TaskEnv<'_, '_>) -> Origin {
+    match &*env.requester {
+        Some(Requester::Peer { address, .. }) => Some(address.clone()),
+        _ => None,
     }
 }
 
@@ -53,9 +49,9 @@ pub(super) fn group_of(intent: &Intent) -> (KeyspaceId, Group) {
 
 impl Proposer {
     /// Adds `task` to the queue of its group. The task is woken when it reaches the front.
-    pub(super) fn enter(&mut self, task: TaskId, intent: &Intent) {
+    pub(super) fn enter(&mut self, task: TaskId, intent: &Intent, origin: Origin) {
         let turn = self.turns.entry(group_of(intent)).or_default();
-        if turn.kept_for.take_if(|origin| intent.is_write() && *origin == origin_of(intent)).is_some() {
+        if turn.kept_for.take_if(|kept| intent.is_write() && *kept == origin).is_some() {
             turn.tasks.pop_front();
             turn.tasks.push_front(task);
         } else {
@@ -64,10 +60,10 @@ impl Proposer {
         self.woken.extend(turn.tasks.front().filter(|first| **first == task));
     }
 
-    /// Reserves the front of the group's queue for the next write from the node that sent `intent`.
-    pub(super) fn keep_turn(&mut self, intent: &Intent) {
+    /// Reserves the front of the group's queue for the next write from `origin`.
+    pub(super) fn keep_turn(&mut self, intent: &Intent, origin: Origin) {
         if let Some(turn) = self.turns.get_mut(&group_of(intent)) {
-            turn.kept_for = Some(origin_of(intent));
+            turn.kept_for = Some(origin);
         }
     }
 

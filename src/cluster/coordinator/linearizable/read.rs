@@ -8,13 +8,13 @@ use super::propose;
 use super::round::{GRACE, Round};
 use crate::causality::Sibling;
 use crate::coordinator::Reply;
-use crate::coordinator::task::{Progress, TaskEnv};
+use crate::coordinator::task::{Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use std::time::Duration;
 
 /// A read that waits for the votes of the replicas.
 #[derive(Debug)]
-pub(in crate::coordinator) struct VoteReadTask {
+pub(super) struct VoteReadTask {
     intent: Intent,
     round: Round,
     propose_at: Duration,
@@ -25,17 +25,14 @@ impl VoteReadTask {
         round.prepare(None, intent.keys_to_read(), env);
         VoteReadTask { propose_at: env.now() + intent.request.timeout / 2, intent, round }
     }
+}
 
-    pub(in crate::coordinator) fn next_timer(&self) -> Duration {
+impl Task for VoteReadTask {
+    fn next_timer(&self) -> Duration {
         self.propose_at
     }
 
-    pub(in crate::coordinator) fn on_reply(
-        &mut self,
-        node: NodeId,
-        reply: Reply,
-        env: &mut TaskEnv<'_, '_>,
-    ) -> Progress {
+    fn on_reply(&mut self, node: NodeId, reply: Reply, env: &mut TaskEnv<'_, '_>) -> Progress {
         self.round.on_reply(node, reply, env);
         let (tally, keys) = (&self.round.tally, self.intent.keys.len());
         let journal = self.intent.group.journal().and_then(|_| tally.newest(keys));
@@ -45,9 +42,8 @@ impl VoteReadTask {
         if self.round.is_unanimous() && journal.is_none_or(Sibling::is_tombstone) && !has_expired {
             let (held, replied) = ((0..keys).map(|key| tally.newest(key)), self.round.granted.len() as u32);
             let response = self.intent.unchanged(held, replied);
-            env.respond(&self.intent.requester, response);
             self.round.close(env);
-            return Progress::Done;
+            return env.finish(response);
         }
         if !self.round.is_waiting() {
             return self.on_timer(env);
@@ -58,8 +54,9 @@ impl VoteReadTask {
         Progress::Waiting
     }
 
-    pub(in crate::coordinator) fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
+    fn on_timer(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         self.round.close(env);
-        propose(self.intent.clone(), env).map_or(Progress::Done, |task| Progress::ReplacedBy(Box::new(task)))
+        let proposal = propose(self.intent.clone(), env);
+        env.hand_over(proposal)
     }
 }

@@ -49,9 +49,8 @@ impl Round {
         let mut voters = replicas.into_all();
         voters.retain(|node| env.view.is_readable(*node));
         if !quota.is_met(&voters) {
-            let (have, need) = (quota.have(&voters) as u32, quota.need() as u32);
             let why = "a linearizable keyspace needs a majority, and the others are down, unreachable, or being rebuilt";
-            return Err(Rejection::Unavailable { have, need, why: why.to_owned() });
+            return Err(Rejection::unavailable(quota.have(&voters), quota.need(), why));
         }
         Ok(Round {
             keyspace,
@@ -105,7 +104,7 @@ impl Round {
             Message::Vote { question, keyspace: self.keyspace, epoch: self.epoch, vote }
         });
         if let Some((_, question)) = self.waiting.last() {
-            env.proposer.early.on_asked(*question);
+            env.shared.proposer.early.on_asked(*question);
         }
     }
 
@@ -166,7 +165,7 @@ impl Round {
     /// Forgets the unanswered requests, so that a later round does not count their answers.
     pub(super) fn close(&mut self, env: &mut TaskEnv<'_, '_>) {
         for (_, question) in self.waiting.drain(..) {
-            env.questions.remove(&question);
+            env.shared.questions.remove(&question);
         }
     }
 }

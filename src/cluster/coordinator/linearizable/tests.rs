@@ -7,9 +7,8 @@ use crate::coordinator::tests::{Bench, KEYSPACE, ME, response, sent};
 use crate::event::Effect;
 use crate::id::NodeId;
 use crate::message::{EarlyPromise, Message, QuestionId, Refusal};
-use crate::replica::VersionResult;
 use crate::request::{Level, Operation, Response};
-use crate::store::{Change, Page, Record, Vote, sibling_of};
+use crate::store::{Change, Page, Record, StoreOutcome, Vote, sibling_of};
 use esker::Slice;
 
 const OTHER: NodeId = NodeId(2);
@@ -59,7 +58,7 @@ fn promise(bench: &mut Bench, question: QuestionId, key: &Slice, set: SiblingSet
 fn accept(bench: &mut Bench, result: Result<(), Refusal>) -> (Ballot, Vec<Effect>) {
     let (question, Vote::Accept { ballot, .. }) = asked_here(bench) else { panic!("no accept") };
     let asking = bench.run(|coordinator, env| {
-        coordinator.on_version_result(VersionResult::Accepted { question }, env);
+        coordinator.on_version_result(question, StoreOutcome::Accepted, env);
         coordinator.on_answer(Message::WriteAnswer { question, result: Ok(()) }, env);
     });
     let effects = bench.run(|coordinator, env| {

@@ -20,7 +20,7 @@ use crate::membership::encoding as gossip;
 use crate::message::{EarlyPromise, Message, QuestionId};
 use crate::request::{Operation, Response};
 use crate::ring::Token;
-use crate::store::{Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, Page, Parts, Record};
+use crate::store::{Change, CopiedLeaves, DigestRange, KeyDigest, KeyList, KeyspaceId, Page, Parts, Record};
 
 const GOSSIP: u8 = 1;
 const JOIN: u8 = 2;
@@ -126,16 +126,13 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
     match message {
         Message::Gossip(told) => w.blob(|out| gossip::encode(told, out)),
         Message::Join(info) => put_member_info(w, info),
-        Message::Joined(answer) => match answer {
-            Ok(answer) => {
-                w.flag(true);
-                put_join_answer(w, answer);
+        Message::Joined(answer) => {
+            w.flag(answer.is_ok());
+            match answer {
+                Ok(answer) => put_join_answer(w, answer),
+                Err(why) => w.cut_text(why, TEXT_MAX),
             }
-            Err(why) => {
-                w.flag(false);
-                w.cut_text(why, TEXT_MAX);
-            }
-        },
+        }
         Message::SealWanted | Message::StateWanted => {}
         Message::State(state) => put_state(w, state),
         Message::StateKept { epoch } => w.varint(*epoch),
@@ -152,15 +149,13 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
         }
         Message::Wanted(change) => put_wanted(w, change),
         Message::EarlyPromise(EarlyPromise { quoted, keyspace, epoch, ballot, records }) => {
-            w.varint(quoted.0);
-            w.varint(keyspace.0);
+            put_subject(w, *quoted, *keyspace);
             w.varint(*epoch);
             w.u64(ballot.0);
             put_records(w, records);
         }
         Message::Vote { question, keyspace, epoch, vote } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             w.varint(*epoch);
             put_vote(w, vote);
         }
@@ -170,8 +165,7 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             w.u64(ballot.0);
         }
         Message::Read { question, keyspace, key, bodies } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             w.bytes(key);
             w.flag(*bodies);
         }
@@ -180,8 +174,7 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             put_outcome(w, result, put_set);
         }
         Message::Write { question, keyspace, key, set, durability, stands_in_for, heals } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             w.bytes(key);
             put_durability(w, *durability);
             w.option(*stands_in_for, Writer::node);
@@ -202,16 +195,14 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             put_response(w, response);
         }
         Message::Page { question, keyspace, from, records, bodies, replica } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             w.bytes(from);
             w.varint(*records);
             w.flag(*bodies);
             w.option(*replica, Writer::node);
         }
         Message::CopyLeaves { question, keyspace, leaves, from, records } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             w.list(leaves, |w, CopiedLeaves { leaves, digest }| {
                 w.varint(leaves.start);
                 w.varint(leaves.end);
@@ -230,18 +221,13 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
                 w.option(page.next.as_deref(), Writer::bytes);
             });
         }
-        Message::Known { question, keyspace } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
-        }
+        Message::Known { question, keyspace } => put_subject(w, *question, *keyspace),
         Message::Clear { question, keyspace, clock } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             put_clock(w, clock);
         }
         Message::Compare { question, keyspace, ranges, settled } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             w.list(ranges, |w, range| {
                 w.u8(range.depth);
                 w.varint(range.index);
@@ -255,8 +241,7 @@ pub(super) fn put_message(w: &mut Writer<'_>, message: &Message) {
             });
         }
         Message::ListKeys { question, keyspace, leaves, from } => {
-            w.varint(question.0);
-            w.varint(keyspace.0);
+            put_subject(w, *question, *keyspace);
             w.list(leaves, |w, leaf| w.varint(*leaf));
             w.u64(from.0);
         }
@@ -367,6 +352,12 @@ pub(super) fn message(r: &mut Reader<'_>, kind: u8) -> Option<Message> {
         KEY_LIST => Message::KeyList { question: question(r)?, result: outcome(r, key_list)? },
         _ => return r.wrong("its kind is not known"),
     })
+}
+
+/// Appends the two numbers with which every question about a keyspace begins.
+fn put_subject(w: &mut Writer<'_>, question: QuestionId, keyspace: KeyspaceId) {
+    w.varint(question.0);
+    w.varint(keyspace.0);
 }
 
 fn copied_leaves(r: &mut Reader<'_>) -> Option<CopiedLeaves> {
