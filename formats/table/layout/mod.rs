@@ -22,6 +22,8 @@
 //! | [`gap`] | zeros between blocks, so that blocks begin at page boundaries |
 //! | [`position`] | where a cursor stands |
 //! | [`cuts`] | keys that divide a table into parts of similar size |
+//!
+#![doc = include_str!("FORMAT.md")]
 
 pub mod cuts;
 pub mod entries;
