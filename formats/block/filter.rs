@@ -1,17 +1,20 @@
 //! The Bloom filter of a table. It consists of lines of 64 bytes, which lie in
 //! [pages](esker_table::layout::lines). Pages are read and verified one at a time.
 
+use crate::sections;
 use esker_table::filter::bloom::{LINE, line_may_contain, line_of};
-use esker_table::layout::lines::{Lines, paginate};
+use esker_table::layout::lines::Lines;
+use esker_table::layout::output::Output;
 use esker_table::layout::sections::Section;
 use esker_table::layout::verified::Verified;
 use esker_table::{BlockSource, Result, TableError};
 
-/// Divides the lines of a built filter into pages. Returns the pages and the section's `extra` field, which holds the
-/// number of lines in its low 32 bits and the number of probes above them.
-pub(crate) fn pages_of(built: &[u8]) -> (Vec<u8>, u64) {
-    let Some((&probes, lines)) = built.split_last() else { return (Vec::new(), 0) };
-    (paginate(lines), (lines.len() / LINE) as u64 | u64::from(probes) << 32)
+/// Writes a built filter, unless it is empty. The section's `extra` field holds the number of lines in its low 32 bits
+/// and the number of probes above them.
+pub(crate) fn write(built: &[u8], out: &mut Output<'_>) -> Result<Option<Section>> {
+    let Some((&probes, lines)) = built.split_last() else { return Ok(None) };
+    let extra = (lines.len() / LINE) as u64 | u64::from(probes) << 32;
+    out.write_lines(sections::FILTER, lines, extra).map(Some)
 }
 
 /// An open filter.
@@ -50,24 +53,14 @@ impl Filter {
         self.lines.with(line, source, verified, |line| line_may_contain(line, self.probes, hash))
     }
 
-    /// Reads and checks every page, without the cache.
+    /// Reads and checks every page, without the cache. Returns a test like `may_contain` that needs no further read.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
-    pub(crate) fn load(&self, source: &BlockSource) -> Result<LoadedFilter> {
-        Ok(LoadedFilter { lines: self.lines.load(source)?, probes: self.probes })
-    }
-}
-
-/// A whole filter in memory, for verification.
-pub(crate) struct LoadedFilter {
-    lines: Vec<[u8; LINE]>,
-    probes: u32,
-}
-
-impl LoadedFilter {
-    pub(crate) fn may_contain(&self, hash: u64) -> bool {
-        let line = self.lines.get(line_of(hash, self.lines.len() as u32) as usize);
-        line.is_none_or(|line| line_may_contain(line, self.probes, hash))
+    pub(crate) fn load(self, source: &BlockSource) -> Result<impl Fn(u64) -> bool> {
+        let lines = self.lines.load(source)?;
+        Ok(move |hash| {
+            line_may_contain(&lines[line_of(hash, self.lines.count()) as usize], self.probes, hash)
+        })
     }
 }

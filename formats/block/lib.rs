@@ -46,7 +46,7 @@ fn expected() -> Expected {
 }
 
 /// The format `block`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BlockFormat(());
 
 impl BlockFormat {
@@ -95,12 +95,6 @@ pub fn decode_block(body: &[u8], mut entry: impl FnMut(&[u8], Trailer, &[u8])) -
         last = Some((key, trailer));
     }
     Ok(())
-}
-
-impl Default for BlockFormat {
-    fn default() -> BlockFormat {
-        BlockFormat::new()
-    }
 }
 
 impl TableFormat for BlockFormat {

@@ -178,11 +178,6 @@ impl BlockTable {
             Lookup::Absent | Lookup::Behind => Ok(None),
         }
     }
-
-    fn offset_of(&self, user_key: &[u8]) -> Result<u64> {
-        let handle = self.locate(user_key, Trailer::FIRST, &ReadOptions::default())?;
-        Ok(handle.map_or(0, |handle| handle.offset.min(self.loader.data_end())))
-    }
 }
 
 /// The result of a lookup in a data block.
@@ -280,14 +275,13 @@ impl TableReader for BlockTable {
     }
 
     fn estimated_offset(&self, user_key: &[u8]) -> u64 {
-        if self.properties.entries > 0
-            && !self.properties.largest_exclusive
-            && user_key > &self.properties.largest[..]
-        {
-            return self.loader.data_end();
+        let (properties, end) = (&self.properties, self.loader.data_end());
+        if properties.entries > 0 && !properties.largest_exclusive && user_key > &properties.largest[..] {
+            return end;
         }
         // An estimate may be wrong, so an error is ignored here. The next read of the index reports it.
-        self.offset_of(user_key).unwrap_or(self.loader.data_end())
+        let located = self.locate(user_key, Trailer::FIRST, &ReadOptions::default());
+        located.map_or(end, |handle| handle.map_or(0, |handle| handle.offset.min(end)))
     }
 
     fn split_points(&self, parts: usize) -> Result<Vec<Vec<u8>>> {

@@ -1,7 +1,6 @@
 //! Verification and description of a whole table.
 
 use crate::block::Block;
-use crate::filter::LoadedFilter;
 use crate::index::IndexWalk;
 use crate::loader::Access;
 use crate::reader::BlockTable;
@@ -12,8 +11,7 @@ use esker_table::layout::gap;
 use esker_table::layout::readahead::Readahead;
 use esker_table::layout::sections::Section;
 use esker_table::layout::tail::{self, check_tiling, read_section};
-use esker_table::layout::tombstones;
-use esker_table::{ReadOptions, Result, TableError, TableReader, Trailer, Verify};
+use esker_table::{ReadOptions, Result, TableError, TableReader, Verify};
 
 /// Verifies every meaningful byte of the table. See [`TableReader::verify`].
 pub(crate) fn verify(table: &BlockTable) -> Result<()> {
@@ -22,46 +20,17 @@ pub(crate) fn verify(table: &BlockTable) -> Result<()> {
         table.sections.get(kind).map(|section| read_section(table.source(), &section)).transpose()?;
     }
     let filter = table.filter.map(|filter| filter.load(table.source())).transpose()?;
-    let mut totals = Totals::default();
+    let is_known = |hash| filter.as_ref().is_none_or(|may_contain| may_contain(hash));
+    let mut entries = Entries::default();
     let data = table.sections.get(sections::DATA).unwrap_or_default();
-    if data.len > 0 {
-        walk_blocks(table, filter.as_ref(), &mut totals)?;
-    }
-    if totals.end != data.end()
-        || totals.entries.counts.data_blocks != data.extra & !sections::SOME_COMPRESSED
-    {
-        return Err(TableError::corruption(totals.end, "the data blocks do not fill their section"));
+    let end = if data.len > 0 { walk_blocks(table, &is_known, &mut entries)? } else { 0 };
+    if end != data.end() || entries.counts.data_blocks != data.extra & !sections::SOME_COMPRESSED {
+        return Err(TableError::corruption(end, "the data blocks do not fill their section"));
     }
     check_partitions(table)?;
-    let mut ranges = Vec::new();
-    if let Some(section) = table.sections.get(sections::TOMBSTONES) {
-        ranges.extend(tombstones::decode(&read_section(table.source(), &section)?, section.offset)?.iter());
-    }
-    let mut whole = totals.entries.properties(&ranges);
-    let stored = table.properties();
-    whole.collected.clone_from(&stored.collected);
-    whole.read_only = stored.read_only;
-    if whole != *stored {
-        let at = table.sections.get(sections::PROPERTIES).map_or(0, |section| section.offset);
-        return Err(TableError::corruption(at, "the properties disagree with the entries"));
-    }
-    Ok(())
-}
-
-/// The counts of the data blocks that were checked so far, and the last entry.
-#[derive(Default)]
-struct Totals {
-    entries: Entries,
-    last_trailer: Trailer,
-    end: u64,
-}
-
-impl Totals {
-    /// Whether `(user_key, trailer)` sorts after all entries so far.
-    fn is_above(&self, user_key: &[u8], trailer: Trailer) -> bool {
-        self.entries.first_key().is_none()
-            || key::compare(self.entries.last_key(), self.last_trailer, user_key, trailer).is_lt()
-    }
+    let ranges = table.sections.get(sections::TOMBSTONES);
+    let section = table.sections.get(sections::PROPERTIES).unwrap_or_default();
+    entries.verify_properties(table.source(), ranges, &section, &table.properties)
 }
 
 /// Checks that the index partitions fill their section. Their content is checked during the walk over the
@@ -83,15 +52,17 @@ fn check_partitions(table: &BlockTable) -> Result<()> {
     Ok(())
 }
 
-fn walk_blocks(table: &BlockTable, filter: Option<&LoadedFilter>, totals: &mut Totals) -> Result<()> {
+/// Checks all data blocks and counts them in `entries`. Returns where they end. `is_known` asks the filter for a hash.
+fn walk_blocks(table: &BlockTable, is_known: &dyn Fn(u64) -> bool, entries: &mut Entries) -> Result<u64> {
     let options = ReadOptions::default().with_verify(Verify::Always).with_fill_cache(false);
     let mut walk = IndexWalk::new();
     let mut ahead = Readahead::new(table.loader.data_end());
+    let mut end = 0;
     let mut next = walk.first(table, &options)?;
     while let Some(handle) = next {
         let bad = |what: &str| TableError::corruption(handle.offset, what);
-        gap::check(table.source(), totals.end, handle.offset)?;
-        if u64::from(handle.ordinal) != totals.entries.counts.data_blocks {
+        gap::check(table.source(), end, handle.offset)?;
+        if u64::from(handle.ordinal) != entries.counts.data_blocks {
             return Err(bad("a data block has another's number"));
         }
         let (separator, separator_trailer) = walk.separator()?;
@@ -100,39 +71,38 @@ fn walk_blocks(table: &BlockTable, filter: Option<&LoadedFilter>, totals: &mut T
         block.check()?;
         let at_or_below_first =
             key::compare(&separator, separator_trailer, &block.key_vec(0)?, block.trailer(0)).is_le();
-        if !totals.is_above(&separator, separator_trailer) || !at_or_below_first {
+        if !entries.are_before(&separator, separator_trailer) || !at_or_below_first {
             return Err(bad("the index's separator is not between the blocks"));
         }
-        check_entries(&block, filter, totals, handle.offset)?;
-        totals.entries.counts.data_blocks += 1;
-        totals.entries.counts.data_bytes += u64::from(handle.len);
-        totals.end = handle.end();
+        check_entries(&block, is_known, entries, handle.offset)?;
+        entries.counts.data_blocks += 1;
+        entries.counts.data_bytes += u64::from(handle.len);
+        end = handle.end();
         next = walk.next(table, &options)?;
     }
-    Ok(())
+    Ok(end)
 }
 
 fn check_entries(
     block: &Block<'_>,
-    filter: Option<&LoadedFilter>,
-    totals: &mut Totals,
+    is_known: &dyn Fn(u64) -> bool,
+    entries: &mut Entries,
     at: u64,
 ) -> Result<()> {
     for i in 0..block.len() {
         let (user_key, trailer) = (block.key_vec(i)?, block.trailer(i));
         let bad = |what: &str| Err(TableError::corruption(at, format!("entry {i} of a block: {what}")));
-        if !totals.is_above(&user_key, trailer) {
+        if !entries.are_before(&user_key, trailer) {
             return bad("it is not above the one before");
         }
         if user_key.len() > MAX_KEY_LEN {
             return bad("its key is too long");
         }
-        let new_key = totals.entries.is_new_key(&user_key);
-        if new_key && filter.is_some_and(|filter| !filter.may_contain(filter_hash(&user_key))) {
+        let new_key = entries.is_new_key(&user_key);
+        if new_key && !is_known(filter_hash(&user_key)) {
             return bad("the filter does not know its key");
         }
-        totals.entries.add(&user_key, trailer, block.ok(block.value(i))?, new_key);
-        totals.last_trailer = trailer;
+        entries.add(&user_key, trailer, block.ok(block.value(i))?, new_key);
     }
     Ok(())
 }

@@ -22,7 +22,6 @@ use esker_table::footer::Features;
 use esker_table::key::filter_hash;
 use esker_table::layout::entries::Entries;
 use esker_table::layout::gap::MAX_GAP;
-use esker_table::layout::lines::alignment;
 use esker_table::layout::output::Output;
 use esker_table::layout::sections::Section;
 use esker_table::layout::stored;
@@ -202,18 +201,6 @@ impl<'a> BlockWriter<'a> {
         let len = self.out.offset() - start;
         Ok((Some(Section { kind: sections::PARTITIONS, offset: start, len, extra: count }), root))
     }
-
-    fn write_filter(&mut self) -> Result<Option<Section>> {
-        let built = std::mem::take(&mut self.filter).build(self.filter_bits);
-        let (pages, extra) = filter::pages_of(&built);
-        drop(built);
-        if pages.is_empty() {
-            return Ok(None);
-        }
-        self.out.align(alignment(pages.len()))?;
-        let offset = self.out.write(&pages)?;
-        Ok(Some(Section { kind: sections::FILTER, offset, len: pages.len() as u64, extra }))
-    }
 }
 
 impl TableWriter for BlockWriter<'_> {
@@ -290,7 +277,8 @@ impl TableWriter for BlockWriter<'_> {
         let (partitions, root) = self.write_partitions()?;
         let levels = 1 + u64::from(partitions.is_some());
         records.extend(partitions);
-        records.extend(self.write_filter()?);
+        let built = std::mem::take(&mut self.filter).build(self.filter_bits);
+        records.extend(filter::write(&built, &mut self.out)?);
         if let Some(body) = self.tombstones.encode() {
             records.push(self.out.write_section(sections::TOMBSTONES, &body, 0)?);
         }

@@ -178,14 +178,10 @@ impl IndexBuilder {
             .collect();
         let levels = Levels::of(groups.len() as u32);
         let mut out = Vec::with_capacity(levels.lines() as usize * LINE);
-        // For each level, from the leaves to the root: the head of the first group under each line.
-        let mut firsts: Vec<Vec<u64>> =
-            vec![groups.iter().step_by(LEAF_GROUPS).map(|group| group.0).collect()];
-        while firsts.len() < levels.counts.len() {
-            let below = &firsts[firsts.len() - 1];
-            firsts.push(below.iter().copied().step_by(CHILDREN).collect());
-        }
-        for children in firsts[..firsts.len() - 1].iter().rev() {
+        for height in (0..levels.counts.len() as u32 - 1).rev() {
+            // The head of the first group under each line of the level below, which is `height` levels above the leaves.
+            let under_each = LEAF_GROUPS * CHILDREN.pow(height);
+            let children: Vec<u64> = groups.iter().step_by(under_each).map(|group| group.0).collect();
             for line in children.chunks(CHILDREN) {
                 let heads = line[1..].iter().copied().chain(std::iter::repeat(u64::MAX)).take(CHILDREN - 1);
                 heads.for_each(|head| out.extend_from_slice(&head.to_le_bytes()));

@@ -10,8 +10,7 @@ use esker_table::key::filter_hash;
 use esker_table::layout::entries::Entries;
 use esker_table::layout::lines::{LINE, Lines};
 use esker_table::layout::sections::Section;
-use esker_table::layout::tail::{self, check_tiling, read_section};
-use esker_table::layout::tombstones;
+use esker_table::layout::tail::{self, check_tiling};
 use esker_table::{BlockSource, Result, TableError, TableReader};
 
 /// The number of bytes that are read at once. A multiple of a page.
@@ -30,21 +29,9 @@ pub(crate) fn verify(table: &PlainTable) -> Result<()> {
     if let Some(body) = &table.body {
         verify_body(body, source, &mut entries)?;
     }
-    let mut list = Vec::new();
-    if let Some(section) = table.sections.get(sections::TOMBSTONES) {
-        let fragments = tombstones::decode(&read_section(source, &section)?, section.offset)?;
-        list.extend(fragments.iter());
-    }
-    let mut whole = entries.properties(&list);
-    let stored = table.properties();
-    whole.collected.clone_from(&stored.collected);
-    whole.read_only = stored.read_only;
+    let ranges = table.sections.get(sections::TOMBSTONES);
     let section = table.sections.get(sections::PROPERTIES).unwrap_or_default();
-    read_section(source, &section)?;
-    if whole != *stored {
-        return Err(TableError::corruption(section.offset, "the properties disagree with the entries"));
-    }
-    Ok(())
+    entries.verify_properties(source, ranges, &section, &table.properties)
 }
 
 fn verify_body(body: &Body, source: &BlockSource, entries: &mut Entries) -> Result<()> {
@@ -72,20 +59,14 @@ fn verify_body(body: &Body, source: &BlockSource, entries: &mut Entries) -> Resu
     }
     entries.counts.data_bytes = body.data.len();
     entries.counts.data_blocks = data::pages_of(body.data.len());
-    walked.finish(at)?;
     let same = |lines: &Lines, expected: &[u8], what: &str| -> Result<()> {
-        match lines.load(source)?.as_flattened() == expected {
-            true => Ok(()),
-            false => {
-                Err(TableError::corruption(lines.offset(), format!("{what} is not that of the entries")))
-            }
+        if lines.load(source)?.as_flattened() != expected {
+            return Err(TableError::corruption(lines.offset(), format!("{what} is not that of the entries")));
         }
+        Ok(())
     };
-    same(
-        &body.data.sums(),
-        &data::sum_lines(&walked.sums),
-        "a page of the data has a wrong checksum, or the list of them",
-    )?;
+    let sums = data::sum_lines(&walked.sums);
+    same(&body.data.sums(), &sums, "a page of the data has a wrong checksum, or the list of them")?;
     if let Some(lines) = &body.hash {
         same(lines, &hash.build(), "the hash index")?;
     }
@@ -134,13 +115,6 @@ impl Walked<'_> {
         self.sums.extend(read.chunks(PAGE).map(esker_table::codec::checksum::crc32c));
         self.bytes.extend_from_slice(&read);
         Ok(())
-    }
-
-    fn finish(&self, at: u64) -> Result<()> {
-        match at == self.len && self.sums.len() as u64 == data::pages_of(self.len) {
-            true => Ok(()),
-            false => Err(data::no_entry(at)),
-        }
     }
 }
 

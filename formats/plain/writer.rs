@@ -16,7 +16,7 @@ use esker_table::codec::checksum::crc32c;
 use esker_table::footer::Features;
 use esker_table::key::filter_hash;
 use esker_table::layout::entries::Entries;
-use esker_table::layout::lines::{LINE, alignment, paged_len, paginate};
+use esker_table::layout::lines::{LINE, paged_len};
 use esker_table::layout::output::Output;
 use esker_table::layout::sections::Section;
 use esker_table::layout::tombstones::Tombstones;
@@ -70,13 +70,6 @@ impl<'a> PlainWriter<'a> {
         Ok(())
     }
 
-    fn write_lines(&mut self, kind: u32, lines: &[u8], extra: u64) -> Result<Section> {
-        let pages = paginate(lines);
-        self.out.align(alignment(pages.len()))?;
-        let offset = self.out.write(&pages)?;
-        Ok(Section { kind, offset, len: pages.len() as u64, extra })
-    }
-
     /// Writes the rest of the data, then its checksums and indexes.
     fn write_body(&mut self) -> Result<Vec<Section>> {
         self.flush(true)?;
@@ -88,16 +81,16 @@ impl<'a> PlainWriter<'a> {
         self.entries.counts.data_blocks = pages_of(data.len);
         let sums = sum_lines(&std::mem::take(&mut self.sums));
         let mut records = vec![data];
-        records.push(self.write_lines(sections::CHECKSUMS, &sums, (sums.len() / LINE) as u64)?);
+        records.push(self.out.write_lines(sections::CHECKSUMS, &sums, (sums.len() / LINE) as u64)?);
         if self.has_hash {
             let lines = std::mem::take(&mut self.hash).build();
-            records.push(self.write_lines(sections::HASH, &lines, (lines.len() / LINE) as u64)?);
+            records.push(self.out.write_lines(sections::HASH, &lines, (lines.len() / LINE) as u64)?);
         }
         let index = std::mem::take(&mut self.index);
         let groups = index.groups() as u64;
         let (prefix, lines) = index.build();
         let extra = groups | (prefix.len() as u64) << 32;
-        records.push(self.write_lines(sections::INDEX, &lines, extra)?);
+        records.push(self.out.write_lines(sections::INDEX, &lines, extra)?);
         if !prefix.is_empty() {
             records.push(self.out.write_section(sections::PREFIX, &prefix, 0)?);
         }

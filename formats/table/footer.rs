@@ -76,13 +76,9 @@ impl Footer {
     /// The footer's bytes.
     pub fn encode(&self) -> [u8; FOOTER_LEN] {
         let mut out = [0; FOOTER_LEN];
-        out[..VERSION_AT].copy_from_slice(&self.format.0.to_le_bytes());
-        out[VERSION_AT..FEATURES_AT].copy_from_slice(&self.version.to_le_bytes());
-        let features =
-            [self.features.incompatible, self.features.read_only_compatible, self.features.compatible];
-        for (slot, bits) in out[FEATURES_AT..BODY_AT].chunks_exact_mut(4).zip(features) {
-            slot.copy_from_slice(&bits.to_le_bytes());
-        }
+        let Features { incompatible, read_only_compatible, compatible } = self.features;
+        let words = [self.format.0, self.version, incompatible, read_only_compatible, compatible];
+        out[..BODY_AT].copy_from_slice(words.map(u32::to_le_bytes).as_flattened());
         out[BODY_AT..CRC_AT].copy_from_slice(&self.body);
         let crc = crc32c(&out[..CRC_AT]);
         out[CRC_AT..MAGIC_AT].copy_from_slice(&crc.to_le_bytes());

@@ -1,11 +1,14 @@
-//! [`Entries`]: validates and counts the entries added to a table writer.
+//! [`Entries`]: validates and counts the entries of a table, while it is written or verified.
 
+use super::sections::Section;
+use super::tail::read_section;
+use super::tombstones;
 use crate::key::{self, Kind, MAX_KEY_LEN, MAX_VALUE_LEN};
-use crate::{Properties, RangeTombstone, Result, TableError, Trailer};
+use crate::{BlockSource, Properties, RangeTombstone, Result, TableError, Trailer};
 use std::cmp::Ordering;
 
 /// Tracks the entries added to a writer so far: their counts, and the first and last key.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Entries {
     first_key: Option<Vec<u8>>,
     /// The user key of the last entry.
@@ -13,17 +16,6 @@ pub struct Entries {
     last_trailer: Trailer,
     /// The counts of the entries, without bounds and range tombstones.
     pub counts: Properties,
-}
-
-impl Default for Entries {
-    fn default() -> Entries {
-        Entries {
-            first_key: None,
-            last_key: Vec::new(),
-            last_trailer: Trailer::FIRST,
-            counts: Properties::default(),
-        }
-    }
 }
 
 impl Entries {
@@ -35,6 +27,11 @@ impl Entries {
     /// The user key of the last entry; empty if there is none.
     pub fn last_key(&self) -> &[u8] {
         &self.last_key
+    }
+
+    /// Whether all entries so far sort before `(user_key, trailer)`.
+    pub fn are_before(&self, user_key: &[u8], trailer: Trailer) -> bool {
+        self.first_key.is_none() || key::compare(&self.last_key, self.last_trailer, user_key, trailer).is_lt()
     }
 
     /// Refuses an entry that does not come after the last one, is too long, or has a kind that tables do not
@@ -101,5 +98,27 @@ impl Entries {
         tombstones.iter().for_each(|tombstone| whole.count_range_tombstone(tombstone));
         (whole.data_bytes, whole.data_blocks) = (self.counts.data_bytes, self.counts.data_blocks);
         whole
+    }
+
+    /// Checks that a table's properties, `stored`, describe these entries and the range tombstones in the section
+    /// `ranges`. Also verifies the checksum of `section`, which holds the properties.
+    ///
+    /// # Errors
+    /// `Corruption` if they disagree; otherwise as [`read_section`].
+    pub fn verify_properties(
+        &self,
+        source: &BlockSource,
+        ranges: Option<Section>,
+        section: &Section,
+        stored: &Properties,
+    ) -> Result<()> {
+        let mut whole = self.properties(&tombstones::read(source, ranges)?.iter().collect::<Vec<_>>());
+        whole.collected.clone_from(&stored.collected);
+        whole.read_only = stored.read_only;
+        read_section(source, section)?;
+        if whole != *stored {
+            return Err(TableError::corruption(section.offset, "the properties disagree with the entries"));
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! [`Output`]: the append-only output file of a table writer. After one failure, it rejects all further writes.
 
+use super::lines::{alignment, paginate};
 use super::sections::{self, Section, Sections};
 use super::stored;
 use crate::codec::Compression;
@@ -72,6 +73,16 @@ impl<'a> Output<'a> {
     pub fn write_section(&mut self, kind: u32, body: &[u8], extra: u64) -> Result<Section> {
         let (offset, len, _) = self.write_block(body, Compression::None)?;
         Ok(Section { kind, offset, len: u64::from(len), extra })
+    }
+
+    /// Writes a section that consists of [lines](super::lines), after the zeros that align it.
+    ///
+    /// # Errors
+    /// As [`write`](Output::write).
+    pub fn write_lines(&mut self, kind: u32, lines: &[u8], extra: u64) -> Result<Section> {
+        let pages = paginate(lines);
+        self.align(alignment(pages.len()))?;
+        Ok(Section { kind, offset: self.write(&pages)?, len: pages.len() as u64, extra })
     }
 
     /// Stores the collectors' output, `collected`, in `properties`, and writes the properties as a section of this `kind`.

@@ -82,19 +82,16 @@ impl Sections {
         }
         let mut sections = Sections { at, records: Vec::with_capacity(records.len()) };
         for record in records {
-            let mut reader = crate::codec::varint::Reader::new(record);
-            let fields = (reader.u32(), reader.u32(), reader.u64(), reader.u64(), reader.u64());
-            let (Some(kind), Some(_), Some(offset), Some(len), Some(extra)) = fields else {
-                return Err(bad("a record is cut off"));
-            };
-            let section = Section { kind, offset, len, extra };
+            let (words, _) = record.as_chunks::<8>();
+            let [first, offset, len, extra] = std::array::from_fn(|i| u64::from_le_bytes(words[i]));
+            let kind = first as u32;
             if offset.checked_add(len).is_none_or(|end| end > at) {
                 return Err(bad("a section lies outside the file"));
             }
             if sections.records.last().is_some_and(|last| last.kind >= kind) {
                 return Err(bad("kinds are out of order"));
             }
-            sections.records.push(section);
+            sections.records.push(Section { kind, offset, len, extra });
         }
         Ok(sections)
     }

@@ -79,10 +79,7 @@ impl Loaded {
         if let Some(fragments) = self.0.get() {
             return Ok(fragments.clone());
         }
-        let fragments = match section {
-            Some(section) => decode(&read_section(source, &section)?, section.offset)?,
-            None => Fragments::default(),
-        };
+        let fragments = read(source, section)?;
         Ok(self.0.get_or_init(|| Arc::new(fragments)).clone())
     }
 
@@ -91,6 +88,12 @@ impl Loaded {
         let fragments = self.0.get().map_or(&[][..], |fragments| fragments.as_slice());
         fragments.iter().map(|f| f.start.len() + f.end.len() + f.seqnos.len() * 8 + 72).sum()
     }
+}
+
+/// Reads the range tombstones in `section`, without the cache. There are none if `section` is `None`.
+pub(super) fn read(source: &BlockSource, section: Option<Section>) -> Result<Fragments> {
+    let Some(section) = section else { return Ok(Fragments::default()) };
+    decode(&read_section(source, &section)?, section.offset)
 }
 
 /// Whether `next` may follow `last`: ordered by start, then newest first. The ranges must be equal or not
