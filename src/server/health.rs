@@ -69,10 +69,8 @@ impl Health {
             problems.extend(problems_of(member, theirs, mine));
         }
         let none_is = |severity| {
-            problems
-                .iter()
-                .find(|problem| problem.severity >= severity)
-                .map_or(Ok(()), |problem| Err(problem.text.clone()))
+            let found = problems.iter().find(|problem| problem.severity >= severity);
+            found.map_or(Ok(()), |problem| Err(problem.text.clone()))
         };
         // The problems say whether requests fail at the level of this server.
         let takes_requests = NodeStatus { minority: None, ..node.clone() }.takes_requests();

@@ -56,10 +56,13 @@ impl LimitedListener {
             // The semaphore is never closed.
             let Ok(permit) = self.permits.clone().acquire_owned().await else { std::future::pending().await };
             match self.listener.accept().await {
-                Ok((stream, address)) => {
+                Ok((stream, from)) => {
                     let _ = stream.set_nodelay(true);
-                    let stream = Stream::accepted(stream, address, self.port, self.tls.as_ref());
-                    return LimitedStream::new(stream, address, permit, self.timeout);
+                    let stream = Stream::accepted(stream, from, self.port, self.tls.as_ref());
+                    let timeout @ (IdleTimeout::Handshake(patience, _) | IdleTimeout::Any(patience)) =
+                        self.timeout;
+                    let end = Some(Box::pin(sleep(patience)));
+                    return LimitedStream { stream, from, _permit: permit, timeout, received: 0, end };
                 }
                 Err(error) => {
                     tracing::warn!("a connection could not be accepted: {error}");
@@ -84,23 +87,6 @@ pub(crate) struct LimitedStream {
 }
 
 impl LimitedStream {
-    fn new(
-        stream: Stream,
-        from: SocketAddr,
-        permit: OwnedSemaphorePermit,
-        timeout: IdleTimeout,
-    ) -> LimitedStream {
-        let (IdleTimeout::Handshake(patience, _) | IdleTimeout::Any(patience)) = timeout;
-        LimitedStream {
-            stream,
-            from,
-            _permit: permit,
-            timeout,
-            received: 0,
-            end: Some(Box::pin(sleep(patience))),
-        }
-    }
-
     /// Updates the idle timeout after a read or a write. `bytes` is the number of bytes received, so it is 0 after a write.
     fn record_bytes(&mut self, bytes: usize) {
         let Some(end) = &mut self.end else { return };

@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::Level;
-use tracing_subscriber::fmt::MakeWriter;
 
 /// The most bytes in the queue.
 const QUEUE_BYTES: usize = 1 << 20;
@@ -58,9 +57,10 @@ pub(crate) fn start(level: Level) -> io::Result<Log> {
             .name("esker-log".to_owned())
             .spawn(move || writer.write_to(File::from(owned)))?;
     }
+    let events = queue.clone();
     let _ = tracing_subscriber::fmt()
         .with_max_level(level)
-        .with_writer(queue.clone())
+        .with_writer(move || events.clone())
         .with_ansi(false)
         .with_target(false)
         .log_internal_errors(false)
@@ -187,14 +187,6 @@ impl Write for Queue {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl<'a> MakeWriter<'a> for Queue {
-    type Writer = Queue;
-
-    fn make_writer(&'a self) -> Queue {
-        self.clone()
     }
 }
 

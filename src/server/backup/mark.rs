@@ -20,7 +20,7 @@ const FILE: &str = "RESTORING";
 
 /// The content of the file.
 #[derive(Debug)]
-pub(super) struct Mark {
+pub(crate) struct Mark {
     restore: String,
     description: Option<String>,
     through: Option<String>,
@@ -81,8 +81,8 @@ impl Mark {
         })
     }
 
-    /// Removes the mark durably, if there is one.
-    pub(super) fn clear(server: &Server) -> Result<(), String> {
+    /// Removes the mark durably, if there is one: the restore is complete or abandoned.
+    pub(crate) fn clear(server: &Server) -> Result<(), String> {
         change(server, "remove", |path| match fs::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,

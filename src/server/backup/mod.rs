@@ -11,4 +11,4 @@ pub(crate) mod target;
 pub(crate) mod writing;
 
 pub(crate) use checkpoints::{Checkpoints, ensure_directory};
-pub(crate) use mark::unfinished_restore;
+pub(crate) use mark::{Mark, unfinished_restore};

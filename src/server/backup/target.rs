@@ -67,11 +67,6 @@ pub(crate) fn follow(server: &Server, announced: &Announcement, through: &str) -
     Mark::new(announced, cluster, Some(through)).set(server)
 }
 
-/// Records that the restore is complete or abandoned.
-pub(crate) fn end(server: &Server) -> Result<(), String> {
-    Mark::clear(server)
-}
-
 async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {
     let served = server.databases.iter().find(|database| database.name == name);
     if served.is_some_and(|database| matches!(database.keyspace(), ServedKeyspace::Plain(_))) {

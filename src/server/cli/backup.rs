@@ -3,7 +3,7 @@
 use super::borrowed::{Server, suggest_server};
 use super::failure::{Failure, Outcome, RunResult};
 use super::generations::{Kept, described, listed, open, plain, sentence_on_others, utc};
-use super::output::{print_line, say};
+use super::output::{finish_with, say};
 use super::progress;
 use super::store::{Location, open_for_reading};
 use crate::backup::unfinished_restore;
@@ -15,7 +15,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 /// Back up a store to a directory, and list, verify or remove backups, also those that `esker cluster backup` made.
-#[derive(Args, Debug)]
+#[derive(Args)]
 #[command(arg_required_else_help = false)]
 pub(crate) struct Backup {
     #[command(subcommand)]
@@ -25,7 +25,7 @@ pub(crate) struct Backup {
     json: bool,
 }
 
-#[derive(Subcommand, Debug)]
+#[derive(Subcommand)]
 enum Command {
     /// Add a generation. Only files that the directory lacks are copied. With --at, a server may have the store open.
     Create(Create),
@@ -37,13 +37,13 @@ enum Command {
     Remove(Remove),
 }
 
-#[derive(Args, Debug)]
+#[derive(Args)]
 struct Directory {
     /// The directory of the backups.
     backups: PathBuf,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args)]
 struct Create {
     #[command(flatten)]
     location: Location,
@@ -56,7 +56,7 @@ struct Create {
     backups: PathBuf,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args)]
 struct Verify {
     #[command(flatten)]
     directory: Directory,
@@ -65,7 +65,7 @@ struct Verify {
     generation: Option<u64>,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args)]
 struct Remove {
     #[command(flatten)]
     directory: Directory,
@@ -95,8 +95,8 @@ impl Backup {
         }
     }
 
-    fn print(&self, json: &Value, text: String) -> Result<(), Failure> {
-        print_line(if self.json { json.to_string() } else { text })
+    fn print(&self, json: &Value, text: String) -> RunResult {
+        finish_with(if self.json { json.to_string() } else { text })
     }
 
     fn create(&self, Create { location, server, keep, backups }: &Create) -> RunResult {
@@ -119,11 +119,9 @@ impl Backup {
         json["removed"] = kept.removed.clone().into();
         json["others"] = kept.others.clone().into();
         let (all, copied) = (human_size(bytes), human_size(report.copied_bytes));
-        self.print(
-            &json,
-            format!("generation {number}: {files} files with {all}, of which {copied} were copied{kept}"),
-        )?;
-        Ok(Outcome::Done)
+        let text =
+            format!("generation {number}: {files} files with {all}, of which {copied} were copied{kept}");
+        self.print(&json, text)
     }
 
     fn list(&self, backups: &Backups) -> RunResult {
@@ -132,7 +130,7 @@ impl Backup {
             match backups.generation(number) {
                 Ok(generation) => generations.push(generation),
                 Err(error) => {
-                    say(format_args!("esker: {error}"));
+                    say(&error.to_string());
                     outcome = Outcome::Negative;
                 }
             }
@@ -154,16 +152,10 @@ impl Backup {
         let json = json!({
             "intact": check.intact, "damaged": check.damaged, "files": check.files, "bytes": check.bytes, "damages": damages,
         });
-        let (intact, damaged, size) =
-            (listed(&check.intact), listed(&check.damaged), human_size(check.bytes));
-        self.print(
-            &json,
-            format!(
-                "{} intact files with {size}; intact generations: {intact}; damaged: {damaged}",
-                check.files
-            ),
-        )?;
-        damages.iter().for_each(|damage| say(format_args!("esker: {damage}")));
+        let (intact, damaged) = (listed(&check.intact), listed(&check.damaged));
+        let read = format!("{} intact files with {}", check.files, human_size(check.bytes));
+        self.print(&json, format!("{read}; intact generations: {intact}; damaged: {damaged}"))?;
+        damages.iter().for_each(|damage| say(damage));
         Ok(if check.is_intact() { Outcome::Done } else { Outcome::Negative })
     }
 
@@ -175,8 +167,7 @@ impl Backup {
         };
         let Kept { removed, others } = kept.map_err(plain)?;
         let text = format!("removed generations: {}{}", listed(&removed), sentence_on_others(&others));
-        self.print(&json!({ "removed": removed, "others": others }), text)?;
-        Ok(Outcome::Done)
+        self.print(&json!({ "removed": removed, "others": others }), text)
     }
 }
 

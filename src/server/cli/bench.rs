@@ -13,7 +13,7 @@ use std::error::Error;
 ///
 /// Workloads use only the keyspace `bench`, which is created if needed. A workload that needs records writes them first if there
 /// are fewer than --num.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Bench {
     #[command(flatten)]
     location: Location,
@@ -55,7 +55,7 @@ impl Bench {
 
     fn measure(&self, session: &mut Session<'_>, workload: Workload) -> bench::Result<Report> {
         if session.lacks_records(workload)? {
-            say(format_args!("esker: {} needs records: filling in order first", workload.name()));
+            say(&format!("{} needs records: filling in order first", workload.name()));
             let bar = progress::steps(&Workload::FillSeq.name(), self.settings.num);
             session.fill(&|done| bar.inc(done))?;
             bar.finish_and_clear();
@@ -68,7 +68,7 @@ impl Bench {
 /// Wrong data is a negative result. Everything else that ends a workload is an error.
 fn failed(workload: &str, error: Box<dyn Error + Send + Sync>) -> RunResult {
     if error.is::<Wrong>() {
-        say(format_args!("esker: {workload}: {error}; run `esker verify` to see whether a file is damaged"));
+        say(&format!("{workload}: {error}; run `esker verify` to see whether a file is damaged"));
         return Ok(Outcome::Negative);
     }
     let advice = error.downcast_ref().map_or("", advice);

@@ -23,7 +23,7 @@ const PREFIX: &str = "borrowed-";
 const STALE_AFTER: u64 = 120_000;
 
 /// The server that has the store open.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(super) struct Server {
     /// The HTTP address of the server that has the store open, with `https://` if it uses TLS. It must run on this machine.
     #[arg(long, value_name = "HOST:PORT")]
@@ -37,7 +37,6 @@ pub(super) struct Server {
 }
 
 /// A checkpoint that is removed when this value is dropped. Close the checkpoint's store before that.
-#[derive(Debug)]
 pub(super) struct Borrowed {
     pub(super) location: Location,
 }
@@ -70,8 +69,8 @@ impl Server {
 impl Drop for Borrowed {
     fn drop(&mut self) {
         if let Err(error) = Db::destroy(&self.location.db) {
-            say(format_args!(
-                "esker: note: delete {}, which is not needed any more: {error}",
+            say(&format!(
+                "note: delete {}, which is not needed any more: {error}",
                 self.location.db.display()
             ));
         }
@@ -81,12 +80,8 @@ impl Drop for Borrowed {
 fn remove_stale(directory: &Path) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let made = |name: &str| name.strip_prefix(PREFIX)?.split_once('-')?.0.parse::<u64>().ok();
-        if entry
-            .file_name()
-            .to_str()
-            .and_then(made)
-            .is_some_and(|made| now_ms().saturating_sub(made) > STALE_AFTER)
-        {
+        let age = entry.file_name().to_str().and_then(made).map(|made| now_ms().saturating_sub(made));
+        if age.is_some_and(|age| age > STALE_AFTER) {
             // This fails if a command still has the checkpoint open.
             let _ = Db::destroy(entry.path());
         }
@@ -96,10 +91,7 @@ fn remove_stale(directory: &Path) {
 /// Rewrites the error for a locked store so that it suggests `--at`. Used by the commands that can read a store through its
 /// server.
 pub(super) fn suggest_server(failure: impl Into<Failure>) -> Failure {
-    match failure.into() {
-        Failure::Said(sentence) => Failure::Said(
-            sentence.replace(IF_A_NODE_RUNS, ", or, if a server runs there, give its HTTP address with --at"),
-        ),
-        other => other,
-    }
+    failure.into().reworded(|why| {
+        why.replace(IF_A_NODE_RUNS, ", or, if a server runs there, give its HTTP address with --at")
+    })
 }

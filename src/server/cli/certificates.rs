@@ -1,6 +1,6 @@
 //! `esker certificates`: makes a private authority, and certificates for the nodes of a cluster.
 
-use super::failure::{Failure, Outcome, RunResult};
+use super::failure::{Outcome, RunResult};
 use super::output::Output;
 use crate::tls::Authority;
 use clap::{Args, ValueHint};
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 ///
 /// A node's certificate lasts 823 days. Run the command again to renew it, or for a new node: it uses the authority in the
 /// directory. A running node uses new files within seconds.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Certificates {
     /// The directory of the authority, created if it is missing. Each node gets a folder in it.
     #[arg(value_hint = ValueHint::AnyPath)]
@@ -22,7 +22,7 @@ pub(crate) struct Certificates {
 
 impl Certificates {
     pub(crate) fn run(&self) -> RunResult {
-        let authority = Authority::open(&self.dir).map_err(Failure::new)?;
+        let authority = Authority::open(&self.dir)?;
         let dir = self.dir.display();
         let mut out = Output::new();
         if authority.is_new {
@@ -32,7 +32,7 @@ impl Certificates {
         }
         out.line(format!("{dir}/ca.pem  is for clients"))?;
         for node in &self.nodes {
-            let folder = authority.certify(node).map_err(Failure::new)?;
+            let folder = authority.certify(node)?;
             out.line(format!(
                 "{}/  is for that node: copy it there, for example to /etc/esker/tls",
                 folder.display()

@@ -9,7 +9,7 @@ use clap::Args;
 use std::path::PathBuf;
 
 /// Create a copy of the store in DEST. It shares tables through hard links where the file system allows that.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Checkpoint {
     #[command(flatten)]
     location: Location,

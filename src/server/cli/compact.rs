@@ -1,14 +1,14 @@
 //! `esker compact`: merges all tables, which frees the space of deleted and overwritten data.
 
-use super::failure::{Outcome, RunResult};
-use super::output::print_line;
+use super::failure::RunResult;
+use super::output::finish_with;
 use super::progress;
 use super::store::{Layout, Location};
 use clap::Args;
 use esker_tools::size::{disk_bytes, human_size};
 
 /// Merge all tables. This frees the disk space of deleted and overwritten data.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Compact {
     #[command(flatten)]
     location: Location,
@@ -35,12 +35,9 @@ impl Compact {
         db.close()?;
         spinner.finish_and_clear();
         let after = disk_bytes(&self.location.db);
-        if self.json {
-            let summary = serde_json::json!({ "disk_bytes_before": before, "disk_bytes_after": after });
-            print_line(summary.to_string())?;
-        } else {
-            print_line(format!("{} on disk before, {} after", human_size(before), human_size(after)))?;
-        }
-        Ok(Outcome::Done)
+        finish_with(match self.json {
+            true => serde_json::json!({ "disk_bytes_before": before, "disk_bytes_after": after }).to_string(),
+            false => format!("{} on disk before, {} after", human_size(before), human_size(after)),
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! `esker demo`: shows the embedded store, then starts a cluster on this machine and kills one of its nodes.
 
 use super::failure::{Failure, Outcome, RunResult};
-use super::output::{print_line, say};
+use super::output::{finish_with, say};
 use crate::demo::{DemoError, Nodes, run_scenario};
 use clap::Args;
 use std::io;
@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 ///
 /// This takes about twenty seconds. At the end, also after an error, all processes are stopped and the temporary directory is
 /// removed.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Demo {
     /// Number of nodes.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
@@ -86,11 +86,10 @@ impl Demo {
                 Some(dir) => format!("The nodes are stopped; their data and logs are in {}.", dir.display()),
                 None => "The nodes are stopped and their data is removed.".to_owned(),
             };
-            print_line(format!("\n{kept} `esker demo --keep` leaves them running."))?;
-            return Ok(Outcome::Done);
+            return finish_with(format!("\n{kept} `esker demo --keep` leaves them running."));
         }
         let pids: Vec<String> = nodes.keep().iter().map(u32::to_string).collect();
-        print_line(format!(
+        finish_with(format!(
             "\nThe nodes run on, with their data and logs in {}.\n\n   redis-cli -p {} GET U+01F600\n   redis-cli -p {} EK.GET cart\n   \
              {} cluster status --at 127.0.0.1:{}\n\nStop them:  kill {}",
             dir.display(),
@@ -100,8 +99,7 @@ impl Demo {
                 .map_or_else(|_| "esker".to_owned(), |binary| binary.display().to_string()),
             first.http,
             pids.join(" ")
-        ))?;
-        Ok(Outcome::Done)
+        ))
     }
 }
 
@@ -110,6 +108,6 @@ fn no_system(error: io::Error) -> Failure {
 }
 
 fn interrupted() -> Outcome {
-    say(format_args!("esker: interrupted; the nodes are stopped"));
+    say("interrupted; the nodes are stopped");
     Outcome::Status(ExitCode::from(STATUS_INTERRUPTED))
 }

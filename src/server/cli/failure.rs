@@ -45,6 +45,14 @@ impl Failure {
         Failure::Said(sentence.into())
     }
 
+    /// Changes the message, if there is one.
+    pub(crate) fn reworded(self, change: impl FnOnce(String) -> String) -> Failure {
+        match self {
+            Failure::Said(why) => Failure::Said(change(why)),
+            other => other,
+        }
+    }
+
     /// Creates the failure for an I/O error on `path`. `action` is the verb for the message, such as "read".
     pub(crate) fn file(action: &str, path: &Path, error: &io::Error) -> Failure {
         Failure::Said(format!("cannot {action} {}: {error}", path.display()))
@@ -57,6 +65,12 @@ impl Failure {
         } else {
             Failure::Said(format!("cannot write to standard output: {error}"))
         }
+    }
+}
+
+impl From<String> for Failure {
+    fn from(sentence: String) -> Failure {
+        Failure::Said(sentence)
     }
 }
 

@@ -92,11 +92,8 @@ pub(super) fn described(generation: &Generation) -> Value {
 }
 
 pub(super) fn listed(numbers: &[u64]) -> String {
-    if numbers.is_empty() {
-        "none".to_owned()
-    } else {
-        numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
-    }
+    let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
+    if numbers.is_empty() { "none".to_owned() } else { numbers.join(", ") }
 }
 
 /// Formats `millis`, a time in milliseconds since 1970, as a UTC date and time.
@@ -109,12 +106,8 @@ pub(super) fn utc(millis: u64) -> String {
     let from_march = (5 * day + 2) / 153;
     let (month, day) = ((from_march + 2) % 12 + 1, day - (153 * from_march + 2) / 5 + 1);
     let year = era * 400 + year + u64::from(month <= 2);
-    format!(
-        "{year}-{month:02}-{day:02} {:02}:{:02}:{:02} UTC",
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    )
+    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
 }
 
 #[cfg(test)]

@@ -1,18 +1,18 @@
 //! `esker inspect`: prints the contents of a single file.
 
-use super::failure::{Failure, Outcome, RunResult};
+use super::failure::{Outcome, RunResult};
 use super::output::Output;
 use clap::Args;
 use esker::{InspectOptions, Inspected};
 use esker_tools::pairs::escape::escaped;
 use esker_tools::pairs::jsonl::member;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
 /// Print the contents of a table, a log segment, a MANIFEST or a CURRENT file. Changes nothing.
 ///
 /// The file need not be in a store. Damage is reported with its position, and the exit status is then 2.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Inspect {
     /// Also print every entry.
     #[arg(long)]
@@ -37,7 +37,7 @@ impl Inspect {
         written?;
         // Prints everything that could be read, and then reports the damage.
         out.finish()?;
-        inspected.map_err(Failure::from)?;
+        inspected?;
         Ok(Outcome::Done)
     }
 }
@@ -54,23 +54,16 @@ fn text(part: Inspected<'_>) -> String {
 }
 
 fn object(part: Inspected<'_>) -> String {
-    let mut object = Map::new();
-    match part {
-        Inspected::Entry { keyspace, seqno, kind, key, value } => {
-            object.insert("seqno".to_owned(), seqno.into());
-            if let Some(keyspace) = keyspace {
-                object.insert("keyspace".to_owned(), keyspace.into());
-            }
-            object.insert("kind".to_owned(), kind.into());
-            let range = kind == "delete-range";
-            object.extend([member(if range { "from" } else { "key" }, key)]);
-            if kind != "delete" {
-                object.extend([member(if range { "to" } else { "value" }, value)]);
-            }
-        }
-        other => {
-            object.insert("line".to_owned(), other.to_string().into());
-        }
+    let Inspected::Entry { keyspace, seqno, kind, key, value } = part else {
+        return json!({ "line": part.to_string() }).to_string();
+    };
+    let mut object = Map::from_iter([("seqno".to_owned(), seqno.into())]);
+    object.extend(keyspace.map(|keyspace| ("keyspace".to_owned(), keyspace.into())));
+    object.insert("kind".to_owned(), kind.into());
+    match kind {
+        "delete" => object.extend([member("key", key)]),
+        "delete-range" => object.extend([member("from", key), member("to", value)]),
+        _ => object.extend([member("key", key), member("value", value)]),
     }
     Value::Object(object).to_string()
 }

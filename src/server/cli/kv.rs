@@ -1,7 +1,7 @@
 //! `esker get`, `put`, `delete`, `delete-range` and `keyspaces`.
 
 use super::failure::{Failure, Outcome, RunResult};
-use super::output::{Output, print_line, say};
+use super::output::{Output, finish_with, print_line, say};
 use super::pair_source::{PairSource, keyspaces_of_users};
 use super::scan::after_prefix;
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location, Text};
@@ -15,7 +15,7 @@ use std::ops::Bound;
 /// Print the value of a key.
 ///
 /// If the key has siblings, each value is a line, and the newest is last. Exit status 1 if the key does not exist.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Get {
     #[command(flatten)]
     location: Location,
@@ -28,7 +28,7 @@ pub(crate) struct Get {
     #[arg(long)]
     json: bool,
     /// The key, with the escapes `\t \n \r \\ \xNN`.
-    #[arg(value_parser = Text::parser(), allow_negative_numbers = true)]
+    #[arg(allow_negative_numbers = true)]
     key: Text,
 }
 
@@ -37,11 +37,7 @@ impl Get {
         let key = self.key.bytes_or_raw(self.raw)?;
         let values = PairSource::open(&self.location, &self.keyspace)?.get(&key)?;
         if values.is_empty() {
-            say(format_args!(
-                "esker: there is no key `{}` in keyspace `{}`",
-                escaped(&key),
-                self.keyspace.keyspace
-            ));
+            say(&format!("there is no key `{}` in keyspace `{}`", escaped(&key), self.keyspace.keyspace));
             return Ok(Outcome::Negative);
         }
         if self.raw && values.len() > 1 {
@@ -70,7 +66,7 @@ impl Get {
 }
 
 /// The keyspace to write to, and the durability.
-#[derive(Args, Debug)]
+#[derive(Args)]
 struct WriteTarget {
     #[command(flatten)]
     location: Location,
@@ -97,7 +93,7 @@ impl WriteTarget {
 }
 
 /// Store a value under a key. Creates the store and the keyspace if needed.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Put {
     #[command(flatten)]
     target: WriteTarget,
@@ -105,10 +101,10 @@ pub(crate) struct Put {
     #[arg(long)]
     raw: bool,
     /// The key, with the escapes `\t \n \r \\ \xNN`.
-    #[arg(value_parser = Text::parser(), allow_negative_numbers = true)]
+    #[arg(allow_negative_numbers = true)]
     key: Text,
     /// The value, with the same escapes.
-    #[arg(value_parser = Text::parser(), allow_negative_numbers = true)]
+    #[arg(allow_negative_numbers = true)]
     value: Text,
 }
 
@@ -122,7 +118,7 @@ impl Put {
 }
 
 /// Delete a key. It is no error if the key does not exist.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
     target: WriteTarget,
@@ -130,7 +126,7 @@ pub(crate) struct Delete {
     #[arg(long)]
     raw: bool,
     /// The key, with the escapes `\t \n \r \\ \xNN`.
-    #[arg(value_parser = Text::parser(), allow_negative_numbers = true)]
+    #[arg(allow_negative_numbers = true)]
     key: Text,
 }
 
@@ -145,18 +141,18 @@ impl Delete {
 
 /// Delete all keys from FROM (inclusive) to TO (exclusive), or all with a prefix. This takes a single write, however many keys
 /// there are.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct DeleteRange {
     #[command(flatten)]
     target: WriteTarget,
     /// Delete the keys with the prefix P, instead of those from FROM to TO.
-    #[arg(long, value_name = "P", value_parser = Text::parser(), allow_hyphen_values = true, conflicts_with_all = ["from", "to"])]
+    #[arg(long, value_name = "P", allow_hyphen_values = true, conflicts_with_all = ["from", "to"])]
     prefix: Option<Text>,
     /// The first key, with the escapes `\t \n \r \\ \xNN`.
-    #[arg(value_parser = Text::parser(), allow_negative_numbers = true, required_unless_present = "prefix")]
+    #[arg(allow_negative_numbers = true, required_unless_present = "prefix")]
     from: Option<Text>,
     /// The key to stop before.
-    #[arg(value_parser = Text::parser(), allow_negative_numbers = true, required_unless_present = "prefix")]
+    #[arg(allow_negative_numbers = true, required_unless_present = "prefix")]
     to: Option<Text>,
 }
 
@@ -184,7 +180,7 @@ impl DeleteRange {
 }
 
 /// List the keyspaces of a store, one name per line.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Keyspaces {
     #[command(flatten)]
     location: Location,
@@ -208,8 +204,7 @@ impl Keyspaces {
         if self.json {
             let all =
                 keyspaces.map(|(name, keyspace)| keyspace.map_or(name.as_str().into(), |k| object(name, &k)));
-            print_line(all.collect::<serde_json::Value>().to_string())?;
-            return Ok(Outcome::Done);
+            return finish_with(all.collect::<serde_json::Value>().to_string());
         }
         for (name, keyspace) in keyspaces {
             let options = keyspace.map(|keyspace| format!("\t{}", all_options(&keyspace)));
@@ -241,27 +236,26 @@ fn all_options(keyspace: &Keyspace) -> String {
     let ttl = options.ttl.map_or("none".to_owned(), |ttl| format!("{ttl:?}"));
     format!(
         "format {}, compression {}, filter_bits {}, block_bytes {}, compaction {}, ttl {ttl}, log {}",
-        by_level(&options.format),
-        by_level(&options.compression),
-        by_level(&options.filter_bits),
+        by_level(&options.format).join("/"),
+        by_level(&options.compression).join("/"),
+        by_level(&options.filter_bits).join("/"),
         options.block_bytes,
         options.compaction,
         options.log,
     )
 }
 
-fn by_level<T: ToString>(choices: &ByLevel<T>) -> String {
-    choices.iter().map(T::to_string).collect::<Vec<_>>().join("/")
+fn by_level<T: ToString>(choices: &ByLevel<T>) -> Vec<String> {
+    choices.iter().map(T::to_string).collect()
 }
 
 fn object(name: &str, keyspace: &Keyspace) -> serde_json::Value {
     let options = keyspace.options();
-    let texts = |choices: Vec<String>| serde_json::Value::from(choices);
     serde_json::json!({
         "name": name,
         "kind": keyspace.kind(),
-        "format": texts(options.format.iter().cloned().collect()),
-        "compression": texts(options.compression.iter().map(ToString::to_string).collect()),
+        "format": by_level(&options.format),
+        "compression": by_level(&options.compression),
         "filter_bits": options.filter_bits.iter().collect::<Vec<_>>(),
         "block_bytes": options.block_bytes,
         "compaction": options.compaction.to_string(),

@@ -5,7 +5,7 @@
 //! number of batches, and batches have a size limit, so memory use does not grow with the input.
 
 use super::failure::{Failure, Outcome, RunResult};
-use super::output::{print_line, say};
+use super::output::{finish_with, say, say_plainly};
 use super::progress;
 use super::store::{DurabilityChoice, KeyspaceName, Layout, Location};
 use clap::Args;
@@ -14,6 +14,7 @@ use esker_cluster::ring::Token;
 use esker_tools::pairs::read::{
     Charset, Choices, FormName, Quoting, Reader, Reading, Unreadable, parse_charset, parse_separator,
 };
+use serde_json::json;
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
@@ -29,10 +30,10 @@ use std::time::Instant;
 ///
 /// tsv: one pair per line. The first tab separates key and value. The value may be empty. `\t \n \r \\ \xNN` are escapes.
 /// jsonl: one object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Load {
     #[command(flatten)]
-    location: Location,
+    pub(super) location: Location,
     #[command(flatten)]
     keyspace: KeyspaceName,
     #[command(flatten)]
@@ -96,11 +97,13 @@ const PAIR_OVERHEAD: usize = 32;
 const BATCHES_IN_FLIGHT: usize = 64;
 
 /// The totals of a load.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Default)]
 struct Loaded {
     pairs: u64,
     bytes: u64,
     skipped: u64,
+    first_skipped: Option<String>,
+    files: Vec<ReadFile>,
 }
 
 /// How a file was read, and how many pairs it had.
@@ -127,9 +130,7 @@ impl Load {
         let (queue, batches) = sync_channel(BATCHES_IN_FLIGHT);
         let ack = self.ack;
         let acknowledger = thread::Builder::new().spawn(move || acknowledge(&batches, ack)).map_err(|e| {
-            Failure::new(format!(
-                "the system gives no thread: {e}; end other processes, or raise the limit on them"
-            ))
+            format!("the system gives no thread: {e}; end other processes, or raise the limit on them")
         })?;
         let mut loader = Loader {
             load: self,
@@ -139,15 +140,12 @@ impl Load {
             batch: WriteBatch::new(),
             batch_bytes: BATCH_BYTES.min(db.max_batch_bytes() / 2),
             loaded: Loaded::default(),
-            first_skipped: None,
-            files: Vec::new(),
         };
         let bar = progress::bytes("loading", len);
         let read = self.files.iter().zip(checked).try_for_each(|(path, checked)| {
             loader.load_file(path, checked.map(|(reading, _)| reading), &choices, &bar)
         });
-        let (loaded, first_skipped) = (loader.loaded, loader.first_skipped.take());
-        let files = std::mem::take(&mut loader.files);
+        let loaded = std::mem::take(&mut loader.loaded);
         // This closes the queue. The other thread ends after it has waited for all batches.
         drop(loader);
         let acknowledged = acknowledger
@@ -158,7 +156,7 @@ impl Load {
         read?;
         bar.finish_and_clear();
         db.close()?;
-        self.report(loaded, first_skipped, &files, began.elapsed().as_secs_f64())
+        self.report(&loaded, began.elapsed().as_secs_f64())
     }
 
     fn choices(&self) -> Choices {
@@ -179,44 +177,34 @@ impl Load {
 
     fn report(
         &self,
-        loaded: Loaded,
-        first_skipped: Option<String>,
-        files: &[ReadFile],
+        Loaded { pairs, bytes, skipped, first_skipped, files }: &Loaded,
         seconds: f64,
     ) -> RunResult {
         if let Some(first) = first_skipped {
-            say(format_args!("esker: skipped {} malformed lines, the first is {first}", loaded.skipped));
+            say(&format!("skipped {skipped} malformed lines, the first is {first}"));
         }
-        let description = match files {
+        let description = match &files[..] {
             [file] => file.description.clone(),
             files => {
                 for file in files.iter().take(MOST_FILES_SAID) {
-                    say(format_args!("{}: {} pairs{}", file.name, file.pairs, file.description));
+                    say_plainly(&format!("{}: {} pairs{}", file.name, file.pairs, file.description));
                 }
                 format!(" from {} files", files.len())
             }
         };
-        say(format_args!(
-            "loaded {} pairs, {} bytes in {seconds:.3} s{description}",
-            loaded.pairs, loaded.bytes
-        ));
-        if self.json {
-            print_line(summary(loaded, files, seconds).to_string())?;
+        say_plainly(&format!("loaded {pairs} pairs, {bytes} bytes in {seconds:.3} s{description}"));
+        if !self.json {
+            return Ok(Outcome::Done);
         }
-        Ok(Outcome::Done)
+        let as_object = |file: &ReadFile| {
+            let read = file.description.trim_start_matches([';', ' ']);
+            json!({ "file": file.name, "pairs": file.pairs, "read": read })
+        };
+        let files: Vec<_> = files.iter().map(as_object).collect();
+        let all =
+            json!({ "pairs": pairs, "bytes": bytes, "skipped": skipped, "seconds": seconds, "files": files });
+        finish_with(all.to_string())
     }
-}
-
-/// The object that `--json` prints.
-fn summary(loaded: Loaded, files: &[ReadFile], seconds: f64) -> serde_json::Value {
-    let as_object = |file: &ReadFile| {
-        let read = file.description.trim_start_matches([';', ' ']);
-        serde_json::json!({ "file": file.name, "pairs": file.pairs, "read": read })
-    };
-    let files: Vec<serde_json::Value> = files.iter().map(as_object).collect();
-    serde_json::json!({
-        "pairs": loaded.pairs, "bytes": loaded.bytes, "skipped": loaded.skipped, "seconds": seconds, "files": files,
-    })
 }
 
 /// The name of a file in messages.
@@ -277,8 +265,6 @@ struct Loader<'a> {
     /// The most bytes in a batch of several pairs.
     batch_bytes: usize,
     loaded: Loaded,
-    first_skipped: Option<String>,
-    files: Vec<ReadFile>,
 }
 
 impl Loader<'_> {
@@ -312,7 +298,7 @@ impl Loader<'_> {
         }
         self.loaded.skipped += reader.lost_lines();
         let (pairs, description) = (self.loaded.pairs - before, reader.description());
-        self.files.push(ReadFile { name: name(path), pairs, description });
+        self.loaded.files.push(ReadFile { name: name(path), pairs, description });
         Ok(())
     }
 
@@ -346,7 +332,7 @@ impl Loader<'_> {
         let line = format!("line {number} of {}: {what}", name(path));
         if self.load.skip_bad {
             self.loaded.skipped += 1;
-            self.first_skipped.get_or_insert(line);
+            self.loaded.first_skipped.get_or_insert(line);
             return Ok(());
         }
         self.submit()?;
@@ -359,14 +345,10 @@ impl Loader<'_> {
 
 /// Checks that a pair is within the limits of the store.
 fn check_size(key: &[u8], value: &[u8]) -> Result<(), String> {
-    if key.len() > MAX_KEY_LEN {
-        return Err(format!("a key of {} bytes is too long, the limit is {MAX_KEY_LEN} bytes", key.len()));
-    }
-    if value.len() > MAX_VALUE_LEN {
-        return Err(format!(
-            "a value of {} bytes is too long, the limit is {MAX_VALUE_LEN} bytes",
-            value.len()
-        ));
+    for (what, len, limit) in [("key", key.len(), MAX_KEY_LEN), ("value", value.len(), MAX_VALUE_LEN)] {
+        if len > limit {
+            return Err(format!("a {what} of {len} bytes is too long, the limit is {limit} bytes"));
+        }
     }
     Ok(())
 }

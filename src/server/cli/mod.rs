@@ -40,14 +40,14 @@ use std::process::ExitCode;
 /// A key-value store: run a node, manage a cluster, or work with the files of a store.
 ///
 /// `esker demo` shows what it does. Exit status: 0 done; 1 not found, or verification failed; 2 wrong usage, or an error.
-#[derive(Parser, Debug)]
+#[derive(Parser)]
 #[command(name = "esker", version, propagate_version = true)]
 struct CommandLine {
     #[command(subcommand)]
     command: Command,
 }
 
-#[derive(Subcommand, Debug)]
+#[derive(Subcommand)]
 enum Command {
     Demo(demo::Demo),
     Serve(serve::Serve),
@@ -110,7 +110,7 @@ pub fn main() -> ExitCode {
         Ok(outcome) => outcome.into(),
         Err(Failure::OutputClosed) => ExitCode::SUCCESS,
         Err(Failure::Said(sentence)) => {
-            output::say(format_args!("esker: {sentence}"));
+            output::say(&sentence);
             ExitCode::from(2)
         }
     }
@@ -134,9 +134,8 @@ fn ignoring_case(command: clap::Command) -> clap::Command {
 }
 
 /// Expands the `~` in arguments such as `--db=~/data`.
-fn resolve_home(arguments: impl Iterator<Item = OsString>, command: &clap::Command) -> Vec<OsString> {
-    let mut command = command;
-    let resolve = |argument: OsString| {
+fn resolve_home(arguments: impl Iterator<Item = OsString>, mut command: &clap::Command) -> Vec<OsString> {
+    let mut resolve = |argument: OsString| {
         let text = argument.to_str()?;
         command = command.find_subcommand(text).unwrap_or(command);
         let (name, path) = text.strip_prefix("--")?.split_once('=')?;
@@ -145,7 +144,6 @@ fn resolve_home(arguments: impl Iterator<Item = OsString>, command: &clap::Comma
         options.find(|option| option.get_long() == Some(name))?;
         Some(OsString::from(format!("--{name}={}", crate::config::path(path).ok()?)))
     };
-    let mut resolve = resolve;
     arguments.map(|argument| resolve(argument.clone()).unwrap_or(argument)).collect()
 }
 
@@ -214,7 +212,7 @@ mod tests {
             &["esker", "put", "--db", "d", "k", "v", "w"],
             &["esker", "load", "--db", "d", "--durability", "maybe", "f"],
         ] {
-            let error = parsed(arguments).unwrap_err();
+            let error = parsed(arguments).err().unwrap();
             assert_eq!(error.exit_code(), 2);
             let sentence = sentence(&error);
             assert!(!sentence.contains('\n') && !sentence.contains("error:"), "{sentence}");
@@ -237,12 +235,12 @@ mod tests {
             (&["esker", "serve", "--memory_budget", "64MB"], "`--memory-budget`"),
             (&["esker", "lod"], "`load`"),
         ] {
-            let sentence = sentence(&parsed(arguments).unwrap_err());
+            let sentence = sentence(&parsed(arguments).err().unwrap());
             assert!(sentence.contains(&format!("did you mean {meant}?")), "{sentence}");
         }
         let Command::Load(load) = parsed(&["esker", "load", "--db=~/data", "f"]).unwrap().command else {
             panic!()
         };
-        assert!(format!("{load:?}").contains(&format!("{:?}", std::env::home_dir().unwrap().join("data"))));
+        assert_eq!(load.location.db, std::env::home_dir().unwrap().join("data"));
     }
 }

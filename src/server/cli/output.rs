@@ -1,7 +1,6 @@
 //! Standard output and standard error. If the reader of standard output closes it, the command ends without a message.
 
-use super::failure::Failure;
-use std::fmt;
+use super::failure::{Failure, Outcome, RunResult};
 use std::io::{self, BufWriter, StdoutLock, Write};
 
 /// Standard output, locked and buffered. Call [`Output::finish`] at the end. Dropping an `Output` also flushes it, but cannot
@@ -27,14 +26,9 @@ impl Output {
         self.bytes(b"\n")
     }
 
-    /// Writes the buffer.
-    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
-        self.out.flush().map_err(|e| Failure::output(&e))
-    }
-
     /// Writes the buffer and unlocks standard output.
     pub(crate) fn finish(mut self) -> Result<(), Failure> {
-        self.flush()
+        self.out.flush().map_err(|e| Failure::output(&e))
     }
 }
 
@@ -45,7 +39,17 @@ pub(crate) fn print_line(line: impl AsRef<str>) -> Result<(), Failure> {
     out.finish()
 }
 
+/// Prints the last line of a command that has succeeded.
+pub(crate) fn finish_with(line: impl AsRef<str>) -> RunResult {
+    print_line(line).map(|()| Outcome::Done)
+}
+
 /// Prints a line to standard error. Errors are ignored, since there is no other place to report them.
-pub(crate) fn say(line: fmt::Arguments<'_>) {
+pub(crate) fn say_plainly(line: &str) {
     let _ = writeln!(io::stderr().lock(), "{line}");
+}
+
+/// Prints an error, a warning or a note to standard error, after the name of the program.
+pub(crate) fn say(message: &str) {
+    say_plainly(&format!("esker: {message}"));
 }

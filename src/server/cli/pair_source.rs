@@ -4,7 +4,7 @@ use super::failure::Failure;
 use super::store::{KeyspaceName, Location, open_for_reading};
 use crate::database::{ExpiryLookup, now_ms};
 use esker::{Cursor, Db, Keyspace, Slice};
-use esker_cluster::causality::Sibling;
+use esker_cluster::causality::{Sibling, SiblingSet};
 use esker_cluster::store::{Offline, is_internal};
 use std::ops::{Bound, RangeBounds as _};
 
@@ -53,7 +53,7 @@ impl PairSource {
                 Ok(value.filter(|_| !expired).into_iter().collect())
             }
             PairSource::Replicated(offline, name) => {
-                Ok(values(offline.get(name, key)?.siblings()).into_iter().map(|(value, _)| value).collect())
+                Ok(values(&offline.get(name, key)?).into_iter().map(|(value, _)| value).collect())
             }
         }
     }
@@ -80,7 +80,7 @@ impl PairSource {
                 let records = directed(offline.records(name), reverse);
                 Box::new(records.flat_map(move |record| {
                     match record {
-                        Ok(record) if bounds.contains(&record.key.to_vec()) => values(record.set.siblings())
+                        Ok(record) if bounds.contains(&record.key.to_vec()) => values(&record.set)
                             .into_iter()
                             .map(|(value, expires)| Ok(Pair { key: record.key.clone(), value, expires }))
                             .collect(),
@@ -114,14 +114,11 @@ fn directed<'a, I: DoubleEndedIterator + 'a>(
 }
 
 /// Returns the values that are neither deleted nor expired, newest last. The flag says whether the value has an expiry time.
-fn values(siblings: &[Sibling]) -> Vec<(Slice, bool)> {
-    let now = now_ms();
-    let mut visible: Vec<&Sibling> = siblings.iter().filter(|sibling| sibling.is_visible(now)).collect();
+fn values(set: &SiblingSet) -> Vec<(Slice, bool)> {
+    let mut visible: Vec<&Sibling> = set.visible(now_ms()).collect();
     visible.sort_by_key(|sibling| sibling.dot.age());
-    visible
-        .iter()
-        .filter_map(|sibling| Some((sibling.bytes()?.clone(), sibling.expires_at.is_some())))
-        .collect()
+    let value = |sibling: &Sibling| Some((sibling.bytes()?.clone(), sibling.expires_at.is_some()));
+    visible.into_iter().filter_map(value).collect()
 }
 
 /// Returns the names of a store's keyspaces, except those that a node or server uses internally. A replicated keyspace appears

@@ -1,7 +1,7 @@
 //! `esker repair`: restores a damaged store from its intact files.
 
-use super::failure::{Failure, Outcome, RunResult};
-use super::output::print_line;
+use super::failure::{Failure, RunResult};
+use super::output::finish_with;
 use super::progress;
 use super::store::Location;
 use clap::Args;
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Restore a damaged store from its intact files, and report what is lost. Deletes nothing: files that the repaired store does
 /// not need are moved aside. An intact store is not changed.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Repair {
     #[command(flatten)]
     location: Location,
@@ -32,8 +32,7 @@ impl Repair {
         }
         let report = esker::repair(&self.location.db, RepairOptions::new())?;
         spinner.finish_and_clear();
-        print_line(if self.json { object(&report).to_string() } else { report.to_string() })?;
-        Ok(Outcome::Done)
+        finish_with(if self.json { object(&report).to_string() } else { report.to_string() })
     }
 }
 
@@ -76,23 +75,19 @@ fn paths(paths: &[PathBuf]) -> Vec<Value> {
 }
 
 fn object(report: &RepairReport) -> Value {
-    let tables: Vec<Value> = report
-        .damaged_tables
-        .iter()
-        .map(|t| json!({ "path": t.path.to_string_lossy(), "what": t.what, "kept": t.kept, "entries": t.entries }))
-        .collect();
-    let log: Vec<Value> = report
-        .damaged_log
-        .iter()
-        .map(|d| json!({ "path": d.path.to_string_lossy(), "offset": d.offset, "bytes": d.bytes }))
-        .collect();
+    let tables = report.damaged_tables.iter().map(|table| {
+        json!({ "path": table.path.to_string_lossy(), "what": table.what, "kept": table.kept, "entries": table.entries })
+    });
+    let log = report.damaged_log.iter().map(
+        |part| json!({ "path": part.path.to_string_lossy(), "offset": part.offset, "bytes": part.bytes }),
+    );
     json!({
         "intact": report.is_intact(),
         "manifest": report.manifest,
         "tables_kept": report.tables_kept,
         "tables_rewritten": report.tables_rewritten,
-        "damaged_tables": tables,
-        "damaged_log": log,
+        "damaged_tables": Value::from_iter(tables),
+        "damaged_log": Value::from_iter(log),
         "missing_log": paths(&report.missing_log),
         "set_aside": paths(&report.set_aside),
         "keyspaces": report.keyspaces,

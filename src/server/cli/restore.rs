@@ -1,8 +1,8 @@
 //! `esker restore`: makes a store from a backup.
 
-use super::failure::{Outcome, RunResult};
+use super::failure::RunResult;
 use super::generations::{described, open, plain, utc};
-use super::output::print_line;
+use super::output::finish_with;
 use super::progress;
 use super::store::Location;
 use clap::Args;
@@ -10,7 +10,7 @@ use esker::Generation;
 use std::path::PathBuf;
 
 /// Make a store from a generation that `esker backup create` has made. The directory of the store must be missing or empty.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
     location: Location,
@@ -38,12 +38,11 @@ impl Restore {
         let restored = restored.map_err(plain)?;
         spinner.finish_and_clear();
         let Generation { number, created_millis, store, .. } = &restored;
-        print_line(match self.json {
+        finish_with(match self.json {
             true => described(&restored).to_string(),
             false => {
                 format!("restored generation {number}: {} as of {}", store.display(), utc(*created_millis))
             }
-        })?;
-        Ok(Outcome::Done)
+        })
     }
 }

@@ -14,20 +14,20 @@ use std::ops::Bound;
 ///
 /// Pairs are sorted by key, or by token if the keyspace is replicated. Each sibling is a pair, and the newest is last. Expiry
 /// times are left out, with a warning.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Scan {
     #[command(flatten)]
     location: Location,
     #[command(flatten)]
     keyspace: KeyspaceName,
     /// The first key, inclusive, with the escapes `\t \n \r \\ \xNN`.
-    #[arg(long, value_name = "K", value_parser = Text::parser(), allow_hyphen_values = true)]
+    #[arg(long, value_name = "K", allow_hyphen_values = true)]
     from: Option<Text>,
     /// The key to stop before.
-    #[arg(long, value_name = "K", value_parser = Text::parser(), allow_hyphen_values = true)]
+    #[arg(long, value_name = "K", allow_hyphen_values = true)]
     to: Option<Text>,
     /// Only keys that begin with P.
-    #[arg(long, value_name = "P", value_parser = Text::parser(), allow_hyphen_values = true)]
+    #[arg(long, value_name = "P", allow_hyphen_values = true)]
     prefix: Option<Text>,
     /// In reverse order.
     #[arg(long)]
@@ -89,10 +89,7 @@ type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 fn intersection(from: Option<Vec<u8>>, to: Option<Vec<u8>>, prefix: Option<Vec<u8>>) -> Option<Bounds> {
     let prefix_end = prefix.as_deref().and_then(after_prefix);
     let start = from.max(prefix);
-    let end = match (to, prefix_end) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (a, b) => a.or(b),
-    };
+    let end = to.into_iter().chain(prefix_end).min();
     if let (Some(start), Some(end)) = (&start, &end)
         && start >= end
     {
@@ -111,24 +108,18 @@ impl Scan {
         let limit = self.limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let mut out = Output::new();
         let (mut line, mut expiring) = (Vec::new(), 0u64);
-        for pair in source.pairs(range, self.reverse).take(limit) {
-            let Pair { key, value, expires } = match pair {
-                Ok(pair) => pair,
-                Err(e) => {
-                    // The pairs before the damage are valid, so they are printed.
-                    out.finish()?;
-                    return Err(e);
-                }
-            };
+        let scanned = source.pairs(range, self.reverse).take(limit).try_for_each(|pair| {
+            let Pair { key, value, expires } = pair?;
             expiring += u64::from(expires);
             line.clear();
             format.write(&key, &value, &mut line);
-            out.bytes(&line)?;
-        }
-        out.finish()?;
+            out.bytes(&line)
+        });
+        // The pairs before any damage are valid, so they are printed.
+        out.finish().and(scanned)?;
         if expiring > 0 {
-            say(format_args!(
-                "esker: warning: the output lacks the expiry times of {expiring} of its pairs, so copies of them never expire; \
+            say(&format!(
+                "warning: the output lacks the expiry times of {expiring} of its pairs, so copies of them never expire; \
                  `esker backup` and `esker cluster backup` keep the times"
             ));
         }

@@ -5,7 +5,6 @@ use super::output::{print_line, say};
 use crate::config::{Config, OPTIONS, Sources};
 use crate::runtime::{self, ServeError};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, error::Error};
-use esker_cluster::store::OpenError;
 use std::path::PathBuf;
 
 /// The warning about `--password`. It is not among the warnings in `/status`, because reading those needs no password.
@@ -13,7 +12,6 @@ const VISIBLE_PASSWORD: &str = "other users of this machine can see --password i
                                 of --config, or set ESKER_PASSWORD";
 
 /// The flags of `serve`: `--config`, and one flag for each entry of `OPTIONS`.
-#[derive(Debug)]
 pub(crate) struct Serve {
     config: Option<PathBuf>,
     /// The options that were given as flags.
@@ -96,18 +94,16 @@ impl Serve {
             environment: environment.collect(),
             flags: self.options.clone(),
         };
-        let config = sources.load().map_err(|e| Failure::new(e.to_string()))?;
+        let config = sources.load()?;
         if self.options.iter().any(|(name, value)| name == "password" && !value.is_empty()) {
-            say(format_args!("esker: warning: {VISIBLE_PASSWORD}"));
+            say(&format!("warning: {VISIBLE_PASSWORD}"));
         }
-        let announce = |lines: &[String]| {
-            // The server runs even if nobody reads its output.
-            lines.iter().for_each(|line| drop(print_line(line)));
-        };
+        // The server runs even if nobody reads its output.
+        let announce = |lines: &[String]| lines.iter().for_each(|line| drop(print_line(line)));
         match runtime::run(config, sources, announce) {
             Ok(status) => Ok(Outcome::Status(status)),
-            Err(ServeError::Store(OpenError::Engine(error))) => Err(error.into()),
-            Err(error) => Err(Failure::new(error.to_string())),
+            Err(ServeError::Store(error)) => Err(error.into()),
+            Err(ServeError::Said(why)) => Err(Failure::new(why)),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! `esker stats`: prints the statistics of a store.
 
-use super::failure::{Outcome, RunResult};
-use super::output::print_line;
+use super::failure::RunResult;
+use super::output::finish_with;
 use super::store::{Location, open_for_reading};
 use clap::Args;
 use serde_json::{Value, json};
 
 /// Print the levels and sizes of a store. What a running node has done is in its /metrics.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Stats {
     #[command(flatten)]
     location: Location,
@@ -19,8 +19,7 @@ pub(crate) struct Stats {
 impl Stats {
     pub(crate) fn run(&self) -> RunResult {
         let stats = open_for_reading(&self.location)?.stats();
-        print_line(if self.json { object(&stats).to_string() } else { text(&stats) })?;
-        Ok(Outcome::Done)
+        finish_with(if self.json { object(&stats).to_string() } else { text(&stats) })
     }
 }
 
@@ -36,17 +35,13 @@ fn text(stats: &esker::Stats) -> String {
 }
 
 fn keyspace(stats: &esker::KeyspaceStats) -> Value {
-    let levels: Vec<Value> = stats
-        .levels
-        .iter()
-        .map(|l| {
-            json!({
-                "level": l.level, "runs": l.runs, "tables": l.tables, "bytes": l.bytes, "entries": l.entries,
-                "deletes": l.deletes, "range_deletes": l.range_deletes,
-            })
+    let levels = stats.levels.iter().map(|l| {
+        json!({
+            "level": l.level, "runs": l.runs, "tables": l.tables, "bytes": l.bytes, "entries": l.entries,
+            "deletes": l.deletes, "range_deletes": l.range_deletes,
         })
-        .collect();
-    json!({ "entries": stats.entries, "sealed_memtables": stats.sealed_memtables, "levels": levels })
+    });
+    json!({ "entries": stats.entries, "sealed_memtables": stats.sealed_memtables, "levels": Value::from_iter(levels) })
 }
 
 /// Converts [`esker::Stats`] to a JSON object with the same field names. The keyspaces become an object keyed by name.

@@ -2,7 +2,6 @@
 
 use super::failure::Failure;
 use super::output::say;
-use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 use esker::{ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TornLog};
 use esker_cluster::store::{DirectoryOptions, Offline, is_internal};
@@ -10,10 +9,8 @@ use esker_tools::size::parse_size;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-pub(crate) use esker::DEFAULT_KEYSPACE_NAME as DEFAULT_KEYSPACE;
-
 /// The store.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Location {
     /// The directory of the store.
     #[arg(long, value_name = "DIR")]
@@ -21,10 +18,10 @@ pub(crate) struct Location {
 }
 
 /// The keyspace.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct KeyspaceName {
     /// The keyspace.
-    #[arg(long, value_name = "K", default_value = DEFAULT_KEYSPACE)]
+    #[arg(long, value_name = "K", default_value = esker::DEFAULT_KEYSPACE_NAME)]
     pub(crate) keyspace: String,
 }
 
@@ -40,7 +37,7 @@ pub(crate) enum CompressionChoice {
 }
 
 /// Options for writing.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Default)]
 pub(crate) struct Layout {
     /// Memory for memtables, caches and compaction, such as 64MiB. [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
@@ -156,19 +153,16 @@ pub(crate) fn open_for_reading(location: &Location) -> Result<Db, esker::Error> 
 /// Prints a note for each torn log tail that recovery dropped.
 fn say_what_was_dropped(db: &Db) {
     for torn in &db.recovery().torn {
-        say(format_args!("esker: note: {}", torn_sentence(torn)));
+        say(&format!("note: {}", torn_sentence(torn)));
     }
 }
 
 /// Describes a torn log tail that recovery dropped.
-pub(crate) fn torn_sentence(torn: &TornLog) -> String {
+pub(crate) fn torn_sentence(TornLog { path, bytes, offset, records, .. }: &TornLog) -> String {
     format!(
-        "the end of {} was torn by a crash before it was synced: {} bytes from offset {} on, {} intact records among \
-         them, are not used",
-        torn.path.display(),
-        torn.bytes,
-        torn.offset,
-        torn.records
+        "the end of {} was torn by a crash before it was synced: {bytes} bytes from offset {offset} on, {records} intact records \
+         among them, are not used",
+        path.display()
     )
 }
 
@@ -195,18 +189,17 @@ impl From<DurabilityChoice> for Durability {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Text(OsString);
 
-impl Text {
-    /// The parser for `clap`. It accepts everything.
-    pub(crate) fn parser() -> impl clap::builder::TypedValueParser<Value = Text> {
-        OsStringValueParser::new().map(Text)
+impl From<OsString> for Text {
+    fn from(text: OsString) -> Text {
+        Text(text)
     }
+}
 
+impl Text {
     /// The bytes, with the escapes of `load` and `scan` decoded.
     pub(crate) fn bytes(&self) -> Result<Vec<u8>, Failure> {
-        match esker_tools::pairs::escape::unescape(self.0.as_encoded_bytes()) {
-            Ok(bytes) => Ok(bytes.into_owned()),
-            Err(e) => Err(Failure::new(format!("in the argument `{}`: {e}", self.0.to_string_lossy()))),
-        }
+        let wrong = |why| format!("in the argument `{}`: {why}", self.0.to_string_lossy());
+        Ok(esker_tools::pairs::escape::unescape(self.0.as_encoded_bytes()).map_err(wrong)?.into_owned())
     }
 
     /// The bytes as they were given if `is_raw`, and otherwise decoded.

@@ -1,7 +1,7 @@
 //! `esker subscriptions`: lists the subscriptions to a store's change feed, or releases one.
 
 use super::failure::{Outcome, RunResult};
-use super::output::{print_line, say};
+use super::output::{finish_with, print_line, say};
 use super::store::{Layout, Location, open_for_reading};
 use clap::Args;
 use esker::Subscription;
@@ -9,7 +9,7 @@ use esker_tools::size::human_size;
 use serde_json::{Value, json};
 
 /// List the readers for which the store keeps its log of changes, or release one of them.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Subscriptions {
     #[command(flatten)]
     location: Location,
@@ -29,8 +29,7 @@ impl Subscriptions {
         let all = open_for_reading(&self.location)?.subscriptions()?;
         if self.json {
             let described = |Subscription { name, since, bytes, lost, .. }: Subscription| json!({ "name": name, "since": since, "bytes": bytes, "lost": lost });
-            print_line(all.into_iter().map(described).collect::<Value>().to_string())?;
-            return Ok(Outcome::Done);
+            return finish_with(all.into_iter().map(described).collect::<Value>().to_string());
         }
         for Subscription { name, since, bytes, lost, .. } in all {
             print_line(match lost {
@@ -49,7 +48,7 @@ impl Subscriptions {
         let existed = db.release_changes(name)?;
         db.close()?;
         if !existed {
-            say(format_args!("esker: there is no subscription `{name}`; leave out --release to list them"));
+            say(&format!("there is no subscription `{name}`; leave out --release to list them"));
         }
         Ok(if existed { Outcome::Done } else { Outcome::Negative })
     }

@@ -9,7 +9,7 @@ use esker::{Error, VerifyReport};
 use esker_tools::size::human_size;
 
 /// Read every byte of the store and check it. Changes nothing. Exit status 1 if something is damaged.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Verify {
     #[command(flatten)]
     location: Location,
@@ -50,22 +50,18 @@ impl Verify {
             });
             print_line(report.to_string())?;
         } else {
+            let VerifyReport { tables, entries, log_records, .. } = report;
+            let size = human_size(report.table_bytes);
+            let verdict = match (damages.is_empty(), is_damaged) {
+                (true, _) => "no damage",
+                (false, true) => "damaged",
+                (false, false) => "not all of them could be read",
+            };
             print_line(format!(
-                "{} tables with {} entries in {} and {} records of the log: {}",
-                report.tables,
-                report.entries,
-                human_size(report.table_bytes),
-                report.log_records,
-                match (damages.is_empty(), is_damaged) {
-                    (true, _) => "no damage",
-                    (false, true) => "damaged",
-                    (false, false) => "not all of them could be read",
-                }
+                "{tables} tables with {entries} entries in {size} and {log_records} records of the log: {verdict}"
             ))?;
         }
-        for damage in &damages {
-            say(format_args!("esker: {damage}"));
-        }
+        damages.iter().for_each(|damage| say(damage));
         if damages.is_empty() {
             return Ok(Outcome::Done);
         }
@@ -74,7 +70,7 @@ impl Verify {
                 "nothing is damaged, but not all of it could be read; use a newer Esker",
             ));
         }
-        say(format_args!("esker: run `esker repair` to keep the intact data, or restore a checkpoint"));
+        say("run `esker repair` to keep the intact data, or restore a checkpoint");
         Ok(Outcome::Negative)
     }
 }

@@ -1,15 +1,11 @@
 //! `[keyspaces.NAME]`: the format and compression of a keyspace's tables. These options can be set only in the configuration
 //! file.
 
-use super::ConfigError;
 use esker::{ByLevel, Compression, KeyspaceOptions};
 use std::collections::BTreeMap;
 
 /// The options of each keyspace, by keyspace name.
 pub(crate) type ByName = BTreeMap<String, KeyspaceOptions>;
-
-/// The keys of a table `[keyspaces.NAME]`.
-const KEYS: [&str; 2] = ["format", "compression"];
 
 /// The formats that a server can write.
 const FORMATS: [&str; 2] = ["block", "plain"];
@@ -35,8 +31,8 @@ pub(super) const REFERENCE: &str = "\n\
 ///
 /// # Errors
 /// Returns a message that describes the first mistake in the table.
-pub(super) fn read(value: &toml::Value, origin: &dyn std::fmt::Display) -> Result<ByName, ConfigError> {
-    let refuse = |what: String| ConfigError(format!("`keyspaces` {origin} is wrong: {what}"));
+pub(super) fn read(value: &toml::Value, origin: &str) -> Result<ByName, String> {
+    let refuse = |what: String| format!("`keyspaces` {origin} is wrong: {what}");
     let shape = || refuse("write a table `[keyspaces.NAME]` for each keyspace".to_owned());
     let mut chosen = ByName::new();
     for (name, entry) in value.as_table().ok_or_else(shape)? {
@@ -45,33 +41,31 @@ pub(super) fn read(value: &toml::Value, origin: &dyn std::fmt::Display) -> Resul
             let choices = by_level(value).ok_or_else(|| {
                 refuse(format!("`{key}` of `{name}` takes a name, or a list with one for each level"))
             })?;
-            options = match key.replace('_', "-").to_lowercase().as_str() {
-                "format" => {
-                    let formats = choices.iter().map(|choice| format(choice)).collect::<Result<Vec<_>, _>>();
-                    options.format(ByLevel::levels(formats.map_err(refuse)?))
-                }
+            let choices = choices.iter().map(|choice| choice.trim().to_lowercase());
+            options = match key.to_lowercase().as_str() {
+                "format" => match choices.clone().find(|name| !FORMATS.contains(&name.as_str())) {
+                    None => options.format(ByLevel::levels(choices)),
+                    Some(name) => {
+                        return Err(refuse(format!(
+                            "`{name}` is no table format; use {}",
+                            FORMATS.join(" or ")
+                        )));
+                    }
+                },
                 "compression" => {
-                    let parsed = choices.iter().map(|choice| choice.trim().to_lowercase().parse());
-                    let parsed = parsed.collect::<Result<Vec<Compression>, String>>();
+                    let parsed: Result<Vec<Compression>, _> = choices.map(|name| name.parse()).collect();
                     options.compression(ByLevel::levels(parsed.map_err(refuse)?))
                 }
                 _ => {
-                    let known = KEYS.join("` and `");
-                    return Err(refuse(format!("a keyspace has no `{key}`; there are `{known}`")));
+                    return Err(refuse(format!(
+                        "a keyspace has no `{key}`; there are `format` and `compression`"
+                    )));
                 }
             };
         }
         chosen.insert(name.clone(), options);
     }
     Ok(chosen)
-}
-
-fn format(name: &str) -> Result<String, String> {
-    let name = name.trim().to_lowercase();
-    match FORMATS.contains(&name.as_str()) {
-        true => Ok(name),
-        false => Err(format!("`{name}` is no table format; use {}", FORMATS.join(" or "))),
-    }
 }
 
 /// Returns the choices for the LSM levels. `value` must be a string or a non-empty list of strings; otherwise returns `None`.
@@ -84,12 +78,12 @@ fn by_level(value: &toml::Value) -> Option<Vec<&str>> {
 }
 
 /// Returns an error if `chosen` has options for a keyspace that is not in `databases`. Such a name is probably misspelt.
-pub(super) fn check(chosen: &ByName, databases: &[String]) -> Result<(), ConfigError> {
+pub(super) fn check(chosen: &ByName, databases: &[String]) -> Result<(), String> {
     match chosen.keys().find(|name| !databases.contains(name)) {
         None => Ok(()),
-        Some(name) => Err(ConfigError(format!(
+        Some(name) => Err(format!(
             "`keyspaces.{name}` is for a keyspace that `databases` does not name; add it there, or correct the name"
-        ))),
+        )),
     }
 }
 
@@ -99,7 +93,7 @@ mod tests {
 
     fn parse(text: &str) -> Result<ByName, String> {
         let table: toml::Table = text.parse().unwrap();
-        read(&table["keyspaces"], &"from the file f").map_err(|e| e.0)
+        read(&table["keyspaces"], "from the file f")
     }
 
     #[test]
@@ -111,7 +105,7 @@ mod tests {
         assert_eq!(shown, ["format plain", "compression none/zstd:9", ""]);
         let names = ["a", "b", "c"].map(str::to_owned);
         assert!(check(&chosen, &names).is_ok());
-        assert!(check(&chosen, &names[1..]).unwrap_err().0.contains("`keyspaces.a`"));
+        assert!(check(&chosen, &names[1..]).unwrap_err().contains("`keyspaces.a`"));
     }
 
     #[test]

@@ -177,26 +177,15 @@ fn is_everywhere(address: &str) -> bool {
     host == "*" || found.into_iter().flatten().any(|address| address.ip().is_unspecified())
 }
 
-/// An invalid configuration: a sentence that says what is wrong and what to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ConfigError(pub(crate) String);
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
 impl Config {
-    /// Runs the checks that involve more than one option.
-    fn check(&mut self) -> Result<(), ConfigError> {
+    /// Runs the checks that involve more than one option. An error is a sentence that says what is wrong and what to do.
+    fn check(&mut self) -> Result<(), String> {
         if self.max_pair_bytes == DEFAULT_PAIR_BYTES {
             // The default limit for pairs is reduced if the limit for requests is lower.
             self.max_pair_bytes = self.max_pair_bytes.min(self.max_request_bytes.saturating_sub(1024));
         }
-        let refuse = |sentence: String| Err(ConfigError(sentence));
         if self.data.as_os_str().is_empty() {
-            return refuse(
+            return Err(
                 "the server needs a directory for its data; give one with `--data DIR`, or `data` in the file".to_owned(),
             );
         }
@@ -208,25 +197,25 @@ impl Config {
         for (i, (name, address)) in listen.iter().enumerate() {
             for (other, same) in listen.iter().skip(i + 1) {
                 if address == same && !address.ends_with(":0") {
-                    return refuse(format!(
+                    return Err(format!(
                         "`{name}` and `{other}` are both {address}; give each listener an address of its own"
                     ));
                 }
             }
         }
         if self.advertise_peer.is_none() && is_everywhere(&self.listen_peer) {
-            return refuse(format!(
+            return Err(format!(
                 "`listen-peer` is {}, which other nodes cannot connect to; say with `advertise-peer` where they reach this one",
                 self.listen_peer
             ));
         }
         for (i, name) in self.databases.iter().enumerate() {
             if self.databases.iter().skip(i + 1).any(|other| other == name) {
-                return refuse(format!("`databases` names the keyspace `{name}` twice; name each once"));
+                return Err(format!("`databases` names the keyspace `{name}` twice; name each once"));
             }
         }
         if self.max_request_bytes < self.max_pair_bytes + 1024 {
-            return refuse(format!(
+            return Err(format!(
                 "`max-request-bytes` is {} and has no room for a pair of {} bytes, which `max-pair-bytes` allows; raise \
                  the one or lower the other",
                 self.max_request_bytes, self.max_pair_bytes
@@ -253,7 +242,7 @@ impl Config {
         self.given.contains(name)
     }
 
-    fn check_cache(&self) -> Result<(), ConfigError> {
+    fn check_cache(&self) -> Result<(), String> {
         let what = match self.is_cache() {
             true if !self.join.is_empty() => {
                 "is alone; remove `join`, or use `memory-budget` to limit the memory of a node"
@@ -261,10 +250,10 @@ impl Config {
             true if !self.keyspaces.is_empty() => "takes no options for tables; remove `keyspaces`",
             _ => return Ok(()),
         };
-        Err(ConfigError(format!("`maxmemory` makes the server a cache, which {what}")))
+        Err(format!("`maxmemory` makes the server a cache, which {what}"))
     }
 
-    fn check_tls(&self) -> Result<(), ConfigError> {
+    fn check_tls(&self) -> Result<(), String> {
         let files = [
             ("tls-cert", &self.tls.certificate),
             ("tls-key", &self.tls.key),
@@ -272,12 +261,12 @@ impl Config {
         ];
         let is_set = |set: bool| files.iter().find(|(_, file)| file.as_os_str().is_empty() != set);
         match (is_set(true), is_set(false)) {
-            (Some((given, _)), Some((missing, _))) => Err(ConfigError(format!(
+            (Some((given, _)), Some((missing, _))) => Err(format!(
                 "`{given}` is set and `{missing}` is not; TLS needs all of `tls-cert`, `tls-key` and `tls-ca`"
-            ))),
-            (None, _) if !self.tls_optional.is_empty() => Err(ConfigError(
-                "`tls-optional` has no effect without `tls-cert`, `tls-key` and `tls-ca`; set them, or remove it".to_owned(),
             )),
+            (None, _) if !self.tls_optional.is_empty() => Err(
+                "`tls-optional` has no effect without `tls-cert`, `tls-key` and `tls-ca`; set them, or remove it".to_owned(),
+            ),
             _ => Ok(()),
         }
     }
@@ -287,29 +276,26 @@ impl Config {
         (!self.tls.certificate.as_os_str().is_empty()).then(|| self.tls.clone())
     }
 
-    fn check_users(&self) -> Result<(), ConfigError> {
+    fn check_users(&self) -> Result<(), String> {
         for (i, user) in self.users.iter().enumerate() {
             if self.users.iter().skip(i + 1).any(|other| other.name == user.name) {
-                return Err(ConfigError(format!(
-                    "the user `{}` is there twice in `users`; keep one",
-                    user.name
-                )));
+                return Err(format!("the user `{}` is there twice in `users`; keep one", user.name));
             }
             for keyspace in user.keyspaces.iter().flatten() {
                 if !self.databases.contains(keyspace) {
-                    return Err(ConfigError(format!(
+                    return Err(format!(
                         "the user `{}` may use the keyspace `{keyspace}`, which `databases` does not name; add it there, \
                          or take it off the user's list",
                         user.name
-                    )));
+                    ));
                 }
             }
         }
         if self.password.is_some() && self.users.iter().any(|user| user.name == "default") {
-            return Err(ConfigError(
+            return Err(
                 "`password` is that of the user `default`, who is in `users` too; give it in one place"
                     .to_owned(),
-            ));
+            );
         }
         Ok(())
     }

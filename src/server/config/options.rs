@@ -28,6 +28,10 @@ impl OptionValue {
             OptionValue::List(list) => list.clone(),
         }
     }
+
+    fn each<T>(&self, parse: fn(&str) -> Result<T, InvalidValue>) -> Result<Vec<T>, InvalidValue> {
+        self.list().iter().map(|text| parse(text)).collect()
+    }
 }
 
 /// The definition of one configuration option.
@@ -54,312 +58,298 @@ impl OptionInfo {
     }
 }
 
-macro_rules! option {
-    ($name:literal, $kind:literal, $what:expr, $set:expr, $show:expr) => {
-        OptionInfo { name: $name, kind: $kind, what: $what, set: $set, show: $show }
-    };
-}
-
-fn optional(value: &Option<String>) -> String {
-    value.clone().unwrap_or_default()
-}
-
 /// All options, in the order in which `docs/configuration.md` lists them.
 pub(crate) const OPTIONS: &[OptionInfo] = &[
-    option!(
-        "data",
-        "directory",
-        "The directory of the store, created if it is missing. Required.",
-        |c, v| v.text().map(|text| c.data = text.into()),
-        |c| c.data.display().to_string()
-    ),
-    option!(
-        "listen-resp",
-        "address",
-        "Where Redis clients connect. With port 0, here and below, the system chooses a port and the node prints it.",
-        |c, v| value::address(v.text()?).map(|a| c.listen_resp = a),
-        |c| c.listen_resp.clone()
-    ),
-    option!(
-        "listen-peer",
-        "address",
-        "Where other nodes and gRPC clients connect.",
-        |c, v| value::address(v.text()?).map(|a| c.listen_peer = a),
-        |c| c.listen_peer.clone()
-    ),
-    option!(
-        "listen-http",
-        "address",
-        "Where HTTP clients and `esker cluster` connect.",
-        |c, v| value::address(v.text()?).map(|a| c.listen_http = a),
-        |c| c.listen_http.clone()
-    ),
-    option!(
-        "advertise-resp",
-        "address",
-        "The address that clients are told to use, if it differs from `listen-resp`.",
-        |c, v| value::address(v.text()?).map(|a| c.advertise_resp = Some(a)),
-        |c| optional(&c.advertise_resp)
-    ),
-    option!(
-        "advertise-peer",
-        "address",
-        "The address that other nodes use, if it differs from `listen-peer`. Required if `listen-peer` is `0.0.0.0`.",
-        |c, v| value::address(v.text()?).map(|a| c.advertise_peer = Some(a)),
-        |c| optional(&c.advertise_peer)
-    ),
-    option!(
-        "advertise-http",
-        "address",
-        "The HTTP address that other nodes use, if it differs from `listen-http`.",
-        |c, v| value::address(v.text()?).map(|a| c.advertise_http = Some(a)),
-        |c| optional(&c.advertise_http)
-    ),
-    option!(
-        "join",
-        "list of addresses",
-        "Peer addresses of nodes of the cluster to join. Without any, the node begins a cluster or stays alone.",
-        |c, v| {
-            c.join = v.list().iter().map(|a| value::address(a)).collect::<Result<_, _>>()?;
-            Ok(())
-        },
-        |c| c.join.join(",")
-    ),
-    option!(
-        "zone",
-        "name",
-        "The failure domain of the node, such as its rack. Replicas of a key go to different zones if possible.",
-        |c, v| v.text().map(|text| c.zone = text.to_owned()),
-        |c| c.zone.clone()
-    ),
-    option!(
-        "dc",
-        "name",
-        "The data centre of the node, for levels that count by data centre.",
-        |c, v| v.text().map(|text| c.dc = text.to_owned()),
-        |c| c.dc.clone()
-    ),
-    option!(
-        "weight",
-        "number",
-        "How much data the node takes, relative to others.",
-        |c, v| value::number(v.text()?, 1, 1000).map(|n| c.weight = n as u32),
-        |c| c.weight.to_string()
-    ),
-    option!(
-        "copy-pause",
-        "number",
-        "While the node copies data from other nodes and serves clients, it pauses this many times as long as it copies. A higher \
-         value disturbs clients less; 0 copies at full speed.",
-        |c, v| value::number(v.text()?, 0, 100).map(|n| c.copy_pause = n as u32),
-        |c| c.copy_pause.to_string()
-    ),
-    option!(
-        "replicas",
-        "number",
-        "Copies of each pair in replicated keyspaces.",
-        |c, v| value::number(v.text()?, 1, 16).map(|n| c.replicas = n as u32),
-        |c| c.replicas.to_string()
-    ),
-    option!(
-        "level",
-        "level",
-        "The consistency level of requests that set none: ANY, ONE, TWO, THREE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM or \
-         EACH_QUORUM.",
-        |c, v| value::level(v.text()?).map(|l| c.level = l),
-        |c| c.level.to_string()
-    ),
-    option!(
-        "conflicts",
-        "causal, last_write_wins or linearizable",
-        "Concurrent writes in a cluster that this node begins: `causal` keeps all as siblings, \
-         `last_write_wins` loses all but one, `linearizable` orders them.",
-        |c, v| value::conflicts(v.text()?).map(|m| c.conflicts = m),
-        |c| value::show_conflicts(c.conflicts)
-    ),
-    option!(
-        "siblings",
-        "error, newest or auto",
-        "What `GET` returns for a key with several siblings. `auto` means `newest`, but `error` in clusters that \
-         0.1.0 created.",
-        |c, v| value::choose(v.text()?, &value::SIBLINGS).map(|s| c.siblings = s),
-        |c| value::name_of(&c.siblings, &value::SIBLINGS)
-    ),
-    option!(
-        "databases",
-        "list of names",
-        "The served keyspaces, in the order of their `SELECT` numbers. Missing ones are created. Without it, a single node \
-         has 15 more databases, each created with its first write.",
-        |c, v| {
+    OptionInfo {
+        name: "data",
+        kind: "directory",
+        what: "The directory of the store, created if it is missing. Required.",
+        set: |c, v| v.text().map(|text| c.data = text.into()),
+        show: |c| c.data.display().to_string(),
+    },
+    OptionInfo {
+        name: "listen-resp",
+        kind: "address",
+        what: "Where Redis clients connect. With port 0, here and below, the system chooses a port and the node prints it.",
+        set: |c, v| value::address(v.text()?).map(|a| c.listen_resp = a),
+        show: |c| c.listen_resp.clone(),
+    },
+    OptionInfo {
+        name: "listen-peer",
+        kind: "address",
+        what: "Where other nodes and gRPC clients connect.",
+        set: |c, v| value::address(v.text()?).map(|a| c.listen_peer = a),
+        show: |c| c.listen_peer.clone(),
+    },
+    OptionInfo {
+        name: "listen-http",
+        kind: "address",
+        what: "Where HTTP clients and `esker cluster` connect.",
+        set: |c, v| value::address(v.text()?).map(|a| c.listen_http = a),
+        show: |c| c.listen_http.clone(),
+    },
+    OptionInfo {
+        name: "advertise-resp",
+        kind: "address",
+        what: "The address that clients are told to use, if it differs from `listen-resp`.",
+        set: |c, v| value::address(v.text()?).map(|a| c.advertise_resp = Some(a)),
+        show: |c| c.advertise_resp.clone().unwrap_or_default(),
+    },
+    OptionInfo {
+        name: "advertise-peer",
+        kind: "address",
+        what: "The address that other nodes use, if it differs from `listen-peer`. Required if `listen-peer` is `0.0.0.0`.",
+        set: |c, v| value::address(v.text()?).map(|a| c.advertise_peer = Some(a)),
+        show: |c| c.advertise_peer.clone().unwrap_or_default(),
+    },
+    OptionInfo {
+        name: "advertise-http",
+        kind: "address",
+        what: "The HTTP address that other nodes use, if it differs from `listen-http`.",
+        set: |c, v| value::address(v.text()?).map(|a| c.advertise_http = Some(a)),
+        show: |c| c.advertise_http.clone().unwrap_or_default(),
+    },
+    OptionInfo {
+        name: "join",
+        kind: "list of addresses",
+        what: "Peer addresses of nodes of the cluster to join. Without any, the node begins a cluster or stays alone.",
+        set: |c, v| v.each(value::address).map(|all| c.join = all),
+        show: |c| c.join.join(","),
+    },
+    OptionInfo {
+        name: "zone",
+        kind: "name",
+        what: "The failure domain of the node, such as its rack. Replicas of a key go to different zones if possible.",
+        set: |c, v| v.text().map(|text| c.zone = text.to_owned()),
+        show: |c| c.zone.clone(),
+    },
+    OptionInfo {
+        name: "dc",
+        kind: "name",
+        what: "The data centre of the node, for levels that count by data centre.",
+        set: |c, v| v.text().map(|text| c.dc = text.to_owned()),
+        show: |c| c.dc.clone(),
+    },
+    OptionInfo {
+        name: "weight",
+        kind: "number",
+        what: "How much data the node takes, relative to others.",
+        set: |c, v| value::number(v.text()?, 1, 1000).map(|n| c.weight = n as u32),
+        show: |c| c.weight.to_string(),
+    },
+    OptionInfo {
+        name: "copy-pause",
+        kind: "number",
+        what: "While the node copies data from other nodes and serves clients, it pauses this many times as long as it copies. A higher \
+               value disturbs clients less; 0 copies at full speed.",
+        set: |c, v| value::number(v.text()?, 0, 100).map(|n| c.copy_pause = n as u32),
+        show: |c| c.copy_pause.to_string(),
+    },
+    OptionInfo {
+        name: "replicas",
+        kind: "number",
+        what: "Copies of each pair in replicated keyspaces.",
+        set: |c, v| value::number(v.text()?, 1, 16).map(|n| c.replicas = n as u32),
+        show: |c| c.replicas.to_string(),
+    },
+    OptionInfo {
+        name: "level",
+        kind: "level",
+        what: "The consistency level of requests that set none: ANY, ONE, TWO, THREE, QUORUM, ALL, LOCAL_ONE, LOCAL_QUORUM or \
+               EACH_QUORUM.",
+        set: |c, v| value::level(v.text()?).map(|l| c.level = l),
+        show: |c| c.level.to_string(),
+    },
+    OptionInfo {
+        name: "conflicts",
+        kind: "causal, last_write_wins or linearizable",
+        what: "Concurrent writes in a cluster that this node begins: `causal` keeps all as siblings, \
+               `last_write_wins` loses all but one, `linearizable` orders them.",
+        set: |c, v| value::conflicts(v.text()?).map(|m| c.conflicts = m),
+        show: |c| value::show_conflicts(c.conflicts),
+    },
+    OptionInfo {
+        name: "siblings",
+        kind: "error, newest or auto",
+        what: "What `GET` returns for a key with several siblings. `auto` means `newest`, but `error` in clusters that \
+               0.1.0 created.",
+        set: |c, v| value::choose(v.text()?, &value::SIBLINGS).map(|s| c.siblings = s),
+        show: |c| value::name_of(&c.siblings, &value::SIBLINGS),
+    },
+    OptionInfo {
+        name: "databases",
+        kind: "list of names",
+        what: "The served keyspaces, in the order of their `SELECT` numbers. Missing ones are created. Without it, a single node \
+               has 15 more databases, each created with its first write.",
+        set: |c, v| {
             c.databases = v.list();
             c.more_databases = false;
             if c.databases.is_empty() { Err("the list is empty; name a keyspace".to_owned()) } else { Ok(()) }
         },
-        |c| c.databases.join(",")
-    ),
-    option!(
-        "durability",
-        "synced or buffered",
-        "What an acknowledged write survives: `synced` a power loss, `buffered` a killed process.",
-        |c, v| value::choose(v.text()?, &value::DURABILITY).map(|d| c.durability = d),
-        |c| value::name_of(&c.durability, &value::DURABILITY)
-    ),
-    option!(
-        "memory-budget",
-        "size",
-        "Memory for memtables, caches and compaction.",
-        |c, v| value::size(v.text()?, esker::MIN_MEMORY_BUDGET as u64, 1 << 46).map(|n| c.memory_budget = n),
-        |c| value::show_size(c.memory_budget)
-    ),
-    option!(
-        "maxmemory",
-        "size as in Redis",
-        "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and joins no cluster. `1m` is a million \
-         bytes, `1mb` is 1MiB.",
-        |c, v| maxmemory::size(v.text()?).map(|n| c.maxmemory = n),
-        |c| c.maxmemory.to_string()
-    ),
-    option!(
-        "maxmemory-policy",
-        "noeviction, allkeys-lru, allkeys-lfu or volatile-ttl",
-        "Which keys a full cache deletes: none, the least recently used, the least frequently used, or those that expire first.",
-        |c, v| maxmemory::policy(v.text()?).map(|p| c.maxmemory_policy = p),
-        |c| maxmemory::show_policy(c.maxmemory_policy)
-    ),
-    option!(
-        "max-pair-bytes",
-        "size",
-        "The largest key and value together.",
-        |c, v| value::size(v.text()?, 64, esker::MAX_VALUE_LEN as u64).map(|n| c.max_pair_bytes = n),
-        |c| value::show_size(c.max_pair_bytes)
-    ),
-    option!(
-        "max-request-bytes",
-        "size",
-        "The largest request, with all its arguments. After a larger one, the client is disconnected.",
-        |c, v| value::size(v.text()?, 64 << 10, 1 << 30).map(|n| c.max_request_bytes = n),
-        |c| value::show_size(c.max_request_bytes)
-    ),
-    option!(
-        "max-clients",
-        "number",
-        "The most clients at once. Further ones get an error and are disconnected.",
-        |c, v| value::number(v.text()?, 1, 1_000_000).map(|n| c.max_clients = n as usize),
-        |c| c.max_clients.to_string()
-    ),
-    option!(
-        "client-output-limit",
-        "size",
-        "Memory for one client's waiting answers. If one answer is larger, the client is disconnected.",
-        |c, v| value::size(v.text()?, 64 << 10, 1 << 40).map(|n| c.client_output_limit = n),
-        |c| value::show_size(c.client_output_limit)
-    ),
-    option!(
-        "client-memory",
-        "size",
-        "Memory for the requests and answers of all clients, at least twice `max-request-bytes`. If it is full, the client \
-         that holds most is disconnected.",
-        |c, v| value::size(v.text()?, 1 << 20, 1 << 46).map(|n| c.client_memory = n),
-        |c| value::show_size(c.client_memory)
-    ),
-    option!(
-        "client-write-timeout",
-        "time",
-        "How long a client may read none of its waiting answers before it is disconnected.",
-        |c, v| value::duration(v.text()?).map(|d| c.client_write_timeout = d),
-        |c| value::show_duration(c.client_write_timeout)
-    ),
-    option!(
-        "request-timeout",
-        "time",
-        "How long a request waits for replicas before its outcome counts as unknown; at most 60 s.",
-        |c, v| value::duration_up_to(v.text()?, 60).map(|d| c.request_timeout = d),
-        |c| value::show_duration(c.request_timeout)
-    ),
-    option!(
-        "scripts",
-        "yes or no",
-        "Whether clients may use `EVAL`, its variants, and `SCRIPT`.",
-        |c, v| value::boolean(v.text()?).map(|yes| c.scripts = yes),
-        |c| if c.scripts { "yes" } else { "no" }.to_owned()
-    ),
-    option!(
-        "script-time-limit",
-        "time",
-        "How long a script, or a transaction with scripts, may run; at most 60 s.",
-        |c, v| value::duration_up_to(v.text()?, 60).map(|d| c.script_time_limit = d),
-        |c| value::show_duration(c.script_time_limit)
-    ),
-    option!(
-        "shutdown-timeout",
-        "time",
-        "How long a stopping node waits for clients to read their answers.",
-        |c, v| value::duration(v.text()?).map(|d| c.shutdown_timeout = d),
-        |c| value::show_duration(c.shutdown_timeout)
-    ),
-    option!(
-        "threads",
-        "number",
-        "Threads that serve connections. The default leaves one processor to flushes, compactions and syncs.",
-        |c, v| value::number(v.text()?, 1, 1024).map(|n| c.threads = n as usize),
-        |c| c.threads.to_string()
-    ),
-    option!(
-        "log",
-        "error, warn, info, debug or trace",
-        "The least important messages that are logged to standard error.",
-        |c, v| value::choose(v.text()?, &value::LOG).map(|l| c.log = l),
-        |c| value::name_of(&c.log, &value::LOG)
-    ),
-    option!(
-        "password",
-        "text",
-        "The password of the user `default`. Without it and `users`, whoever connects may do everything.",
-        |c, v| {
+        show: |c| c.databases.join(","),
+    },
+    OptionInfo {
+        name: "durability",
+        kind: "synced or buffered",
+        what: "What an acknowledged write survives: `synced` a power loss, `buffered` a killed process.",
+        set: |c, v| value::choose(v.text()?, &value::DURABILITY).map(|d| c.durability = d),
+        show: |c| value::name_of(&c.durability, &value::DURABILITY),
+    },
+    OptionInfo {
+        name: "memory-budget",
+        kind: "size",
+        what: "Memory for memtables, caches and compaction.",
+        set: |c, v| {
+            value::size(v.text()?, esker::MIN_MEMORY_BUDGET as u64, 1 << 46).map(|n| c.memory_budget = n)
+        },
+        show: |c| value::show_size(c.memory_budget),
+    },
+    OptionInfo {
+        name: "maxmemory",
+        kind: "size as in Redis",
+        what: "Unless 0, the server is a cache of this size: it keeps its pairs only in memory, and joins no cluster. `1m` is a million \
+               bytes, `1mb` is 1MiB.",
+        set: |c, v| maxmemory::size(v.text()?).map(|n| c.maxmemory = n),
+        show: |c| c.maxmemory.to_string(),
+    },
+    OptionInfo {
+        name: "maxmemory-policy",
+        kind: "noeviction, allkeys-lru, allkeys-lfu or volatile-ttl",
+        what: "Which keys a full cache deletes: none, the least recently used, the least frequently used, or those that expire first.",
+        set: |c, v| maxmemory::policy(v.text()?).map(|p| c.maxmemory_policy = p),
+        show: |c| maxmemory::show_policy(c.maxmemory_policy),
+    },
+    OptionInfo {
+        name: "max-pair-bytes",
+        kind: "size",
+        what: "The largest key and value together.",
+        set: |c, v| value::size(v.text()?, 64, esker::MAX_VALUE_LEN as u64).map(|n| c.max_pair_bytes = n),
+        show: |c| value::show_size(c.max_pair_bytes),
+    },
+    OptionInfo {
+        name: "max-request-bytes",
+        kind: "size",
+        what: "The largest request, with all its arguments. After a larger one, the client is disconnected.",
+        set: |c, v| value::size(v.text()?, 64 << 10, 1 << 30).map(|n| c.max_request_bytes = n),
+        show: |c| value::show_size(c.max_request_bytes),
+    },
+    OptionInfo {
+        name: "max-clients",
+        kind: "number",
+        what: "The most clients at once. Further ones get an error and are disconnected.",
+        set: |c, v| value::number(v.text()?, 1, 1_000_000).map(|n| c.max_clients = n as usize),
+        show: |c| c.max_clients.to_string(),
+    },
+    OptionInfo {
+        name: "client-output-limit",
+        kind: "size",
+        what: "Memory for one client's waiting answers. If one answer is larger, the client is disconnected.",
+        set: |c, v| value::size(v.text()?, 64 << 10, 1 << 40).map(|n| c.client_output_limit = n),
+        show: |c| value::show_size(c.client_output_limit),
+    },
+    OptionInfo {
+        name: "client-memory",
+        kind: "size",
+        what: "Memory for the requests and answers of all clients, at least twice `max-request-bytes`. If it is full, the client \
+               that holds most is disconnected.",
+        set: |c, v| value::size(v.text()?, 1 << 20, 1 << 46).map(|n| c.client_memory = n),
+        show: |c| value::show_size(c.client_memory),
+    },
+    OptionInfo {
+        name: "client-write-timeout",
+        kind: "time",
+        what: "How long a client may read none of its waiting answers before it is disconnected.",
+        set: |c, v| value::duration(v.text()?).map(|d| c.client_write_timeout = d),
+        show: |c| value::show_duration(c.client_write_timeout),
+    },
+    OptionInfo {
+        name: "request-timeout",
+        kind: "time",
+        what: "How long a request waits for replicas before its outcome counts as unknown; at most 60 s.",
+        set: |c, v| value::duration_up_to(v.text()?, 60).map(|d| c.request_timeout = d),
+        show: |c| value::show_duration(c.request_timeout),
+    },
+    OptionInfo {
+        name: "scripts",
+        kind: "yes or no",
+        what: "Whether clients may use `EVAL`, its variants, and `SCRIPT`.",
+        set: |c, v| value::boolean(v.text()?).map(|yes| c.scripts = yes),
+        show: |c| if c.scripts { "yes" } else { "no" }.to_owned(),
+    },
+    OptionInfo {
+        name: "script-time-limit",
+        kind: "time",
+        what: "How long a script, or a transaction with scripts, may run; at most 60 s.",
+        set: |c, v| value::duration_up_to(v.text()?, 60).map(|d| c.script_time_limit = d),
+        show: |c| value::show_duration(c.script_time_limit),
+    },
+    OptionInfo {
+        name: "shutdown-timeout",
+        kind: "time",
+        what: "How long a stopping node waits for clients to read their answers.",
+        set: |c, v| value::duration(v.text()?).map(|d| c.shutdown_timeout = d),
+        show: |c| value::show_duration(c.shutdown_timeout),
+    },
+    OptionInfo {
+        name: "threads",
+        kind: "number",
+        what: "Threads that serve connections. The default leaves one processor to flushes, compactions and syncs.",
+        set: |c, v| value::number(v.text()?, 1, 1024).map(|n| c.threads = n as usize),
+        show: |c| c.threads.to_string(),
+    },
+    OptionInfo {
+        name: "log",
+        kind: "error, warn, info, debug or trace",
+        what: "The least important messages that are logged to standard error.",
+        set: |c, v| value::choose(v.text()?, &value::LOG).map(|l| c.log = l),
+        show: |c| value::name_of(&c.log, &value::LOG),
+    },
+    OptionInfo {
+        name: "password",
+        kind: "text",
+        what: "The password of the user `default`. Without it and `users`, whoever connects may do everything.",
+        set: |c, v| {
             let text = v.text()?;
             c.password = (!text.is_empty()).then(|| text.to_owned());
             c.empty_password = text.is_empty();
             Ok(())
         },
-        |c| optional(&c.password)
-    ),
-    option!(
-        "protected-mode",
-        "yes or no",
-        "Whether clients of other machines are refused while there is neither `password` nor `users`. By HTTP they may still read health, \
-         metrics, status and plans.",
-        |c, v| value::boolean(v.text()?).map(|yes| c.protected_mode = yes),
-        |c| if c.protected_mode { "yes" } else { "no" }.to_owned()
-    ),
-    option!(
-        "tls-cert",
-        "file",
-        "The node's certificate. With it, ports take only TLS.",
-        |c, v| v.text().map(|text| c.tls.certificate = text.into()),
-        |c| c.tls.certificate.display().to_string()
-    ),
-    option!(
-        "tls-key",
-        "file",
-        "The private key of `tls-cert`.",
-        |c, v| v.text().map(|text| c.tls.key = text.into()),
-        |c| c.tls.key.display().to_string()
-    ),
-    option!(
-        "tls-ca",
-        "file",
-        "The authority that signs all nodes' certificates.",
-        |c, v| v.text().map(|text| c.tls.authority = text.into()),
-        |c| c.tls.authority.display().to_string()
-    ),
-    option!(
-        "tls-optional",
-        "list of names",
-        "Ports that also work without TLS: `resp`, `peer`, `http`.",
-        |c, v| {
-            c.tls_optional = v.list().iter().map(|port| value::port(port)).collect::<Result<_, _>>()?;
-            Ok(())
-        },
-        |c| c.tls_optional.iter().map(|port| port.name()).collect::<Vec<_>>().join(",")
-    ),
+        show: |c| c.password.clone().unwrap_or_default(),
+    },
+    OptionInfo {
+        name: "protected-mode",
+        kind: "yes or no",
+        what: "Whether clients of other machines are refused while there is neither `password` nor `users`. By HTTP they may still read health, \
+               metrics, status and plans.",
+        set: |c, v| value::boolean(v.text()?).map(|yes| c.protected_mode = yes),
+        show: |c| if c.protected_mode { "yes" } else { "no" }.to_owned(),
+    },
+    OptionInfo {
+        name: "tls-cert",
+        kind: "file",
+        what: "The node's certificate. With it, ports take only TLS.",
+        set: |c, v| v.text().map(|text| c.tls.certificate = text.into()),
+        show: |c| c.tls.certificate.display().to_string(),
+    },
+    OptionInfo {
+        name: "tls-key",
+        kind: "file",
+        what: "The private key of `tls-cert`.",
+        set: |c, v| v.text().map(|text| c.tls.key = text.into()),
+        show: |c| c.tls.key.display().to_string(),
+    },
+    OptionInfo {
+        name: "tls-ca",
+        kind: "file",
+        what: "The authority that signs all nodes' certificates.",
+        set: |c, v| v.text().map(|text| c.tls.authority = text.into()),
+        show: |c| c.tls.authority.display().to_string(),
+    },
+    OptionInfo {
+        name: "tls-optional",
+        kind: "list of names",
+        what: "Ports that also work without TLS: `resp`, `peer`, `http`.",
+        set: |c, v| v.each(value::port).map(|all| c.tls_optional = all),
+        show: |c| c.tls_optional.iter().map(|port| port.name()).collect::<Vec<_>>().join(","),
+    },
 ];

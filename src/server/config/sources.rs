@@ -2,26 +2,8 @@
 
 use super::options::{OPTIONS, OptionInfo, OptionValue};
 use super::suggest::{nearest, nearest_option, plain};
-use super::{Config, ConfigError, UserConfig, keyspaces, value};
-use std::fmt;
+use super::{Config, UserConfig, keyspaces, value};
 use std::path::{Path, PathBuf};
-
-/// Where an option was set.
-enum Origin {
-    File(String),
-    Variable(String),
-    Flag(String),
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Origin::File(path) => write!(f, "from the file {path}"),
-            Origin::Variable(name) => write!(f, "from the environment variable {name}"),
-            Origin::Flag(name) => write!(f, "from the flag --{name}"),
-        }
-    }
-}
 
 /// The sources of a server's options. The file can change while the server runs.
 pub(crate) struct Sources {
@@ -35,22 +17,23 @@ impl Sources {
     ///
     /// # Errors
     /// Returns a message that describes the first mistake in the options.
-    pub(crate) fn load(&self) -> Result<Config, ConfigError> {
+    pub(crate) fn load(&self) -> Result<Config, String> {
         let mut config = Config::default();
         if let Some(path) = &self.file {
             add_file(&mut config, &path.display().to_string(), &read(path)?)?;
         }
         let mut unknown = Vec::new();
         for (name, text) in self.environment.iter().cloned() {
+            let origin = format!("from the environment variable {name}");
             match OPTIONS.iter().find(|option| option.variable() == name) {
-                Some(option) => set(&mut config, option, &OptionValue::Text(text), &Origin::Variable(name))?,
+                Some(option) => set(&mut config, option, OptionValue::Text(text), &origin)?,
                 None if is_meant_for_us(&name, &text) => unknown.push(name),
                 None => {}
             }
         }
         for (name, text) in self.flags.iter().cloned() {
-            let option = find(&name, &Origin::Flag(name.clone()))?;
-            set(&mut config, option, &OptionValue::Text(text), &Origin::Flag(name))?;
+            let origin = format!("from the flag --{name}");
+            set(&mut config, find(&name, &origin)?, OptionValue::Text(text), &origin)?;
         }
         refuse_unknown_secrets(&config, &unknown)?;
         config.unknown_variables = unknown.iter().map(|name| no_option(name)).collect();
@@ -60,69 +43,59 @@ impl Sources {
 }
 
 /// Reads a text file. Some editors save it with a byte-order mark, or in UTF-16.
-fn read(path: &Path) -> Result<String, ConfigError> {
+fn read(path: &Path) -> Result<String, String> {
     let shown = path.display();
     let resolved = path.to_str().map_or_else(|| Ok(path.into()), |text| value::path(text).map(PathBuf::from));
-    let bytes = std::fs::read(resolved.map_err(ConfigError)?)
-        .map_err(|e| ConfigError(format!("cannot read the configuration {shown}: {e}; check the path")))?;
+    let bytes = std::fs::read(resolved?)
+        .map_err(|e| format!("cannot read the configuration {shown}: {e}; check the path"))?;
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-        char::decode_utf16(units).collect::<Result<String, _>>()
+        let wrong =
+            |_| format!("the configuration {shown} is not UTF-16, as its first bytes say; save it as UTF-8");
+        char::decode_utf16(units).collect::<Result<String, _>>().map_err(wrong)
     };
-    let not = |encoding: &str| {
-        ConfigError(format!("the configuration {shown} is not {encoding}; save it as UTF-8"))
+    let text = match &bytes[..] {
+        [0xff, 0xfe, ..] => return utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => return utf16(u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, text @ ..] | text => text,
     };
-    match &bytes[..] {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes).map_err(|_| not("UTF-16, as its first bytes say")),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes).map_err(|_| not("UTF-16, as its first bytes say")),
-        _ => match std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes)) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(e) => {
-                let line = 1 + bytes[..e.valid_up_to()].iter().filter(|b| **b == b'\n').count();
-                Err(ConfigError(format!(
-                    "line {line} of the configuration {shown} is not UTF-8; save the file in that encoding"
-                )))
-            }
-        },
-    }
-}
-
-fn set(
-    config: &mut Config,
-    option: &OptionInfo,
-    choice: &OptionValue,
-    origin: &Origin,
-) -> Result<(), ConfigError> {
-    config.given.insert(option.name);
-    let resolved = match choice {
-        OptionValue::Text(text) if matches!(option.kind, "directory" | "file") => {
-            value::path(text).map(OptionValue::Text)
-        }
-        other => Ok(other.clone()),
-    };
-    resolved
-        .and_then(|choice| (option.set)(config, &choice))
-        .map_err(|bad| ConfigError(format!("the option `{}` {origin} is wrong: {bad}", option.name)))
-}
-
-fn find(name: &str, origin: &Origin) -> Result<&'static OptionInfo, ConfigError> {
-    OPTIONS.iter().find(|option| option.name == plain(name)).ok_or_else(|| {
-        let nearest = nearest_option(name);
-        ConfigError(format!("there is no option `{name}`, {origin}; did you mean `{nearest}`?"))
+    std::str::from_utf8(text).map(str::to_owned).map_err(|e| {
+        let line = 1 + bytes[..e.valid_up_to()].iter().filter(|b| **b == b'\n').count();
+        format!("line {line} of the configuration {shown} is not UTF-8; save the file in that encoding")
     })
 }
 
-fn add_file(config: &mut Config, path: &str, text: &str) -> Result<(), ConfigError> {
-    let origin = Origin::File(path.to_owned());
+/// `origin` says where the option was set, such as "from the flag --data".
+fn set(config: &mut Config, option: &OptionInfo, value: OptionValue, origin: &str) -> Result<(), String> {
+    config.given.insert(option.name);
+    let wrong = |why| format!("the option `{}` {origin} is wrong: {why}", option.name);
+    let value = match (option.kind, value) {
+        ("directory" | "file", OptionValue::Text(text)) => {
+            OptionValue::Text(value::path(&text).map_err(wrong)?)
+        }
+        (_, other) => other,
+    };
+    (option.set)(config, &value).map_err(wrong)
+}
+
+fn find(name: &str, origin: &str) -> Result<&'static OptionInfo, String> {
+    OPTIONS.iter().find(|option| option.name == plain(name)).ok_or_else(|| {
+        let nearest = nearest_option(name);
+        format!("there is no option `{name}`, {origin}; did you mean `{nearest}`?")
+    })
+}
+
+fn add_file(config: &mut Config, path: &str, text: &str) -> Result<(), String> {
+    let origin = format!("from the file {path}");
     let table: toml::Table = text.parse().map_err(|e: toml::de::Error| {
         let line =
             e.span().map_or(1, |span| text.get(..span.start).map_or(1, |t| t.matches('\n').count() + 1));
         let what = e.message().lines().collect::<Vec<_>>().join(", ");
-        ConfigError(format!("line {line} of the configuration {path} is not TOML: {what}"))
+        format!("line {line} of the configuration {path} is not TOML: {what}")
     })?;
     for (name, value) in &table {
         if name == "users" {
-            config.users = users(value, &origin)?;
+            config.users = users(value).map_err(|why| format!("`users` {origin} is wrong: {why}"))?;
             continue;
         }
         if name == "keyspaces" {
@@ -130,20 +103,17 @@ fn add_file(config: &mut Config, path: &str, text: &str) -> Result<(), ConfigErr
             continue;
         }
         if value.is_table() && OPTIONS.iter().all(|option| option.name != plain(name)) {
-            return Err(ConfigError(format!(
+            return Err(format!(
                 "there is no section `{name}`, {origin}; put options at the top of the file, without sections"
-            )));
+            ));
         }
         let option = find(name, &origin)?;
         if option.name != name && table.contains_key(option.name) {
-            return Err(ConfigError(format!(
-                "the option `{}` is set twice, {origin}; keep one",
-                option.name
-            )));
+            return Err(format!("the option `{}` is set twice, {origin}; keep one", option.name));
         }
         let choice = choice(value)
-            .ok_or_else(|| ConfigError(format!("the option `{name}` {origin} takes a value, not a table")))?;
-        set(config, option, &choice, &origin)?;
+            .ok_or_else(|| format!("the option `{name}` {origin} takes a value, not a table"))?;
+        set(config, option, choice, &origin)?;
     }
     Ok(())
 }
@@ -168,46 +138,38 @@ fn choice(value: &toml::Value) -> Option<OptionValue> {
 /// The keys of a table `[[users]]`.
 const USER_KEYS: [&str; 5] = ["name", "password", "keyspaces", "read-only", "scripts"];
 
-fn users(value: &toml::Value, origin: &Origin) -> Result<Vec<UserConfig>, ConfigError> {
-    let refuse = |what: &str| ConfigError(format!("`users` {origin} is wrong: {what}"));
-    let list = value.as_array().ok_or_else(|| refuse("write a table `[[users]]` for each user"))?;
-    list.iter()
-        .map(|entry| {
-            let user = entry.as_table().ok_or_else(|| refuse("write a table `[[users]]` for each user"))?;
-            if let Some(unknown) = user.keys().find(|key| !USER_KEYS.contains(&plain(key).as_str())) {
-                if OPTIONS.iter().any(|option| option.name == plain(unknown)) {
-                    return Err(refuse(&format!(
-                        "`{unknown}` is an option of the server, and not of a user; move it before the first `[[users]]`"
-                    )));
-                }
-                let nearest = nearest(unknown, USER_KEYS.into_iter());
-                return Err(refuse(&format!("a user has no `{unknown}`; did you mean `{nearest}`?")));
-            }
-            let text = |key: &str| match user.get(key) {
-                Some(toml::Value::String(text)) if !text.is_empty() => Ok(text.clone()),
-                None | Some(toml::Value::String(_)) => Err(refuse(&format!("each user needs a `{key}`"))),
-                Some(_) => Err(refuse(&format!("the `{key}` of a user is a text; write it in quotes"))),
-            };
-            let keyspaces = match user.get("keyspaces").map(choice) {
-                None => None,
-                Some(Some(OptionValue::List(list))) => Some(list),
-                Some(_) => return Err(refuse("`keyspaces` is a list of names")),
-            };
-            let flag = |name: &str, default: bool| match user.iter().find(|(key, _)| plain(key) == name) {
-                None => Ok(default),
-                Some((_, yes)) => scalar(yes)
-                    .and_then(|text| value::boolean(&text).ok())
-                    .ok_or_else(|| refuse(&format!("`{name}` is true or false"))),
-            };
-            Ok(UserConfig {
-                name: text("name")?,
-                password: text("password")?,
-                keyspaces,
-                read_only: flag("read-only", false)?,
-                scripts: flag("scripts", true)?,
-            })
-        })
-        .collect()
+fn users(value: &toml::Value) -> Result<Vec<UserConfig>, String> {
+    const SHAPE: &str = "write a table `[[users]]` for each user";
+    value.as_array().ok_or(SHAPE)?.iter().map(|entry| user(entry.as_table().ok_or(SHAPE)?)).collect()
+}
+
+fn user(table: &toml::Table) -> Result<UserConfig, String> {
+    if let Some(unknown) = table.keys().find(|key| !USER_KEYS.contains(&plain(key).as_str())) {
+        if OPTIONS.iter().any(|option| option.name == plain(unknown)) {
+            return Err(format!(
+                "`{unknown}` is an option of the server, and not of a user; move it before the first `[[users]]`"
+            ));
+        }
+        let nearest = nearest(unknown, USER_KEYS.into_iter());
+        return Err(format!("a user has no `{unknown}`; did you mean `{nearest}`?"));
+    }
+    let text = |key: &str| match table.get(key) {
+        Some(toml::Value::String(text)) if !text.is_empty() => Ok(text.clone()),
+        None | Some(toml::Value::String(_)) => Err(format!("each user needs a `{key}`")),
+        Some(_) => Err(format!("the `{key}` of a user is a text; write it in quotes")),
+    };
+    let keyspaces = match table.get("keyspaces").map(choice) {
+        None => None,
+        Some(Some(OptionValue::List(list))) => Some(list),
+        Some(_) => return Err("`keyspaces` is a list of names".to_owned()),
+    };
+    let flag = |name: &str, default: bool| {
+        let Some((_, yes)) = table.iter().find(|(key, _)| plain(key) == name) else { return Ok(default) };
+        scalar(yes).and_then(|text| value::boolean(&text).ok()).ok_or(format!("`{name}` is true or false"))
+    };
+    let (name, password) = (text("name")?, text("password")?);
+    let (read_only, scripts) = (flag("read-only", false)?, flag("scripts", true)?);
+    Ok(UserConfig { name, password, keyspaces, read_only, scripts })
 }
 
 /// Whether an unknown variable was probably meant as an option. Kubernetes sets variables of its own for a service called
@@ -238,12 +200,12 @@ fn no_option(name: &str) -> String {
 const SECRETS: [&str; 6] = ["PASS", "PWD", "SECRET", "AUTH", "TOKEN", "USERS"];
 
 /// Returns an error if the server has no password, but an unknown variable such as `ESKER_PASS` was probably meant to set one.
-fn refuse_unknown_secrets(config: &Config, unknown: &[String]) -> Result<(), ConfigError> {
+fn refuse_unknown_secrets(config: &Config, unknown: &[String]) -> Result<(), String> {
     let is_open = config.password.is_none() && config.users.is_empty();
     match unknown.iter().find(|name| SECRETS.iter().any(|word| name.contains(word))) {
-        Some(name) if is_open => Err(ConfigError(format!(
+        Some(name) if is_open => Err(format!(
             "there is no option for the environment variable {name}, and without `password` everybody may connect; did you mean ESKER_PASSWORD?"
-        ))),
+        )),
         _ => Ok(()),
     }
 }
@@ -261,7 +223,7 @@ mod tests {
             list.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect()
         };
         let flags = own(&[flags, &[("data", "d")]].concat());
-        Sources { file: Some(path), environment: own(environment), flags }.load().map_err(|e| e.to_string())
+        Sources { file: Some(path), environment: own(environment), flags }.load()
     }
 
     #[test]
@@ -344,7 +306,7 @@ mod tests {
             assert_eq!(config.dc, "z\u{fc}rich");
         }
         std::fs::write(&path, b"data = \"d\"\ndc = \"z\xfcrich\"\n").unwrap();
-        let sentence = sources.load().unwrap_err().to_string();
+        let sentence = sources.load().unwrap_err();
         assert!(sentence.contains("line 2 of") && sentence.contains("UTF-8"), "{sentence}");
     }
 

@@ -113,11 +113,8 @@ pub(super) fn number(text: &str, least: u64, most: u64) -> Result<u64, InvalidVa
 /// Parses a size in bytes, which must be in `least..=most`.
 pub(super) fn size(text: &str, least: u64, most: u64) -> Result<u64, InvalidValue> {
     let bytes = parse_size(text)?;
-    if (least..=most).contains(&bytes) {
-        Ok(bytes)
-    } else {
-        Err(format!("`{text}` is not between {least} and {most} bytes"))
-    }
+    let within = (least..=most).contains(&bytes).then_some(bytes);
+    within.ok_or_else(|| format!("`{text}` is not between {least} and {most} bytes"))
 }
 
 /// Parses a duration from 1 ms to a year, such as `500ms`, `0.5s`, `5min` or `1m30s`. A number without a unit means seconds.
@@ -152,13 +149,10 @@ pub(super) fn duration(text: &str) -> Result<Duration, InvalidValue> {
 /// Parses a duration of at least 1 ms and at most `seconds` seconds.
 pub(super) fn duration_up_to(text: &str, seconds: u64) -> Result<Duration, InvalidValue> {
     let time = duration(text)?;
-    match time {
-        Duration::ZERO => Err(format!("`{text}` is too short; use 1ms or more")),
-        time if time > Duration::from_secs(seconds) => {
-            Err(format!("`{text}` is too long; use at most {seconds} s"))
-        }
-        time => Ok(time),
+    if time > Duration::from_secs(seconds) {
+        return Err(format!("`{text}` is too long; use at most {seconds} s"));
     }
+    Ok(time)
 }
 
 pub(super) fn show_duration(duration: Duration) -> String {

@@ -127,14 +127,10 @@ fn timed(
     good: impl Fn(&Reply) -> bool,
 ) -> Result<Duration, String> {
     let began = Instant::now();
-    let answer = match connection.take().map_or_else(|| Client::connect(port), Ok) {
-        Ok(mut client) => {
-            let answer = client.ask(words);
-            *connection = answer.is_ok().then_some(client);
-            answer
-        }
-        Err(error) => Err(error),
-    };
+    let answer = connection
+        .take()
+        .map_or_else(|| Client::connect(port), Ok)
+        .and_then(|mut client| client.ask(words).inspect(|_| *connection = Some(client)));
     match answer {
         Ok(reply) if good(&reply) => Ok(began.elapsed()),
         Ok(reply) => Err(format!("{} answered {}", words.first().unwrap_or(&""), reply.text())),

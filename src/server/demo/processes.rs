@@ -1,7 +1,8 @@
 //! [`Nodes`]: the processes of the demonstration. [`Nodes::end`] stops all of them.
 
-use crate::http::request;
+use crate::http::Client;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::net::TcpListener;
@@ -35,9 +36,10 @@ pub(crate) struct Nodes {
     running: Mutex<Running>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Running {
-    children: Vec<Option<Child>>,
+    /// The process of each node that runs.
+    children: BTreeMap<usize, Child>,
     /// Whether no more nodes may be started.
     over: bool,
 }
@@ -45,13 +47,8 @@ struct Running {
 impl Nodes {
     /// Prepares `count` nodes that will run this binary, with their data under `dir`. Does not start them.
     pub(crate) fn new(dir: &Path, count: usize) -> io::Result<Nodes> {
-        let running = Running { children: (0..count).map(|_| None).collect(), over: false };
-        Ok(Nodes {
-            binary: std::env::current_exe()?,
-            dir: dir.to_owned(),
-            ports: free_ports(count)?,
-            running: Mutex::new(running),
-        })
+        let (binary, ports) = (std::env::current_exe()?, free_ports(count)?);
+        Ok(Nodes { binary, dir: dir.to_owned(), ports, running: Mutex::default() })
     }
 
     fn running(&self) -> MutexGuard<'_, Running> {
@@ -77,10 +74,9 @@ impl Nodes {
     pub(super) fn start(&self, node: usize) -> Result<(), String> {
         let mut running = self.unless_over()?;
         let (ports, first) = (self.port(node)?, self.port(0)?);
-        let log = self.log_of(node);
         let error_text = |error: io::Error| format!("node {} does not start: {error}", node + 1);
         fs::create_dir_all(&self.dir).map_err(error_text)?;
-        let log = File::options().create(true).append(true).open(log).map_err(error_text)?;
+        let log = File::options().create(true).append(true).open(self.log_of(node)).map_err(error_text)?;
         let mut command = Command::new(&self.binary);
         // The user's `ESKER_*` environment variables may be meant for another server. They must not affect these nodes.
         for (name, _) in std::env::vars_os() {
@@ -104,16 +100,13 @@ impl Nodes {
             .stdout(log.try_clone().map_err(error_text)?)
             .stderr(log)
             .process_group(0);
-        let child = command.spawn().map_err(error_text)?;
-        if let Some(slot) = running.children.get_mut(node) {
-            *slot = Some(child);
-        }
+        running.children.insert(node, command.spawn().map_err(error_text)?);
         Ok(())
     }
 
     /// Kills a node, as in a crash.
     pub(super) fn kill(&self, node: usize) {
-        let child = self.running().children.get_mut(node).and_then(Option::take);
+        let child = self.running().children.remove(&node);
         if let Some(mut child) = child {
             let _ = child.kill();
             let _ = child.wait();
@@ -124,10 +117,10 @@ impl Nodes {
     pub(crate) fn end(&self) {
         let mut running = self.running();
         running.over = true;
-        for child in running.children.iter_mut().filter_map(Option::as_mut) {
+        for child in running.children.values_mut() {
             let _ = child.kill();
         }
-        for mut child in running.children.iter_mut().filter_map(Option::take) {
+        for mut child in std::mem::take(&mut running.children).into_values() {
             let _ = child.wait();
         }
     }
@@ -136,7 +129,7 @@ impl Nodes {
     pub(crate) fn keep(&self) -> Vec<u32> {
         let mut running = self.running();
         running.over = true;
-        running.children.iter_mut().filter_map(Option::take).map(|child| child.id()).collect()
+        std::mem::take(&mut running.children).into_values().map(|child| child.id()).collect()
     }
 
     fn log_of(&self, node: usize) -> PathBuf {
@@ -146,8 +139,8 @@ impl Nodes {
     /// Fetches `/status` from a node and returns its `node` field. Returns `None` if the node does not answer, or is
     /// still opening its store.
     pub(super) fn status(&self, node: usize) -> Option<Value> {
-        let http = self.ports.get(node)?.http;
-        let response = request(&format!("127.0.0.1:{http}"), None, "GET", "/status", None).ok()?;
+        let address = format!("127.0.0.1:{}", self.ports.get(node)?.http);
+        let response = Client { address, ..Client::default() }.request("GET", "/status").ok()?;
         let mut document: Value = serde_json::from_str(&response.body).ok()?;
         Some(document.get_mut("node")?.take()).filter(Value::is_object)
     }
@@ -159,12 +152,7 @@ impl Nodes {
             if let Some(status) = self.status(node).filter(&wanted) {
                 return Ok(status);
             }
-            let ended = self
-                .running()
-                .children
-                .get_mut(node)
-                .and_then(Option::as_mut)
-                .and_then(|child| child.try_wait().ok().flatten());
+            let ended = self.running().children.get_mut(&node).and_then(|child| child.try_wait().ok()?);
             let last = || last_line(&self.log_of(node));
             if let Some(status) = ended {
                 return Err(format!("node {} ended with {status}: {}", node + 1, last()));

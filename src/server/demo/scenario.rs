@@ -61,8 +61,8 @@ impl Scenario<'_> {
     }
 
     fn connect(&self, node: usize) -> StepResult<Client> {
-        Client::connect(self.resp(node))
-            .map_err(|error| DemoError::Wrong(format!("node {} cannot be reached: {error}", node + 1)))
+        let failed = |error| format!("node {} cannot be reached: {error}", node + 1);
+        Ok(Client::connect(self.resp(node)).map_err(failed)?)
     }
 
     /// Whether a node's status shows all members alive.
@@ -140,9 +140,8 @@ impl Scenario<'_> {
     }
 
     fn ask(&self, node: usize, words: &[&str]) -> StepResult<Reply> {
-        let failed =
-            |error| DemoError::Wrong(format!("node {} was asked `{}`: {error}", node + 1, words.join(" ")));
-        self.connect(node)?.ask(words).map_err(failed)
+        let failed = |error| format!("node {} was asked `{}`: {error}", node + 1, words.join(" "));
+        Ok(self.connect(node)?.ask(words).map_err(failed)?)
     }
 
     /// The context of the cart, and its siblings.
@@ -241,21 +240,18 @@ impl Scenario<'_> {
         self.nodes.until(VICTIM, has_members)?;
         self.say.line(&format!("It answers after {:.1} s.", began.elapsed().as_secs_f64()))?;
         let mut last = u64::MAX;
-        while began.elapsed() < Duration::from_secs(60) && last > 0 {
-            let hints = self.hints();
+        while last > 0 {
+            if began.elapsed() >= Duration::from_secs(60) {
+                return Err(format!("after a minute {last} hints still wait for node {victim}").into());
+            }
+            let (hints, seconds) = (self.hints(), began.elapsed().as_secs_f64());
             if hints != last {
-                self.say
-                    .line(&format!("{:>4.1} s: {hints} hints wait for it", began.elapsed().as_secs_f64()))?;
+                self.say.line(&format!("{seconds:>4.1} s: {hints} hints wait for it"))?;
             }
             last = hints;
             if last > 0 {
                 std::thread::sleep(Duration::from_millis(500));
             }
-        }
-        if last > 0 {
-            return Err(DemoError::Wrong(format!(
-                "after a minute {last} hints still wait for node {victim}"
-            )));
         }
         self.nodes.until(0, |status| self.is_whole(status))?;
         let alone = self.missing(VICTIM, "ONE", written)?;
@@ -277,7 +273,7 @@ impl Scenario<'_> {
 
     /// Reads the pairs in `written` through `node` at consistency `level`. Returns how many are missing or have another value.
     fn missing(&self, node: usize, level: &str, written: &[(String, String)]) -> StepResult<usize> {
-        let failed = |error: io::Error| DemoError::Wrong(format!("node {} does not read: {error}", node + 1));
+        let failed = |error: io::Error| format!("node {} does not read: {error}", node + 1);
         let mut client = self.connect(node)?;
         client.ask(&["EK.LEVEL", level]).map_err(failed)?;
         let mut missing = 0;

@@ -32,16 +32,13 @@ pub(super) async fn adopt(Call { server, is_post, query, .. }: Call) -> Result<V
         let (progress, pairs) = database.adoption();
         return Ok(describe(&name, progress, pairs));
     }
+    let adoption = format!("the adoption of the keyspace `{name}`");
     tasks::spawn(async move {
         let Some(database) = server.databases.get(number) else { return };
         database.adopt(server.config.max_pair_bytes).await;
         match database.adoption() {
-            (AdoptionProgress::Failed(why), _) => {
-                tracing::warn!("the adoption of the keyspace `{}` failed: {why}", database.name)
-            }
-            (_, pairs) => {
-                tracing::info!("the adoption of the keyspace `{}` ended: {pairs} pairs", database.name)
-            }
+            (AdoptionProgress::Failed(why), _) => tracing::warn!("{adoption} failed: {why}"),
+            (_, pairs) => tracing::info!("{adoption} ended: {pairs} pairs"),
         }
     });
     Ok(describe(&name, AdoptionProgress::Running, 0))

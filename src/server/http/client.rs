@@ -1,7 +1,6 @@
-//! [`request`]: a small HTTP/1.1 client for the command line. It supports only the responses that a node sends.
+//! [`Client`]: a small HTTP/1.1 client for the command line. It supports only the responses that a node sends.
 
 use crate::tls::{TLS_ONLY, TrustedAuthority};
-use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
@@ -28,6 +27,11 @@ pub(crate) struct HttpResponse<Body = String> {
     pub(crate) body: Body,
 }
 
+type BinaryResponse = HttpResponse<Vec<u8>>;
+
+/// The bytes of a response, before they are parsed.
+type Answer = io::Result<Vec<u8>>;
+
 impl HttpResponse {
     /// Whether the node refuses the request because it does not use TLS.
     pub(crate) fn needs_tls(&self) -> bool {
@@ -35,101 +39,67 @@ impl HttpResponse {
     }
 }
 
-/// Why there is no response.
-#[derive(Debug)]
-pub(crate) enum HttpError {
-    /// The node cannot be reached, or the connection broke.
-    Io(io::Error),
-    /// The response does not come from an Esker node.
-    Foreign,
-    /// The connection ended before the response did.
-    Incomplete,
+const FOREIGN: &str = "the response is not that of a node";
+
+/// Sends requests to one node. Its errors say why there is no response.
+#[derive(Default)]
+pub(crate) struct Client {
+    /// The HTTP address of the node.
+    pub(crate) address: String,
+    /// With it, the connection uses TLS.
+    pub(crate) authority: Option<TrustedAuthority>,
+    /// The value of the header `Authorization`.
+    pub(crate) authorization: Option<String>,
 }
 
-impl fmt::Display for HttpError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            HttpError::Io(source) => match source.kind() {
-                io::ErrorKind::ConnectionRefused => f.write_str("nobody listens there"),
-                io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-                    f.write_str("nobody answers there in time")
-                }
-                _ => source.fmt(f),
-            },
-            HttpError::Incomplete => f.write_str("the connection ended without a complete response"),
-            HttpError::Foreign => f.write_str("the response is not that of a node"),
+impl Client {
+    /// Sends a request without a body, whose response is a text.
+    pub(crate) fn request(&self, method: &str, path: &str) -> Result<HttpResponse, String> {
+        let read = if method == "GET" { PATIENCE } else { COMMAND_PATIENCE };
+        let HttpResponse { status, body } = response(self.send(method, path, &[], read, PATIENCE))?;
+        Ok(HttpResponse { status, body: String::from_utf8(body).map_err(|_| FOREIGN)? })
+    }
+
+    /// Like [`request`](Self::request), with any bytes in the bodies of the request and the response.
+    pub(crate) fn transfer(&self, method: &str, path: &str, body: &[u8]) -> Result<BinaryResponse, String> {
+        response(self.send(method, path, body, TRANSFER_PATIENCE, TRANSFER_PATIENCE))
+    }
+
+    /// Returns all that the node answers. `read` and `write` are the timeouts.
+    fn send(&self, method: &str, path: &str, body: &[u8], read: Duration, write: Duration) -> Answer {
+        let (at, length) = (&self.address, body.len());
+        let stream = connect(at)?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(read))?;
+        stream.set_write_timeout(Some(write))?;
+        let secret = self.authorization.as_ref().map(|value| format!("Authorization: {value}\r\n"));
+        let head = format!(
+            "{method} {path} HTTP/1.1\r\nHost: {at}\r\n{}Content-Length: {length}\r\nConnection: close\r\n\r\n",
+            secret.unwrap_or_default()
+        );
+        let request = [head.as_bytes(), body].concat();
+        match &self.authority {
+            Some(authority) => exchange(authority.secure(at, stream)?, &request),
+            None => exchange(stream, &request),
         }
     }
 }
 
-impl From<io::Error> for HttpError {
-    fn from(source: io::Error) -> HttpError {
-        HttpError::Io(source)
-    }
+fn response(answer: Answer) -> Result<BinaryResponse, String> {
+    let answer = answer.map_err(|error| match error.kind() {
+        io::ErrorKind::ConnectionRefused => "nobody listens there".to_owned(),
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "nobody answers there in time".to_owned(),
+        _ => error.to_string(),
+    })?;
+    let is_cut = answer.is_empty() || answer.starts_with(b"HTTP/1.1 ");
+    Ok(parse(&answer).ok_or(if is_cut {
+        "the connection ended without a complete response"
+    } else {
+        FOREIGN
+    })?)
 }
 
-/// Sends a request to the node at this HTTP address, with TLS if there is an `authority`. `authorization` is the value of the
-/// header `Authorization`.
-pub(crate) fn request(
-    at: &str,
-    authority: Option<&TrustedAuthority>,
-    method: &str,
-    path: &str,
-    authorization: Option<&str>,
-) -> Result<HttpResponse, HttpError> {
-    let stream = connect(at)?;
-    stream.set_read_timeout(Some(if method == "GET" { PATIENCE } else { COMMAND_PATIENCE }))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    let HttpResponse { status, body } =
-        send(stream, at, authority, head(at, method, path, authorization, 0).as_bytes())?;
-    Ok(HttpResponse { status, body: String::from_utf8(body).map_err(|_| HttpError::Foreign)? })
-}
-
-/// Like [`request`], with any bytes in the bodies of the request and the response.
-pub(crate) fn transfer(
-    at: &str,
-    authority: Option<&TrustedAuthority>,
-    method: &str,
-    path: &str,
-    authorization: Option<&str>,
-    body: &[u8],
-) -> Result<HttpResponse<Vec<u8>>, HttpError> {
-    let stream = connect(at)?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(TRANSFER_PATIENCE))?;
-    stream.set_write_timeout(Some(TRANSFER_PATIENCE))?;
-    send(
-        stream,
-        at,
-        authority,
-        &[head(at, method, path, authorization, body.len()).as_bytes(), body].concat(),
-    )
-}
-
-fn head(at: &str, method: &str, path: &str, authorization: Option<&str>, length: usize) -> String {
-    let secret = authorization.map(|value| format!("Authorization: {value}\r\n")).unwrap_or_default();
-    format!(
-        "{method} {path} HTTP/1.1\r\nHost: {at}\r\n{secret}Content-Length: {length}\r\nConnection: close\r\n\r\n"
-    )
-}
-
-fn send(
-    stream: TcpStream,
-    at: &str,
-    authority: Option<&TrustedAuthority>,
-    request: &[u8],
-) -> Result<HttpResponse<Vec<u8>>, HttpError> {
-    let answer = match authority {
-        Some(authority) => exchange(authority.secure(at, stream)?, request)?,
-        None => exchange(stream, request)?,
-    };
-    parse(&answer).ok_or_else(|| match answer.is_empty() || answer.starts_with(b"HTTP/1.1 ") {
-        true => HttpError::Incomplete,
-        false => HttpError::Foreign,
-    })
-}
-
-fn exchange(mut stream: impl Read + Write, request: &[u8]) -> io::Result<Vec<u8>> {
+fn exchange(mut stream: impl Read + Write, request: &[u8]) -> Answer {
     stream.write_all(request)?;
     let mut answer = Vec::new();
     stream.take(MAX_ANSWER).read_to_end(&mut answer)?;
@@ -149,7 +119,7 @@ fn connect(at: &str) -> io::Result<TcpStream> {
 }
 
 /// Parses a response. `None` if it is incomplete or invalid.
-fn parse(answer: &[u8]) -> Option<HttpResponse<Vec<u8>>> {
+fn parse(answer: &[u8]) -> Option<BinaryResponse> {
     let end = memchr::memmem::find(answer, b"\r\n\r\n")?;
     let head = std::str::from_utf8(answer.get(..end)?).ok()?;
     let body = answer.get(end + 4..)?;

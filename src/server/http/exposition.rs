@@ -38,11 +38,21 @@ impl Exposition {
         self.sample(name, &[], &value);
     }
 
+    /// A metric with one sample for each value of `label`.
+    fn by_label(&mut self, name: &str, kind: &str, help: &str, label: &str, samples: Vec<(String, u64)>) {
+        self.head(name, kind, help);
+        samples.iter().for_each(|(text, value)| self.sample(name, &[(label, text)], value));
+    }
+
     fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.head(name, "gauge", help);
         self.sample(name, &[], &value);
     }
 }
+
+/// The names that the metrics and `/status` use.
+pub(super) const LIVENESS: [(Liveness, &str); 3] =
+    [(Liveness::Alive, "alive"), (Liveness::Suspect, "suspect"), (Liveness::Down, "down")];
 
 const OPENING: (&str, &str) =
     ("esker_store_opening", "1 while the store is being opened, which takes long after a crash.");
@@ -83,10 +93,9 @@ fn problems(page: &mut Exposition, server: &Server, health: &Health) {
         "The problems that /status lists, by kind and severity. A kind without problems has no sample.",
     );
     let mut counts: BTreeMap<_, u32> = BTreeMap::new();
-    health
-        .problems
-        .iter()
-        .for_each(|problem| *counts.entry((problem.kind, problem.severity)).or_default() += 1);
+    for problem in &health.problems {
+        *counts.entry((problem.kind, problem.severity)).or_default() += 1;
+    }
     for ((kind, severity), count) in counts {
         page.sample(name, &[("kind", kind), ("severity", severity_name(severity))], &count);
     }
@@ -150,14 +159,11 @@ fn connections(page: &mut Exposition, server: &Server) {
 fn commands(page: &mut Exposition, server: &Server) {
     let m = &server.metrics;
     let used = || m.commands.iter().filter(|command| command.calls.get() > 0);
-    page.head("esker_commands_total", "counter", "Commands answered.");
-    for command in used() {
-        page.sample("esker_commands_total", &[("command", command.name)], &command.calls.get());
-    }
-    page.head("esker_command_errors_total", "counter", "Commands answered with an error.");
-    for command in used() {
-        page.sample("esker_command_errors_total", &[("command", command.name)], &command.errors.get());
-    }
+    let calls = used().map(|command| (command.name.to_owned(), command.calls.get())).collect();
+    page.by_label("esker_commands_total", "counter", "Commands answered.", "command", calls);
+    let errors = used().map(|command| (command.name.to_owned(), command.errors.get())).collect();
+    let help = "Commands answered with an error.";
+    page.by_label("esker_command_errors_total", "counter", help, "command", errors);
     let name = "esker_request_duration_seconds";
     page.head(name, "histogram", "Time from the arrival of a request until its reply was ready.");
     let mut count = 0;
@@ -316,29 +322,18 @@ fn cluster(page: &mut Exposition, node: &NodeStatus) {
         "When the oldest deleted or expired value ended that other replicas may lack; 0 if there is none.",
         node.oldest_delete.unwrap_or(0) / 1000,
     );
-    let name = "esker_deletes_wait_for";
-    page.head(
-        name,
-        "gauge",
-        "1 for the member that delays the removal of deleted data, because it has compared the least.",
-    );
-    for member in &node.members {
-        let delays = node.deletes_wait_for == Some(member.id);
-        page.sample(name, &[("node", &member.id.to_string())], &u8::from(delays));
-    }
-    let name = "esker_hints_waiting";
-    page.head(name, "gauge", "Hints that this node keeps, by the node that they are for.");
-    for member in &node.members {
-        page.sample(name, &[("target", &member.id.to_string())], &member.hints_for_it);
-    }
-    let name = "esker_members";
-    page.head(name, "gauge", "Members of the cluster by liveness, as this node sees them.");
-    for (word, liveness) in
-        [("alive", Liveness::Alive), ("suspect", Liveness::Suspect), ("down", Liveness::Down)]
-    {
-        let counts = |member: &&MemberStatus| member.liveness == liveness;
-        page.sample(name, &[("liveness", word)], &node.members.iter().filter(counts).count());
-    }
+    let by_member = |value: &dyn Fn(&MemberStatus) -> u64| {
+        node.members.iter().map(|member| (member.id.to_string(), value(member))).collect()
+    };
+    let help = "1 for the member that delays the removal of deleted data, because it has compared the least.";
+    let delays = by_member(&|member| u64::from(node.deletes_wait_for == Some(member.id)));
+    page.by_label("esker_deletes_wait_for", "gauge", help, "node", delays);
+    let help = "Hints that this node keeps, by the node that they are for.";
+    page.by_label("esker_hints_waiting", "gauge", help, "target", by_member(&|member| member.hints_for_it));
+    let count = |liveness| node.members.iter().filter(|member| member.liveness == liveness).count() as u64;
+    let members = LIVENESS.map(|(liveness, name)| (name.to_owned(), count(liveness)));
+    let help = "Members of the cluster by liveness, as this node sees them.";
+    page.by_label("esker_members", "gauge", help, "liveness", members.into());
     page.gauge("esker_cluster_epoch", "The epoch: the number of the agreed cluster state.", node.epoch);
     page.gauge("esker_cluster_open", "1 if the ring is sealed and requests are taken.", u64::from(node.open));
     page.gauge("esker_node_ready", "1 if the node has all its data.", u64::from(node.ready));

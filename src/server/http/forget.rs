@@ -10,6 +10,7 @@ use super::node_state::{member, status};
 use crate::server::Server;
 use esker_cluster::membership::Liveness;
 use esker_cluster::{NodeId, NodeStatus};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tonic::codegen::http::StatusCode;
 
@@ -23,13 +24,9 @@ pub(super) async fn risks(Call { server, query, .. }: Call) -> Result<String, Re
 
 /// The members that the query names.
 fn members(server: &Server, query: &Query) -> Result<Vec<NodeId>, Refused> {
-    let mut members = Vec::new();
-    for id in query.get("node").split(',') {
-        members.push(member(server, id)?.0);
-    }
-    members.sort_unstable();
-    members.dedup();
-    Ok(members)
+    let ids: Result<BTreeSet<_>, _> =
+        query.get("node").split(',').map(|id| Ok(member(server, id)?.0)).collect();
+    ids.map(Vec::from_iter)
 }
 
 pub(super) async fn forget(Call { server, query, .. }: Call) -> Result<String, Refused> {

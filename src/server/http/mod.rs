@@ -22,7 +22,7 @@ mod routes;
 mod status;
 
 pub(crate) use checkpoint::is_plain_name;
-pub(crate) use client::{HttpResponse, request, transfer};
+pub(crate) use client::{Client, HttpResponse};
 pub(crate) use opening::Opening;
 pub(crate) use port::CONNECTIONS;
 pub(crate) use routes::serve;

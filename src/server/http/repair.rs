@@ -24,21 +24,14 @@ pub(super) async fn repair(Call { server, is_post, query, .. }: Call) -> Result<
 
 /// Checks whether the node can compare its data with others now.
 fn check_ready(status: &NodeStatus) -> Result<(), Refused> {
-    if !status.ready {
-        let why = "this node is being rebuilt from the other replicas, which repairs it too";
-        return Err(conflict(why));
-    }
-    if let Some(why) = &status.read_only {
-        return Err(conflict(format!("this node takes no writes: {why}")));
-    }
-    if let Some(why) = &status.away {
-        return Err(conflict(why));
-    }
-    if !status.sealed {
-        let why = "nothing was written to the cluster yet, so there is nothing to compare";
-        return Err(conflict(why));
-    }
-    Ok(())
+    let why = match (&status.read_only, &status.away) {
+        _ if !status.ready => "this node is being rebuilt from the other replicas, which repairs it too",
+        (Some(why), _) => &format!("this node takes no writes: {why}"),
+        (_, Some(why)) => why,
+        _ if !status.sealed => "nothing was written to the cluster yet, so there is nothing to compare",
+        _ => return Ok(()),
+    };
+    Err(conflict(why))
 }
 
 /// The replicated keyspace that a query names.
@@ -47,7 +40,5 @@ fn keyspace_of(server: &Server, query: &str) -> Result<KeyspaceId, Refused> {
     let name = name.ok_or_else(|| bad_request("say which keyspace: /repair?keyspace=NAME"))?;
     let state = server.node.cluster_state();
     let known = state.iter().flat_map(|state| &state.keyspaces).find(|keyspace| keyspace.name == name);
-    known
-        .map(|keyspace| keyspace.id)
-        .ok_or_else(|| not_found(format!("the cluster has no replicated keyspace `{name}`")))
+    Ok(known.ok_or_else(|| not_found(format!("the cluster has no replicated keyspace `{name}`")))?.id)
 }

@@ -11,7 +11,7 @@ use super::call::{Call, Query, Refused, bad_request, conflict, unavailable};
 use super::node_state::until;
 use super::port::Reply;
 use crate::backup::protocol::{Announcement, BATCH_BYTES, Batch};
-use crate::backup::{target, writing};
+use crate::backup::{Mark, target, writing};
 use crate::config::parse_conflicts;
 use crate::server::Server;
 use bytes::Bytes;
@@ -43,7 +43,7 @@ pub(super) async fn begin(Call { server, body, .. }: Call) -> Result<Reply, Refu
 }
 
 pub(super) async fn end(Call { server, .. }: Call) -> Result<Reply, Refused> {
-    target::end(&server).map(|()| Reply::default()).map_err(conflict)
+    Mark::clear(&server).map(|()| Reply::default()).map_err(conflict)
 }
 
 /// The address that a member advertises may lead to another node, even to one of another cluster.
@@ -62,7 +62,7 @@ pub(super) async fn begin_on_member(Call { server, query, body, .. }: Call) -> R
 
 pub(super) async fn end_on_member(Call { server, query, .. }: Call) -> Result<Reply, Refused> {
     check_member(&server, &query)?;
-    target::end(&server).map(|()| Reply::default()).map_err(conflict)
+    Mark::clear(&server).map(|()| Reply::default()).map_err(conflict)
 }
 
 pub(super) async fn keyspace(Call { server, query, .. }: Call) -> Result<Reply, Refused> {

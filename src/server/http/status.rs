@@ -1,10 +1,9 @@
 //! The JSON document of `/status`: the server, and its cluster as this node sees it.
 
 use super::call::{Call, Refused};
-use super::exposition::{Count, coordinator, traffic};
+use super::exposition::{Count, LIVENESS, coordinator, traffic};
 use crate::health::{Health, severity_name};
 use crate::server::Server;
-use esker_cluster::membership::Liveness;
 use esker_cluster::{MemberStatus, NodeStatus, Problem};
 use serde_json::{Value, json};
 
@@ -107,11 +106,7 @@ fn of_member(member: &MemberStatus) -> Value {
         "zone": member.zone,
         "dc": member.dc,
         "weight": member.weight,
-        "liveness": match member.liveness {
-            Liveness::Alive => "alive",
-            Liveness::Suspect => "suspect",
-            Liveness::Down => "down",
-        },
+        "liveness": LIVENESS.iter().find(|known| known.0 == member.liveness).map(|known| known.1),
         "ready": member.ready,
         "writable": member.writable,
         "share_per_mille": member.share_per_mille,

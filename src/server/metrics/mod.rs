@@ -33,7 +33,7 @@ pub(crate) struct CommandCounter {
 }
 
 /// Calls and errors by command.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CommandCounters {
     by_index: Vec<CommandCounter>,
 }
@@ -57,7 +57,7 @@ impl CommandCounters {
 }
 
 /// All counters.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) connections_opened: Counter,
     pub(crate) connections_refused: Counter,
@@ -74,19 +74,8 @@ impl Metrics {
     /// Creates a counter for each of these commands, and one for unknown commands.
     pub(crate) fn new(commands: impl Iterator<Item = &'static str>) -> Metrics {
         let names = commands.chain(["unknown"]);
-        Metrics {
-            connections_opened: Counter::default(),
-            connections_refused: Counter::default(),
-            bytes_in: Counter::default(),
-            bytes_out: Counter::default(),
-            protocol_errors: Counter::default(),
-            auth_failures: Counter::default(),
-            expired: Counter::default(),
-            commands: CommandCounters {
-                by_index: names.map(|name| CommandCounter { name, ..CommandCounter::default() }).collect(),
-            },
-            latency: Histogram::default(),
-        }
+        let by_index = names.map(|name| CommandCounter { name, ..CommandCounter::default() }).collect();
+        Metrics { commands: CommandCounters { by_index }, ..Metrics::default() }
     }
 
     /// How many commands were answered.

@@ -76,14 +76,8 @@ pub enum StartError {
 
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StartError::Damaged(what) => {
-                write!(
-                    f,
-                    "{what}; restore the data directory from a backup, or empty it and start the node again"
-                )
-            }
-        }
+        let StartError::Damaged(what) = self;
+        write!(f, "{what}; restore the data directory from a backup, or empty it and start the node again")
     }
 }
 
@@ -119,7 +113,7 @@ pub(crate) fn start_with(
     let (views, view) =
         watch::channel(Arc::new(View { id: node.id(), state: None, undecided: BTreeSet::new() }));
     let (fatal_sender, fatal) = oneshot::channel();
-    let transport = Transport::new(Handle::current(), shared.clone());
+    let transport = Transport::new(shared.clone());
     let mut driver = Driver {
         node,
         base,

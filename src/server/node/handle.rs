@@ -153,6 +153,11 @@ impl NodeHandle {
         self.view.clone()
     }
 
+    /// Waits until the node has stopped.
+    pub(crate) async fn stopped(&self) {
+        let _ = self.views().wait_for(|_| false).await;
+    }
+
     /// The replicated keyspace of this name.
     pub fn keyspace(&self, name: &str) -> Option<KeyspaceDefinition> {
         self.view.borrow().keyspace(name).cloned()

@@ -12,6 +12,7 @@ use esker_cluster::store::{Continuity, OpenError, Store, StoreConfig};
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -68,14 +69,6 @@ fn born(directory: &Path) -> u64 {
     since.map_or(0, |since| since.as_nanos() as u64)
 }
 
-#[cfg(unix)]
 fn fingerprint(directory: &Path) -> io::Result<u64> {
-    use std::os::unix::fs::MetadataExt;
     Ok(xxh3_64(&fs::metadata(directory)?.ino().to_le_bytes()))
-}
-
-/// Without inodes, the path identifies the directory.
-#[cfg(not(unix))]
-fn fingerprint(directory: &Path) -> io::Result<u64> {
-    Ok(xxh3_64(directory.canonicalize()?.to_string_lossy().as_bytes()))
 }

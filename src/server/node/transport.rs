@@ -15,7 +15,7 @@ use super::handle::Shared;
 use super::traffic::count;
 use crate::proto::v1::Frames;
 use crate::proto::v1::peer_client::PeerClient;
-use crate::tasks::Boxed;
+use crate::tasks;
 use crate::tls::{NodeConnector, Tls, warn_once};
 use bytes::Bytes;
 use esker_cluster::message::Envelope;
@@ -62,7 +62,6 @@ const CONNECTION_WINDOW: u32 = 8 << 20;
 /// The outgoing connections. The driver owns them.
 pub(super) struct Transport {
     peers: HashMap<Address, PeerConnection>,
-    runtime: tokio::runtime::Handle,
     shared: Arc<Shared>,
 }
 
@@ -76,19 +75,19 @@ struct PeerConnection {
 }
 
 impl Transport {
-    pub(super) fn new(runtime: tokio::runtime::Handle, shared: Arc<Shared>) -> Transport {
-        Transport { peers: HashMap::new(), runtime, shared }
+    pub(super) fn new(shared: Arc<Shared>) -> Transport {
+        Transport { peers: HashMap::new(), shared }
     }
 
     /// Adds a message to the batch of its address.
     pub(super) fn send(&mut self, to: &Address, envelope: &Envelope) {
-        let (runtime, shared) = (&self.runtime, &self.shared);
+        let shared = &self.shared;
         if !self.peers.contains_key(to) {
-            self.peers.insert(to.clone(), PeerConnection::new(to, runtime, shared));
+            self.peers.insert(to.clone(), PeerConnection::new(to, shared));
         }
         let Some(peer) = self.peers.get_mut(to) else { return };
         if peer.task.is_finished() {
-            *peer = PeerConnection::new(to, runtime, shared);
+            *peer = PeerConnection::new(to, shared);
         }
         let start = peer.bytes.len();
         encode(envelope, &mut peer.bytes);
@@ -122,14 +121,8 @@ impl Transport {
     /// Ends all tasks once their queues are sent, or after a short time.
     pub(super) async fn finish(&mut self) {
         self.flush();
-        let tasks: Vec<JoinHandle<()>> = self
-            .peers
-            .drain()
-            .map(|(_, peer)| {
-                peer.queue.close();
-                peer.task
-            })
-            .collect();
+        self.peers.values().for_each(|peer| peer.queue.close());
+        let tasks: Vec<JoinHandle<()>> = self.peers.drain().map(|(_, peer)| peer.task).collect();
         let until = Instant::now() + FLUSH_WAIT;
         while Instant::now() < until && tasks.iter().any(|task| !task.is_finished()) {
             sleep(Duration::from_millis(2)).await;
@@ -139,15 +132,10 @@ impl Transport {
 }
 
 impl PeerConnection {
-    fn new(to: &Address, runtime: &tokio::runtime::Handle, shared: &Arc<Shared>) -> PeerConnection {
+    fn new(to: &Address, shared: &Arc<Shared>) -> PeerConnection {
         let queue = Arc::new(Queue::default());
         let peer = Peer { address: to.clone(), queue: queue.clone(), shared: shared.clone() };
-        PeerConnection {
-            queue,
-            task: runtime.spawn::<Boxed<()>>(Box::pin(peer.run())),
-            bytes: Vec::new(),
-            ends: Vec::new(),
-        }
+        PeerConnection { queue, task: tasks::spawn(peer.run()), bytes: Vec::new(), ends: Vec::new() }
     }
 }
 

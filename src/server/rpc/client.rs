@@ -17,12 +17,10 @@ use esker_cluster::request::{Operation, Rejection, Request, Response, SessionTok
 use esker_cluster::store::{Change, KeyspaceId};
 use std::fmt;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tonic::codegen::tokio_stream::Stream;
+use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Request as Call, Response as Answer, Status};
 
@@ -74,15 +72,11 @@ const PIECES_AHEAD: usize = 2;
 
 /// The gRPC service for clients.
 pub(super) struct Clients {
-    node: NodeHandle,
-    defaults: ClientDefaults,
+    pub(super) node: NodeHandle,
+    pub(super) defaults: ClientDefaults,
 }
 
 impl Clients {
-    pub(super) fn new(node: NodeHandle, defaults: ClientDefaults) -> Clients {
-        Clients { node, defaults }
-    }
-
     fn check<T>(&self, call: &Call<T>) -> Result<(), Status> {
         let from = call.extensions().get::<Caller>().map(|caller| caller.from);
         self.defaults.check.as_ref().map_or(Ok(()), |check| check(call.metadata(), from))
@@ -177,18 +171,18 @@ impl Esker for Clients {
         Ok(self.respond(request, &headers, convert::write_answer).await)
     }
 
-    type ScanStream = Pieces;
+    type ScanStream = ReceiverStream<Piece>;
 
-    async fn scan(&self, call: Call<proto::ScanRequest>) -> Result<Answer<Pieces>, Status> {
+    async fn scan(&self, call: Call<proto::ScanRequest>) -> Result<Answer<Self::ScanStream>, Status> {
         self.check(&call)?;
         let proto::ScanRequest { keyspace, from, limit, values, options } = call.into_inner();
         let first = Operation::Scan { from: from.to_vec(), limit: PIECE, values };
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         match self.request(&keyspace, options.as_ref(), |_| Ok(first)) {
             Ok(request) => drop(tasks::spawn(scan(self.node.clone(), request, limit, sender))),
-            Err(rejection) => drop(sender.send(convert::scan_rejected(rejection)).await),
+            Err(rejection) => drop(sender.send(Ok(convert::scan_rejected(rejection))).await),
         }
-        Ok(Answer::new(Pieces(pieces)))
+        Ok(Answer::new(ReceiverStream::new(pieces)))
     }
 
     async fn status(&self, call: Call<proto::StatusRequest>) -> Result<Answer<proto::StatusAnswer>, Status> {
@@ -201,7 +195,7 @@ impl Esker for Clients {
 
 /// Reads the pages of a scan and sends them to `sender`. Stops after `limit` keys (0 means no limit), at the end of the keyspace,
 /// after a rejection, or when the client disconnects.
-async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sender<proto::ScanAnswer>) {
+async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sender<Piece>) {
     let Operation::Scan { mut from, values, .. } = template.operation.clone() else { return };
     let mut left = if limit == 0 { u64::MAX } else { limit };
     loop {
@@ -211,13 +205,13 @@ async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sen
         let (pairs, next) = match convert::without_lists(response) {
             Response::Scanned { pairs, next } => (pairs, next),
             other => {
-                let _ = sender.send(convert::scan_rejected(convert::refusal(other))).await;
+                let _ = sender.send(Ok(convert::scan_rejected(convert::refusal(other)))).await;
                 return;
             }
         };
         left = left.saturating_sub(pairs.len() as u64);
         let on = next.clone().unwrap_or_default();
-        let sent = sender.send(convert::scan_piece(pairs, Bytes::from(on))).await;
+        let sent = sender.send(Ok(convert::scan_piece(pairs, Bytes::from(on)))).await;
         match next {
             Some(next) if left > 0 && sent.is_ok() => from = next,
             _ => return,
@@ -225,13 +219,5 @@ async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sen
     }
 }
 
-/// The pages of a scan.
-pub(super) struct Pieces(mpsc::Receiver<proto::ScanAnswer>);
-
-impl Stream for Pieces {
-    type Item = Result<proto::ScanAnswer, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_recv(context).map(|piece| piece.map(Ok))
-    }
-}
+/// A page of a scan, or its rejection.
+type Piece = Result<proto::ScanAnswer, Status>;

@@ -59,12 +59,10 @@ pub async fn serve(
     defaults: ClientDefaults,
     stop: impl Future<Output = ()>,
 ) -> Result<(), tonic::transport::Error> {
-    let mut views = node.views();
-    let stopped = async { while views.changed().await.is_ok() {} };
     tokio::select! {
-        ended = answer(listener, node, defaults) => ended,
+        ended = answer(listener, node.clone(), defaults) => ended,
         () = stop => Ok(()),
-        () = stopped => Ok(()),
+        () = node.stopped() => Ok(()),
     }
 }
 
@@ -76,10 +74,10 @@ fn answer(
 ) -> Boxed<Result<(), tonic::transport::Error>> {
     let timeout = IdleTimeout::Handshake(HANDSHAKE_TIMEOUT, HANDSHAKE_BYTES);
     let listener = LimitedListener::new(listener, CONNECTIONS, timeout, Port::Peer, node.tls().cloned());
-    let peers = PeerServer::new(peer::Peers::new(node.clone()))
+    let peers = PeerServer::new(peer::Peers { node: node.clone() })
         .max_decoding_message_size(crate::node::FRAME_MAX + (1 << 20));
     let memory = defaults.memory.clone();
-    let clients = EskerServer::new(client::Clients::new(node, defaults))
+    let clients = EskerServer::new(client::Clients { node, defaults })
         .max_decoding_message_size(CLIENT_MESSAGE_MAX)
         .max_encoding_message_size(usize::MAX);
     // Both services are always ready, and answer a path that they do not know with UNIMPLEMENTED.

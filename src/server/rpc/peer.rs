@@ -12,14 +12,10 @@ const NO_CERTIFICATE: &str =
 
 /// Receives messages from other nodes.
 pub(super) struct Peers {
-    node: NodeHandle,
+    pub(super) node: NodeHandle,
 }
 
 impl Peers {
-    pub(super) fn new(node: NodeHandle) -> Peers {
-        Peers { node }
-    }
-
     async fn take(&self, mut stream: Streaming<Frames>) -> Result<(), Status> {
         loop {
             let message = stream.message().await.map_err(|status| match status.code() {
@@ -42,28 +38,15 @@ impl Peers {
 #[tonic::async_trait]
 impl Peer for Peers {
     async fn exchange(&self, request: Request<Streaming<Frames>>) -> Result<Response<Done>, Status> {
-        let caller = request.extensions().get::<Caller>().cloned();
-        if !caller.as_ref().is_some_and(|caller| caller.proof.is_given()) {
-            return Err(Status::unauthenticated(NO_CERTIFICATE));
-        }
-        let mut views = self.node.views();
-        let stopped = async { while views.changed().await.is_ok() {} };
+        let caller = request.extensions().get::<Caller>().filter(|caller| caller.proof.is_given());
+        let from = caller.ok_or_else(|| Status::unauthenticated(NO_CERTIFICATE))?.from;
         let ended = tokio::select! {
             ended = self.take(request.into_inner()) => ended,
-            () = stopped => Err(Status::unavailable(FrameFault::Stopped.to_string())),
+            () = self.node.stopped() => Err(Status::unavailable(FrameFault::Stopped.to_string())),
         };
-        match ended {
-            Ok(()) => Ok(Response::new(Done {})),
-            Err(status) => {
-                let from =
-                    caller.map_or_else(|| "an unknown address".to_owned(), |caller| caller.from.to_string());
-                if status.code() == Code::InvalidArgument {
-                    tracing::warn!("a stream from {from} was ended: {}", status.message());
-                } else {
-                    tracing::debug!("a stream from {from} ended: {status}");
-                }
-                Err(status)
-            }
-        }
+        ended.map(|()| Response::new(Done {})).inspect_err(|status| match status.code() {
+            Code::InvalidArgument => tracing::warn!("a stream from {from} was ended: {}", status.message()),
+            _ => tracing::debug!("a stream from {from} ended: {status}"),
+        })
     }
 }

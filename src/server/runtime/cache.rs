@@ -15,7 +15,7 @@ pub(super) fn open(config: &Config, store: &Store) -> Result<Option<Db>, ServeEr
         return Ok(None);
     }
     let refuse = |why: String| {
-        Err(ServeError::Node(format!(
+        Err(ServeError::Said(format!(
             "`maxmemory` makes the server a cache that keeps its pairs only in memory, but {} {why}; give the cache an empty \
              directory, or use `memory-budget` to limit the memory of a durable server",
             config.data.display()

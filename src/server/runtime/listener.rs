@@ -1,7 +1,7 @@
 //! [`ReservedAddress`]: an address that is bound at the start. The socket starts to listen only when the server can answer.
 //!
 //! Until then clients are refused at once and can try another node. They do not wait for a store that is still opening.
-use super::ServeError;
+
 use std::io;
 use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
@@ -24,8 +24,8 @@ impl ReservedAddress {
     ///
     /// # Errors
     /// If the host name cannot be resolved, or the address cannot be bound, for example because it is in use.
-    pub(super) async fn take(option: &'static str, address: &str) -> Result<ReservedAddress, ServeError> {
-        let failed = |source| ServeError::Listen { option, address: address.to_owned(), source };
+    pub(super) async fn take(option: &'static str, address: &str) -> Result<ReservedAddress, String> {
+        let failed = |source| cannot_listen(option, address, source);
         let mut refused = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
         for candidate in lookup_host(address).await.map_err(failed)? {
             match bound(candidate) {
@@ -42,10 +42,18 @@ impl ReservedAddress {
     ///
     /// # Errors
     /// If another process has started to listen on the address since it was bound.
-    pub(super) fn listen(self) -> Result<TcpListener, ServeError> {
-        let ReservedAddress { option, address, socket, .. } = self;
-        socket.listen(BACKLOG).map_err(|source| ServeError::Listen { option, address, source })
+    pub(super) fn listen(self) -> Result<TcpListener, String> {
+        self.socket.listen(BACKLOG).map_err(|source| cannot_listen(self.option, &self.address, source))
     }
+}
+
+fn cannot_listen(option: &str, address: &str, source: io::Error) -> String {
+    let advice = match source.kind() {
+        io::ErrorKind::AddrInUse => "another process listens there: stop it, or give another address",
+        io::ErrorKind::PermissionDenied => "give a port above 1023, or the right to use this one",
+        _ => "give an address of this machine",
+    };
+    format!("cannot listen on {address}: {source}; {advice} with `--{option}`")
 }
 
 fn bound(address: SocketAddr) -> io::Result<(TcpSocket, SocketAddr)> {

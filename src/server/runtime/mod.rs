@@ -18,21 +18,13 @@ use crate::addresses::Addresses;
 use crate::backup::unfinished_restore;
 use crate::commands::COMMANDS;
 use crate::config::{Config, Sources};
-use crate::database::OpenError;
-use crate::health;
-use crate::http;
-use crate::log;
-use crate::node;
-use crate::resp;
-use crate::rpc;
 use crate::server::Server;
-use crate::tasks;
 use crate::tls::Tls;
+use crate::{health, http, log, node, resp, rpc, tasks};
 use esker_cluster::NodeConfig;
-use esker_cluster::store::{StoreConfig, StoreFailure};
+use esker_cluster::store::{OpenError, StoreConfig};
 use listener::ReservedAddress;
 use signals::Signals;
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -43,6 +35,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tonic::Status;
 
 /// The exit status after a second signal. It is the usual status of a process killed by SIGINT.
@@ -52,58 +45,35 @@ const STATUS_FORCED: u8 = 130;
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// Why the server cannot start or stop cleanly.
-#[derive(Debug)]
 pub(crate) enum ServeError {
-    /// The store cannot be opened.
-    Store(esker_cluster::store::OpenError),
-    /// Closing the store failed.
-    Stop(StoreFailure),
-    /// The node cannot start.
-    Node(String),
-    /// The databases cannot be opened.
-    Databases(OpenError),
-    /// The server cannot listen on an address, for example because it is in use.
-    Listen { option: &'static str, address: String, source: io::Error },
-    /// The operating system refused a resource, such as a thread or a signal handler.
-    System(io::Error),
+    /// The store cannot be opened. The command line adds advice to such errors.
+    Store(OpenError),
+    /// A sentence that says what is wrong.
+    Said(String),
 }
 
-impl fmt::Display for ServeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ServeError::Store(error) => error.fmt(f),
-            ServeError::Stop(failure) => failure.fmt(f),
-            ServeError::Node(why) => f.write_str(why),
-            ServeError::Databases(error) => error.fmt(f),
-            ServeError::Listen { option, address, source } => {
-                let advice = match source.kind() {
-                    io::ErrorKind::AddrInUse => {
-                        "another process listens there: stop it, or give another address"
-                    }
-                    io::ErrorKind::PermissionDenied => "give a port above 1023, or the right to use this one",
-                    _ => "give an address of this machine",
-                };
-                write!(f, "cannot listen on {address}: {source}; {advice} with `--{option}`")
-            }
-            ServeError::System(source) => write!(f, "the system does not let the server run: {source}"),
-        }
+impl From<String> for ServeError {
+    fn from(why: String) -> ServeError {
+        ServeError::Said(why)
     }
 }
 
-/// A callback that runs once the server is ready. It gets one line of text for each listener.
-type Announce = Box<dyn FnOnce(&[String]) + Send>;
+/// The error if the operating system refuses a resource, such as a thread or a signal handler.
+fn no_system(source: io::Error) -> String {
+    format!("the system does not let the server run: {source}")
+}
 
 /// Runs the server until it is told to stop. `announce` gets a line for each listener, once the server is ready.
 pub(crate) fn run(
     mut config: Config,
     sources: Sources,
-    announce: impl FnOnce(&[String]) + Send + 'static,
+    announce: fn(&[String]),
 ) -> Result<ExitCode, ServeError> {
-    let _log = log::start(config.log).map_err(ServeError::System)?;
+    let _log = log::start(config.log).map_err(no_system)?;
     let wanted_clients = config.max_clients;
     config.max_clients = descriptors::available_connections(wanted_clients);
-    let runtime = runtime(config.threads).map_err(ServeError::System)?;
-    let ended = runtime.block_on(serve(config, sources, wanted_clients, Box::new(announce)));
+    let runtime = runtime(config.threads).map_err(no_system)?;
+    let ended = runtime.block_on(serve(config, sources, wanted_clients, announce));
     // Do not wait for the remaining tasks. They may be serving clients that do not read their replies, or still opening the
     // store.
     runtime.shutdown_background();
@@ -139,26 +109,25 @@ async fn serve(
     config: Config,
     sources: Sources,
     wanted_clients: usize,
-    announce: Announce,
+    announce: fn(&[String]),
 ) -> Result<ExitCode, ServeError> {
-    let mut signals = Signals::listen().map_err(ServeError::System)?;
+    let mut signals = Signals::listen().map_err(no_system)?;
     let resp = ReservedAddress::take("listen-resp", &config.listen_resp).await?;
     let http = ReservedAddress::take("listen-http", &config.listen_http).await?;
     let peer = ReservedAddress::take("listen-peer", &config.listen_peer).await?;
     let addresses = Addresses { resp: resp.at, peer: peer.at, http: http.at };
     let tls = load_tls(&config, addresses)?;
-    let (http_listener, health) = split_listener(http.listen()?).map_err(ServeError::System)?;
+    let (http_listener, health) = split_listener(http.listen()?).map_err(no_system)?;
     let opening = http::Opening::begin(&config.data, addresses, tls.clone());
     let opened = tasks::blocking(move || open(config, addresses, peer, tls));
     let (server, peer_listener, mut fatal) = tokio::select! {
-        opened = opened => opened.map_err(|panic| ServeError::Node(panic.to_string()))??,
+        opened = opened => opened.map_err(|panic| panic.to_string())??,
         () = opening.serve(health) => return Ok(ExitCode::SUCCESS),
         () = signals.stop() => {
             tracing::info!("stopped while the store was opening; acknowledged writes are kept");
             return Ok(ExitCode::SUCCESS);
         }
     };
-    let node = server.node.clone();
     let answering = tasks::spawn(http::serve(server.clone(), http_listener));
     descriptors::warn_if_fewer(server.config.max_clients, wanted_clients);
     let sweeping = tasks::spawn(server.clone().remove_expired_keys());
@@ -187,19 +156,16 @@ async fn serve(
         () = stop(&server, accepting, sweeping) => false,
         () = signals.stop() => true,
     };
-    answering.abort();
-    defining.abort();
-    watching.abort();
-    announcing.abort();
+    [answering, defining, watching, announcing].iter().for_each(JoinHandle::abort);
     if forced {
         tracing::warn!("stopped by a second signal; some requests may not be answered");
         return Ok(ExitCode::from(STATUS_FORCED));
     }
-    node.stop().await.map_err(ServeError::Stop)?;
+    server.node.clone().stop().await.map_err(|failure| failure.to_string())?;
     drop(end_peers);
     let _ = peering.await;
     if let Some(why) = why {
-        return Err(ServeError::Node(why));
+        return Err(why.into());
     }
     tracing::info!("stopped");
     Ok(ExitCode::SUCCESS)
@@ -215,8 +181,7 @@ fn split_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener
 
 /// Returns the lines to print once the server is ready, one for each listener.
 fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String; 3] {
-    let tls = config.tls_files();
-    let authority = tls.as_ref().map(|files| files.authority.display());
+    let authority = config.tls_files().map(|files| files.authority.display().to_string());
     let cli = authority.as_ref().map_or_else(String::new, |file| format!(" --tls --cacert {file}"));
     let curl = authority.map_or_else(|| "http".to_owned(), |file| format!("--cacert {file} https"));
     [
@@ -235,8 +200,7 @@ fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String;
 fn load_tls(config: &Config, bound: Addresses) -> Result<Option<Arc<Tls>>, ServeError> {
     let Some(files) = config.tls_files() else { return Ok(None) };
     let advertised = advertised_address(&config.advertise_peer, bound.peer);
-    let (tls, watch) =
-        Tls::load(files, config.tls_optional.clone(), &advertised).map_err(ServeError::Node)?;
+    let (tls, watch) = Tls::load(files, config.tls_optional.clone(), &advertised)?;
     tasks::spawn(watch.run());
     Ok(Some(tls))
 }
@@ -256,9 +220,8 @@ fn open(
     let cache = cache::open(&config, &store.store)?;
     // Other nodes and gRPC clients would reach the store on disk, which a cache does not serve.
     let peer_listener = if cache.is_some() { None } else { Some(peer.listen()?) };
-    let started = node::start_with(node_config(&config, addresses), store, tls)
-        .map_err(|e| ServeError::Node(e.to_string()))?;
-    let server = Server::new(config, started.handle, cache, COMMANDS).map_err(ServeError::Databases)?;
+    let started = node::start_with(node_config(&config, addresses), store, tls).map_err(|e| e.to_string())?;
+    let server = Server::new(config, started.handle, cache, COMMANDS).map_err(|e| e.to_string())?;
     let _ = server.addresses.set(addresses);
     server.is_restoring.store(unfinished_restore(&server.config.data).is_some(), Ordering::Relaxed);
     Ok((Arc::new(server), peer_listener, started.fatal))
@@ -380,11 +343,7 @@ async fn define_databases(server: Arc<Server>) {
 }
 
 /// Accepts no more connections. Lets open connections answer what they have received and close, for at most `shutdown_timeout`.
-async fn stop(
-    server: &Arc<Server>,
-    accepting: tokio::task::JoinHandle<()>,
-    sweeping: tokio::task::JoinHandle<()>,
-) {
+async fn stop(server: &Arc<Server>, accepting: JoinHandle<()>, sweeping: JoinHandle<()>) {
     server.set_ready(false);
     server.node.leave();
     tracing::info!("stopping; {} connections answer what they received", server.clients.count());
@@ -405,9 +364,6 @@ async fn stop(
 }
 
 fn host_flag(address: SocketAddr) -> String {
-    if address.ip().is_loopback() && address.is_ipv4() || address.ip().is_unspecified() {
-        String::new()
-    } else {
-        format!(" -h {}", address.ip())
-    }
+    let is_default = address.ip().is_loopback() && address.is_ipv4() || address.ip().is_unspecified();
+    if is_default { String::new() } else { format!(" -h {}", address.ip()) }
 }

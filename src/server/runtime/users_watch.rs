@@ -26,7 +26,7 @@ pub(super) async fn watch_users(server: Arc<Server>, sources: Sources) {
         if users == handled {
             seen = None;
         } else if users == seen {
-            match found.map_err(|why| why.to_string()).and_then(|config| server.access.replace(&config)) {
+            match found.and_then(|config| server.access.replace(&config)) {
                 Ok(true) => tracing::info!("the users in the configuration have changed, and are in force"),
                 Ok(false) => {}
                 Err(why) => {

@@ -69,12 +69,8 @@ impl Authority {
         }
         let certificate =
             fs::read_to_string(&certificate_file).map_err(|e| cannot("read", &certificate_file, &e))?;
-        Ok(Authority {
-            directory: directory.to_owned(),
-            certificate,
-            issuer: Issuer::new(params, key),
-            is_new,
-        })
+        let issuer = Issuer::new(params, key);
+        Ok(Authority { directory: directory.to_owned(), certificate, issuer, is_new })
     }
 
     /// Makes a certificate for a node with these names, separated by commas. Returns its folder.
@@ -82,9 +78,8 @@ impl Authority {
     /// # Errors
     /// If a name is invalid, a file cannot be written, or other nodes would refuse the certificate.
     pub(crate) fn certify(&self, names: &str) -> Result<PathBuf, String> {
-        let names = names.split(',').map(name).collect::<Result<Vec<_>, _>>()?;
-        let first = names.first().cloned().unwrap_or_default();
-        let mut all = names;
+        let mut all = names.split(',').map(name).collect::<Result<Vec<_>, _>>()?;
+        let first = all.first().cloned().unwrap_or_default();
         all.extend(LOCAL_NAMES.map(str::to_owned));
         all.sort();
         all.dedup();

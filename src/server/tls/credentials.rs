@@ -69,7 +69,9 @@ impl Credentials {
             .allow_unauthenticated()
             .build()
             .map_err(|e| format!("{} cannot be used: {e}", files.authority.display()))?;
-        check(files, &chain, &roots, &verifier, host)?;
+        let (first, others) =
+            chain.split_first().ok_or_else(|| Error::NoCertificatesPresented.to_string())?;
+        check(files, (first, others), &roots, &*verifier, host)?;
         let server = || {
             let versions =
                 ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
@@ -93,7 +95,7 @@ impl Credentials {
             .map_err(unusable)?;
         outgoing.alpn_protocols = vec![HTTP2.to_vec()];
         let (peers, clients, outgoing) = (Arc::new(peers), Arc::new(clients), Arc::new(outgoing));
-        Ok(Credentials { peers, clients, outgoing, expires_at: end_of(&chain, &verifier) })
+        Ok(Credentials { peers, clients, outgoing, expires_at: end_of((first, others), &*verifier) })
     }
 
     /// The settings for connections to a port.
@@ -105,11 +107,14 @@ impl Credentials {
     }
 }
 
-/// The last second at which all of `chain` is valid.
-fn end_of(chain: &[CertificateDer<'static>], verifier: &Arc<dyn ClientCertVerifier>) -> u64 {
+/// A node's own certificate, and those between it and the authority.
+type Chain<'a> = (&'a CertificateDer<'static>, &'a [CertificateDer<'static>]);
+
+/// The last second at which all of a chain is valid.
+fn end_of((first, others): Chain<'_>, verifier: &dyn ClientCertVerifier) -> u64 {
     let mut end = UnixTime::since_unix_epoch(Duration::from_secs(END_OF_TIME));
     while let Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
-        verified(chain, |first, others| verifier.verify_client_cert(first, others, end).map(drop))
+        verifier.verify_client_cert(first, others, end)
     {
         end = not_after;
     }
@@ -119,9 +124,9 @@ fn end_of(chain: &[CertificateDer<'static>], verifier: &Arc<dyn ClientCertVerifi
 /// Checks the certificate as the other nodes will, so that this node reports a mistake before it connects to them.
 fn check(
     files: &TlsFiles,
-    chain: &[CertificateDer<'static>],
+    (first, others): Chain<'_>,
     roots: &Arc<RootCertStore>,
-    verifier: &Arc<dyn ClientCertVerifier>,
+    verifier: &dyn ClientCertVerifier,
     host: &str,
 ) -> Result<(), String> {
     let now = UnixTime::now();
@@ -135,23 +140,14 @@ fn check(
             other => format!("{certificate} cannot be used: {other}"),
         }
     };
-    verified(chain, |first, others| verifier.verify_client_cert(first, others, now).map(drop))
-        .map_err(wrong)?;
+    verifier.verify_client_cert(first, others, now).map_err(wrong)?;
     let name = ServerName::try_from(host)
         .map_err(|_| format!("no certificate can have the name `{host}`: change `advertise-peer`"))?;
     let server = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider())
         .build()
         .map_err(|e| format!("{} cannot be used: {e}", files.authority.display()))?;
-    verified(chain, |first, others| server.verify_server_cert(first, others, &name, &[], now).map(drop))
-        .map_err(|e| format!("{}; set `advertise-peer` to a name that it has", wrong(e)))
-}
-
-fn verified(
-    chain: &[CertificateDer<'static>],
-    verify: impl FnOnce(&CertificateDer<'_>, &[CertificateDer<'_>]) -> Result<(), Error>,
-) -> Result<(), Error> {
-    let (first, others) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-    verify(first, others)
+    let verified = server.verify_server_cert(first, others, &name, &[], now);
+    verified.map(drop).map_err(|e| format!("{}; set `advertise-peer` to a name that it has", wrong(e)))
 }
 
 #[cfg(test)]

@@ -54,10 +54,8 @@ fn alert(alert: AlertDescription) -> Option<&'static str> {
 fn tls_fault(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => format!("its certificate {}", certificate_fault(error)),
-        Error::AlertReceived(received) => match alert(*received) {
-            Some(sentence) => sentence.to_owned(),
-            None => format!("it has ended the connection: {received:?}"),
-        },
+        Error::AlertReceived(received) => alert(*received)
+            .map_or_else(|| format!("it has ended the connection: {received:?}"), str::to_owned),
         Error::InvalidMessage(_) => "it does not use TLS".to_owned(),
         Error::PeerIncompatible(why) => {
             format!("both sides have no version or method of TLS in common: {why:?}")

@@ -100,10 +100,8 @@ impl Tls {
     }
 
     fn problems_at(&self, now: u64) -> Vec<Problem> {
-        let (file, advice) = (
-            self.files.certificate.display(),
-            "replace the file, and the node uses the new one without a restart",
-        );
+        let file = self.files.certificate.display();
+        let advice = "replace the file, and the node uses the new one without a restart";
         let expiry = match self.expires_at().checked_sub(now) {
             Some(SOON..) => None,
             Some(left) => {
@@ -120,12 +118,11 @@ impl Tls {
             }
         };
         let refusal = self.refusal.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let text = refusal
-            .map(|why| format!("the node cannot start again with the files of its certificate: {why}"));
-        expiry
-            .into_iter()
-            .chain(text.map(|text| Problem::new("certificate_unusable", Severity::UnsafeToStop, text)))
-            .collect()
+        let unusable = refusal.map(|why| {
+            let text = format!("the node cannot start again with the files of its certificate: {why}");
+            Problem::new("certificate_unusable", Severity::UnsafeToStop, text)
+        });
+        expiry.into_iter().chain(unusable).collect()
     }
 
     /// Whether a port also takes connections without TLS.

@@ -67,22 +67,17 @@ impl FileWatch {
     /// Switches new connections to the files in `found`. Returns `false`, and keeps the old credentials, if the files are not
     /// valid.
     fn take(&self, found: &Result<Contents, String>) -> bool {
-        let made = match found {
-            Ok(contents) => Credentials::new(&self.tls.files, contents, &self.tls.host),
-            Err(why) => Err(why.clone()),
-        };
-        let is_used = made.is_ok();
+        let Tls { files, host, .. } = &*self.tls;
+        let made = found.as_ref().map_err(String::clone).and_then(|new| Credentials::new(files, new, host));
         match &made {
             Ok(_) => {
-                tracing::info!(
-                    "new connections use the new certificate in {}",
-                    self.tls.files.certificate.display()
-                );
+                tracing::info!("new connections use the new certificate in {}", files.certificate.display())
             }
             Err(why) => tracing::error!(
                 "the files of the certificate have changed, and the old ones stay in use: {why}"
             ),
         }
+        let is_used = made.is_ok();
         self.tls.replace(made);
         is_used
     }

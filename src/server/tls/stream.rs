@@ -62,12 +62,8 @@ impl Stream {
 
     /// A connection to another node without TLS.
     pub(super) fn to_node(stream: TcpStream) -> Stream {
-        Stream {
-            state: State::Plain { stream, unread: None },
-            proof: Proof::default(),
-            node: None,
-            fault: None,
-        }
+        let state = State::Plain { stream, unread: None };
+        Stream { state, proof: Proof::default(), node: None, fault: None }
     }
 
     /// An encrypted connection to the node at this address.

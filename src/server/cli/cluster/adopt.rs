@@ -3,15 +3,16 @@
 use super::at::encoded;
 use super::document::number;
 use super::login::Login;
-use crate::cli::failure::{Failure, Outcome, RunResult};
-use crate::cli::output::print_line;
+use crate::cli::failure::RunResult;
+use crate::cli::output::finish_with;
 use clap::Args;
+use serde_json::{Value, json};
 
 /// Convert a plain keyspace of a node, such as one that `esker load` has written, to a replicated one.
 ///
 /// Meanwhile the keyspace answers reads and refuses writes. The conversion continues if this command is interrupted. Run the
 /// command again to see the progress, or to finish the conversion after a restart of the node.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Adopt {
     #[command(flatten)]
     login: Login,
@@ -28,22 +29,16 @@ pub(crate) struct Adopt {
 impl Adopt {
     pub(crate) fn run(&self) -> RunResult {
         let path = format!("/adopt?keyspace={}", encoded(&self.keyspace));
-        let ended =
-            self.login.follow(&path, "adopting", |now| format!("{} pairs adopted", number(now, "pairs")))?;
-        let done = ended.map_err(|why| {
-            let why = why.as_deref().unwrap_or("the node does not say why");
-            Failure::new(format!("the keyspace `{}` was not adopted: {why}", self.keyspace))
-        })?;
-        let pairs = number(&done, "pairs");
-        if self.json {
-            print_line(serde_json::json!({ "keyspace": self.keyspace, "pairs": pairs }).to_string())?;
-        } else {
-            let adopted = match pairs {
-                0 => "nothing was left to adopt".to_owned(),
-                pairs => format!("{pairs} pairs were adopted"),
-            };
-            print_line(format!("the cluster keeps `{}`: {adopted}", self.keyspace))?;
-        }
-        Ok(Outcome::Done)
+        let failed = |why: Option<&str>| {
+            let why = why.unwrap_or("the node does not say why");
+            format!("the keyspace `{}` was not adopted: {why}", self.keyspace)
+        };
+        let so_far = |now: &Value| format!("{} pairs adopted", number(now, "pairs"));
+        let done = self.login.follow(&path, "adopting", so_far, &failed)?;
+        finish_with(match number(&done, "pairs") {
+            pairs if self.json => json!({ "keyspace": self.keyspace, "pairs": pairs }).to_string(),
+            0 => format!("the cluster keeps `{}`: nothing was left to adopt", self.keyspace),
+            pairs => format!("the cluster keeps `{}`: {pairs} pairs were adopted", self.keyspace),
+        })
     }
 }

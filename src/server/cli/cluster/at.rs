@@ -1,15 +1,14 @@
 //! [`At`]: the node that a command asks.
 
 use crate::cli::failure::Failure;
-use crate::http::{HttpResponse, request};
+use crate::http::{Client, HttpResponse};
 use crate::tls::TrustedAuthority;
 use clap::{Args, ValueHint};
 use serde_json::Value;
-use std::fmt::Write as _;
 use std::path::PathBuf;
 
 /// The node to ask.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone)]
 pub(super) struct At {
     /// The HTTP address of a node, with `https://` if it uses TLS. The node prints this address when it starts, after `http`.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8379")]
@@ -31,17 +30,17 @@ impl At {
         &self,
         method: &str,
         path: &str,
-        authorization: Option<&str>,
+        authorization: Option<String>,
     ) -> Result<HttpResponse, Failure> {
-        let (scheme, at) = scheme_and_address(&self.at);
-        let authority = self.authority(scheme)?;
-        let response = request(at, authority.as_ref(), method, path, authorization).map_err(|error| {
-            Failure::new(format!(
+        let client = self.client(authorization)?;
+        let response = client.request(method, path).map_err(|error| {
+            format!(
                 "cannot ask the node at {}: {error}; pass the address that the node prints after `http` with --at",
                 self.at
-            ))
+            )
         })?;
         if response.needs_tls() {
+            let at = client.address;
             return Err(Failure::new(format!(
                 "the node at {at} takes only TLS; use --at https://{at} and --ca FILE, the file of its authority"
             )));
@@ -49,17 +48,21 @@ impl At {
         Ok(response)
     }
 
-    /// Returns the certificate authority to trust, or `None` if the connection does not use TLS.
-    pub(super) fn authority(&self, scheme: Option<Scheme>) -> Result<Option<TrustedAuthority>, Failure> {
+    /// Returns a client for the node.
+    pub(super) fn client(&self, authorization: Option<String>) -> Result<Client, Failure> {
+        let (scheme, address) = scheme_and_address(&self.at);
         let variable = || std::env::var_os("ESKER_TLS_CA").filter(|file| !file.is_empty()).map(PathBuf::from);
-        match (scheme, self.ca.clone().or_else(variable)) {
-            (Some(Scheme::Http), _) | (None, None) => Ok(None),
-            (_, Some(file)) => TrustedAuthority::read(&file).map(Some).map_err(Failure::new),
-            (Some(Scheme::Https), None) => Err(Failure::new(format!(
-                "`{}` needs the authority that signs the certificates of the nodes: give its file with --ca",
-                self.at
-            ))),
-        }
+        let authority = match (scheme, self.ca.clone().or_else(variable)) {
+            (Some("https") | None, Some(file)) => Some(TrustedAuthority::read(&file)?),
+            (Some("https"), None) => {
+                return Err(Failure::new(format!(
+                    "`{}` needs the authority that signs the certificates of the nodes: give its file with --ca",
+                    self.at
+                )));
+            }
+            _ => None,
+        };
+        Ok(Client { address: address.to_owned(), authority, authorization })
     }
 
     /// Parses the JSON document in a response.
@@ -75,32 +78,17 @@ impl At {
 
 /// Percent-encodes a text for a URL.
 pub(super) fn encoded(text: &str) -> String {
-    let mut address = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-            address.push(char::from(byte));
-        } else {
-            let _ = write!(address, "%{byte:02x}");
-        }
-    }
-    address
-}
-
-/// The URL scheme of an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scheme {
-    Http,
-    Https,
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02x}"),
+    };
+    text.bytes().map(encode).collect()
 }
 
 /// Extracts scheme, host and port from an address that may have been copied from a browser or a log.
-pub(super) fn scheme_and_address(at: &str) -> (Option<Scheme>, &str) {
+fn scheme_and_address(at: &str) -> (Option<&str>, &str) {
     let at = at.trim();
-    let (scheme, rest) = match at.split_once("://") {
-        Some(("https", rest)) => (Some(Scheme::Https), rest),
-        Some((_, rest)) => (Some(Scheme::Http), rest),
-        None => (None, at),
-    };
+    let (scheme, rest) = at.split_once("://").map_or((None, at), |(scheme, rest)| (Some(scheme), rest));
     (scheme, rest.split('/').next().unwrap_or(rest))
 }
 
@@ -112,8 +100,8 @@ mod tests {
     fn copied_addresses_are_accepted() {
         for (at, scheme) in [
             ("127.0.0.1:8379", None),
-            (" http://127.0.0.1:8379/ ", Some(Scheme::Http)),
-            ("https://127.0.0.1:8379/status", Some(Scheme::Https)),
+            (" http://127.0.0.1:8379/ ", Some("http")),
+            ("https://127.0.0.1:8379/status", Some("https")),
         ] {
             assert_eq!(scheme_and_address(at), (scheme, "127.0.0.1:8379"), "{at}");
         }

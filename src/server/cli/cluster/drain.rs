@@ -2,7 +2,7 @@
 
 use super::login::{Login, conclude};
 use super::plan;
-use crate::cli::failure::{Failure, Outcome, RunResult};
+use crate::cli::failure::{Outcome, RunResult};
 use crate::cli::output::print_line;
 use clap::Args;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use serde_json::Value;
 /// The others first get what they lack. The node stays if fewer nodes would be left than `replicas`.
 ///
 /// If the command is interrupted, the node continues to leave, until `esker cluster drain --cancel` lets it stay.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Drain {
     /// The id of the node, as `esker cluster status` shows it.
     node: Option<String>,
@@ -41,8 +41,8 @@ impl Drain {
         }
         let message = |now: &Value| now["progress"].as_str().unwrap_or("the others get its data").to_owned();
         let stays = "the node stays in the cluster: it was restarted, its drain was cancelled, or another node was forgotten";
-        let ended = leaver.follow(&format!("/drain?{options}"), "draining", message)?;
-        let done = ended.map_err(|why| Failure::new(why.as_deref().unwrap_or(stays)))?;
+        let failed = |why: Option<&str>| why.unwrap_or(stays).to_owned();
+        let done = leaver.follow(&format!("/drain?{options}"), "draining", message, &failed)?;
         print_line("the node has left the cluster: stop it, and remove its directory")?;
         if let (Some(copies), Some(replicas)) = (done["copies"].as_u64(), done["replicas"].as_u64())
             && copies < replicas

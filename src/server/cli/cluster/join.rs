@@ -7,7 +7,7 @@ use crate::cli::failure::{Failure, RunResult};
 use clap::Args;
 
 /// Show what a new node would copy, with --dry-run. A node joins when it starts: `esker serve --join`.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Join {
     #[command(flatten)]
     at: At,

@@ -3,8 +3,8 @@
 use super::at::encoded;
 use super::document::{number, text};
 use super::login::Login;
-use crate::cli::failure::{Failure, Outcome, RunResult};
-use crate::cli::output::print_line;
+use crate::cli::failure::RunResult;
+use crate::cli::output::finish_with;
 use clap::Args;
 
 /// Change the number of copies of a replicated keyspace, or how it resolves concurrent writes. Without options, show both.
@@ -13,7 +13,7 @@ use clap::Args;
 /// continues only while all nodes are up. To take it back before it is done, ask for the previous number or mode.
 ///
 /// If the command is interrupted, the change continues.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Keyspace {
     /// The keyspace.
     name: String,
@@ -36,13 +36,12 @@ impl Keyspace {
             }
         }
         let taken_back = "the keyspace stays as it is: another command has taken the change back";
-        let ended = self.login.follow(&path, "changing", |now| text(now, "progress").to_owned())?;
-        let done = ended.map_err(|why| Failure::new(why.as_deref().unwrap_or(taken_back)))?;
+        let failed = |why: Option<&str>| why.unwrap_or(taken_back).to_owned();
+        let done = self.login.follow(&path, "changing", |now| text(now, "progress").to_owned(), &failed)?;
         let (replicas, nodes) = (number(&done, "replicas"), number(&done, "nodes"));
         let few = if nodes < replicas { format!(", of which there are {nodes}") } else { String::new() };
         let word = if replicas == 1 { "node" } else { "nodes" };
         let (name, conflicts) = (&self.name, text(&done, "conflicts"));
-        print_line(format!("{name}: each key on {replicas} {word}{few}; conflicts {conflicts}"))?;
-        Ok(Outcome::Done)
+        finish_with(format!("{name}: each key on {replicas} {word}{few}; conflicts {conflicts}"))
     }
 }

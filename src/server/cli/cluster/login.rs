@@ -2,8 +2,8 @@
 
 use super::at::At;
 use super::document::{list, text};
-use crate::cli::failure::{Failure, Outcome, RunResult};
-use crate::cli::output::{print_line, say};
+use crate::cli::failure::{Failure, RunResult};
+use crate::cli::output::{finish_with, say, say_plainly};
 use crate::cli::progress;
 use crate::http::HttpResponse;
 use base64::Engine as _;
@@ -22,7 +22,7 @@ const SAY_EVERY: Duration = Duration::from_secs(10);
 const METHOD_UNKNOWN: u16 = 405;
 
 /// The node to ask, and the user who asks.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone)]
 pub(super) struct Login {
     #[command(flatten)]
     pub(super) at: At,
@@ -49,14 +49,14 @@ impl Login {
             list(&status["node"], "members").iter().find(|member| member["id"] == id.trim().to_lowercase());
         let address = member.map(|member| text(member, "http")).filter(|address| !address.is_empty());
         let address = address.ok_or_else(|| {
-            Failure::new(format!("no member {id} is known that can be reached: see `esker cluster status`"))
+            format!("no member {id} is known that can be reached: see `esker cluster status`")
         })?;
         let scheme = if self.at.at.trim().starts_with("https://") { "https://" } else { "" };
         Ok(Login { at: At { at: format!("{scheme}{address}"), ..self.at.clone() }, ..self.clone() })
     }
 
     pub(super) fn ask(&self, method: &str, path: &str) -> Result<HttpResponse, Failure> {
-        self.at.ask(method, path, self.authorization().as_deref())
+        self.at.ask(method, path, self.authorization())
     }
 
     /// Gives a command that the node answers at once, and prints the answer.
@@ -65,13 +65,15 @@ impl Login {
     }
 
     /// Starts an operation with a POST to `path`, and polls `path` until the operation ends. Meanwhile shows what `message` makes of
-    /// each JSON response. Returns the last response if the operation is done, and otherwise the node's reason, if it gives one.
+    /// each JSON response. Returns the last response if the operation is done. Otherwise fails with what `failed` makes of the node's
+    /// reason, if it gives one.
     pub(super) fn follow(
         &self,
         path: &str,
         what: &str,
         message: fn(&Value) -> String,
-    ) -> Result<Result<Value, Option<String>>, Failure> {
+        failed: &dyn Fn(Option<&str>) -> String,
+    ) -> Result<Value, Failure> {
         let (spinner, mut method) = (progress::spinner(what), "POST");
         let (mut said, mut said_at) = (String::new(), Instant::now());
         let ended = loop {
@@ -80,11 +82,11 @@ impl Login {
             let message = match text(&document, "state") {
                 "running" | "adopting" | "plain" => message(&document),
                 "done" | "adopted" => break Ok(document),
-                _ => break Err(document["reason"].as_str().map(str::to_owned)),
+                _ => break Err(Failure::new(failed(document["reason"].as_str()))),
             };
             // Without a terminal there is no spinner, so print the progress now and then to explain the wait.
             if spinner.is_hidden() && message != said && said_at.elapsed() > SAY_EVERY {
-                say(format_args!("{message}"));
+                say_plainly(&message);
                 (said, said_at) = (message.clone(), Instant::now());
             }
             spinner.set_message(message);
@@ -93,7 +95,7 @@ impl Login {
             std::thread::sleep(CHECK_EVERY);
         };
         spinner.finish_and_clear();
-        Ok(ended)
+        ended
     }
 }
 
@@ -101,12 +103,11 @@ impl Login {
 pub(super) fn conclude(response: &HttpResponse) -> RunResult {
     let message = response.body.trim();
     if response.status == METHOD_UNKNOWN {
-        return Err(Failure::new("the node runs a release that lacks this command: upgrade it".to_owned()));
+        return Err(Failure::new("the node runs a release that lacks this command: upgrade it"));
     } else if response.status != 200 {
         return Err(Failure::new(message.to_owned()));
     }
-    print_line(message)?;
-    Ok(Outcome::Done)
+    finish_with(message)
 }
 
 /// Returns the credentials as NAME:PASSWORD. If `user` has no colon, it is the password of the user `default`. If `user` is
@@ -130,7 +131,7 @@ pub(super) fn warn_about_user_flag<T>(result: Result<T, Failure>) -> Result<T, F
     if let Err(Failure::Said(why)) = &result {
         return Err(Failure::new(format!("{why} (warning: {VISIBLE_PASSWORD})")));
     }
-    say(format_args!("esker: warning: {VISIBLE_PASSWORD}"));
+    say(&format!("warning: {VISIBLE_PASSWORD}"));
     result
 }
 

@@ -23,13 +23,13 @@ use login::{Login, warn_about_user_flag};
 use std::path::PathBuf;
 
 /// Show a cluster, compare its replicas, add, remove and replace nodes, back it up and restore it, change or convert a keyspace, or decide about lost members.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Cluster {
     #[command(subcommand)]
     command: Command,
 }
 
-#[derive(Subcommand, Debug)]
+#[derive(Subcommand)]
 enum Command {
     Status(status::Status),
     Adopt(adopt::Adopt),

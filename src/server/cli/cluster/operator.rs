@@ -15,7 +15,7 @@ const PARTLY_DONE: u16 = 202;
 ///
 /// The others copy what the lost members had, from each other. A drain or a change of a keyspace that is under way is cancelled. To remove
 /// a node that works, use `esker cluster drain`.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Forget {
     #[command(flatten)]
     login: Login,
@@ -32,7 +32,7 @@ pub(crate) struct Forget {
 ///
 /// A member that moves to another address with its own directory needs no command: the cluster notices after some seconds. For a
 /// copy of the directory, made for another machine or restored from a backup, this command confirms that the old member is gone.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Move {
     #[command(flatten)]
     login: Login,
@@ -44,7 +44,7 @@ pub(crate) struct Move {
 ///
 /// Start the new node with an empty directory and `join`, before or after this command. It copies the member's part of the data from
 /// the other nodes. The old member must not return. If it does, it is told to stop.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Replace {
     #[command(flatten)]
     login: Login,
@@ -63,7 +63,7 @@ pub(crate) struct Replace {
 /// A node that came back without its data answers no reads until it has copied everything from the other nodes. If some of that
 /// data is lost there too, the node waits forever, and `esker cluster status` says so. After this command, the node continues
 /// with what exists. Keys that only the lost disks had are gone.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct AcceptLoss {
     /// The id of the node, as `esker cluster status` shows it. Without it, the node that is asked.
     node: Option<String>,
@@ -75,7 +75,7 @@ pub(crate) struct AcceptLoss {
 ///
 /// The node goes on serving. Tables are hard links, so this takes little time and space. Delete the checkpoint when you do not
 /// need it any more. For a backup of all nodes on another device, use `esker cluster backup`.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Checkpoint {
     #[command(flatten)]
     login: Login,
@@ -96,7 +96,7 @@ impl Forget {
         if self.force {
             let risks = self.login.at.ask("GET", &format!("/forget?node={nodes}"), None)?;
             let lines = risks.body.lines().filter(|line| risks.status == 200 && !line.is_empty());
-            lines.for_each(|risk| say(format_args!("esker: warning: {risk}")));
+            lines.for_each(|risk| say(&format!("warning: {risk}")));
         }
         loop {
             let path = format!("/forget?node={nodes}&force={}", self.force);

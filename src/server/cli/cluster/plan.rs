@@ -2,9 +2,9 @@
 
 use super::at::At;
 use super::document::{list, number, per_cent};
-use super::table::Table;
+use super::table::aligned;
 use crate::cli::failure::{Failure, Outcome, RunResult};
-use crate::cli::output::print_line;
+use crate::cli::output::{finish_with, print_line};
 use esker_tools::size::human_size;
 use serde_json::Value;
 
@@ -20,8 +20,7 @@ pub(super) fn show(at: &At, query: &str) -> RunResult {
         print_line(format!("it cannot begin now: {reason}"))?;
         return Ok(Outcome::Negative);
     }
-    print_line(lines(&plan).join("\n"))?;
-    Ok(Outcome::Done)
+    finish_with(lines(&plan).join("\n"))
 }
 
 /// Formats a plan: a summary line, a table of the nodes, and the number of copies of each key.
@@ -30,13 +29,8 @@ fn lines(plan: &Value) -> Vec<String> {
     if nodes.is_empty() {
         return vec!["the cluster has no data yet, so no node copies anything".to_owned()];
     }
-    let mut lines = vec![total(plan, nodes)];
-    let mut table = Table::default();
-    table.row(["node", "peer", "copies", "owns now", "owns then"].map(str::to_owned));
-    nodes.iter().for_each(|node| table.row(row(node)));
-    lines.extend(table.lines());
-    lines.extend(copies(plan));
-    lines
+    let table = aligned(["node", "peer", "copies", "owns now", "owns then"], nodes.iter().map(row));
+    [vec![total(plan, nodes)], table, copies(plan)].concat()
 }
 
 /// Returns the summary line: how much data would be copied, and how long that would take.

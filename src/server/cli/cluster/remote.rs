@@ -1,20 +1,18 @@
 //! [`Remote`]: a node with which a backup or a restore exchanges data.
 
-use super::at::scheme_and_address;
 use super::document::{list, text};
 use super::login::Login;
 use crate::cli::failure::Failure;
-use crate::http::transfer;
-use crate::tls::TrustedAuthority;
+use crate::http::Client;
 use esker_cluster::NodeId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::panic::resume_unwind;
+use std::thread::ScopedJoinHandle;
 
-/// The HTTP address of a node, with the TLS authority and the credentials for requests to it.
+/// A node, as the user of a command reaches it.
 pub(super) struct Remote {
-    pub(super) address: String,
-    authority: Option<TrustedAuthority>,
-    authorization: Option<String>,
+    pub(super) client: Client,
 }
 
 /// Why a request failed.
@@ -35,9 +33,8 @@ impl Remote {
     /// Creates a `Remote` for the node at `address`, or at that of `login` if `address` is `None`. Requests always use the URL scheme and
     /// the certificate authority of `login`.
     pub(super) fn new(login: &Login, address: Option<&str>) -> Result<Remote, Failure> {
-        let (scheme, given) = scheme_and_address(&login.at.at);
-        let address = address.unwrap_or(given).to_owned();
-        Ok(Remote { address, authority: login.at.authority(scheme)?, authorization: login.authorization() })
+        let client = login.at.client(login.authorization())?;
+        Ok(Remote { client: Client { address: address.map_or(client.address, str::to_owned), ..client } })
     }
 
     /// Returns the members that `node`, a part of `/status`, lists. The node that sent it is reached at the address of `login`, and
@@ -46,16 +43,16 @@ impl Remote {
         let mut members = Vec::new();
         for member in list(node, "members") {
             let address = (member["id"] != node["id"]).then(|| text(member, "http"));
-            members.push((text(member, "id").parse().map_err(Failure::new)?, Remote::new(login, address)?));
+            members.push((text(member, "id").parse::<NodeId>()?, Remote::new(login, address)?));
         }
         Ok(members)
     }
 
     /// Sends a request, and returns the body of the response.
     pub(super) fn bytes(&self, method: &str, path: &str, body: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let Remote { address, authority, authorization } = self;
-        let response = transfer(address, authority.as_ref(), method, path, authorization.as_deref(), body)
-            .map_err(|error| Refusal { status: None, why: format!("cannot ask {address}: {error}") })?;
+        let address = &self.client.address;
+        let unanswered = |error| Refusal { status: None, why: format!("cannot ask {address}: {error}") };
+        let response = self.client.transfer(method, path, body).map_err(unanswered)?;
         let why = match response.status {
             200 => return Ok(response.body),
             404 => format!("the node at {address} runs a release without backups; upgrade it"),
@@ -66,18 +63,11 @@ impl Remote {
 
     /// Sends a POST request whose response is JSON.
     pub(super) fn post<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, Refusal> {
+        let address = &self.client.address;
         serde_json::from_slice(&self.bytes("POST", path, body)?).map_err(|_| Refusal {
             status: Some(200),
-            why: format!("the server at {} is not an Esker node, or has another version", self.address),
+            why: format!("the server at {address} is not an Esker node, or has another version"),
         })
-    }
-}
-
-/// Embeds the error message of a failure in a longer message.
-pub(super) fn reworded(failure: Failure, longer: impl FnOnce(String) -> String) -> Failure {
-    match failure {
-        Failure::Said(why) => Failure::Said(longer(why)),
-        other => other,
     }
 }
 
@@ -89,11 +79,9 @@ pub(super) fn in_parallel<T: Send, R: Send>(
     std::thread::scope(|scope| {
         let spawn = |item| std::thread::Builder::new().spawn_scoped(scope, || work(item));
         let threads: Result<Vec<_>, _> = items.into_iter().map(spawn).collect();
-        let threads =
-            threads.map_err(|error| Failure::new(format!("cannot start a thread for each node: {error}")))?;
-        Ok(threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect())
+        let threads = threads.map_err(|error| format!("cannot start a thread for each node: {error}"))?;
+        let join =
+            |thread: ScopedJoinHandle<'_, R>| thread.join().unwrap_or_else(|panic| resume_unwind(panic));
+        Ok(threads.into_iter().map(join).collect())
     })
 }

@@ -3,7 +3,7 @@
 use super::at::encoded;
 use super::document::{number, texts};
 use super::login::Login;
-use crate::cli::failure::{Failure, Outcome, RunResult};
+use crate::cli::failure::{Outcome, RunResult};
 use crate::cli::output::print_line;
 use clap::Args;
 use serde_json::Value;
@@ -12,7 +12,7 @@ use serde_json::Value;
 ///
 /// Nodes do this by themselves all the time. This command ends when no key differs. Use it to make sure that no replica lacks
 /// data, for example after a node was down for a long time. If the command is interrupted, the node continues.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Repair {
     #[command(flatten)]
     login: Login,
@@ -28,9 +28,8 @@ impl Repair {
     pub(crate) fn run(&self) -> RunResult {
         let query = self.keyspace.as_ref().map(|name| format!("?keyspace={}", encoded(name)));
         let path = format!("/repair{}", query.unwrap_or_default());
-        let ended = self.login.follow(&path, "comparing", exchanged)?;
-        let restarted = "the node was restarted: try again";
-        let document = &ended.map_err(|why| Failure::new(why.as_deref().unwrap_or(restarted)))?;
+        let failed = |why: Option<&str>| why.unwrap_or("the node was restarted: try again").to_owned();
+        let document = &self.login.follow(&path, "comparing", exchanged, &failed)?;
         let missed = texts(document, "missed");
         let outcome = if missed.is_empty() { Outcome::Done } else { Outcome::Negative };
         if self.json {

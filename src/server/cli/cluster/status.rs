@@ -2,16 +2,16 @@
 
 use super::at::At;
 use super::document::{list, number, per_cent, texts};
-use super::table::Table;
-use crate::cli::failure::{Failure, Outcome, RunResult};
-use crate::cli::output::print_line;
+use super::table::aligned;
+use crate::cli::failure::RunResult;
+use crate::cli::output::finish_with;
 use crate::database::now_ms;
 use clap::Args;
 use esker_cluster::membership::CopyProgress;
 use serde_json::Value;
 
 /// Print the nodes of a cluster as one of them sees it: which are alive, how much each owns, and how many hints wait for it.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Status {
     #[command(flatten)]
     at: At,
@@ -24,17 +24,12 @@ impl Status {
     pub(crate) fn run(&self) -> RunResult {
         let document = self.at.status()?;
         if self.json {
-            print_line(document.to_string())?;
-            return Ok(Outcome::Done);
+            return finish_with(document.to_string());
         }
         let node = document.get("node").filter(|node| node.is_object()).ok_or_else(|| {
-            Failure::new(format!(
-                "the server at {} does not report a cluster: its node is stopped",
-                self.at.at
-            ))
+            format!("the server at {} does not report a cluster: its node is stopped", self.at.at)
         })?;
-        print_line([lines(node), answer(&document)].concat().join("\n"))?;
-        Ok(Outcome::Done)
+        finish_with([lines(node), answer(&document)].concat().join("\n"))
     }
 }
 
@@ -61,17 +56,10 @@ fn lines(node: &Value) -> Vec<String> {
         let why = troubles.first().unwrap_or(&"this node asks to join and is of no cluster yet");
         return vec![format!("node {}: {why}", shown(node, "id"))];
     }
-    let mut table = Table::default();
-    table.row(
-        ["node", "peer", "resp", "zone/dc", "state", "data", "owns", "hints for it", "clock"]
-            .map(str::to_owned),
-    );
     let me = shown(node, "id");
-    for member in members {
-        table.row(row(member, me));
-    }
+    let heading = ["node", "peer", "resp", "zone/dc", "state", "data", "owns", "hints for it", "clock"];
     let mut lines = vec![ring(node, members.len())];
-    lines.extend(table.lines());
+    lines.extend(aligned(heading, members.iter().map(|member| row(member, me))));
     lines.extend(node["ring_change"].as_str().map(str::to_owned));
     lines.extend(members.iter().filter_map(progress));
     if let Some(records) = node["rebuilding"].as_u64() {
@@ -125,10 +113,6 @@ fn row(member: &Value, me: &str) -> [String; 9] {
         (false, true) => "rebuilding",
         (false, false) => "not ready",
     };
-    let clock = match member["skew_millis"].as_i64() {
-        Some(skew) => format!("{skew:+} ms"),
-        None => "-".to_owned(),
-    };
     [
         if id == me { format!("{id} *") } else { id.to_owned() },
         or_dash(shown(member, "peer")),
@@ -138,7 +122,7 @@ fn row(member: &Value, me: &str) -> [String; 9] {
         data.to_owned(),
         per_cent(member, "share_per_mille"),
         number(member, "hints_for_it").to_string(),
-        clock,
+        member["skew_millis"].as_i64().map_or("-".to_owned(), |skew| format!("{skew:+} ms")),
     ]
 }
 

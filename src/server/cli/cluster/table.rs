@@ -1,28 +1,17 @@
-//! [`Table`]: text in aligned columns.
+//! Text in aligned columns.
 
-/// Rows of text. The first one is the heading.
-#[derive(Debug, Default)]
-pub(super) struct Table {
-    rows: Vec<Vec<String>>,
-}
-
-impl Table {
-    pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        self.rows.push(cells.into());
-    }
-
-    /// The lines, with each column as wide as its longest text.
-    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width =
-            |at: usize| self.rows.iter().filter_map(|row| row.get(at)).map(|w| w.chars().count()).max();
-        let widths: Vec<usize> = (0..columns).map(|at| width(at).unwrap_or(0)).collect();
-        self.rows.iter().map(move |row| {
-            let cells: Vec<String> =
-                row.iter().zip(&widths).map(|(word, &width)| format!("{word:width$}")).collect();
-            cells.join("  ").trim_end().to_owned()
-        })
-    }
+/// The lines of a table, with each column as wide as its longest text.
+pub(super) fn aligned<const N: usize>(
+    heading: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> Vec<String> {
+    let rows: Vec<_> = std::iter::once(heading.map(str::to_owned)).chain(rows).collect();
+    let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
+    let line = |row: &[String; N]| {
+        let cells: Vec<String> = (0..N).map(|at| format!("{:1$}", row[at], width(at))).collect();
+        cells.join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
 }
 
 #[cfg(test)]
@@ -31,9 +20,7 @@ mod tests {
 
     #[test]
     fn columns_are_aligned() {
-        let mut table = Table::default();
-        table.row(["node".to_owned(), "ü".to_owned(), "x".to_owned()]);
-        table.row(["a".to_owned(), "alive".to_owned(), String::new()]);
-        assert_eq!(table.lines().collect::<Vec<_>>(), ["node  ü      x", "a     alive"]);
+        let rows = [["a", "alive", ""].map(str::to_owned)];
+        assert_eq!(aligned(["node", "ü", "x"], rows.into_iter()), ["node  ü      x", "a     alive"]);
     }
 }

@@ -36,14 +36,14 @@ pub(super) struct Checkpoint {
 impl Checkpoint {
     fn make(node: NodeId, remote: Remote, leniency: Leniency) -> Result<Checkpoint, Refusal> {
         let wrong = |why: String| Err(Refusal { status: None, why });
-        if remote.address.is_empty() {
+        if remote.client.address.is_empty() {
             return wrong("its HTTP address is not known".to_owned());
         }
         let path = if leniency == Leniency::Forced { "/backup?force=true" } else { "/backup" };
         let checkpoint = Checkpoint { node, listing: remote.post(path, &[])?, remote };
-        let Checkpoint { listing, remote, .. } = &checkpoint;
-        if listing.node != node.to_string() {
-            return wrong(format!("another node answers at {}; check its `advertise-http`", remote.address));
+        if checkpoint.listing.node != node.to_string() {
+            let address = &checkpoint.remote.client.address;
+            return wrong(format!("another node answers at {address}; check its `advertise-http`"));
         }
         Ok(checkpoint)
     }
@@ -136,12 +136,12 @@ pub(super) fn make(
                 "{missing}. {again}. Or pass --allow-missing, to do without {lack}"
             )));
         }
-        say(format_args!("esker: note: {missing}. The backup lacks {lack}"));
+        say(&format!("note: {missing}. The backup lacks {lack}"));
     }
     for node in &cluster.unready {
-        say(format_args!("esker: note: the node {node} does not have all its data"));
+        say(&format!("note: the node {node} does not have all its data"));
     }
-    losses.iter().for_each(|loss| say(format_args!("esker: warning: {loss}")));
+    losses.iter().for_each(|loss| say(&format!("warning: {loss}")));
     Ok((cluster, checkpoints))
 }
 

@@ -56,12 +56,12 @@ impl Description {
         let _spinner = progress::spinner("verifying");
         let completed = backup.complete(self.state.cluster, began_millis, self.is_partial(), &self.encode());
         completed.map_err(|error| match error.is_corruption() {
-        true => Failure::new(format!(
-            "the copy of a node is damaged ({error}). If this happens again, that node's own file is damaged: stop the node, and \
-             check it with `esker verify`"
-        )),
-        false => error.into(),
-    })
+            true => Failure::new(format!(
+                "the copy of a node is damaged ({error}). If this happens again, that node's own file is damaged: stop the node, and \
+                 check it with `esker verify`"
+            )),
+            false => error.into(),
+        })
     }
 
     /// The members that the backup does not include.
@@ -106,10 +106,9 @@ impl Description {
                 ));
             }
         }
-        losses
-            .extend((!self.is_steady).then(|| {
-                "the cluster was changing, so the backup may lack keys that were moving".to_owned()
-            }));
+        if !self.is_steady {
+            losses.push("the cluster was changing, so the backup may lack keys that were moving".to_owned());
+        }
         losses
     }
 }

@@ -111,8 +111,8 @@ impl Earlier {
         match Earlier::open(path, File::try_lock)? {
             Some(earlier) if earlier.is_converted()? || earlier.add_generation()? => earlier.remove(),
             _ => {
-                say(format_args!(
-                    "esker: note: the backup that an earlier release made in {} is damaged, and stays as it is; to check or restore \
+                say(&format!(
+                    "note: the backup that an earlier release made in {} is damaged, and stays as it is; to check or restore \
                      it, move {CATALOG} and {GENERATION}* to another directory",
                     path.display()
                 ));
@@ -139,7 +139,7 @@ impl Earlier {
             backup.add_node(node, &Store { directory, files: &self.catalog.nodes[node] })?;
         }
         let number = description.complete(backup, self.began_millis())?.generation.number;
-        say(format_args!("esker: note: the backup that an earlier release made is now generation {number}"));
+        say(&format!("note: the backup that an earlier release made is now generation {number}"));
         Ok(true)
     }
 

@@ -11,10 +11,10 @@ pub(super) use description::Description;
 pub(super) use earlier::Earlier;
 
 use super::login::Login;
-use super::remote::{in_parallel, reworded};
-use crate::cli::failure::{Failure, Outcome, RunResult};
+use super::remote::in_parallel;
+use crate::cli::failure::{Failure, RunResult};
 use crate::cli::generations::Kept;
-use crate::cli::output::print_line;
+use crate::cli::output::finish_with;
 use crate::cli::progress;
 use crate::database::now_ms;
 use checkpoints::{Checkpoint, Download, Leniency};
@@ -28,7 +28,7 @@ use std::path::PathBuf;
 ///
 /// The generation has every write that replicas acknowledged before it began. Only what the directory lacks is copied. Earlier
 /// generations stay: `esker backup list`, `verify` and `remove` work on them as on those of a single store.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Backup {
     #[command(flatten)]
     login: Login,
@@ -59,17 +59,17 @@ impl Backup {
         let members = checkpoints::members(&self.login, leniency)?;
         // A missing parent is more likely a volume that is not mounted.
         crate::backup::ensure_directory(&self.destination).map_err(|error| {
-            Failure::new(format!(
+            format!(
                 "cannot create the directory {}: {error}; give a directory, or a new name in one that you can write to",
                 self.destination.display()
-            ))
+            )
         })?;
         Earlier::convert(&self.destination)?;
         let (backup, began_millis) = (ClusterBackup::begin(&self.destination)?, now_ms());
         let (cluster, checkpoints) = checkpoints::make(members, leniency)?;
         let report = copy_all(&backup, checkpoints).and_then(|()| cluster.complete(backup, began_millis));
         let report = report.map_err(|failure| {
-            reworded(failure, |why| {
+            failure.reworded(|why| {
                 format!("{why}. Earlier generations are kept; run the command again to continue")
             })
         })?;
@@ -82,7 +82,7 @@ impl Backup {
             "generation": number, "nodes": nodes.len(), "missing": cluster.missing(), "partial": is_partial, "bytes": bytes,
             "copied_bytes": report.copied_bytes, "removed": kept.removed, "others": kept.others,
         });
-        print_line(match self.json {
+        finish_with(match self.json {
             true => json.to_string(),
             false => format!(
                 "{} has a verified backup of {} of {} nodes as generation {number}: {}, of which {} were copied{kept}",
@@ -92,8 +92,7 @@ impl Backup {
                 human_size(*bytes),
                 human_size(report.copied_bytes)
             ),
-        })?;
-        Ok(Outcome::Done)
+        })
     }
 }
 
@@ -104,7 +103,9 @@ fn copy_all(backup: &ClusterBackup, checkpoints: Vec<Checkpoint>) -> Result<(), 
     let copies = in_parallel(checkpoints, |checkpoint| {
         let node = &checkpoint.listing.node;
         let added = backup.add_node(node, &Download { checkpoint: &checkpoint, bar: &bar });
-        added.map_err(|error| reworded(error.into(), |why| format!("the node {node} was not copied: {why}")))
+        added.map_err(|error| {
+            Failure::from(error).reworded(|why| format!("the node {node} was not copied: {why}"))
+        })
     });
     bar.finish_and_clear();
     copies?.into_iter().collect()

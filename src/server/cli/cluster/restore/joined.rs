@@ -53,10 +53,8 @@ impl<'a> Joined<'a> {
                 cursor.rest.next().transpose()?.map(|record| (Token::of_key(&record.key), record));
         }
         let current = self.cursors.iter().filter_map(|cursor| cursor.current.as_ref());
-        Ok(current
-            .map(|(token, record)| (*token, &record.key))
-            .min()
-            .map(|(token, key)| (token, key.clone())))
+        let least = current.min_by_key(|(token, record)| (token, &record.key));
+        Ok(least.map(|(token, record)| (*token, record.key.clone())))
     }
 
     fn next_record(&mut self) -> Result<Option<Record>, StoreFailure> {

@@ -1,6 +1,5 @@
 //! [`Members`]: tells all nodes of a cluster when a restore begins and ends. In between, they report it and turn clients away.
 
-use crate::backup::protocol::Announcement;
 use crate::cli::cluster::at::encoded;
 use crate::cli::cluster::login::Login;
 use crate::cli::cluster::remote::{Refusal, Remote, in_parallel};
@@ -24,12 +23,11 @@ impl Members {
     }
 
     /// Marks the other members. A restore needs to reach only one node, so a member that cannot be told is no error.
-    pub(super) fn begin(&self, announcement: &Announcement) -> Result<(), Failure> {
-        let body = serde_json::to_vec(announcement).map_err(|error| Failure::new(error.to_string()))?;
-        let path = format!("/restore/member?through={}&", encoded(&self.first.address));
-        for (node, why) in self.tell_others("POST", &path, &body)? {
-            say(format_args!(
-                "esker: note: the node {node} does not know of the restore ({why}); keep clients away from it until the end"
+    pub(super) fn begin(&self, announcement: &[u8]) -> Result<(), Failure> {
+        let path = format!("/restore/member?through={}&", encoded(&self.first.client.address));
+        for (node, why) in self.tell_others("POST", &path, announcement)? {
+            say(&format!(
+                "note: the node {node} does not know of the restore ({why}); keep clients away from it until the end"
             ));
         }
         Ok(())
@@ -39,8 +37,8 @@ impl Members {
     pub(super) fn end(&self) -> Result<(), Failure> {
         self.first.bytes("DELETE", "/restore", &[])?;
         for (node, why) in self.tell_others("DELETE", "/restore/member?", &[])? {
-            say(format_args!(
-                "esker: note: the node {node} does not know that the restore has ended ({why}); if it reports an unfinished \
+            say(&format!(
+                "note: the node {node} does not know that the restore has ended ({why}); if it reports an unfinished \
                  restore, run `esker cluster restore --abandon` with its address"
             ));
         }

@@ -12,10 +12,10 @@ mod source;
 mod upload;
 
 use super::login::Login;
-use super::remote::{Remote, reworded};
+use super::remote::Remote;
 use crate::backup::protocol::Announcement;
 use crate::cli::failure::{Outcome, RunResult};
-use crate::cli::output::{print_line, say};
+use crate::cli::output::{finish_with, print_line, say};
 use clap::{Args, ValueHint};
 use contents::{Contents, Part};
 use members::Members;
@@ -28,7 +28,7 @@ use upload::Upload;
 /// Keyspaces keep their conflict modes, and keys their siblings and expiry times. Plain keyspaces become replicated. The nodes turn
 /// clients away until it is done. After an interruption, run the same command again. Exit status 1 if the backup is damaged, or if
 /// values had to be left out.
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
     login: Login,
@@ -50,7 +50,7 @@ impl Restore {
     pub(crate) fn run(&self) -> RunResult {
         let Some(source) = &self.source else {
             Members::of(&self.login)?.end()?;
-            return print_line("no restore is under way any more").map(|()| Outcome::Done);
+            return finish_with("no restore is under way any more");
         };
         if !self.dry_run {
             // Detect a wrong address now, because reading the backup may take a long time.
@@ -59,11 +59,11 @@ impl Restore {
         let source = match Source::open(source, self.generation)? {
             Ok(source) => source,
             Err(damages) => {
-                damages.iter().for_each(|damage| say(format_args!("esker: {damage}")));
-                say(format_args!(
-                    "esker: the backup is damaged, and nothing was restored; choose another with --generation, or take these files \
-                     from another copy of it"
-                ));
+                damages.iter().for_each(|damage| say(damage));
+                say(
+                    "the backup is damaged, and nothing was restored; choose another with --generation, or take these files \
+                     from another copy of it",
+                );
                 return Ok(Outcome::Negative);
             }
         };
@@ -78,9 +78,10 @@ impl Restore {
             description: Some(source.name.clone()),
             keyspaces: parts.iter().map(|part| part.name.clone()).collect(),
         };
+        let announcement = serde_json::to_vec(&announcement).map_err(|error| error.to_string())?;
         let upload = Upload::begin(Remote::new(&self.login, None)?, &announcement)?;
         self.restore(upload, &announcement, &contents, &parts).map_err(|failure| {
-            reworded(failure, |why| {
+            failure.reworded(|why| {
                 format!("{why}. The restore is not complete: run the same command again to continue")
             })
         })
@@ -89,12 +90,12 @@ impl Restore {
     fn restore(
         &self,
         mut upload: Upload,
-        announcement: &Announcement,
+        announced: &[u8],
         contents: &Contents,
         parts: &[Part],
     ) -> RunResult {
         let members = Members::of(&self.login)?;
-        members.begin(announcement)?;
+        members.begin(announced)?;
         parts.iter().try_for_each(|part| upload.set_up(part))?;
         for part in parts {
             let keys = upload.write(&part.name, contents.pairs(part)?)?;
@@ -102,11 +103,11 @@ impl Restore {
             let _ = print_line(part.summary(keys));
         }
         members.end()?;
-        match upload.left_out() {
-            0 => print_line("the restore is complete").map(|()| Outcome::Done),
+        match upload.left_out {
+            0 => finish_with("the restore is complete"),
             left_out => {
-                say(format_args!(
-                    "esker: the restore is complete, except for {left_out} values; `esker restore --node` gives the store of a node that has them"
+                say(&format!(
+                    "the restore is complete, except for {left_out} values; `esker restore --node` gives the store of a node that has them"
                 ));
                 Ok(Outcome::Negative)
             }
@@ -116,13 +117,11 @@ impl Restore {
 
 /// Says which backup this is, and what it lacks.
 fn introduce(Source { name, cluster, .. }: &Source) {
-    say(format_args!("esker: note: this is {name}"));
+    say(&format!("note: this is {name}"));
     for node in cluster.missing() {
-        say(format_args!(
-            "esker: note: the backup was made without the node {node}, and lacks what only it had"
-        ));
+        say(&format!("note: the backup was made without the node {node}, and lacks what only it had"));
     }
-    cluster.losses().iter().for_each(|loss| say(format_args!("esker: warning: {loss}")));
+    cluster.losses().iter().for_each(|loss| say(&format!("warning: {loss}")));
 }
 
 fn count(contents: &Contents, parts: &[Part]) -> RunResult {
@@ -130,6 +129,5 @@ fn count(contents: &Contents, parts: &[Part]) -> RunResult {
         let keys = contents.pairs(part)?.try_fold(0u64, |keys, pair| pair.map(|_| keys + 1))?;
         print_line(part.summary(keys))?;
     }
-    print_line("the backup is intact")?;
-    Ok(Outcome::Done)
+    finish_with("the backup is intact")
 }

@@ -37,11 +37,7 @@ impl Source {
             )));
         }
         // A conversion that was interrupted has left no generation.
-        let has_none = || {
-            !Backups::open(path)
-                .and_then(|backups| backups.numbers())
-                .is_ok_and(|numbers| !numbers.is_empty())
-        };
+        let has_none = || Backups::open(path).and_then(|all| all.numbers()).unwrap_or_default().is_empty();
         if Earlier::is_in(path) && wanted.is_none_or(|number| number == 1) && has_none() {
             return Source::of_earlier(path);
         }

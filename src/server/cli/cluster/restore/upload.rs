@@ -2,7 +2,7 @@
 
 use super::contents::Part;
 use super::pairs::Pairs;
-use crate::backup::protocol::{Announcement, BATCH_BYTES, Batch, Pair};
+use crate::backup::protocol::{BATCH_BYTES, Batch, Pair};
 use crate::cli::cluster::at::encoded;
 use crate::cli::cluster::remote::{Refusal, Remote};
 use crate::cli::failure::Failure;
@@ -27,15 +27,15 @@ pub(super) struct Upload {
     continues: bool,
     max_siblings: usize,
     /// The number of values that were left out because they exceed a fixed limit.
-    left_out: usize,
+    pub(super) left_out: usize,
 }
 
 impl Upload {
-    pub(super) fn begin(remote: Remote, announcement: &Announcement) -> Result<Upload, Failure> {
-        let body = serde_json::to_vec(announcement).map_err(|error| Failure::new(error.to_string()))?;
-        let continues = remote.post("/restore", &body)?;
+    /// `announcement` is an [`Announcement`](crate::backup::protocol::Announcement) as JSON.
+    pub(super) fn begin(remote: Remote, announcement: &[u8]) -> Result<Upload, Failure> {
+        let continues = remote.post("/restore", announcement)?;
         if continues {
-            say(format_args!("esker: note: this continues an interrupted restore"));
+            say("note: this continues an interrupted restore");
         }
         Ok(Upload { remote, continues, max_siblings: StoreConfig::default().max_siblings, left_out: 0 })
     }
@@ -47,13 +47,11 @@ impl Upload {
         let path = format!("/restore/keyspace?name={}&conflicts={mode}", encoded(name));
         let now: serde_json::Value = self.remote.post(&path, &[])?;
         if now["served"] != true {
-            say(format_args!(
-                "esker: note: to serve `{name}` to Redis clients, add it to `databases` on every node"
-            ));
+            say(&format!("note: to serve `{name}` to Redis clients, add it to `databases` on every node"));
         }
         if let Some(before) = definition.as_ref().filter(|before| now["replicas"] != before.replicas) {
-            say(format_args!(
-                "esker: note: `replicas` of `{name}` was {} and is {} here; `esker cluster keyspace` changes that",
+            say(&format!(
+                "note: `replicas` of `{name}` was {} and is {} here; `esker cluster keyspace` changes that",
                 before.replicas, now["replicas"]
             ));
         }
@@ -96,7 +94,7 @@ impl Upload {
             _ => return Some(pair),
         };
         let shown = pair.key.get(..100).unwrap_or(&pair.key).escape_ascii();
-        say(format_args!("esker: the key `{shown}` of `{keyspace}` {what}"));
+        say(&format!("the key `{shown}` of `{keyspace}` {what}"));
         self.left_out += excess;
         pair.values.drain(..excess);
         Some(pair).filter(|pair| !pair.values.is_empty())
@@ -114,10 +112,5 @@ impl Upload {
             }
             std::thread::sleep(PAUSE);
         }
-    }
-
-    /// How many values were left out.
-    pub(super) fn left_out(&self) -> usize {
-        self.left_out
     }
 }
