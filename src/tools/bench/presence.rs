@@ -11,16 +11,11 @@ pub(super) struct Presence {
 impl Presence {
     /// Creates a bitmap for `capacity` records, with the first `present` bits set.
     pub(super) fn new(capacity: u64, present: u64) -> Presence {
-        let words = (0..capacity.div_ceil(64))
-            .map(|w| {
-                AtomicU64::new(match present.saturating_sub(w * 64) {
-                    0 => 0,
-                    n @ 1..64 => (1 << n) - 1,
-                    _ => u64::MAX,
-                })
-            })
-            .collect();
-        Presence { words }
+        let word = |at: u64| match present.saturating_sub(at * 64) {
+            bits @ 0..64 => (1 << bits) - 1,
+            _ => u64::MAX,
+        };
+        Presence { words: (0..capacity.div_ceil(64)).map(word).map(AtomicU64::new).collect() }
     }
 
     fn place(&self, number: u64) -> Option<(&AtomicU64, u64)> {

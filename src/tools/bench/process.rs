@@ -1,7 +1,6 @@
 //! Memory and processor time of this process, as Linux reports them. Without `/proc` they are unknown.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -43,10 +42,10 @@ fn parse_stat(stat: &str) -> Option<Duration> {
 
 /// Measures the peak memory of this process in a separate thread.
 pub struct MemoryWatch {
-    stop: Arc<AtomicBool>,
-    anon: Arc<AtomicU64>,
-    rss: Arc<AtomicU64>,
-    thread: Option<JoinHandle<()>>,
+    at_start: Memory,
+    /// Dropping it ends the thread.
+    stop: Sender<()>,
+    thread: Option<JoinHandle<Memory>>,
 }
 
 /// The shortest time between two samples.
@@ -57,50 +56,31 @@ const PART: u32 = 1000;
 impl MemoryWatch {
     /// Starts measuring. If the sampling thread cannot be created, memory is sampled only at the start and at the end.
     pub fn start() -> MemoryWatch {
-        let mut watch = MemoryWatch {
-            stop: Arc::new(AtomicBool::new(false)),
-            anon: Arc::default(),
-            rss: Arc::default(),
-            thread: None,
+        let (at_start, (stop, stopped)) = (raised(Memory::default()), channel());
+        let sample = move || {
+            let (began, mut peak) = (Instant::now(), at_start);
+            while stopped.recv_timeout(PERIOD.max(began.elapsed() / PART)) == Err(RecvTimeoutError::Timeout) {
+                peak = raised(peak);
+            }
+            peak
         };
-        let (stop, anon, rss) = (Arc::clone(&watch.stop), Arc::clone(&watch.anon), Arc::clone(&watch.rss));
-        watch.sample();
-        watch.thread = thread::Builder::new()
-            .name("memory-watch".to_owned())
-            .spawn(move || {
-                let began = Instant::now();
-                while !stop.load(Ordering::Acquire) {
-                    sample_into(&anon, &rss);
-                    thread::park_timeout(PERIOD.max(began.elapsed() / PART));
-                }
-            })
-            .ok();
-        watch
-    }
-
-    fn sample(&self) {
-        sample_into(&self.anon, &self.rss);
+        let thread = thread::Builder::new().name("memory-watch".to_owned()).spawn(sample).ok();
+        MemoryWatch { at_start, stop, thread }
     }
 
     /// Stops measuring, and returns the peak memory use since the start. Returns `None` if it is unknown.
-    pub fn finish(mut self) -> Option<Memory> {
-        self.sample();
-        self.stop.store(true, Ordering::Release);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            // The thread only samples, so a panic there does not matter.
-            let _ = thread.join();
-        }
-        let peak = Memory { anon: self.anon.load(Ordering::Relaxed), rss: self.rss.load(Ordering::Relaxed) };
+    pub fn finish(self) -> Option<Memory> {
+        drop(self.stop);
+        // The thread only samples, so a panic there does not matter.
+        let peak = raised(self.thread.and_then(|thread| thread.join().ok()).unwrap_or(self.at_start));
         (peak != Memory::default()).then_some(peak)
     }
 }
 
-fn sample_into(anon: &AtomicU64, rss: &AtomicU64) {
-    if let Some(memory) = memory() {
-        anon.fetch_max(memory.anon, Ordering::Relaxed);
-        rss.fetch_max(memory.rss, Ordering::Relaxed);
-    }
+/// Raises `peak` to the current memory.
+fn raised(peak: Memory) -> Memory {
+    let now = memory().unwrap_or_default();
+    Memory { anon: peak.anon.max(now.anon), rss: peak.rss.max(now.rss) }
 }
 
 #[cfg(test)]

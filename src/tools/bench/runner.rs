@@ -81,15 +81,13 @@ impl Plan<'_> {
         let overwrite: Work<'_> = &|worker, meter| meter.repeat(|_| worker.on_any(Worker::put));
         thread::scope(|scope| {
             let (shut, run) = (gate.write(), &run);
+            let no_thread = |e| {
+                stop.store(true, Ordering::Release);
+                format!("the system gives no thread: {e}; end other processes, or ask for fewer --threads")
+            };
             let start = |plan, numbers, share, work| {
-                thread::Builder::new().spawn_scoped(scope, move || run(plan, numbers, share, work)).map_err(
-                    |e| {
-                        stop.store(true, Ordering::Release);
-                        format!(
-                            "the system gives no thread: {e}; end other processes, or ask for fewer --threads"
-                        )
-                    },
-                )
+                let thread = move || run(plan, numbers, share, work);
+                thread::Builder::new().spawn_scoped(scope, thread).map_err(no_thread)
             };
             let mut workers = Vec::new();
             for thread in 0..self.threads {

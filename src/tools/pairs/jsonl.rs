@@ -12,18 +12,10 @@ pub fn member(name: &str, bytes: &[u8]) -> (String, serde_json::Value) {
     }
 }
 
-fn write_field(name: &str, bytes: &[u8], out: &mut Vec<u8>) {
-    let (name, value) = member(name, bytes);
-    out.extend_from_slice(format!("\"{name}\":{value}").as_bytes());
-}
-
 /// Appends a pair to `out` as one JSON line.
 pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-    out.push(b'{');
-    write_field("key", key, out);
-    out.push(b',');
-    write_field("value", value, out);
-    out.extend_from_slice(b"}\n");
+    let ((key_name, key), (value_name, value)) = (member("key", key), member("value", value));
+    out.extend_from_slice(format!("{{\"{key_name}\":{key},\"{value_name}\":{value}}}\n").as_bytes());
 }
 
 #[cfg(test)]

@@ -13,15 +13,6 @@ pub enum Charset {
     Binary,
 }
 
-impl Charset {
-    pub(super) fn encoding(self) -> Option<&'static Encoding> {
-        match self {
-            Charset::Text(encoding) => Some(encoding),
-            Charset::Binary => None,
-        }
-    }
-}
-
 /// Parses the name of an encoding. Accepts the labels used on the web, and retries with spaces, hyphens and underscores removed.
 pub fn parse_charset(name: &str) -> Result<Charset, Malformed> {
     let plain = name.trim().to_lowercase();
@@ -104,9 +95,7 @@ impl<R: Read> Read for Decoded<R> {
             self.ended = len == 0;
             self.decode(len)?;
         }
-        let left = &self.text[self.read..];
-        let len = left.len().min(out.len());
-        out[..len].copy_from_slice(&left[..len]);
+        let len = (&self.text[self.read..]).read(out)?;
         self.read += len;
         Ok(len)
     }

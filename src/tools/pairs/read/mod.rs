@@ -173,9 +173,8 @@ impl<'a> Text<'a> {
         let start = input.look(is_enough)?;
         let encoding = match choices.charset {
             Some(Charset::Binary) => None,
-            chosen => {
-                encoding::of(start).or(chosen.and_then(Charset::encoding).map(|encoding| (encoding, 0)))
-            }
+            Some(Charset::Text(chosen)) => encoding::of(start).or(Some((chosen, 0))),
+            None => encoding::of(start),
         };
         match encoding {
             None => {}
