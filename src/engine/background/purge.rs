@@ -62,7 +62,7 @@ fn purge(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<u64> {
     // A writer lowers `next_expiry` under the commit lock, where it also takes its sequence number. So after this wait, each write
     // is either visible, or lowers `next_expiry` after the reset.
     keyspace.next_expiry.store(u64::MAX, Ordering::Relaxed);
-    core.committer.wait_visible(core.committer.log_end_and_seqno().2);
+    core.committer.wait_visible(core.committer.log_end_and_seqnos().2);
     // Scan before compacting. The scan skips expired keys, so in the opposite order both steps would miss a key that expires
     // between them.
     let bytes = note_stored_expiries(core, keyspace)?;

@@ -116,7 +116,7 @@ impl Changes {
             let borrowed = Op { kind: op.kind, keyspace: watch.keyspace, key: &op.key, value: &op.value };
             Some((op.seqno, ChangeKind::of(&borrowed)?))
         });
-        let mark = if write.is_drop { ChangeKind::KeyspaceDropped } else { ChangeKind::Ingested };
+        let mark = ChangeKind::of_mark(write.is_drop);
         let kinds = ops.chain(write.ops.is_empty().then_some((write.seqnos.start, mark)));
         let changes = kinds.map(|(seqno, kind)| Change { seqno, keyspace: name.clone(), kind }).collect();
         (self.next, self.position) = (write.seqnos.end, write.seqnos.end);

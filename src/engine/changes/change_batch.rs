@@ -93,6 +93,11 @@ impl ChangeKind {
         }
     }
 
+    /// The change of an ingest or a drop.
+    pub(super) fn of_mark(is_drop: bool) -> ChangeKind {
+        if is_drop { ChangeKind::KeyspaceDropped } else { ChangeKind::Ingested }
+    }
+
     /// Converts a logged operation to a change. Returns `None` if `op` is not valid. Copies the bytes, so that a caller who
     /// keeps a key does not pin a whole chunk of the log in memory.
     pub(super) fn of(op: &Op<'_>) -> Option<ChangeKind> {

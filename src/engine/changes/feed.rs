@@ -262,16 +262,10 @@ impl Changes {
     fn changes_of(&mut self, first: SeqNo, ops: &Ops<'_>) -> Option<Vec<Change>> {
         let mut changes = Vec::new();
         for (op, seqno) in ops.iter().zip(first..) {
-            if self
-                .watch
-                .as_ref()
-                .is_none_or(|only| op.keyspace == only.keyspace && touches(&op, &only.prefix))
-            {
-                changes.push(Change {
-                    seqno,
-                    keyspace: self.name_of(op.keyspace)?,
-                    kind: ChangeKind::of(&op)?,
-                });
+            let is_wanted = |only: &Arc<Watch>| op.keyspace == only.keyspace && touches(&op, &only.prefix);
+            if self.watch.as_ref().is_none_or(is_wanted) {
+                let keyspace = self.name_of(op.keyspace)?;
+                changes.push(Change { seqno, keyspace, kind: ChangeKind::of(&op)? });
             }
         }
         Some(changes)
@@ -310,11 +304,7 @@ impl Changes {
         let mark = self.lock_kept(&self.core)?.first_mark(seqno..=last);
         let (change, next) = match mark {
             Some((at, mark)) if at == seqno => {
-                let kind = if mark.kind == Marked::Drop {
-                    ChangeKind::KeyspaceDropped
-                } else {
-                    ChangeKind::Ingested
-                };
+                let kind = ChangeKind::of_mark(mark.kind == Marked::Drop);
                 let counts = self.watch.as_ref().is_none_or(|only| only.keyspace == mark.keyspace);
                 (counts.then_some(Change { seqno, keyspace: mark.name, kind }), seqno + 1)
             }
@@ -327,14 +317,8 @@ impl Changes {
                 if self.durability == Durability::Synced && !has_successor {
                     reserve_numbers(&self.core, next - 1)?;
                 }
-                (
-                    Some(Change {
-                        seqno,
-                        keyspace: "".into(),
-                        kind: ChangeKind::Unlogged { count: next - seqno },
-                    }),
-                    next,
-                )
+                let kind = ChangeKind::Unlogged { count: next - seqno };
+                (Some(Change { seqno, keyspace: "".into(), kind }), next)
             }
         };
         (self.next, self.position) = (next, next);

@@ -114,20 +114,12 @@ impl Stripes {
     }
 }
 
-/// Counts the entries that a merge read, and those it dropped for each reason.
+/// Counts the entries that a merge read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fate {
     /// Entries in the input.
     pub(crate) read: u64,
-    /// Entries hidden by a newer version.
-    pub(crate) shadowed: u64,
-    /// Entries deleted by a range tombstone.
-    pub(crate) covered: u64,
-    /// Deletes dropped at the bottom.
-    pub(crate) deletes_dropped: u64,
-    /// Entries removed by the filter, the fold or the time to live.
-    pub(crate) removed: u64,
-    /// The removed entries whose own expiry had passed.
+    /// Entries that were removed because their own expiry had passed.
     pub(crate) expired: u64,
 }
 
@@ -152,6 +144,7 @@ enum Base<'a> {
 
 /// See the head of this file. Call [`push`](Collapse::push) for each entry in internal key order, and then
 /// [`finish`](Collapse::finish).
+#[derive(Default)]
 pub(crate) struct Collapse<'a> {
     stripes: Stripes,
     tombstones: Arc<Fragments>,
@@ -183,26 +176,7 @@ pub(crate) struct Collapse<'a> {
 impl<'a> Collapse<'a> {
     /// `tombstones` are the range tombstones of all inputs.
     pub(crate) fn new(stripes: Stripes, tombstones: Arc<Fragments>, below: OlderTables) -> Collapse<'a> {
-        Collapse {
-            stripes,
-            tombstones,
-            below,
-            filter: None,
-            fold: None,
-            operator: None,
-            lookup: None,
-            wasted: 0,
-            panics: Arc::default(),
-            expired: Expired::default(),
-            key: Vec::new(),
-            begun: false,
-            stripe: None,
-            opaque: false,
-            pending: None,
-            operands: Operands::default(),
-            operands_are_newest: false,
-            fate: Fate::default(),
-        }
+        Collapse { stripes, tombstones, below, ..Collapse::default() }
     }
 
     /// Adds the keyspace's hooks.
@@ -228,7 +202,7 @@ impl<'a> Collapse<'a> {
         self.with_expired(context.expired.clone())
     }
 
-    /// Returns how many entries were read so far, and how many were dropped for each reason.
+    /// Returns how many entries were read so far, and how many had expired.
     pub(crate) fn fate(&self) -> Fate {
         self.fate
     }
@@ -253,13 +227,11 @@ impl<'a> Collapse<'a> {
         let stripe = self.stripes.of(trailer.seqno());
         let covering = self.tombstones.covering(user_key, self.stripes.end(stripe));
         if covering.is_some_and(|t| t > trailer.seqno()) {
-            self.fate.covered += 1;
             return self.end_operands(Base::Known(None), sink).map(drop);
         }
         let is_same_stripe = self.stripe == Some(stripe);
         if !self.operands.is_empty() {
             if self.add_below_operands(trailer, value, is_same_stripe, sink)? {
-                self.fate.shadowed += 1;
                 return Ok(());
             }
         } else if is_same_stripe {
@@ -274,7 +246,6 @@ impl<'a> Collapse<'a> {
         let seqno = trailer.seqno();
         let has_outlived = self.expired.has_outlived(seqno) && !is_delete(trailer);
         if has_outlived && self.hides_expired() {
-            self.fate.removed += 1;
             return Ok(());
         }
         self.release(sink, true)?;
@@ -285,7 +256,7 @@ impl<'a> Collapse<'a> {
         match entry {
             _ if has_outlived || expires_at.is_some_and(|millis| self.expired.has_passed(seqno, millis)) => {
                 self.fate.expired += u64::from(!has_outlived);
-                self.pending = Some(self.removed(seqno, newest));
+                self.pending = Some(PendingEntry { seqno, value: None, newest });
             }
             Some(Entry::Value { bytes, expires_at: None }) if self.fold.is_some() => {
                 self.pending = Some(PendingEntry { seqno, value: Some(bytes.to_vec()), newest });
@@ -295,7 +266,7 @@ impl<'a> Collapse<'a> {
                 FilterDecision::Replace(new) => {
                     sink.add(&self.key, seqno, Entry::Value { bytes: &new, expires_at })?
                 }
-                FilterDecision::Remove => self.pending = Some(self.removed(seqno, newest)),
+                FilterDecision::Remove => self.pending = Some(PendingEntry { seqno, value: None, newest }),
             },
             Some(Entry::Operand { .. }) => {
                 self.operands.push(trailer, stored);
@@ -471,7 +442,6 @@ impl<'a> Collapse<'a> {
                 _ => return self.pass_on(trailer, stored, sink),
             }
         }
-        self.fate.shadowed += 1;
         Ok(())
     }
 
@@ -506,11 +476,6 @@ impl<'a> Collapse<'a> {
         }
     }
 
-    fn removed(&mut self, seqno: SeqNo, newest: bool) -> PendingEntry {
-        self.fate.removed += 1;
-        PendingEntry { seqno, value: None, newest }
-    }
-
     /// Writes or drops the pending entry. `older_survives` says whether an older version of the key will be
     /// written.
     fn release(&mut self, sink: &mut impl Sink, older_survives: bool) -> Result<()> {
@@ -519,7 +484,7 @@ impl<'a> Collapse<'a> {
             match self.decide(pending.seqno, value, None, pending.newest) {
                 FilterDecision::Keep => {}
                 FilterDecision::Replace(value) => pending.value = Some(value),
-                FilterDecision::Remove => pending = self.removed(pending.seqno, pending.newest),
+                FilterDecision::Remove => pending.value = None,
             }
         }
         let (value, is_delete) = (pending.value.as_deref(), pending.value.is_none());
@@ -535,7 +500,6 @@ impl<'a> Collapse<'a> {
                 None => is_delete,
             };
             if drop {
-                *(if is_delete { &mut self.fate.deletes_dropped } else { &mut self.fate.removed }) += 1;
                 return Ok(());
             }
         }

@@ -227,16 +227,12 @@ fn expired_entries_leave_deletes_only_where_something_lies_under_them() {
     let run = |below: OlderTables| {
         let mut collapse =
             Collapse::new(Stripes::new(&[4], 9), Arc::default(), below).with_expired(Expired::at(0, 6));
-        let left = entries.through(&mut collapse).text();
-        (left, collapse.fate().removed)
+        entries.through(&mut collapse).text()
     };
-    assert_eq!(run(OlderTables::tables(&[])).0, ["a@9=lives"]);
+    assert_eq!(run(OlderTables::tables(&[])), ["a@9=lives"]);
     let below = OlderTables::tables(&[vec![Arc::new(table(1, "b", "b"))]]);
-    assert_eq!(run(below).0, ["a@9=lives", "b@6-", "b@4-"]);
-    assert_eq!(
-        run(OlderTables::Unknown),
-        (["a@9=lives", "b@6-", "b@4-", "c@8-", "c@3-"].map(String::from).to_vec(), 3)
-    );
+    assert_eq!(run(below), ["a@9=lives", "b@6-", "b@4-"]);
+    assert_eq!(run(OlderTables::Unknown), ["a@9=lives", "b@6-", "b@4-", "c@8-", "c@3-"]);
 }
 
 #[test]
@@ -254,10 +250,7 @@ fn at_the_bottom_only_live_entries_remain() {
     let mut collapse = Collapse::new(Stripes::new(&[], 9), fragments.clone(), OlderTables::tables(&[]));
     assert_eq!(entries.through(&mut collapse).text(), ["a@9=new", "d@5=kept"]);
     assert!(collapse.surviving_tombstones().is_empty());
-    assert_eq!(
-        collapse.fate(),
-        Fate { read: 6, shadowed: 2, covered: 1, deletes_dropped: 1, ..Fate::default() }
-    );
+    assert_eq!(collapse.fate(), Fate { read: 6, expired: 0 });
     // Older data exists only for the deleted key `b`.
     let mut collapse = Collapse::new(
         Stripes::new(&[], 9),

@@ -47,14 +47,8 @@ pub(crate) fn flush(
         .without_syncs();
     // It would keep replaced tables on disk.
     drop(version);
-    let cursors = memtables
-        .iter()
-        .map(|memtable| {
-            let mut cursor = memtable.cursor();
-            cursor.first();
-            cursor
-        })
-        .collect();
+    let mut cursors: Vec<_> = memtables.iter().map(|memtable| memtable.cursor()).collect();
+    cursors.iter_mut().for_each(|cursor| _ = cursor.first());
     let mut merging = InputMerger::new(cursors);
     while let Some(top) = merging.top() {
         collapse.push(top.key(), top.trailer(), top.value(), &mut outputs)?;

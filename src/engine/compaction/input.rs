@@ -34,19 +34,6 @@ pub(crate) trait MergeInput {
     /// Moves to the next entry. `alone` means that no other input has entries left, or that this input has supplied many entries
     /// in a row. The input may then offer a whole block.
     fn advance(&mut self, alone: bool) -> Result<()>;
-    /// Returns the undecoded block that the input offers for copying, and its format. While there is an offer, the block replaces
-    /// the current entry.
-    fn offered(&self) -> Option<(&RawBlock, FormatId)> {
-        None
-    }
-    /// Moves past the offered block.
-    fn skip_offered(&mut self) -> Result<()> {
-        Ok(())
-    }
-    /// Withdraws the offer and moves to the first entry of the block.
-    fn open_offered(&mut self) -> Result<()> {
-        Ok(())
-    }
 }
 
 /// Merges all inputs. See the head of this file.
@@ -80,34 +67,10 @@ impl<S: MergeInput> InputMerger<S> {
         self.order.first().map(|&i| &self.sources[i])
     }
 
-    /// The block that the first input offers, if no other input has an entry before the end of that block.
-    pub(crate) fn offered(&self) -> Option<(&RawBlock, FormatId)> {
-        let (block, format) = self.top()?.offered()?;
-        let alone =
-            self.order.get(1).is_none_or(|&second| self.sources[second].key() > block.last_key.as_slice());
-        alone.then_some((block, format))
-    }
-
-    /// Whether the first input offers a block.
-    pub(crate) fn is_offering(&self) -> bool {
-        self.top().is_some_and(|s| s.offered().is_some())
-    }
-
     /// Moves to the next entry.
     pub(crate) fn advance(&mut self) -> Result<()> {
         let alone = self.order.len() == 1 || self.streak >= ALONE;
         self.step(|source| source.advance(alone))
-    }
-
-    /// Moves past the offered block.
-    pub(crate) fn skip_offered(&mut self) -> Result<()> {
-        self.step(MergeInput::skip_offered)
-    }
-
-    /// Reads the offered block entry by entry.
-    pub(crate) fn open_offered(&mut self) -> Result<()> {
-        self.streak = 0;
-        self.step(MergeInput::open_offered)
     }
 
     fn step(&mut self, go: impl FnOnce(&mut S) -> Result<()>) -> Result<()> {
@@ -135,6 +98,27 @@ impl<S: MergeInput> InputMerger<S> {
         }
         let (x, y) = (&self.sources[a], &self.sources[b]);
         compare(x.key(), x.trailer(), y.key(), y.trailer()).is_lt()
+    }
+}
+
+impl InputMerger<RunReader> {
+    /// The block that the first input offers, if no other input has an entry before the end of that block.
+    pub(crate) fn offered(&self) -> Option<(&RawBlock, FormatId)> {
+        let (block, format) = self.top()?.offered()?;
+        let alone =
+            self.order.get(1).is_none_or(|&second| self.sources[second].key() > block.last_key.as_slice());
+        alone.then_some((block, format))
+    }
+
+    /// Moves past the offered block.
+    pub(crate) fn skip_offered(&mut self) -> Result<()> {
+        self.step(RunReader::skip_offered)
+    }
+
+    /// Reads the offered block entry by entry.
+    pub(crate) fn open_offered(&mut self) -> Result<()> {
+        self.streak = 0;
+        self.step(RunReader::open_offered)
     }
 }
 
@@ -245,10 +229,14 @@ impl RunReader {
     }
 
     /// Offers the next block if it begins right after the entry `(key, trailer)`. Returns whether there is an offer.
-    fn try_offer(&mut self, key: &[u8], trailer: Trailer) -> Result<bool> {
-        let Some(open) = &self.open else { return Ok(false) };
-        let Some(after) = trailer.0.checked_sub(1) else { return Ok(false) };
-        self.offer = open.runs.table().raw_block_at(key, Trailer(after))?;
+    fn try_offer(&mut self, key: Vec<u8>, trailer: Trailer) -> Result<bool> {
+        let Some(open) = &mut self.open else { return Ok(false) };
+        if let Some(after) = trailer.0.checked_sub(1) {
+            self.offer = open.runs.table().raw_block_at(&key, Trailer(after))?;
+        }
+        if self.offer.is_some() || open.copied_to.is_some() {
+            open.copied_to = Some((key, trailer));
+        }
         Ok(self.offer.is_some())
     }
 
@@ -264,6 +252,27 @@ impl RunReader {
             }
         }
         if self.run.is_empty() { self.next_table() } else { Ok(()) }
+    }
+
+    /// Returns the undecoded block that the reader offers for copying, and its format. While there is an offer, the block replaces
+    /// the current entry.
+    pub(super) fn offered(&self) -> Option<(&RawBlock, FormatId)> {
+        Some((self.offer.as_ref()?, self.open.as_ref()?.runs.table().meta().format))
+    }
+
+    fn skip_offered(&mut self) -> Result<()> {
+        let Some(block) = self.offer.take() else { return Ok(()) };
+        self.refused = 0;
+        if self.try_offer(block.last_key, block.last_trailer)? { Ok(()) } else { self.refill() }
+    }
+
+    fn open_offered(&mut self) -> Result<()> {
+        if self.offer.take().is_none() {
+            return Ok(());
+        }
+        self.refused = (self.refused + 1).min(10);
+        self.pause = 1 << self.refused;
+        self.refill()
     }
 }
 
@@ -305,41 +314,13 @@ impl MergeInput for RunReader {
                 self.pause -= 1;
             } else {
                 let last = self.run.len() - 1;
-                let (key, trailer) = (self.run.key(last).to_vec(), self.run.trailer(last));
-                if self.try_offer(&key, trailer)? {
+                if self.try_offer(self.run.key(last).to_vec(), self.run.trailer(last))? {
                     self.run.clear();
                     self.at = 0;
-                    if let Some(open) = &mut self.open {
-                        open.copied_to = Some((key, trailer));
-                    }
                     return Ok(());
                 }
             }
         }
-        self.refill()
-    }
-
-    fn offered(&self) -> Option<(&RawBlock, FormatId)> {
-        Some((self.offer.as_ref()?, self.open.as_ref()?.runs.table().meta().format))
-    }
-
-    fn skip_offered(&mut self) -> Result<()> {
-        let Some(block) = self.offer.take() else { return Ok(()) };
-        self.refused = 0;
-        let (key, trailer) = (block.last_key, block.last_trailer);
-        let offered = self.try_offer(&key, trailer)?;
-        if let Some(open) = &mut self.open {
-            open.copied_to = Some((key, trailer));
-        }
-        if offered { Ok(()) } else { self.refill() }
-    }
-
-    fn open_offered(&mut self) -> Result<()> {
-        if self.offer.take().is_none() {
-            return Ok(());
-        }
-        self.refused = (self.refused + 1).min(10);
-        self.pause = 1 << self.refused;
         self.refill()
     }
 }

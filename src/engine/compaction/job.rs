@@ -9,7 +9,7 @@ use super::split::Splitter;
 use super::{Done, JobContext, Report};
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::{Error, Result};
-use esker_table::{Fragments, RawBlock, Verify};
+use esker_table::{Fragments, Verify};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -68,21 +68,14 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         && options.fold.is_none()
         && options.collector.is_none()
         && context.record.merge_operator.is_none();
-    let sources = merge
-        .inputs
-        .iter()
-        .map(|input| {
-            let same_bytes = same_layout(options, input.level, to);
-            // Blocks do not record how old their entries are. So a run that may hold expired entries is merged entry by
-            // entry.
-            let lives = input
-                .tables
-                .iter()
-                .all(|t| t.min_seqno > context.expired.horizon() && t.half_expired_at.is_none());
-            RunReader::new(context.tables, &input.tables, unhooked && same_bytes && lives, verify)
-        })
-        .collect::<Result<Vec<_>>>()?;
-    let mut merging = InputMerger::new(sources);
+    let reader = |input: &InputRun| {
+        // Blocks do not record how old their entries are. So a run that may hold expired entries is merged entry by entry.
+        let lives =
+            |t: &Arc<FileMeta>| t.min_seqno > context.expired.horizon() && t.half_expired_at.is_none();
+        let offers = unhooked && same_layout(options, input.level, to) && input.tables.iter().all(lives);
+        RunReader::new(context.tables, &input.tables, offers, verify)
+    };
+    let mut merging = InputMerger::new(merge.inputs.iter().map(reader).collect::<Result<_>>()?);
     let mut blocks_copied = 0;
     let mut steps = 0u32;
     while let Some(top) = merging.top() {
@@ -90,7 +83,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
             check_in(context, steps)?;
         }
         steps = steps.wrapping_add(1);
-        if !merging.is_offering() {
+        if top.offered().is_none() {
             collapse.push(top.key(), top.trailer(), top.value(), &mut outputs)?;
             merging.advance()?;
         } else if copy_block(&merging, &mut collapse, &mut outputs)? {
@@ -133,11 +126,8 @@ fn check_collected(
     let checked = context.panics.call("the collector", None, || factory.check(&read, &written, is_repeated));
     checked.unwrap_or(Ok(())).map_err(|what| {
         let numbers: Vec<u64> = merge.tables().map(|table| table.number).collect();
-        Error::corruption(
-            context.dir,
-            0,
-            format!("a merge of the tables {numbers:?} gave a wrong result: {what}"),
-        )
+        let what = format!("a merge of the tables {numbers:?} gave a wrong result: {what}");
+        Error::corruption(context.dir, 0, what)
     })
 }
 
@@ -158,8 +148,9 @@ fn copy_block(
     outputs: &mut Outputs<'_>,
 ) -> Result<bool> {
     let Some((block, format)) = merging.offered() else { return Ok(false) };
+    let only_single_puts = block.counts.deletes == 0 && block.counts.user_keys == block.counts.entries;
     if !outputs.takes_blocks_of(format)
-        || !holds_only_single_puts(block)
+        || !only_single_puts
         || !collapse.passes(&block.first_key, &block.last_key)
     {
         return Ok(false);
@@ -170,10 +161,6 @@ fn copy_block(
     }
     collapse.passed(&block.last_key, block.last_trailer, block.counts.entries);
     Ok(true)
-}
-
-fn holds_only_single_puts(block: &RawBlock) -> bool {
-    block.counts.deletes == 0 && block.counts.user_keys == block.counts.entries
 }
 
 /// Fails if the merge should stop. Every 1024 steps, also calls [`JobContext::between`]. A step is an entry or a block.

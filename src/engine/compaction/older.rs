@@ -9,8 +9,10 @@ use esker_table::{LookupKey, ReadOptions};
 use std::sync::Arc;
 
 /// Tells which keys may have older versions in tables outside the merge.
+#[derive(Default)]
 pub(crate) enum OlderTables {
     /// Any key may have older versions.
+    #[default]
     Unknown,
     /// Only keys within the bounds of these tables may have older versions. The tables of a run are ascending and do not overlap.
     Tables(Vec<OlderRun>),

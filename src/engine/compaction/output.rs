@@ -65,7 +65,6 @@ pub(crate) struct Outputs<'a> {
     /// Set for ingested tables. Their entries are newer than every write up to this sequence number.
     ingested_after: Option<SeqNo>,
     done: Vec<AddedFile>,
-    bytes: u64,
     /// The numbers of files that exist under temporary names.
     written: Vec<u64>,
     /// The collected properties of the tables in `done`, as pairs of name and bytes.
@@ -79,13 +78,13 @@ pub(crate) struct Outputs<'a> {
 /// A complete table that may not be on the device yet.
 pub(crate) struct UnsyncedTable {
     path: PathBuf,
-    file: Arc<BufferedFile>,
+    file: BufferedFile,
 }
 
 impl UnsyncedTable {
     /// Makes the table durable, except for its name.
     pub(crate) fn sync(&self) -> Result<()> {
-        self.file.file.sync().map_err(|e| Error::io(&self.path, "sync", e))
+        std_lock(&self.file.0).file.sync().map_err(|e| Error::io(&self.path, "sync", e))
     }
 }
 
@@ -93,7 +92,7 @@ impl UnsyncedTable {
 struct TableInProgress<'a> {
     number: u64,
     path: PathBuf,
-    file: Arc<BufferedFile>,
+    file: BufferedFile,
     writer: Box<dyn TableWriter + 'a>,
     collector: Option<Box<dyn Collector>>,
     expiring: ExpiryTally,
@@ -130,7 +129,6 @@ impl<'a> Outputs<'a> {
             last_key: Vec::new(),
             ingested_after: None,
             done: Vec::new(),
-            bytes: 0,
             written: Vec::new(),
             collected: Vec::new(),
             unsynced: None,
@@ -208,7 +206,8 @@ impl<'a> Outputs<'a> {
             self.context.env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
         }
         self.written.clear();
-        Ok((std::mem::take(&mut self.done), self.bytes))
+        let bytes = self.done.iter().map(|table| table.meta.size).sum();
+        Ok((std::mem::take(&mut self.done), bytes))
     }
 
     /// Ends the last table. Returns all tables, and a handle to the one that is not synced yet. The caller syncs that
@@ -298,10 +297,8 @@ impl<'a> Outputs<'a> {
             let finish = || (factory.name().to_owned(), collector.finish());
             collected.extend(self.context.panics.call("the collector", None, finish));
         }
-        let mut kept_collected = Vec::new();
-        if !capabilities.properties {
-            kept_collected = std::mem::take(&mut collected);
-        }
+        let kept_collected =
+            if capabilities.properties { Vec::new() } else { std::mem::take(&mut collected) };
         let summary = open.writer.finish(collected).map_err(|e| Error::table(&open.path, e))?;
         let written = open.file.finish().map_err(|e| Error::io(&open.path, "write", e))?;
         let table = UnsyncedTable { path: open.path.clone(), file: open.file };
@@ -327,7 +324,6 @@ impl<'a> Outputs<'a> {
             half_expired_at: open.expiring.half_expired_at(),
             ..meta
         };
-        self.bytes += written;
         let run = *self.run.get_or_insert(open.number);
         self.done.push(AddedFile { level: self.level, run, meta: Arc::new(meta) });
         Ok(())
@@ -339,11 +335,10 @@ impl<'a> Outputs<'a> {
         if self.current.is_none() {
             let number = context.set.new_file_number();
             let path = FileName::TableTmp(number).path(context.dir);
-            let file = context.env.create(&path);
-            let file = file.map_err(|e| Error::io(&path, "create", e))?;
+            let file = context.env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
             self.written.push(number);
-            let file = Arc::new(BufferedFile { file, buffer: Mutex::default() });
-            let out: Box<dyn Write + Send> = Box::new(BufferedWriter(file.clone()));
+            let file = BufferedFile(Arc::new(Mutex::new(Buffer { file, bytes: Vec::new(), len: 0 })));
+            let out: Box<dyn Write + Send> = Box::new(file.clone());
             // If tables are read by pread, most blocks should lie within one page of the page cache.
             self.options.fit_pages = context.tables.read_mode().is_pread();
             let writer = self.format.writer(out, &self.options).map_err(|e| Error::table(&path, e))?;
@@ -396,58 +391,48 @@ fn weight(fragment: &Fragment) -> usize {
     fragment.start.len() + fragment.end.len() + 16 * (1 + fragment.seqnos.len())
 }
 
-/// A file that is written through a buffer.
-struct BufferedFile {
+/// A file that is written through a buffer. The table's writer has a clone.
+#[derive(Clone)]
+struct BufferedFile(Arc<Mutex<Buffer>>);
+
+struct Buffer {
     file: Box<dyn WritableFile>,
-    buffer: Mutex<Buffer>,
+    bytes: Vec<u8>,
+    /// The length of the file, including `bytes`.
+    len: u64,
 }
 
-#[derive(Default)]
-struct Buffer {
-    bytes: Vec<u8>,
-    /// The number of bytes that were written to the file.
-    written: u64,
+impl Buffer {
+    fn write_out(&mut self) -> io::Result<()> {
+        if !self.bytes.is_empty() {
+            self.file.append(&self.bytes)?;
+            self.bytes.clear();
+        }
+        Ok(())
+    }
 }
 
 impl BufferedFile {
-    fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        let mut buffer = std_lock(&self.buffer);
-        if buffer.bytes.len() + bytes.len() > PIECE {
-            self.flush_buffer(&mut buffer)?;
-        }
-        if bytes.len() >= PIECE {
-            self.file.append(bytes)?;
-            buffer.written += bytes.len() as u64;
-            return Ok(());
-        }
-        buffer.bytes.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn flush_buffer(&self, buffer: &mut Buffer) -> io::Result<()> {
-        if !buffer.bytes.is_empty() {
-            self.file.append(&buffer.bytes)?;
-            buffer.written += buffer.bytes.len() as u64;
-            buffer.bytes.clear();
-        }
-        Ok(())
-    }
-
     /// Writes the buffered bytes and frees the buffer. Returns the length of the file.
     fn finish(&self) -> io::Result<u64> {
-        let mut buffer = std_lock(&self.buffer);
-        self.flush_buffer(&mut buffer)?;
+        let mut buffer = std_lock(&self.0);
+        buffer.write_out()?;
         buffer.bytes = Vec::new();
-        Ok(buffer.written)
+        Ok(buffer.len)
     }
 }
 
-/// The `Write` side of a [`BufferedFile`], for the table's writer.
-struct BufferedWriter(Arc<BufferedFile>);
-
-impl Write for BufferedWriter {
+impl Write for BufferedFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes)?;
+        let mut buffer = std_lock(&self.0);
+        if buffer.bytes.len() + bytes.len() > PIECE {
+            buffer.write_out()?;
+        }
+        match bytes.len() >= PIECE {
+            true => buffer.file.append(bytes)?,
+            false => buffer.bytes.extend_from_slice(bytes),
+        }
+        buffer.len += bytes.len() as u64;
         Ok(bytes.len())
     }
 

@@ -88,6 +88,11 @@ impl FileMeta {
         self.smallest.as_slice() <= user_key && !self.ends_before(user_key)
     }
 
+    /// The smallest key after everything in the table.
+    pub(crate) fn end(&self) -> Vec<u8> {
+        [&self.largest[..], if self.largest_exclusive { &[] } else { &[0] }].concat()
+    }
+
     /// Whether the whole file lies before `user_key`.
     #[inline]
     pub(crate) fn ends_before(&self, user_key: &[u8]) -> bool {

@@ -29,8 +29,6 @@ pub(crate) use ages::{AgeSample, Ages};
 pub(crate) use data_file::DataFile;
 pub(crate) use edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 pub(crate) use encoding::DecodeError;
-#[cfg(test)]
-pub(crate) use file_meta::Reclaim;
 pub(crate) use file_meta::{FileGuard, FileMeta};
 #[cfg(test)]
 pub(crate) use log::encode_current;

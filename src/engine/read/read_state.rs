@@ -245,12 +245,3 @@ impl ReadState {
         Ok(total)
     }
 }
-
-impl std::fmt::Debug for ReadState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ReadState")
-            .field("sealed", &self.sealed.len())
-            .field("runs", &self.runs.len())
-            .finish_non_exhaustive()
-    }
-}

@@ -29,11 +29,7 @@ impl Entry {
 
 /// The parts of `tombstones` that lie within the bounds of `table`.
 pub(crate) fn clip(tombstones: &Fragments, table: &FileMeta) -> Fragments {
-    let mut end = table.largest.clone();
-    if !table.largest_exclusive {
-        end.push(0);
-    }
-    tombstones.clip(Some(&table.smallest), Some(&end))
+    tombstones.clip(Some(&table.smallest), Some(&table.end()))
 }
 
 /// The intact entries of a table, ascending. The table is read in parts of about one block. If a part cannot be read to

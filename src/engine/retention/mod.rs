@@ -263,7 +263,7 @@ impl Retention {
         if !self.is_writing {
             return self.opening;
         }
-        let (_, (segment, _), last) = committer.log_end_and_seqno();
+        let (_, (segment, _), last, _) = committer.log_end_and_seqnos();
         Anchor { since: last + 1, segment }
     }
 

@@ -156,15 +156,6 @@ impl BlockCache for CachedBlocks {
     }
 }
 
-impl std::fmt::Debug for CachedBlocks {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("CachedBlocks")
-            .field("bytes_used", &self.bytes_used())
-            .field("capacity", &self.capacity())
-            .finish()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,6 @@ use esker_table::key;
 use std::sync::Arc;
 
 /// Tables in ascending order that do not overlap.
-#[derive(Debug)]
 pub(crate) struct LevelView {
     slots: Vec<Arc<TableSlot>>,
     /// The common prefix of all smallest and largest keys.
@@ -127,7 +126,6 @@ impl LevelView {
 }
 
 /// The common prefix of some keys.
-#[derive(Debug)]
 struct Prefix {
     bytes: Vec<u8>,
     /// The head of the prefix, and a mask of the bits that it fills.

@@ -66,10 +66,4 @@ impl FormatRegistry {
     pub(crate) fn recognize(&self, tail: &[u8]) -> Option<&Arc<dyn TableFormat>> {
         self.formats.iter().find(|f| f.recognizes(tail))
     }
-
-    /// All formats, in the order in which they were added.
-    #[cfg(test)]
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<dyn TableFormat>> {
-        self.formats.iter()
-    }
 }

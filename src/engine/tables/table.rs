@@ -28,13 +28,7 @@ pub(crate) struct Table {
 impl Table {
     /// Combines a format's reader with the MANIFEST's record of the file.
     pub(crate) fn new(meta: Arc<FileMeta>, path: PathBuf, reader: Arc<dyn TableReader>) -> Table {
-        let clip_end = meta.clipped.then(|| {
-            let mut end = meta.largest.clone();
-            if !meta.largest_exclusive {
-                end.push(0);
-            }
-            end
-        });
+        let clip_end = meta.clipped.then(|| meta.end());
         Table { meta, path, reader, fragments: OnceLock::new(), clip_end }
     }
 
@@ -180,12 +174,6 @@ impl Table {
     /// The heap memory of the open table in bytes.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.reader.heap_bytes()
-    }
-}
-
-impl std::fmt::Debug for Table {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Table").field("path", &self.path).finish_non_exhaustive()
     }
 }
 

@@ -23,12 +23,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 /// The tables of one store.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct TableCache {
     shared: Arc<TableCacheInner>,
 }
 
-#[derive(Debug)]
 struct TableCacheInner {
     env: Arc<dyn Env>,
     dir: PathBuf,
@@ -110,12 +109,6 @@ impl TableCache {
     /// The environment of the store.
     pub(crate) fn env(&self) -> &dyn Env {
         &*self.shared.env
-    }
-
-    /// The registered formats.
-    #[cfg(test)]
-    pub(crate) fn formats(&self) -> &Arc<FormatRegistry> {
-        &self.shared.formats
     }
 
     /// Whether mapped tables are read by mmap or by pread.
@@ -259,14 +252,5 @@ impl Drop for TableSlot {
         if slots.get(&self.meta.number).is_some_and(|weak| weak.strong_count() == 0) {
             slots.remove(&self.meta.number);
         }
-    }
-}
-
-impl std::fmt::Debug for TableSlot {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TableSlot")
-            .field("number", &self.meta.number)
-            .field("open", &self.opened.get().is_some())
-            .finish_non_exhaustive()
     }
 }

@@ -7,9 +7,10 @@ pub(crate) use files::TestFiles;
 pub(crate) use tiny::{TINY, TinyFormat};
 
 use crate::fs::Env;
-use crate::manifest::{FileGuard, FileMeta, Reclaim};
+use crate::fs::filename::FileName;
+use crate::manifest::{FileGuard, FileMeta};
 use esker_table::{Fragments, RangeTombstone, SeqNo, TableFormat, Trailer, WriteOptions};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -41,57 +42,12 @@ impl Random {
 /// The entries of a table, as `(user key, trailer, value)` in ascending order.
 pub(crate) type Entries = Vec<(Vec<u8>, Trailer, Vec<u8>)>;
 
-/// Writes a table and returns its record for the MANIFEST. Tombstones may come in any order.
-pub(crate) fn build_table(
-    files: &TestFiles,
-    dir: &Path,
-    number: u64,
-    format: &dyn TableFormat,
-    entries: &Entries,
-    tombstones: Vec<RangeTombstone>,
-) -> FileMeta {
-    let mut bytes = Vec::new();
-    let options = WriteOptions::default().with_block_size(256);
-    let mut writer = format.writer(Box::new(&mut bytes), &options).unwrap();
-    for (key, trailer, value) in entries {
-        writer.add(key, *trailer, value).unwrap();
-    }
-    for tombstone in Fragments::new(tombstones).iter() {
-        writer.add_range_tombstone(&tombstone).unwrap();
-    }
-    let summary = writer.finish(Vec::new()).unwrap();
-    let size = bytes.len() as u64;
-    assert_eq!(summary.file_size, size);
-    files.put(crate::fs::filename::FileName::Table(number).path(dir), bytes);
-    let p = summary.properties;
-    FileMeta {
-        number,
-        format: format.id(),
-        size,
-        smallest: p.smallest,
-        largest: p.largest,
-        largest_exclusive: p.largest_exclusive,
-        clipped: false,
-        min_seqno: p.min_seqno,
-        max_seqno: p.max_seqno,
-        seqno_override: None,
-        entries: p.entries,
-        deletes: p.deletes,
-        range_tombstones: p.range_tombstones,
-        created_millis: 0,
-        half_expired_at: None,
-        own: true,
-        kept_tombstones: Vec::new(),
-        kept_collected: Vec::new(),
-        guard: FileGuard::new(number, Arc::new(Reclaim::default())),
-    }
-}
-
 /// The tables of a store, without the store.
 pub(crate) struct TestTables {
     pub(crate) files: Arc<TestFiles>,
     pub(crate) cache: super::TableCache,
     pub(crate) dir: PathBuf,
+    formats: Vec<Arc<dyn TableFormat>>,
     next: AtomicU64,
 }
 
@@ -101,25 +57,36 @@ impl TestTables {
         files.fail(false);
         let metrics = Arc::new(crate::metrics::Metrics::default());
         let mut registry = super::FormatRegistry::default();
-        for format in formats {
-            registry.register(format).unwrap();
+        for format in &formats {
+            registry.register(format.clone()).unwrap();
         }
         let blocks = Arc::new(super::CachedBlocks::new(1 << 20, 256, metrics.clone()));
         let dir = PathBuf::from("/store");
         let env: Arc<dyn Env> = files.clone();
         let io = crate::options::TableIo::Mmap;
         let cache = super::TableCache::new(env, &dir, io, Arc::new(registry), blocks, metrics);
-        TestTables { files, cache, dir, next: AtomicU64::new(1) }
+        TestTables { files, cache, dir, formats, next: AtomicU64::new(1) }
     }
 
+    /// Writes a table and returns its record for the MANIFEST. Tombstones may come in any order.
     pub(crate) fn build(&self, entries: &Entries, tombstones: Vec<RangeTombstone>) -> FileMeta {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let formats: Vec<_> = self.cache.formats().iter().cloned().collect();
-        let format = &formats[number as usize % formats.len()];
-        let mut meta = build_table(&self.files, &self.dir, number, &**format, entries, tombstones);
+        let format = &self.formats[number as usize % self.formats.len()];
+        let (mut bytes, options) = (Vec::new(), WriteOptions::default().with_block_size(256));
+        let mut writer = format.writer(Box::new(&mut bytes), &options).unwrap();
+        for (key, trailer, value) in entries {
+            writer.add(key, *trailer, value).unwrap();
+        }
+        for tombstone in Fragments::new(tombstones).iter() {
+            writer.add_range_tombstone(&tombstone).unwrap();
+        }
+        let summary = writer.finish(Vec::new()).unwrap();
+        assert_eq!(summary.file_size, bytes.len() as u64);
+        self.files.put(FileName::Table(number).path(&self.dir), bytes);
+        let guard = FileGuard::new(number, Arc::default());
+        let meta = FileMeta::written(number, format.id(), summary.file_size, summary.properties, 0, guard);
         // Some tables are read by pread through the cache.
-        meta.own = !number.is_multiple_of(3);
-        meta
+        FileMeta { own: !number.is_multiple_of(3), ..meta }
     }
 }
 

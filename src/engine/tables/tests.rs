@@ -46,14 +46,14 @@ fn files_that_are_not_as_the_manifest_says() {
     let t = tables();
     let mut meta = t.build(&vec![entry("a", 1, "x")], vec![]);
     meta.size += 1;
-    let error = t.cache.slot(&Arc::new(meta)).table().unwrap_err();
+    let error = t.cache.slot(&Arc::new(meta)).table().err().unwrap();
     assert!(matches!(error, Error::Corruption { ref path, .. } if path.ends_with("000001.sst")), "{error}");
     let mut meta = t.build(&vec![entry("a", 1, "x")], vec![]);
     meta.number = 77;
     assert!(matches!(t.cache.slot(&Arc::new(meta)).table(), Err(Error::MissingFile { .. })));
     let mut meta = t.build(&vec![entry("a", 1, "x")], vec![]);
     meta.format = esker_table::FormatId(12345);
-    let error = t.cache.slot(&Arc::new(meta)).table().unwrap_err();
+    let error = t.cache.slot(&Arc::new(meta)).table().err().unwrap();
     assert!(error.to_string().contains("12345"), "{error}");
 }
 

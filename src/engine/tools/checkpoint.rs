@@ -153,7 +153,7 @@ impl Moment {
             // Read the state before the end of the log. A flush may start a new segment at any time and record it as the
             // oldest. In the other order, the state's oldest segment could lie after that end.
             let state = core.store.versions.state();
-            let (lsn, end, seqno) = core.committer.log_end_and_seqno();
+            let (lsn, end, seqno, _) = core.committer.log_end_and_seqnos();
             core.committer.write_to_os(lsn)?;
             let left = core.committer.log.closed_segments();
             (state, end, seqno, core.committer.log.written_end(), left)

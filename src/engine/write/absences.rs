@@ -99,12 +99,8 @@ fn join_neighbours(notes: &mut Vec<(Bounds, u64)>) {
         return;
     }
     let shared = |a: &Bounds, b: &Bounds| {
-        a.lower()
-            .unwrap_or_default()
-            .iter()
-            .zip(b.lower().unwrap_or_default())
-            .take_while(|(a, b)| a == b)
-            .count()
+        let (a, b) = (a.lower().unwrap_or_default(), b.lower().unwrap_or_default());
+        a.iter().zip(b).take_while(|(a, b)| a == b).count()
     };
     notes.sort_unstable_by(|a, b| a.0.lower.cmp(&b.0.lower));
     let mut lengths: Vec<usize> = notes.windows(2).map(|pair| shared(&pair[0].0, &pair[1].0)).collect();

@@ -467,13 +467,8 @@ impl Committer {
         (state.log.appended, state.log.segment, state.log.offset)
     }
 
-    /// Like [`log_end`](Committer::log_end), with the last sequence number that was assigned by then.
-    pub(crate) fn log_end_and_seqno(&self) -> (Lsn, Place, SeqNo) {
-        let state = lock(&self.state);
-        (state.log.appended, (state.log.segment, state.log.offset), state.next_seqno - 1)
-    }
-
-    /// Like [`log_end_and_seqno`](Committer::log_end_and_seqno), with the last sequence number that has a record, or 0.
+    /// Like [`log_end`](Committer::log_end), with the last sequence number that was assigned by then, and the last one that has a
+    /// record, or 0.
     pub(crate) fn log_end_and_seqnos(&self) -> (Lsn, Place, SeqNo, SeqNo) {
         let state = lock(&self.state);
         (state.log.appended, state.log.end(), state.next_seqno - 1, state.log.logged)

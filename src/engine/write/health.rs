@@ -237,7 +237,7 @@ impl Committer {
             _ if error.is_out_of_space() && versions.is_out_of_space() => self.run_out_of_space(error),
             _ if error.is_out_of_space() && !versions.has_failed() => {
                 if health.table_space.run_short(error, env.monotonic(), env.free_space(dir)) {
-                    events.emit(&Event::BackgroundError { what: error.to_string() });
+                    events.report(&error);
                 }
                 // Writers that wait for this work get the error.
                 self.backpressure.progress.signal();

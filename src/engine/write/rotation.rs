@@ -168,7 +168,7 @@ impl Committer {
             Err(error) => {
                 match error.is_out_of_space() {
                     true => self.background_failed(&error),
-                    false => self.store.events.emit(&Event::BackgroundError { what: error.to_string() }),
+                    false => self.store.events.report(&error),
                 }
                 return Ok(false);
             }
@@ -233,7 +233,7 @@ impl Committer {
     /// Truncates the preallocated zeros of a closed segment. If this fails, the zeros stay and do no harm.
     fn trim(&self, segment: &Segment) {
         if let Err(error) = segment.end_here() {
-            self.store.events.emit(&Event::BackgroundError { what: error.to_string() });
+            self.store.events.report(&error);
         }
     }
 

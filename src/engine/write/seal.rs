@@ -3,7 +3,7 @@
 //! Memtables are sealed under the commit lock. So all entries up to the last assigned sequence number go to the sealed
 //! memtable, and all later entries go to the new one.
 
-use super::committer::{CommitState, Committer};
+use super::committer::{ActiveMemtable, CommitState, Committer};
 use super::keyspace_state::Sealed;
 use crate::error::Result;
 use crate::manifest::KeyspaceId;
@@ -58,12 +58,9 @@ impl Committer {
         let allowed = std_lock(&self.log.closed).iter().rev().take_while(is_allowed).last().map(|(n, _)| *n);
         let mut state = lock(&self.state);
         let limit = allowed.unwrap_or(state.log.segment);
-        let idle: Vec<KeyspaceId> = state
-            .active
-            .iter()
-            .filter(|(_, active)| active.first_segment.is_some_and(|first| first < limit))
-            .map(|(id, _)| *id)
-            .collect();
+        let is_idle = |active: &&ActiveMemtable| active.first_segment.is_some_and(|first| first < limit);
+        let idle: Vec<KeyspaceId> =
+            state.active.values().filter(is_idle).map(|active| active.keyspace.id).collect();
         for id in idle {
             self.seal_locked(&mut state, id, 0);
         }

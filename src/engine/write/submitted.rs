@@ -329,8 +329,7 @@ impl Committer {
     /// still run.
     fn call(&self, callback: Callback, result: Result<()>) {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(result))) {
-            let what = Error::panicked("the callback of a write", &*panic).to_string();
-            self.store.events.emit(&crate::Event::BackgroundError { what });
+            self.store.events.report(&Error::panicked("the callback of a write", &*panic));
         }
     }
 }

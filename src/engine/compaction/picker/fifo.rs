@@ -27,24 +27,18 @@ fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let mut left = total;
     let mut inputs = Vec::new();
     for (level, run) in by_age(version).rev() {
-        let mut oldest_first: Vec<&Arc<FileMeta>> = run.tables.iter().collect();
-        oldest_first.sort_by_key(|t| (t.created_millis, t.number));
-        let mut tables: Vec<Arc<FileMeta>> = Vec::new();
-        for table in oldest_first {
-            if left <= max_bytes {
-                break;
-            }
-            left -= table.size;
-            tables.push(table.clone());
-        }
-        let whole = tables.len() == run.tables.len();
-        if !tables.is_empty() {
-            tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
-            inputs.push(InputRun { level, run: run.id, tables });
-        }
-        if !whole {
+        if left <= max_bytes {
             break;
         }
+        let mut tables: Vec<&Arc<FileMeta>> = run.tables.iter().collect();
+        tables.sort_by_key(|t| (t.created_millis, t.number));
+        tables.retain(|table| {
+            let goes = left > max_bytes;
+            left -= if goes { table.size } else { 0 };
+            goes
+        });
+        tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
+        inputs.extend(InputRun::part(level, run, tables.into_iter()));
     }
     Pick::dropping(inputs, Reason::Size, (total as f64 / max_bytes.max(1) as f64).clamp(1.0, 1000.0))
 }

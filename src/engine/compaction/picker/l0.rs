@@ -1,8 +1,8 @@
 //! How the leveled strategy handles L0: when its runs are merged down, and what happens to them until then.
 
-use super::leveled::{Parameters, into_level, is_dense, is_movable};
-use super::{Choice, InputRun, Merge, PickContext, TableSpan, only_run, similar};
-use crate::manifest::{SortedRun, Version};
+use super::leveled::{Leveled, is_dense};
+use super::{Choice, InputRun, Merge, TableSpan, similar};
+use crate::manifest::SortedRun;
 
 /// While memtables fill up quickly, L0 is merged down only when it has `PATIENCE` times as many runs as the trigger, or when its
 /// size reaches the base level's largest target size.
@@ -12,39 +12,23 @@ const PATIENCE: f64 = 4.0;
 /// rewrites all overlapping tables of the base level, even if L0 has few runs. So during heavy writes the picker lets more runs
 /// accumulate, and merges them together later. Meanwhile it *joins* small runs (merges them within L0), so that reads do not have
 /// to search many.
-pub(super) fn pick_in_time(
-    version: &Version,
-    context: &PickContext<'_>,
-    p: &Parameters,
-    base: usize,
-) -> Option<Choice> {
-    let waits =
-        context.is_filling && score(version, p) < PATIENCE && version.levels[0].bytes() < p.base_bytes();
-    match pick(version, context, p, base) {
-        Some(Choice::Merge(_)) if waits => join_small(version, context, p),
+pub(super) fn pick_in_time(leveled: &Leveled<'_>) -> Option<Choice> {
+    let Leveled { version, context, parameters: p, .. } = leveled;
+    let waits = context.is_filling && score(leveled) < PATIENCE && version.levels[0].bytes() < p.base_bytes();
+    match pick(leveled) {
+        // The result of a join is not joined again until there are more runs of its size. Otherwise each join would rewrite it.
+        Some(Choice::Merge(_)) if waits => join(leveled, p.l0_trigger.saturating_mul(2), p.table_bytes / 2),
         // A damaged table blocks the merge into the base level. Until that table is replaced, joins keep the number of
         // runs low.
-        Some(down) if !context.can_run(&down) => join(version, context, p, p.l0_trigger, u64::MAX),
+        Some(down) if !context.can_run(&down) => join(leveled, p.l0_trigger, u64::MAX),
         down => down,
     }
 }
 
-/// Merges the newest runs of L0 into one run that stays in L0. This requires twice as many runs of similar size as the trigger,
-/// each at most half the target size of a table. The result is not merged again until there are more runs of its size. Otherwise
-/// each join would rewrite it.
-fn join_small(version: &Version, context: &PickContext<'_>, p: &Parameters) -> Option<Choice> {
-    join(version, context, p, p.l0_trigger.saturating_mul(2), p.table_bytes / 2)
-}
-
 /// Merges the newest runs of L0 into one run that stays in L0. Takes only undamaged runs of similar size, each at most
 /// `max_bytes`. Returns `None` if there are fewer than `min_runs` of them.
-fn join(
-    version: &Version,
-    context: &PickContext<'_>,
-    p: &Parameters,
-    min_runs: usize,
-    max_bytes: u64,
-) -> Option<Choice> {
+fn join(leveled: &Leveled<'_>, min_runs: usize, max_bytes: u64) -> Option<Choice> {
+    let Leveled { version, context, parameters: p, .. } = leveled;
     let runs = &version.levels[0].runs;
     let is_readable = |run: &&SortedRun| !run.tables.iter().any(|table| (context.is_unreadable)(table));
     let sizes =
@@ -62,48 +46,41 @@ fn join(
 
 /// Moves the oldest runs of L0 into the base level if they can be moved without a rewrite. Otherwise merges all runs
 /// of L0 into the base level.
-pub(super) fn pick(
-    version: &Version,
-    context: &PickContext<'_>,
-    p: &Parameters,
-    base: usize,
-) -> Option<Choice> {
-    let l0 = &version.levels[0];
+pub(super) fn pick(leveled: &Leveled<'_>) -> Option<Choice> {
+    let (l0, base) = (&leveled.version.levels[0], leveled.shape.base);
     let mut moved: Vec<InputRun> = Vec::new();
     for run in l0.runs.iter().rev() {
         let input = InputRun::whole(0, run);
         let span = TableSpan::of(&input.tables)?;
         let apart =
             moved.iter().flat_map(|m| &m.tables).all(|t| !t.overlaps(Some(&span.start), Some(&span.end)));
-        if !apart || !is_movable(version, context, &input, base) {
+        if !apart || !leveled.is_movable(&input, base) {
             break;
         }
         moved.push(input);
     }
     if !moved.is_empty() {
         moved.reverse();
-        return Some(Choice::Move { inputs: moved, to_level: base, to_run: only_run(&version.levels[base]) });
+        return Some(leveled.move_to(moved, base));
     }
-    let inputs = l0.runs.iter().map(|r| InputRun::whole(0, r)).collect();
-    into_level(version, p, inputs, base)
+    leveled.merge_into(l0.runs.iter().map(|r| InputRun::whole(0, r)).collect(), base)
 }
 
 /// Returns L0's compaction score: the number of runs divided by the trigger. A run that consists mostly of deletes counts twice,
 /// because merging it frees space.
-pub(super) fn score(version: &Version, p: &Parameters) -> f64 {
-    let runs: usize =
-        version.levels[0].runs.iter().map(|r| 1 + usize::from(r.tables.iter().all(|t| is_dense(t)))).sum();
-    runs as f64 / p.l0_trigger as f64
+pub(super) fn score(leveled: &Leveled<'_>) -> f64 {
+    let weight = |run: &SortedRun| 1 + usize::from(run.tables.iter().all(|t| is_dense(t)));
+    leveled.version.levels[0].runs.iter().map(weight).sum::<usize>() as f64
+        / leveled.parameters.l0_trigger as f64
 }
 
 /// Returns whether L0 may delete a tenth or more of the base level's entries that it overlaps. Considers only L0 tables that
 /// consist mostly of deletes.
-pub(super) fn deletes_much(version: &Version, base: usize) -> bool {
+pub(super) fn deletes_much(Leveled { version, shape, .. }: &Leveled<'_>) -> bool {
     let dense = || version.levels[0].tables().filter(|t| is_dense(t));
     let Some(span) = TableSpan::of(dense()) else { return false };
     let deletes: u64 = dense().map(|t| t.deletes).sum();
-    let met: u64 =
-        version.levels[base].runs.iter().flat_map(|r| span.overlapping(r)).map(|t| t.entries).sum();
+    let met: u64 = span.within(&version.levels[shape.base]).map(|t| t.entries).sum();
     deletes.saturating_mul(10) >= met
 }
 
@@ -143,7 +120,7 @@ mod tests {
         sketch.put(5, 0, table(3, "b", "c").bytes(1500));
         sketch.put(5, 0, table(4, "o", "p").bytes(1500));
         (10..14).for_each(|n| sketch.put(0, n, table(n, "a", "z").bytes(50)));
-        sketch.damage(3);
+        sketch.damaged = Some(3);
         let Some(Pick { choice: Choice::Merge(merge), reason: Reason::Size, .. }) = sketch.pick() else {
             panic!("the intact table of the level goes down")
         };

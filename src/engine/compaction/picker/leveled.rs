@@ -15,11 +15,11 @@
 //! ```
 
 use super::{
-    Choice, InputRun, Merge, Pick, PickContext, Reason, TableSpan, l0, must_rewrite_at_bottom, only_run,
-    same_layout,
+    Choice, InputRun, Merge, Pick, PickContext, Reason, TableSpan, l0, must_rewrite_at_bottom, same_layout,
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
+use std::ops::Range;
 use std::sync::Arc;
 
 const LAST: usize = MAX_LEVELS - 1;
@@ -34,7 +34,7 @@ pub(super) struct Parameters {
 
 impl Parameters {
     /// The parameters of a leveled strategy, or the defaults for any other strategy.
-    pub(super) fn of(strategy: &CompactionStrategy) -> Parameters {
+    fn of(strategy: &CompactionStrategy) -> Parameters {
         let (l0_trigger, ratio, table_bytes) = match *strategy {
             CompactionStrategy::Leveled { l0_trigger, ratio, table_bytes } => {
                 (l0_trigger, ratio, table_bytes)
@@ -50,11 +50,6 @@ impl Parameters {
     pub(super) fn base_bytes(&self) -> u64 {
         self.table_bytes.saturating_mul(self.l0_trigger as u64).saturating_mul(self.ratio)
     }
-
-    /// Returns how many bytes one output table may overlap in the level below the output level (its *grandparents*).
-    pub(super) fn max_overlap_bytes(&self) -> u64 {
-        self.table_bytes.saturating_mul(self.ratio)
-    }
 }
 
 /// The target sizes of the levels.
@@ -67,20 +62,18 @@ pub(super) struct Shape {
 }
 
 /// Computes the target sizes from the size of the largest level.
-pub(super) fn shape(version: &Version, p: &Parameters) -> Shape {
+fn shape(version: &Version, p: &Parameters) -> Shape {
     let mut targets = [u64::MAX; MAX_LEVELS];
-    let sizes: Vec<u64> = version.levels.iter().map(super::Level::bytes).collect();
     let first_used = (1..MAX_LEVELS).find(|&l| !version.levels[l].is_empty());
-    let largest = sizes[1..].iter().copied().max().unwrap_or(0);
+    let largest = version.levels[1..].iter().map(super::Level::bytes).max().unwrap_or(0);
     let (base_max, base_min) = (p.base_bytes(), p.base_bytes() / p.ratio);
     let mut base = first_used.unwrap_or(LAST);
     // The target size of the first non-empty level, assuming that the last level has `largest` bytes.
     let mut size = (base..LAST).fold(largest, |size, _| size / p.ratio);
-    if first_used.is_none() || size <= base_min {
+    if first_used.is_none() {
+        size = base_max;
+    } else if size <= base_min {
         size = base_min + 1;
-        if first_used.is_none() {
-            size = base_max;
-        }
     } else {
         while base > 1 && size > base_max {
             base -= 1;
@@ -90,14 +83,11 @@ pub(super) fn shape(version: &Version, p: &Parameters) -> Shape {
         // as large as the level above it.
         size = size.min(base_max).max(1);
     }
-    let mut target = size;
-    for slot in &mut targets[base..] {
-        *slot = target;
-        target = target.saturating_mul(p.ratio);
+    for target in &mut targets[base..] {
+        *target = size;
+        size = size.saturating_mul(p.ratio);
     }
-    if let Some(last) = targets.last_mut() {
-        *last = (*last).max(largest);
-    }
+    targets[LAST] = targets[LAST].max(largest);
     Shape { base, targets }
 }
 
@@ -126,200 +116,200 @@ pub(super) fn debt(version: &Version, strategy: &CompactionStrategy) -> u64 {
     owed
 }
 
-/// See [`super::pick`].
-pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    let p = Parameters::of(&context.options.compaction);
-    if let Some(pick) = reshape(version, &p).filter(|pick| context.can_run(&pick.choice)) {
-        return Some(pick);
-    }
-    let shape = shape(version, &p);
-    let mut scores: Vec<(f64, usize)> = (shape.base..LAST)
-        .map(|l| (version.levels[l].bytes() as f64 / shape.targets[l] as f64, l))
-        .chain([(l0::score(version, &p), 0)])
-        .filter(|(score, _)| *score >= 1.0)
-        .collect();
-    scores.sort_by(|a, b| b.0.total_cmp(&a.0));
-    for (score, level) in scores {
-        let (choice, reason) = match level {
-            0 => (l0::pick_in_time(version, context, &p, shape.base), Reason::Runs),
-            _ => (pick_level(version, context, &p, level, shape.targets[level]), Reason::Size),
-        };
-        if let Some(choice) = choice.filter(|choice| context.can_run(choice)) {
-            return Some(Pick { choice, reason, score });
-        }
-    }
-    let expired = pick_expired(version, context, &p, shape.base);
-    let idle = match expired.filter(|choice| context.can_run(choice)) {
-        Some(choice) => Some((choice, Reason::Expired)),
-        None => pick_dense(version, context, &p, shape.base).map(|choice| (choice, Reason::Tombstones)),
-    };
-    idle.map(|(choice, reason)| Pick { choice, reason, score: 0.5 })
-}
-
-/// Moves or merges a fully expired table one level down. Used when nothing else is due. Such a table could not be dropped because
-/// it overlaps older tables. This never happens in the last level, because nothing lies below it.
-fn pick_expired(version: &Version, context: &PickContext<'_>, p: &Parameters, base: usize) -> Option<Choice> {
-    if version.levels[0].tables().any(|t| context.is_expired(t)) {
-        return l0::pick(version, context, p, base);
-    }
-    (base..LAST).find_map(|level| {
-        let run = version.levels[level].runs.first()?;
-        let index = run.tables.iter().position(|t| context.is_expired(t))?;
-        push_down(version, context, p, (level, index), 0)
-    })
-}
-
 /// Whether at least half of the entries are deletes.
 pub(super) fn is_dense(table: &FileMeta) -> bool {
     table.deletes > 0 && table.deletes.saturating_mul(2) >= table.entries
 }
 
-/// Merges the runs of a level into one, if another strategy left several there.
-pub(super) fn reshape(version: &Version, p: &Parameters) -> Option<Pick> {
-    let level = (1..MAX_LEVELS).find(|&l| version.levels[l].runs.len() > 1)?;
-    let inputs = version.levels[level].runs.iter().map(|run| InputRun::whole(level, run)).collect();
-    let choice = merge(version, p, inputs, level)?;
-    Some(Pick { choice, reason: Reason::Reshape, score: 2.0 })
+/// A version as the leveled strategy sees it, and the moves and merges that are possible in it.
+pub(super) struct Leveled<'a> {
+    pub(super) version: &'a Version,
+    pub(super) context: &'a PickContext<'a>,
+    pub(super) parameters: Parameters,
+    pub(super) shape: Shape,
 }
 
-/// Whether `input` can join the run at `to` without being rewritten.
-pub(super) fn is_movable(version: &Version, context: &PickContext<'_>, input: &InputRun, to: usize) -> bool {
-    let Some(span) = TableSpan::of(&input.tables) else { return false };
-    same_layout(context.options, input.level, to)
-        && !version.levels[to].runs.iter().any(|r| span.meets(r))
-        && (!must_rewrite_at_bottom(context, &input.tables) || span.meets_below(version, to))
-}
-
-/// Moves or merges the table of `level` that causes the least rewriting in the next level.
-fn pick_level(
-    version: &Version,
-    context: &PickContext<'_>,
-    p: &Parameters,
-    level: usize,
-    target: u64,
-) -> Option<Choice> {
-    let run = version.levels[level].runs.first()?;
-    let excess = run.bytes().saturating_sub(target);
-    let next = version.levels[level + 1].runs.first();
-    let mut candidates: Vec<(u64, usize)> = run
-        .tables
-        .iter()
-        .enumerate()
-        .map(|(i, t)| {
-            let span = TableSpan::of_table(t);
-            let overlap: u64 =
-                next.map_or(0, |n| n.overlapping(Some(&span.start), Some(&span.end)).map(|t| t.size).sum());
-            // The overlapped bytes per byte of the table, in thousandths. Tables that consist mostly of deletes
-            // count half.
-            let cost = overlap.saturating_mul(1000) / t.size.max(1);
-            (if is_dense(t) { cost / 2 } else { cost }, i)
-        })
-        .collect();
-    candidates.sort_unstable();
-    let choice = |(_, i)| push_down(version, context, p, (level, i), excess);
-    candidates.into_iter().filter_map(choice).find(|choice| context.can_run(choice))
-}
-
-/// Moves or merges table `index` of `level` into the next level. Includes neighbouring tables if they cause no extra rewriting
-/// there. `excess` is the number of bytes by which the level exceeds its target.
-pub(super) fn push_down(
-    version: &Version,
-    context: &PickContext<'_>,
-    p: &Parameters,
-    (level, index): (usize, usize),
-    excess: u64,
-) -> Option<Choice> {
-    let run = version.levels[level].runs.first()?;
-    let input = |tables: &[Arc<FileMeta>]| InputRun { level, run: run.id, tables: tables.to_vec() };
-    let to = level + 1;
-    if is_movable(version, context, &input(&run.tables[index..=index]), to) {
-        // Also move the tables after it, as long as they overlap nothing and the level is above its target size.
-        let (mut end, mut moved) = (index + 1, run.tables[index].size);
-        while end < run.tables.len()
-            && moved < excess
-            && is_movable(version, context, &input(&run.tables[end..=end]), to)
-        {
-            moved += run.tables[end].size;
-            end += 1;
-        }
-        return Some(Choice::Move {
-            inputs: vec![input(&run.tables[index..end])],
-            to_level: to,
-            to_run: only_run(&version.levels[to]),
-        });
+impl<'a> Leveled<'a> {
+    pub(super) fn new(version: &'a Version, context: &'a PickContext<'a>) -> Leveled<'a> {
+        let parameters = Parameters::of(&context.options.compaction);
+        Leveled { version, context, parameters, shape: shape(version, &parameters) }
     }
-    let (mut start, mut end) = (index, index + 1);
-    if let Some(next) = version.levels[to].runs.first() {
-        // Tables of this level that lie within the rewritten range are merged too, at no extra cost.
-        let own = TableSpan::of_table(&run.tables[index]);
-        let dragged = own.overlapping(next);
-        if let Some(wide) = TableSpan::of(&dragged) {
-            let within = |t: &Arc<FileMeta>| t.smallest >= wide.start && t.ends_before(&wide.end);
-            while start > 0 && within(&run.tables[start - 1]) {
-                start -= 1;
-            }
-            while end < run.tables.len() && within(&run.tables[end]) {
-                end += 1;
+
+    /// See [`super::pick`].
+    pub(super) fn pick(&self) -> Option<Pick> {
+        let can_run = |choice: &Choice| self.context.can_run(choice);
+        if let Some(choice) = self.reshape().filter(can_run) {
+            return Some(Pick { choice, reason: Reason::Reshape, score: 2.0 });
+        }
+        let mut scores: Vec<(f64, usize)> = (self.shape.base..LAST)
+            .map(|l| (self.version.levels[l].bytes() as f64 / self.shape.targets[l] as f64, l))
+            .chain([(l0::score(self), 0)])
+            .filter(|(score, _)| *score >= 1.0)
+            .collect();
+        scores.sort_by(|a, b| b.0.total_cmp(&a.0));
+        for (score, level) in scores {
+            let (choice, reason) = match level {
+                0 => (l0::pick_in_time(self), Reason::Runs),
+                _ => (self.pick_level(level), Reason::Size),
+            };
+            if let Some(choice) = choice.filter(can_run) {
+                return Some(Pick { choice, reason, score });
             }
         }
+        let (choice, reason) = match self.pick_expired().filter(can_run) {
+            Some(choice) => (choice, Reason::Expired),
+            None => (self.pick_dense()?, Reason::Tombstones),
+        };
+        Some(Pick { choice, reason, score: 0.5 })
     }
-    into_level(version, p, vec![input(&run.tables[start..end])], to)
-}
 
-/// Merges `inputs`, newest first, into the single run of level `to`.
-pub(super) fn into_level(
-    version: &Version,
-    p: &Parameters,
-    mut inputs: Vec<InputRun>,
-    to: usize,
-) -> Option<Choice> {
-    let span = TableSpan::of(inputs.iter().flat_map(|i| &i.tables))?;
-    for run in &version.levels[to].runs {
-        let tables = span.overlapping(run);
-        if !tables.is_empty() {
-            inputs.push(InputRun { level: to, run: run.id, tables });
+    /// The tables of a level's only run.
+    pub(super) fn run(&self, level: usize) -> &'a [Arc<FileMeta>] {
+        self.version.levels[level].runs.first().map_or(&[], |run| &run.tables)
+    }
+
+    /// The tables from the base level down, each with its level and its index in the run.
+    pub(super) fn tables(&self) -> impl Iterator<Item = (usize, usize, &'a Arc<FileMeta>)> {
+        let of_level = |level| self.run(level).iter().enumerate().map(move |(i, table)| (level, i, table));
+        (self.shape.base..MAX_LEVELS).flat_map(of_level)
+    }
+
+    /// Takes `tables` from the only run of `level`.
+    pub(super) fn input(&self, level: usize, tables: &[Arc<FileMeta>]) -> InputRun {
+        InputRun { level, run: self.run_id(level), tables: tables.to_vec() }
+    }
+
+    /// Returns the id of the run that new tables join at `level`: the level's only run, or 0 for a new one.
+    fn run_id(&self, level: usize) -> u64 {
+        self.version.levels[level].runs.first().map_or(0, |run| run.id)
+    }
+
+    /// Moves or merges a fully expired table one level down. Used when nothing else is due. Such a table could not be dropped
+    /// because it overlaps older tables. This never happens in the last level, because nothing lies below it.
+    fn pick_expired(&self) -> Option<Choice> {
+        if self.version.levels[0].tables().any(|t| self.context.is_expired(t)) {
+            return l0::pick(self);
         }
+        let (level, index, _) =
+            self.tables().find(|&(level, _, t)| level < LAST && self.context.is_expired(t))?;
+        self.push_down(level, index, 0)
     }
-    merge(version, p, inputs, to)
-}
 
-/// Builds a merge of `inputs` into the run of level `to`. Unlike `into_level`, it adds no overlapping tables.
-pub(super) fn merge(version: &Version, p: &Parameters, inputs: Vec<InputRun>, to: usize) -> Option<Choice> {
-    let merge = Merge::new(version, inputs, (to, only_run(&version.levels[to])), p.table_bytes)?;
-    let (span, next) =
-        (TableSpan::of(merge.tables())?, version.levels.get(to + 1).and_then(|l| l.runs.first()));
-    let grandparents = next.map(|run| span.overlapping(run)).unwrap_or_default();
-    Some(Choice::Merge(Merge { grandparents, max_overlap_bytes: p.max_overlap_bytes(), ..merge }))
-}
-
-/// Moves or merges a table with many deletes or with range tombstones one level down. Used when nothing else is due. If no deeper
-/// table overlaps the table, it is rewritten in place once no snapshot needs its deletes. A keyspace with a fold skips that
-/// rewrite.
-fn pick_dense(version: &Version, context: &PickContext<'_>, p: &Parameters, base: usize) -> Option<Choice> {
-    if l0::deletes_much(version, base) {
-        return l0::pick(version, context, p, base);
-    }
-    for level in base..MAX_LEVELS {
-        let Some(run) = version.levels[level].runs.first() else { continue };
-        for (i, table) in run.tables.iter().enumerate() {
-            if !is_dense(table) && table.range_tombstones == 0 {
-                continue;
-            }
-            let choice = if TableSpan::of_table(table).meets_below(version, level) {
-                push_down(version, context, p, (level, i), 0)
-            } else if context.older_than_snapshots(table.max_seqno) && context.options.fold.is_none() {
+    /// Moves or merges a table with many deletes or with range tombstones one level down. Used when nothing else is due. If no
+    /// deeper table overlaps the table, it is rewritten in place once no snapshot needs its deletes. A keyspace with a fold skips
+    /// that rewrite.
+    fn pick_dense(&self) -> Option<Choice> {
+        if l0::deletes_much(self) {
+            return l0::pick(self);
+        }
+        self.tables().filter(|(.., t)| is_dense(t) || t.range_tombstones > 0).find_map(|(level, i, table)| {
+            if TableSpan::of_table(table).below(self.version, level).next().is_some() {
+                self.push_down(level, i, 0)
+            } else if self.context.older_than_snapshots(table.max_seqno)
+                && self.context.options.fold.is_none()
+            {
                 // Without a fold, the rewrite removes all deletes, so the table is not picked again. A fold may keep
                 // deletes, and the table would then be picked forever.
-                merge(version, p, vec![InputRun { level, run: run.id, tables: vec![table.clone()] }], level)
+                self.rewrite(level, i..i + 1)
             } else {
                 None
-            };
-            if choice.is_some() {
-                return choice;
             }
-        }
+        })
     }
-    None
+
+    /// Merges the runs of a level into one, if another strategy left several there.
+    pub(super) fn reshape(&self) -> Option<Choice> {
+        let level = (1..MAX_LEVELS).find(|&l| self.version.levels[l].runs.len() > 1)?;
+        self.merge(
+            self.version.levels[level].runs.iter().map(|run| InputRun::whole(level, run)).collect(),
+            level,
+        )
+    }
+
+    /// Whether `input` can join the run at `to` without being rewritten.
+    pub(super) fn is_movable(&self, input: &InputRun, to: usize) -> bool {
+        let Some(span) = TableSpan::of(&input.tables) else { return false };
+        same_layout(self.context.options, input.level, to)
+            && span.within(&self.version.levels[to]).next().is_none()
+            && (!must_rewrite_at_bottom(self.context, &input.tables)
+                || span.below(self.version, to).next().is_some())
+    }
+
+    /// Moves or merges the table of `level` that causes the least rewriting in the next level.
+    fn pick_level(&self, level: usize) -> Option<Choice> {
+        let excess =
+            self.version.levels[level].runs.first()?.bytes().saturating_sub(self.shape.targets[level]);
+        let cost = |table: &Arc<FileMeta>| {
+            let overlap: u64 = self.met(&TableSpan::of_table(table), level + 1).iter().map(|t| t.size).sum();
+            // The overlapped bytes per byte of the table, in thousandths. Tables that consist mostly of deletes count half.
+            let cost = overlap.saturating_mul(1000) / table.size.max(1);
+            if is_dense(table) { cost / 2 } else { cost }
+        };
+        let mut candidates: Vec<(u64, usize)> = self.run(level).iter().map(cost).zip(0..).collect();
+        candidates.sort_unstable();
+        let choice = |(_, i)| self.push_down(level, i, excess);
+        candidates.into_iter().filter_map(choice).find(|choice| self.context.can_run(choice))
+    }
+
+    /// The tables that overlap `span` in the only run of `level`. There are none below the last level.
+    fn met(&self, span: &TableSpan, level: usize) -> Vec<Arc<FileMeta>> {
+        let run = self.version.levels.get(level).and_then(|level| level.runs.first());
+        run.into_iter().flat_map(|run| span.overlapping(run)).cloned().collect()
+    }
+
+    /// Moves or merges table `index` of `level` into the next level. Includes neighbouring tables if they cause no extra rewriting
+    /// there. `excess` is the number of bytes by which the level exceeds its target.
+    pub(super) fn push_down(&self, level: usize, index: usize, excess: u64) -> Option<Choice> {
+        let (run, to) = (self.run(level), level + 1);
+        let is_movable = |i: usize| self.is_movable(&self.input(level, &run[i..=i]), to);
+        let (mut start, mut end) = (index, index + 1);
+        if is_movable(index) {
+            // Also move the tables after it, as long as they overlap nothing and the level is above its target size.
+            let mut moved = run[index].size;
+            while end < run.len() && moved < excess && is_movable(end) {
+                moved += run[end].size;
+                end += 1;
+            }
+            return Some(self.move_to(vec![self.input(level, &run[start..end])], to));
+        }
+        // Tables of this level that lie within the rewritten range are merged too, at no extra cost.
+        if let Some(wide) = TableSpan::of(&self.met(&TableSpan::of_table(&run[index]), to)) {
+            let within = |t: &&Arc<FileMeta>| t.smallest >= wide.start && t.ends_before(&wide.end);
+            start -= run[..start].iter().rev().take_while(within).count();
+            end += run[end..].iter().take_while(within).count();
+        }
+        self.merge_into(vec![self.input(level, &run[start..end])], to)
+    }
+
+    /// Moves `inputs` into the single run of level `to`.
+    pub(super) fn move_to(&self, inputs: Vec<InputRun>, to: usize) -> Choice {
+        Choice::Move { inputs, to_level: to, to_run: self.run_id(to) }
+    }
+
+    /// Merges `inputs`, newest first, into the single run of level `to`.
+    pub(super) fn merge_into(&self, mut inputs: Vec<InputRun>, to: usize) -> Option<Choice> {
+        let span = TableSpan::of(inputs.iter().flat_map(|i| &i.tables))?;
+        let runs = self.version.levels[to].runs.iter();
+        inputs.extend(runs.filter_map(|run| InputRun::part(to, run, span.overlapping(run))));
+        self.merge(inputs, to)
+    }
+
+    /// Rewrites these tables of `level` in place.
+    pub(super) fn rewrite(&self, level: usize, indexes: Range<usize>) -> Option<Choice> {
+        self.merge(vec![self.input(level, &self.run(level)[indexes])], level)
+    }
+
+    /// Builds a merge of `inputs` into the run of level `to`. Unlike `merge_into`, it adds no overlapping tables.
+    fn merge(&self, inputs: Vec<InputRun>, to: usize) -> Option<Choice> {
+        let Parameters { table_bytes, ratio, .. } = self.parameters;
+        let merge = Merge::new(self.version, inputs, (to, self.run_id(to)), table_bytes)?;
+        let grandparents = self.met(&TableSpan::of(merge.tables())?, to + 1);
+        Some(Choice::Merge(Merge {
+            grandparents,
+            max_overlap_bytes: table_bytes.saturating_mul(ratio),
+            ..merge
+        }))
+    }
 }
 
 #[cfg(test)]
@@ -331,16 +321,16 @@ mod tests {
     #[test]
     fn the_shape_follows_the_last_level() {
         let p = Parameters { l0_trigger: 4, ratio: 10, table_bytes: 32 };
-        let mut sketch = Sketch::new();
+        let mut sketch = Sketch::default();
         assert_eq!(shape(&sketch.version, &p).base, LAST);
         sketch.put(6, 0, table(1, "a", "z").bytes(1000));
         let small = shape(&sketch.version, &p);
         assert_eq!((small.base, small.targets[6]), (6, 1000));
-        let mut sketch = Sketch::new();
+        let mut sketch = Sketch::default();
         sketch.put(6, 0, table(1, "a", "z").bytes(2000));
         let middling = shape(&sketch.version, &p);
         assert_eq!((middling.base, middling.targets[5], middling.targets[6]), (5, 200, 2000));
-        let mut sketch = Sketch::new();
+        let mut sketch = Sketch::default();
         sketch.put(6, 0, table(1, "a", "z").bytes(1_000_000));
         let large = shape(&sketch.version, &p);
         assert_eq!((large.base, large.targets[3], large.targets[5]), (3, 1000, 100_000));

@@ -8,8 +8,8 @@
 //!   L0 ──► base level ──► ... ──► last used level ──► remaining old tables of the last level, in place
 //! ```
 
-use super::leveled::{Parameters, into_level, is_movable, merge, shape};
-use super::{Choice, InputRun, Pick, PickContext, Reason, l0, tiered};
+use super::leveled::Leveled;
+use super::{Choice, Pick, PickContext, Reason, l0, tiered};
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl ManualPlan {
             return None;
         }
         let choice = match context.options.compaction {
-            CompactionStrategy::Leveled { .. } => self.next_leveled(version, context),
+            CompactionStrategy::Leveled { .. } => self.next_leveled(&Leveled::new(version, context)),
             CompactionStrategy::Tiered { .. } if version.tables().any(|t| self.is_stale(t)) => {
                 tiered::everything(version)
             }
@@ -51,65 +51,39 @@ impl ManualPlan {
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
     }
 
-    fn next_leveled(&mut self, version: &Version, context: &PickContext<'_>) -> Option<Choice> {
-        let p = Parameters::of(&context.options.compaction);
-        if let Some(reshape) = super::leveled::reshape(version, &p) {
-            return Some(reshape.choice);
+    fn next_leveled(&mut self, leveled: &Leveled<'_>) -> Option<Choice> {
+        if let Some(reshape) = leveled.reshape() {
+            return Some(reshape);
         }
-        let base = shape(version, &p).base;
         if self.level == 0 {
             // Tables that are flushed meanwhile do not belong to the plan.
-            if version.levels[0].tables().any(|t| self.is_stale(t)) {
-                return l0::pick(version, context, &p, base);
+            if leveled.version.levels[0].tables().any(|t| self.is_stale(t)) {
+                return l0::pick(leveled);
             }
             self.level = 1;
         }
-        let bottom = version.bottom()?;
+        let bottom = leveled.version.bottom().filter(|&bottom| bottom > 0)?;
         while self.level < bottom {
-            if let Some(choice) = self.push_down(version, context, &p, self.level) {
+            if let Some(choice) = self.push_down(leveled) {
                 return Some(choice);
             }
             self.level += 1;
         }
-        self.rewrite(version, &p, bottom)
+        // The tables of the last level that are older than the plan are rewritten in place.
+        let first = leveled.run(bottom).iter().position(|t| self.is_stale(t))?;
+        let stale = leveled.run(bottom)[first..].iter().take_while(|t| self.is_stale(t));
+        leveled.rewrite(bottom, first..first + stale.take(TABLES_A_STEP).count())
     }
 
-    /// Moves or merges the next tables of `level` that overlap the range into the level below.
-    fn push_down(
-        &self,
-        version: &Version,
-        context: &PickContext<'_>,
-        p: &Parameters,
-        level: usize,
-    ) -> Option<Choice> {
-        let run = version.levels[level].runs.first()?;
+    /// Moves or merges the next tables of the plan's level that overlap the range into the level below. `None` if there are none.
+    fn push_down(&self, leveled: &Leveled<'_>) -> Option<Choice> {
         let tables: Vec<Arc<FileMeta>> =
-            run.tables.iter().filter(|t| self.meets(t)).take(TABLES_A_STEP).cloned().collect();
-        if tables.is_empty() {
-            return None;
+            leveled.run(self.level).iter().filter(|t| self.meets(t)).take(TABLES_A_STEP).cloned().collect();
+        let (input, to) = (leveled.input(self.level, &tables), self.level + 1);
+        match leveled.is_movable(&input, to) {
+            true => Some(leveled.move_to(vec![input], to)),
+            false => leveled.merge_into(vec![input], to),
         }
-        let input = InputRun { level, run: run.id, tables };
-        if is_movable(version, context, &input, level + 1) {
-            let to_run = super::only_run(&version.levels[level + 1]);
-            return Some(Choice::Move { inputs: vec![input], to_level: level + 1, to_run });
-        }
-        into_level(version, p, vec![input], level + 1)
-    }
-
-    /// Rewrites in place the next tables of the last level that are older than the plan.
-    fn rewrite(&self, version: &Version, p: &Parameters, level: usize) -> Option<Choice> {
-        if level == 0 {
-            return None;
-        }
-        let run = version.levels[level].runs.first()?;
-        let first = run.tables.iter().position(|t| self.is_stale(t))?;
-        let tables = run.tables[first..]
-            .iter()
-            .take_while(|t| self.is_stale(t))
-            .take(TABLES_A_STEP)
-            .cloned()
-            .collect();
-        merge(version, p, vec![InputRun { level, run: run.id, tables }], level)
     }
 
     fn meets(&self, table: &FileMeta) -> bool {
@@ -133,7 +107,7 @@ mod tests {
         let mut next = 100;
         let mut rewritten = Vec::new();
         for _ in 0..100 {
-            let Some(pick) = plan.next(&sketch.version, &sketch.context()) else {
+            let Some(pick) = sketch.with_context(|context| plan.next(&sketch.version, context)) else {
                 rewritten.sort_unstable();
                 return rewritten;
             };

@@ -147,6 +147,16 @@ impl InputRun {
         InputRun { level, run: run.id, tables: run.tables.clone() }
     }
 
+    /// Takes `tables` from `run`, unless there are none.
+    fn part<'t>(
+        level: usize,
+        run: &SortedRun,
+        tables: impl Iterator<Item = &'t Arc<FileMeta>>,
+    ) -> Option<InputRun> {
+        let tables: Vec<_> = tables.cloned().collect();
+        (!tables.is_empty()).then_some(InputRun { level, run: run.id, tables })
+    }
+
     fn bytes(&self) -> u64 {
         self.tables.iter().map(|t| t.size).sum()
     }
@@ -269,7 +279,7 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         return Some(drop);
     }
     let pick = match context.options.compaction {
-        CompactionStrategy::Leveled { .. } => leveled::pick(version, context),
+        CompactionStrategy::Leveled { .. } => leveled::Leveled::new(version, context).pick(),
         CompactionStrategy::Tiered { .. } => tiered::pick(version, context),
         CompactionStrategy::Fifo { .. } => return fifo::pick(version, context),
     };
@@ -298,44 +308,27 @@ struct TableSpan {
 impl TableSpan {
     /// `None` if there are no tables.
     fn of<'t>(tables: impl IntoIterator<Item = &'t Arc<FileMeta>>) -> Option<TableSpan> {
-        let mut tables = tables.into_iter();
-        let mut span = TableSpan::of_table(tables.next()?);
-        for table in tables {
-            if table.smallest < span.start {
-                span.start.clone_from(&table.smallest);
-            }
-            if !table.ends_before(&span.end) {
-                span.end = exclusive_end(table);
-            }
-        }
-        Some(span)
+        let spans = tables.into_iter().map(|table| TableSpan::of_table(table));
+        spans.reduce(|a, b| TableSpan { start: a.start.min(b.start), end: a.end.max(b.end) })
     }
 
     fn of_table(table: &FileMeta) -> TableSpan {
-        TableSpan { start: table.smallest.clone(), end: exclusive_end(table) }
+        TableSpan { start: table.smallest.clone(), end: table.end() }
     }
 
-    fn overlapping<'r>(&'r self, run: &'r SortedRun) -> Vec<Arc<FileMeta>> {
-        run.overlapping(Some(&self.start), Some(&self.end)).cloned().collect()
+    fn overlapping<'a>(&'a self, run: &'a SortedRun) -> impl Iterator<Item = &'a Arc<FileMeta>> {
+        run.overlapping(Some(&self.start), Some(&self.end))
     }
 
-    fn meets(&self, run: &SortedRun) -> bool {
-        run.overlapping(Some(&self.start), Some(&self.end)).next().is_some()
+    /// The tables of a level that overlap the span.
+    fn within<'a>(&'a self, level: &'a Level) -> impl Iterator<Item = &'a Arc<FileMeta>> {
+        level.runs.iter().flat_map(|run| self.overlapping(run))
     }
 
-    /// Whether a table below `level` overlaps the span.
-    fn meets_below(&self, version: &Version, level: usize) -> bool {
-        version.levels[level + 1..].iter().flat_map(|l| &l.runs).any(|run| self.meets(run))
+    /// The tables below `level` that overlap the span.
+    fn below<'a>(&'a self, version: &'a Version, level: usize) -> impl Iterator<Item = &'a Arc<FileMeta>> {
+        version.levels[level + 1..].iter().flat_map(|deeper| self.within(deeper))
     }
-}
-
-/// The smallest key after everything in the table.
-fn exclusive_end(table: &FileMeta) -> Vec<u8> {
-    let mut end = table.largest.clone();
-    if !table.largest_exclusive {
-        end.push(0);
-    }
-    end
 }
 
 /// All runs with their levels, newest first.
@@ -355,8 +348,7 @@ fn below(version: &Version, inputs: &[InputRun], span: &TableSpan) -> Vec<Vec<Ar
     by_age(version)
         .filter(|(level, run)| is_older((*level, run.id), newest))
         .filter(|(level, run)| !inputs.iter().any(|i| (i.level, i.run) == (*level, run.id)))
-        .map(|(_, run)| span.overlapping(run))
-        .filter(|tables| !tables.is_empty())
+        .filter_map(|(level, run)| Some(InputRun::part(level, run, span.overlapping(run))?.tables))
         .collect()
 }
 
@@ -381,9 +373,4 @@ fn must_rewrite_at_bottom(context: &PickContext<'_>, tables: &[Arc<FileMeta>]) -
     context.options.filter.is_some()
         || context.options.fold.is_some()
         || tables.iter().any(|t| t.deletes > 0 || t.range_tombstones > 0 || context.has_expired(t))
-}
-
-/// Returns the id of the run that new tables join at `level`: the level's only run, or 0 for a new one.
-fn only_run(level: &Level) -> u64 {
-    level.runs.first().map_or(0, |r| r.id)
 }

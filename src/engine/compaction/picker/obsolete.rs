@@ -6,7 +6,7 @@
 //! and no snapshot may lie in `min_seqno..t`. It is safe to drop the old table's own range tombstones with it: the newer
 //! tombstones cover the same keys, and every reader that sees an old tombstone also sees the newer ones.
 
-use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age, exclusive_end, is_older};
+use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age, is_older};
 use crate::manifest::{FileMeta, Version};
 use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
@@ -18,15 +18,10 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         for holder in run.tables.iter().filter(|t| t.range_tombstones > 0) {
             let Some(fragments) = (context.tombstones)(holder).filter(|f| !f.is_empty()) else { continue };
             let span = TableSpan::of_table(holder);
-            for (older_level, older) in by_age(version) {
-                if !is_older((older_level, older.id), (level, run.id)) {
-                    continue;
-                }
-                for table in older.overlapping(Some(&span.start), Some(&span.end)) {
-                    if is_covered(&fragments, table, context.snapshots) {
-                        add(&mut inputs, older_level, older.id, table);
-                    }
-                }
+            for (its_level, older) in by_age(version).filter(|(l, r)| is_older((*l, r.id), (level, run.id))) {
+                let covered =
+                    span.overlapping(older).filter(|t| is_covered(&fragments, t, context.snapshots));
+                covered.for_each(|table| add(&mut inputs, its_level, older.id, table));
             }
         }
     }
@@ -47,7 +42,7 @@ fn add(inputs: &mut Vec<InputRun>, level: usize, run: u64, table: &Arc<FileMeta>
 
 /// Whether `fragments`, which belong to a newer run, delete all of the table for every reader.
 fn is_covered(fragments: &Fragments, table: &FileMeta, snapshots: &[SeqNo]) -> bool {
-    let end = exclusive_end(table);
+    let end = table.end();
     let all = fragments.as_slice();
     let mut reached: &[u8] = &table.smallest;
     let first = all.partition_point(|f| f.end.as_slice() <= reached);
@@ -94,7 +89,7 @@ mod tests {
 
     #[test]
     fn whole_tables_under_a_tombstone_go_and_others_stay() {
-        let mut sketch = Sketch::new();
+        let mut sketch = Sketch::default();
         sketch.put(0, 9, table(9, "b", "m").seqnos(100, 101).with_tombstones(1));
         sketch.tombstones.insert(9, vec![tombstone("b", "m", 100)]);
         sketch.put(6, 0, table(1, "a", "b").seqnos(1, 10)); // begins before
@@ -108,7 +103,7 @@ mod tests {
     #[test]
     fn a_snapshot_between_protects() {
         for (snapshot, expected) in [(0, true), (4, true), (5, false), (99, false), (100, true)] {
-            let mut sketch = Sketch::new();
+            let mut sketch = Sketch::default();
             sketch.put(0, 9, table(9, "a", "z").seqnos(100, 100).with_tombstones(1));
             sketch.tombstones.insert(9, vec![tombstone("a", "z", 100)]);
             sketch.put(6, 0, table(2, "c", "f").seqnos(5, 10));
@@ -119,7 +114,7 @@ mod tests {
 
     #[test]
     fn neighbouring_tombstones_join_and_gaps_do_not() {
-        let mut sketch = Sketch::new();
+        let mut sketch = Sketch::default();
         sketch.put(0, 9, table(9, "a", "z").seqnos(50, 102).with_tombstones(3));
         sketch
             .tombstones

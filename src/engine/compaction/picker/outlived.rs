@@ -8,7 +8,6 @@
 use super::{InputRun, Pick, PickContext, Reason, TableSpan, by_age};
 use crate::manifest::{FileMeta, Version};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Picks all expired tables that can be dropped now. Every expired table that remains overlaps an older table that must stay.
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
@@ -23,12 +22,11 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         let may_go = |table: &FileMeta| {
             let span = TableSpan::of_table(table);
             context.is_expired(table)
-                && older.iter().all(|run| span.overlapping(run).iter().all(|t| going.contains(&t.number)))
+                && older.iter().all(|run| span.overlapping(run).all(|t| going.contains(&t.number)))
         };
-        let tables: Vec<Arc<FileMeta>> = run.tables.iter().filter(|t| may_go(t)).cloned().collect();
-        if !tables.is_empty() {
-            going.extend(tables.iter().map(|t| t.number));
-            inputs.push(InputRun { level, run: run.id, tables });
+        if let Some(input) = InputRun::part(level, run, run.tables.iter().filter(|t| may_go(t))) {
+            going.extend(input.tables.iter().map(|t| t.number));
+            inputs.push(input);
         }
     }
     Pick::dropping(inputs, Reason::Expired, f64::from(u16::MAX))
@@ -98,7 +96,7 @@ mod tests {
 
     #[test]
     fn range_tombstones_are_kept_while_something_lies_under_them() {
-        let mut sketch = Sketch::new();
+        let mut sketch = Sketch::default();
         sketch.put(0, 9, table(9, "a", "c").seqnos(10, 11).with_tombstones(1));
         sketch.put(6, 0, table(1, "b", "k").seqnos(1, 30).bytes(10_000));
         sketch.horizon = 15;
@@ -109,7 +107,7 @@ mod tests {
 
     #[test]
     fn an_expired_table_at_level_0_is_brought_down() {
-        let mut sketch = Sketch::new();
+        let mut sketch = Sketch::default();
         sketch.put(0, 9, table(9, "b", "f").seqnos(11, 12));
         sketch.put(6, 0, table(2, "d", "k").seqnos(5, 20).bytes(100_000));
         assert_eq!(picked(&mut sketch, 11), (vec![], false));

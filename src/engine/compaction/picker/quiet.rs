@@ -11,11 +11,10 @@
 //! The picker cannot loop on the same table. L0 is empty after its merge, deletes vanish at the bottom, and a rewritten table has
 //! no overwritten entries. Ended entries that a merge at the bottom keeps are not counted again.
 
-use super::leveled::{Parameters, merge, push_down, shape};
-use super::{Choice, InputRun, Pick, PickContext, Reason, TableSpan, l0, tiered};
-use crate::manifest::{FileMeta, MAX_LEVELS, Version};
+use super::leveled::Leveled;
+use super::{Choice, Pick, PickContext, Reason, TableSpan, l0, tiered};
+use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
-use std::sync::Arc;
 
 /// A merge is worth it if it may drop at least 1/`WORTH` of the entries that it reads.
 const WORTH: u64 = 10;
@@ -38,28 +37,19 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
 }
 
 fn pick_leveled(version: &Version, context: &PickContext<'_>) -> Option<Choice> {
-    let p = Parameters::of(&context.options.compaction);
-    let base = shape(version, &p).base;
+    let leveled = Leveled::new(version, context);
     if l0_hides_much(version, context) {
-        return l0::pick(version, context, &p, base);
+        return l0::pick(&leveled);
     }
-    for level in base..MAX_LEVELS {
-        let Some(run) = version.levels[level].runs.first() else { continue };
-        for (i, table) in run.tables.iter().enumerate() {
-            let below = entries_below(version, level, table);
-            let choice = if below > 0 && is_part(deletes(context, table), below) {
-                push_down(version, context, &p, (level, i), 0)
-            } else if is_part(droppable(context, table, below), table.entries) {
-                merge(version, &p, vec![InputRun { level, run: run.id, tables: vec![table.clone()] }], level)
-            } else {
-                None
-            };
-            if choice.is_some() {
-                return choice;
-            }
+    leveled.tables().find_map(|(level, i, table)| {
+        let below = TableSpan::of_table(table).below(version, level).map(|t| t.entries).sum();
+        if below > 0 && is_part(deletes(context, table), below) {
+            leveled.push_down(level, i, 0)
+        } else {
+            is_part(droppable(context, table, below), table.entries)
+                .then(|| leveled.rewrite(level, i..i + 1))?
         }
-    }
-    None
+    })
 }
 
 /// Merges everything into one run, if that may drop enough.
@@ -69,8 +59,7 @@ fn pick_tiered(version: &Version, context: &PickContext<'_>) -> Option<Choice> {
     }
     let droppable: u64 = version.tables().map(|table| droppable(context, table, 0)).sum();
     is_part(droppable, version.tables().map(|table| table.entries).sum())
-        .then(|| tiered::everything(version))
-        .flatten()
+        .then(|| tiered::everything(version))?
 }
 
 fn is_part(part: u64, all: u64) -> bool {
@@ -104,13 +93,6 @@ fn droppable(context: &PickContext<'_>, table: &FileMeta, below: u64) -> u64 {
     deletes.max((context.shadowed)(table))
 }
 
-/// The number of entries in deeper tables that the table overlaps.
-fn entries_below(version: &Version, level: usize, table: &Arc<FileMeta>) -> u64 {
-    let span = TableSpan::of_table(table);
-    let deeper = version.levels[level + 1..].iter().flat_map(|l| &l.runs);
-    deeper.flat_map(|run| span.overlapping(run)).map(|t| t.entries).sum()
-}
-
 /// Whether L0 deletes or replaces much of the data below it or in its own tables.
 fn l0_hides_much(version: &Version, context: &PickContext<'_>) -> bool {
     let l0 = &version.levels[0];
@@ -120,7 +102,7 @@ fn l0_hides_much(version: &Version, context: &PickContext<'_>) -> bool {
         return true;
     }
     let Some(span) = TableSpan::of(l0.tables()) else { return false };
-    let deeper = version.levels[1..].iter().flat_map(|l| &l.runs).flat_map(|run| span.overlapping(run));
+    let deeper = span.below(version, 0);
     let (entries, bytes) = deeper.fold((0, 0), |(entries, bytes), t| (entries + t.entries, bytes + t.size));
     let deletes = l0.tables().map(|t| deletes(context, t)).sum();
     if l0.tables().any(|t| t.range_tombstones > 0) || is_part(deletes, entries) {
@@ -135,6 +117,7 @@ mod tests {
     use super::*;
     use crate::options::KeyspaceOptions;
     use crate::{Fold, Folded, Shadow};
+    use std::sync::Arc;
 
     /// Returns the tables that are picked only when the keyspace is idle.
     fn picked(sketch: &mut Sketch) -> Vec<u64> {

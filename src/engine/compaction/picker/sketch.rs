@@ -2,10 +2,10 @@
 
 use super::{Choice, InputRun, Pick, PickContext};
 use crate::compaction::Expired;
-use crate::manifest::{FileGuard, FileMeta, Reclaim, SortedRun, Version};
+use crate::manifest::{FileGuard, FileMeta, SortedRun, Version};
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
-use esker_table::{FormatId, Fragments, RangeTombstone, SeqNo};
+use esker_table::{FormatId, Fragments, Properties, RangeTombstone, SeqNo};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,27 +25,10 @@ pub(crate) fn numbers<'a>(tables: impl Iterator<Item = &'a Arc<FileMeta>>) -> Ve
 
 /// A table of 100 bytes with 10 entries, all with sequence number 1.
 pub(crate) fn table(number: u64, smallest: &str, largest: &str) -> FileMeta {
-    FileMeta {
-        number,
-        format: FormatId::BLOCK,
-        size: 100,
-        smallest: smallest.into(),
-        largest: largest.into(),
-        largest_exclusive: false,
-        clipped: false,
-        min_seqno: 1,
-        max_seqno: 1,
-        seqno_override: None,
-        entries: 10,
-        deletes: 0,
-        range_tombstones: 0,
-        created_millis: 0,
-        half_expired_at: None,
-        own: true,
-        kept_tombstones: Vec::new(),
-        kept_collected: Vec::new(),
-        guard: FileGuard::new(number, Arc::new(Reclaim::default())),
-    }
+    let mut properties = Properties::default();
+    (properties.smallest, properties.largest) = (smallest.into(), largest.into());
+    (properties.min_seqno, properties.max_seqno, properties.entries) = (1, 1, 10);
+    FileMeta::written(number, FormatId::BLOCK, 100, properties, 0, FileGuard::new(number, Arc::default()))
 }
 
 impl FileMeta {
@@ -76,9 +59,8 @@ impl FileMeta {
     }
 }
 
-type Lookup = dyn Fn(&Arc<FileMeta>) -> Option<Arc<Fragments>>;
-
 /// A version together with the other inputs of a picker.
+#[derive(Default)]
 pub(crate) struct Sketch {
     pub(crate) version: Version,
     pub(crate) options: KeyspaceOptions,
@@ -91,38 +73,13 @@ pub(crate) struct Sketch {
     pub(crate) horizon: SeqNo,
     pub(crate) snapshots: Vec<SeqNo>,
     pub(crate) tombstones: BTreeMap<u64, Vec<RangeTombstone>>,
-    lookup: Box<Lookup>,
-    look_shadowed: Box<dyn Fn(&FileMeta) -> u64>,
-    look_ended: Box<dyn Fn(&FileMeta) -> u64>,
-    look_unreadable: Box<dyn Fn(&FileMeta) -> bool>,
+    /// The number of a table that counts as damaged.
+    pub(crate) damaged: Option<u64>,
 }
 
 impl Sketch {
-    pub(crate) fn new() -> Sketch {
-        Sketch {
-            version: Version::default(),
-            options: KeyspaceOptions::default(),
-            is_filling: false,
-            is_quiet: false,
-            shadowed: BTreeMap::new(),
-            ended: BTreeMap::new(),
-            horizon: 0,
-            snapshots: Vec::new(),
-            tombstones: BTreeMap::new(),
-            lookup: Box::new(|_| None),
-            look_shadowed: Box::new(|_| 0),
-            look_ended: Box::new(|_| 0),
-            look_unreadable: Box::new(|_| false),
-        }
-    }
-
-    /// Makes a table count as damaged.
-    pub(crate) fn damage(&mut self, number: u64) {
-        self.look_unreadable = Box::new(move |table| table.number == number);
-    }
-
     pub(crate) fn with_options(options: KeyspaceOptions) -> Sketch {
-        Sketch { options, ..Sketch::new() }
+        Sketch { options, ..Sketch::default() }
     }
 
     /// Adds a table to its run.
@@ -130,7 +87,7 @@ impl Sketch {
         self.put_shared(level, run, Arc::new(table));
     }
 
-    pub(crate) fn put_shared(&mut self, level: usize, run: u64, table: Arc<FileMeta>) {
+    fn put_shared(&mut self, level: usize, run: u64, table: Arc<FileMeta>) {
         let runs = &mut self.version.levels[level].runs;
         let at = runs.partition_point(|r| r.id > run);
         if runs.get(at).is_none_or(|r| r.id != run) {
@@ -156,40 +113,23 @@ impl Sketch {
         }
     }
 
-    /// Updates [`context`](Sketch::context) and picks.
-    pub(crate) fn pick(&mut self) -> Option<Pick> {
-        self.look_up();
-        super::pick(&self.version, &self.context())
+    pub(crate) fn pick(&self) -> Option<Pick> {
+        self.with_context(|context| super::pick(&self.version, context))
     }
 
-    fn look_up(&mut self) {
-        let all: BTreeMap<u64, Arc<Fragments>> = self
-            .tombstones
-            .iter()
-            .map(|(&number, list)| (number, Arc::new(Fragments::new(list.iter().cloned()))))
-            .collect();
-        self.lookup = Box::new(move |t| all.get(&t.number).cloned());
-        let by_table = |counts: &BTreeMap<u64, u64>| -> Box<dyn Fn(&FileMeta) -> u64> {
-            let counts = counts.clone();
-            Box::new(move |table| counts.get(&table.number).copied().unwrap_or(0))
-        };
-        self.look_shadowed = by_table(&self.shadowed);
-        self.look_ended = by_table(&self.ended);
-    }
-
-    pub(crate) fn context(&self) -> PickContext<'_> {
-        PickContext {
+    pub(crate) fn with_context(&self, pick: impl FnOnce(&PickContext<'_>) -> Option<Pick>) -> Option<Pick> {
+        pick(&PickContext {
             options: &self.options,
             is_filling: self.is_filling,
             is_quiet: self.is_quiet,
             is_disk_full: false,
             expired: Expired::at(0, self.horizon),
             snapshots: &self.snapshots,
-            tombstones: &*self.lookup,
-            shadowed: &*self.look_shadowed,
-            ended: &*self.look_ended,
-            is_unreadable: &*self.look_unreadable,
-        }
+            tombstones: &|table| Some(Arc::new(Fragments::new(self.tombstones.get(&table.number)?.clone()))),
+            shadowed: &|table| self.shadowed.get(&table.number).copied().unwrap_or(0),
+            ended: &|table| self.ended.get(&table.number).copied().unwrap_or(0),
+            is_unreadable: &|table| self.damaged == Some(table.number),
+        })
     }
 
     /// Applies a move or a drop to the version. Panics for a merge.

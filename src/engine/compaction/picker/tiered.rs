@@ -20,6 +20,7 @@ use super::{
 };
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The target size of output tables. Small enough that a range delete can drop whole tables.
@@ -28,37 +29,17 @@ const TABLE_BYTES: u64 = 64 << 20;
 /// If the number of runs exceeds `MOST_RUNS` times the trigger, some adjacent runs are merged even if their sizes differ.
 const MOST_RUNS: usize = 4;
 
-#[derive(Clone, Copy)]
-struct Parameters {
-    runs: usize,
-    max_space_amp_percent: u64,
-}
-
-impl Parameters {
-    fn of(strategy: &CompactionStrategy) -> Parameters {
-        let (runs, max_space_amp_percent) = match *strategy {
-            CompactionStrategy::Tiered { runs, max_space_amp_percent } => (runs, max_space_amp_percent),
-            _ => (4, 200),
-        };
-        Parameters { runs: runs.max(2), max_space_amp_percent: max_space_amp_percent.max(1) }
-    }
-}
-
 /// See [`super::debt`].
 pub(super) fn debt(version: &Version, strategy: &CompactionStrategy) -> u64 {
     let sizes: Vec<u64> = by_age(version).map(|(_, r)| r.bytes()).collect();
-    match window(&sizes, &Parameters::of(strategy)) {
-        Some((range, _, _)) => sizes[range].iter().sum(),
-        None => 0,
-    }
+    window(&sizes, strategy).map_or(0, |(range, ..)| sizes[range].iter().sum())
 }
 
 /// See [`super::pick`].
 pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let runs = inputs_by_age(version);
     let sizes: Vec<u64> = runs.iter().map(InputRun::bytes).collect();
-    let p = Parameters::of(&context.options.compaction);
-    let (range, reason, score) = window(&sizes, &p)
+    let (range, reason, score) = window(&sizes, &context.options.compaction)
         .or_else(|| expired(&runs, context).map(|start| (start..runs.len(), Reason::Expired, 0.5)))
         .or_else(|| deletes_much(&runs).then_some((0..runs.len(), Reason::Tombstones, 0.5)))?;
     let choice = combine(version, context, &runs, range)?;
@@ -91,27 +72,28 @@ fn expired(runs: &[InputRun], context: &PickContext<'_>) -> Option<usize> {
 
 /// Chooses adjacent runs to merge. Returns their indexes, the reason and the score. `sizes` goes from the newest run to the
 /// oldest.
-fn window(sizes: &[u64], p: &Parameters) -> Option<(std::ops::Range<usize>, Reason, f64)> {
-    let count = sizes.len();
-    if count < p.runs {
+fn window(sizes: &[u64], strategy: &CompactionStrategy) -> Option<(Range<usize>, Reason, f64)> {
+    let CompactionStrategy::Tiered { runs, max_space_amp_percent } = *strategy else { return None };
+    let (count, trigger, max_amplification) = (sizes.len(), runs.max(2), max_space_amp_percent.max(1));
+    if count < trigger {
         return None;
     }
     let (oldest, newer) = sizes.split_last()?;
     let extra: u64 = newer.iter().sum();
     let amplification = extra.saturating_mul(100) / (*oldest).max(1);
-    if amplification >= p.max_space_amp_percent {
-        let score = amplification as f64 / p.max_space_amp_percent as f64;
+    if amplification >= max_amplification {
+        let score = amplification as f64 / max_amplification as f64;
         return Some((0..count, Reason::SpaceAmplification, score.min(1000.0)));
     }
     for start in 0..count {
         let similar = similar(&sizes[start..]);
-        if similar >= p.runs {
-            return Some((start..start + similar, Reason::Runs, similar as f64 / p.runs as f64));
+        if similar >= trigger {
+            return Some((start..start + similar, Reason::Runs, similar as f64 / trigger as f64));
         }
     }
     // No group of similar runs is large enough. But a read searches every run, so their number needs a limit too. Above it, merge
     // just enough neighbours to get back to the limit, and choose those with the fewest bytes.
-    let most = p.runs * MOST_RUNS;
+    let most = trigger * MOST_RUNS;
     if count <= most {
         return None;
     }
@@ -124,7 +106,7 @@ fn combine(
     version: &Version,
     context: &PickContext<'_>,
     runs: &[InputRun],
-    range: std::ops::Range<usize>,
+    range: Range<usize>,
 ) -> Option<Choice> {
     let (to_level, to_run) = place(runs, &range);
     let inputs = &runs[range.clone()];
@@ -140,13 +122,13 @@ fn combine(
     merge(version, runs, range)
 }
 
-fn merge(version: &Version, runs: &[InputRun], range: std::ops::Range<usize>) -> Option<Choice> {
+fn merge(version: &Version, runs: &[InputRun], range: Range<usize>) -> Option<Choice> {
     let to = place(runs, &range);
     Merge::new(version, runs[range].to_vec(), to, TABLE_BYTES).map(Choice::Merge)
 }
 
 /// The level and run id of the output. See the head of this file.
-fn place(runs: &[InputRun], range: &std::ops::Range<usize>) -> (usize, u64) {
+fn place(runs: &[InputRun], range: &Range<usize>) -> (usize, u64) {
     let oldest = runs[range.end - 1].level;
     let level = match runs.get(range.end) {
         Some(older) => oldest.max(older.level.saturating_sub(1)),

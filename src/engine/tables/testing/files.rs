@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Files in memory.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct TestFiles {
     files: Mutex<HashMap<PathBuf, Slice>>,
     /// The number of reads of all files.
@@ -40,14 +40,12 @@ impl TestFiles {
         self.good_reads.store(reads, Ordering::Relaxed);
     }
 
+    fn source(&self, bytes: Slice, mapped: bool) -> Arc<dyn ByteSource> {
+        Arc::new(TestBytes { bytes, mapped, reads: self.reads.clone(), good_reads: self.good_reads.clone() })
+    }
+
     fn find(&self, path: &Path) -> io::Result<Slice> {
         self.files.lock().unwrap().get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-}
-
-impl std::fmt::Debug for TestFiles {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("TestFiles")
     }
 }
 
@@ -58,12 +56,8 @@ struct TestBytes {
     good_reads: Arc<AtomicI64>,
 }
 
-impl TestBytes {
-    fn check(&self) -> io::Result<()> {
-        self.reads.fetch_add(1, Ordering::Relaxed);
-        let good = self.good_reads.fetch_sub(1, Ordering::Relaxed);
-        if good <= 0 { Err(io::Error::other("the device failed")) } else { Ok(()) }
-    }
+fn check(good_reads: i64) -> io::Result<()> {
+    if good_reads <= 0 { Err(io::Error::other("the device failed")) } else { Ok(()) }
 }
 
 impl ByteSource for TestBytes {
@@ -72,13 +66,13 @@ impl ByteSource for TestBytes {
     }
 
     fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
-        self.check()?;
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        check(self.good_reads.fetch_sub(1, Ordering::Relaxed))?;
         Ok(self.bytes.slice(offset as usize..offset as usize + len))
     }
 
     fn populate(&self, _: u64, _: usize) -> io::Result<()> {
-        let good = self.good_reads.load(Ordering::Relaxed);
-        if good <= 0 { Err(io::Error::other("the device failed")) } else { Ok(()) }
+        check(self.good_reads.load(Ordering::Relaxed))
     }
 
     fn is_mapped(&self) -> bool {
@@ -96,16 +90,11 @@ impl Env for TestFiles {
     }
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         self.opens.fetch_add(1, Ordering::Relaxed);
-        let bytes = self.find(path)?;
-        let (reads, good_reads) = (self.reads.clone(), self.good_reads.clone());
-        Ok(Arc::new(TestBytes { bytes, mapped: false, reads, good_reads }))
+        Ok(self.source(self.find(path)?, false))
     }
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         self.opens.fetch_add(1, Ordering::Relaxed);
-        let bytes = self.find(path)?;
-        assert!(bytes.len() as u64 >= len);
-        let (reads, good_reads) = (self.reads.clone(), self.good_reads.clone());
-        Ok(Arc::new(TestBytes { bytes: bytes.slice(..len as usize), mapped: true, reads, good_reads }))
+        Ok(self.source(self.find(path)?.slice(..len as usize), true))
     }
     fn truncate(&self, _: &Path, _: u64) -> io::Result<()> {
         no()

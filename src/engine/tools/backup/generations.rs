@@ -113,10 +113,9 @@ impl Backups {
         }
         let backups = Backups { env, root: root.to_owned() };
         let lock = backups.lock(LockMode::Exclusive)?;
-        let sync = || backups.env.sync_dir(root).map_err(|error| Error::io(root, "sync", error));
         // Make the marker file durable first. Otherwise a crash could leave a non-empty directory without the marker, which
         // later backups would reject.
-        sync()?;
+        restore::sync(&*backups.env, root)?;
         [FILES, GENERATIONS].iter().try_for_each(|name| create_dir(&*backups.env, &root.join(name)))?;
         Ok((backups, lock))
     }
@@ -214,13 +213,8 @@ impl Backups {
     pub fn open_node(&self, generation: u64, node: &str, builder: Builder) -> Result<Db> {
         let lock = self.lock(LockMode::Shared)?;
         let files = self.store(generation, node)?.1;
-        in_place::open(
-            self.pool(),
-            catalog::path(&self.root, generation).join(node),
-            files,
-            Some(lock),
-            builder,
-        )
+        let dir = catalog::path(&self.root, generation).join(node);
+        in_place::open(self.pool(), dir, files, Some(lock), builder)
     }
 
     /// The newest generation that has `node`. If none has, the newest of all.

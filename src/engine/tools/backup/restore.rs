@@ -81,6 +81,6 @@ fn clear(env: &dyn Env, dir: &Path) -> Result<()> {
         .try_for_each(|path| env.remove_file(&path).map_err(|error| Error::io(&path, "remove", error)))
 }
 
-fn sync(env: &dyn Env, dir: &Path) -> Result<()> {
+pub(super) fn sync(env: &dyn Env, dir: &Path) -> Result<()> {
     env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
 }

@@ -4,14 +4,14 @@ use crate::entry::Entry;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, foreign};
 use crate::manifest::{self, StoreState, VersionEdit};
-use crate::record::{HEADER_LEN, Link, LogKind, Salvage};
+use crate::record::{HEADER_LEN, Link, LogKind, Record, Salvage, peek_header};
 use crate::tables::FormatRegistry;
 use crate::write::batch::decode_payload;
 use crate::{Error, LocalEnv, Result};
 use esker_table::{BlockSource, ByteSource, Kind, ReadOptions, Run, TableFormat, Trailer, Verify};
+use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
-use std::{fmt, io};
 
 /// Outputs a line.
 macro_rules! line {
@@ -27,7 +27,7 @@ const TAIL_LEN: u64 = 64;
 const RUN_ENTRIES: usize = 256;
 
 /// What [`inspect`] shows.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct InspectOptions {
     /// Whether to show every entry, or only the structure of the file. Default false.
@@ -36,16 +36,10 @@ pub struct InspectOptions {
     pub formats: Vec<Arc<dyn TableFormat>>,
 }
 
-impl Default for InspectOptions {
-    fn default() -> InspectOptions {
-        InspectOptions::new()
-    }
-}
-
 impl InspectOptions {
     /// Creates the default options: show only the file's structure, and use only the built-in table formats.
     pub fn new() -> InspectOptions {
-        InspectOptions { entries: false, formats: Vec::new() }
+        InspectOptions::default()
     }
 
     /// Sets whether to show every entry.
@@ -159,9 +153,7 @@ pub(crate) fn inspect_in(
     foreign::refuse_at(env, path)?;
     let source = env.open(path).map_err(|e| Error::io(path, "open", e))?;
     let name = path.file_name().and_then(|name| name.to_str()).and_then(FileName::parse);
-    let read = |offset, len: u64| {
-        source.read(offset, len as usize).map_err(|e: io::Error| Error::io(path, "read", e))
-    };
+    let read = |offset, len: u64| source.read(offset, len as usize).map_err(|e| Error::io(path, "read", e));
     let head = read(0, source.len().min(HEADER_LEN as u64))?;
     let tail_len = source.len().min(TAIL_LEN);
     let tail = read(source.len() - tail_len, tail_len)?;
@@ -176,96 +168,72 @@ pub(crate) fn inspect_in(
     if name == Some(FileName::Current) {
         return inspect_current(path, &read(0, source.len().min(4096))?, out);
     }
-    let log = LogName::of(&head).or(match name {
-        Some(FileName::Wal(number)) => Some(LogName { kind: LogKind::Wal, number }),
-        Some(FileName::Manifest(number)) => Some(LogName { kind: LogKind::Manifest, number }),
+    // If the header of a log is damaged, the file's name tells its kind and its number.
+    let log = peek_header(&head).or(match name {
+        Some(FileName::Wal(number)) => Some((LogKind::Wal, number)),
+        Some(FileName::Manifest(number)) => Some((LogKind::Manifest, number)),
         _ => None,
     });
-    if let Some(log) = log {
-        let salvage = Salvage::open(Arc::clone(&source), path, log.kind, log.number)?;
-        return match log.kind {
-            LogKind::Wal => inspect_segment(path, salvage, log.number, options, out),
-            LogKind::Manifest => inspect_manifest(path, salvage, log.number, options, out),
-        };
+    if let Some((kind, number)) = log {
+        let salvage = Salvage::open(source, path, kind, number)?;
+        let mut records = Records { path, salvage, shown: 0, damage: None };
+        match kind {
+            LogKind::Wal => inspect_segment(&mut records, number, options, out),
+            LogKind::Manifest => inspect_manifest(&mut records, number, options, out),
+        }?;
+        return records.damage.map_or(Ok(()), Err);
     }
-    match format {
-        Some(format) => inspect_table(path, source, &**format, options, out),
-        None => Err(Error::Unsupported {
-            path: path.to_owned(),
-            what: "this is neither a table of a known format, nor a segment of the log, nor a MANIFEST, nor a CURRENT; check the path"
-                .to_owned(),
-        }),
-    }
+    let what = "this is neither a table of a known format, nor a segment of the log, nor a MANIFEST, nor a CURRENT; check the path";
+    let format = format.ok_or_else(|| Error::Unsupported { path: path.to_owned(), what: what.to_owned() })?;
+    inspect_table(path, source, &**format, options, out)
 }
 
 fn inspect_current(path: &Path, bytes: &[u8], out: &mut dyn FnMut(Inspected<'_>)) -> Result<()> {
-    match manifest::decode_current(bytes) {
-        Some(number) => {
-            line!(out, "CURRENT: {} is in force", FileName::Manifest(number));
-            Ok(())
-        }
-        None => {
-            line!(out, "CURRENT: \"{}\"", bytes.escape_ascii());
-            Err(Error::corruption(path, 0, "the line is not a name of a MANIFEST and its checksum"))
-        }
-    }
+    let Some(number) = manifest::decode_current(bytes) else {
+        line!(out, "CURRENT: \"{}\"", bytes.escape_ascii());
+        return Err(Error::corruption(path, 0, "the line is not a name of a MANIFEST and its checksum"));
+    };
+    line!(out, "CURRENT: {} is in force", FileName::Manifest(number));
+    Ok(())
 }
 
-/// The kind and the number of a log. They come from its header or, if that is damaged, from the file's name.
-struct LogName {
-    kind: LogKind,
-    number: u64,
-}
-
-impl LogName {
-    fn of(head: &[u8]) -> Option<LogName> {
-        let (kind, number) = crate::record::peek_header(head)?;
-        Some(LogName { kind, number })
-    }
-}
-
-/// Shows the damage that a [`Salvage`] skips, and keeps the first damage to return it as the error.
-struct DamageLog<'a> {
+/// The intact records of a log.
+struct Records<'a> {
     path: &'a Path,
+    salvage: Salvage,
+    /// How many of the damaged parts were shown.
     shown: usize,
-    first: Option<Error>,
+    /// The first damage, which becomes the result.
+    damage: Option<Error>,
 }
 
-impl<'a> DamageLog<'a> {
-    fn new(path: &'a Path) -> DamageLog<'a> {
-        DamageLog { path, shown: 0, first: None }
-    }
-
-    fn show(&mut self, salvage: &Salvage, out: &mut dyn FnMut(Inspected<'_>)) {
-        for damage in &salvage.damage()[self.shown..] {
+impl Records<'_> {
+    /// Returns the next record, and shows the damage before it.
+    fn next(&mut self, out: &mut dyn FnMut(Inspected<'_>)) -> Result<Option<Record>> {
+        let record = self.salvage.next()?;
+        while let Some(damage) = self.salvage.damage().get(self.shown) {
             line!(out, "{:>10}  {} bytes that are no record", damage.offset, damage.bytes);
-            self.keep(damage.offset, "not an intact record");
+            self.note_damage(damage.offset, "not an intact record");
+            self.shown += 1;
         }
-        self.shown = salvage.damage().len();
+        Ok(record)
     }
 
-    fn keep(&mut self, offset: u64, what: &str) {
-        self.first.get_or_insert_with(|| Error::corruption(self.path, offset, what));
-    }
-
-    fn finish(self) -> Result<()> {
-        self.first.map_or(Ok(()), Err)
+    fn note_damage(&mut self, offset: u64, what: &str) {
+        self.damage.get_or_insert_with(|| Error::corruption(self.path, offset, what));
     }
 }
 
 fn inspect_segment(
-    path: &Path,
-    mut salvage: Salvage,
+    records: &mut Records<'_>,
     number: u64,
     options: &InspectOptions,
     out: &mut dyn FnMut(Inspected<'_>),
 ) -> Result<()> {
-    let follows = salvage.previous().map_or(String::new(), |n| format!(", follows segment {n}"));
+    let follows = records.salvage.previous().map_or(String::new(), |n| format!(", follows segment {n}"));
     line!(out, "write-ahead log, segment {number}{follows}");
-    let mut damage = DamageLog::new(path);
     let (mut batches, mut operations) = (0u64, 0u64);
-    while let Some(record) = salvage.next()? {
-        damage.show(&salvage, out);
+    while let Some(record) = records.next(out)? {
         let (offset, len) = (record.offset, record.end - record.offset);
         if let Some(Link { end, synced: (of, up_to) }) = record.link() {
             line!(
@@ -280,7 +248,7 @@ fn inspect_segment(
         }
         let Some((first, ops)) = decode_payload(&record.payload) else {
             line!(out, "{offset:>10}  {len} bytes, intact, but no batch");
-            damage.keep(offset, "the record is intact, but it is no batch");
+            records.note_damage(offset, "the record is intact, but it is no batch");
             continue;
         };
         let count = u64::from(ops.count());
@@ -294,26 +262,22 @@ fn inspect_segment(
             }
         }
     }
-    damage.show(&salvage, out);
     line!(out, "{batches} batches, {operations} operations");
-    damage.finish()
+    Ok(())
 }
 
 fn inspect_manifest(
-    path: &Path,
-    mut salvage: Salvage,
+    records: &mut Records<'_>,
     number: u64,
     options: &InspectOptions,
     out: &mut dyn FnMut(Inspected<'_>),
 ) -> Result<()> {
-    let follows = salvage.previous().map_or(String::new(), |n| format!(", replaced MANIFEST {n}"));
+    let follows = records.salvage.previous().map_or(String::new(), |n| format!(", replaced MANIFEST {n}"));
     line!(out, "MANIFEST {number}{follows}");
-    let mut damage = DamageLog::new(path);
     let mut state = StoreState::default();
     let mut edits = 0u64;
     let reclaim = Arc::default();
-    while let Some(record) = salvage.next()? {
-        damage.show(&salvage, out);
+    while let Some(record) = records.next(out)? {
         if record.payload.is_empty() {
             continue;
         }
@@ -321,7 +285,7 @@ fn inspect_manifest(
             Ok(edit) => edit,
             Err(error) => {
                 line!(out, "{:>10}  an edit that cannot be read: {error}", record.offset);
-                damage.keep(record.offset, &error.to_string());
+                records.note_damage(record.offset, &error.to_string());
                 continue;
             }
         };
@@ -334,35 +298,25 @@ fn inspect_manifest(
             Ok(checked) => state.take(&edit, checked),
             Err(what) => {
                 line!(out, "{:>10}  this edit does not fit what is before it: {what}", record.offset);
-                damage.keep(record.offset, &what);
+                records.note_damage(record.offset, &what);
             }
         }
     }
-    damage.show(&salvage, out);
     line!(out, "{edits} edits, which lead to:");
     describe_state(&state, out);
-    damage.finish()
+    Ok(())
 }
 
 fn describe_state(state: &StoreState, out: &mut dyn FnMut(Inspected<'_>)) {
+    let StoreState { next_file, last_seqno, oldest_wal, newest_wal, .. } = state;
     line!(
         out,
-        "next file {}, last sequence number {}, log segments {}..={}",
-        state.next_file,
-        state.last_seqno,
-        state.oldest_wal,
-        state.newest_wal
+        "next file {next_file}, last sequence number {last_seqno}, log segments {oldest_wal}..={newest_wal}"
     );
     for (id, keyspace) in &state.keyspaces {
-        let version = &keyspace.version;
-        line!(
-            out,
-            "keyspace {id} {:?}: {} tables, {} bytes, flushed up to {}",
-            keyspace.record.name,
-            version.tables().count(),
-            version.bytes(),
-            keyspace.flushed_seqno
-        );
+        let (name, version, flushed) = (&keyspace.record.name, &keyspace.version, keyspace.flushed_seqno);
+        let (tables, bytes) = (version.tables().count(), version.bytes());
+        line!(out, "keyspace {id} {name:?}: {tables} tables, {bytes} bytes, flushed up to {flushed}");
         for (level, runs) in version.levels.iter().enumerate() {
             for run in &runs.runs {
                 let numbers: Vec<String> = run.tables.iter().map(|t| t.number.to_string()).collect();
