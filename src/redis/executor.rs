@@ -235,6 +235,18 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_flush_of_a_plain_keyspace_does_not_interrupt_its_pipeline() {
+        let [mut one, mut other] = two_connections();
+        last(&mut one, &["SET a 1"]).await;
+        let (mut args, command) = (KeptArgs::default(), one.redis.table.find(b"flushdb").unwrap().1);
+        args.push(b"FLUSHDB");
+        let (completion, _) =
+            one.execute(Some(command), args.args(), &mut PipelineWrites::default(), &mut Vec::new());
+        assert!(matches!(completion, Completion::Done));
+        assert_eq!(last(&mut other, &["EXISTS a"]).await, ":0\r\n");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_blocking_pop_gets_a_later_push() {
         let [mut one, mut other] = two_connections();
         let (popped, _) =

@@ -15,7 +15,7 @@ mod scripts;
 pub mod value;
 
 pub use args::{Args, integer, is, parse_integer};
-pub use commands::{COMMANDS, check_flush};
+pub use commands::{COMMANDS, check_flush, flush};
 pub use error_reply::ErrorReply;
 pub use execution::{
     Command, CommandContext, CommandResult, Completion, Flag, Host, KeySpec, Lookups, Options,

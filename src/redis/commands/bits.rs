@@ -21,11 +21,11 @@ pub(super) fn setbit(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
         _ => return Err(ErrorReply::fixed("ERR bit is not an integer or out of range")),
     };
     context.redis.options.check_pair(args.get(1), at + 1)?;
-    let decide = |text: &[u8]| {
+    patch_string(context, args.get(1), |text, reply| {
         let byte = text.get(at).copied().unwrap_or(0);
-        (at, [if on { byte | bit } else { byte & !bit }], byte & bit != 0)
-    };
-    patch_string(context, args.get(1), decide, |before, reply| reply.flag(before))
+        reply.flag(byte & bit != 0);
+        (at, [if on { byte | bit } else { byte & !bit }])
+    })
 }
 
 pub(super) fn getbit(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {

@@ -9,6 +9,9 @@ use crate::reply::Reply;
 use crate::value::{Change, Expiry, OpenList, StoredValue, is_list, refuse_list};
 use std::borrow::Cow;
 
+/// Changes a list, writes the reply, and returns whether it has written the list. If it fails, it must not have changed the list.
+type EditList<'e> = &'e dyn Fn(&mut OpenList, &mut Reply<'_>) -> Result<bool, ErrorReply>;
+
 /// Returns the stored value as a string, or an error if it is a list.
 pub(super) fn string(stored: Option<&StoredValue>) -> Result<Option<&[u8]>, ErrorReply> {
     match stored {
@@ -46,33 +49,19 @@ pub(super) fn read_list(
     let is_found = workspace.peek(key).is_some();
     context.session.effects.count(is_found);
     workspace
-        .edit_list(key, |list| (false, answer(list, &mut context.reply)))
-        .ok_or(ErrorReply::WRONG_TYPE)??;
-    Ok(Completion::Done)
+        .edit_list(key, |list| answer(list, &mut context.reply).map(|()| false))
+        .map(|()| Completion::Done)
 }
 
-/// Changes a list atomically, and replies. `edit` returns whether it has written. If it fails, it must not have changed the
-/// list.
-pub(super) fn edit_list<R>(
-    context: &mut CommandContext<'_>,
-    key: &[u8],
-    edit: impl Fn(&mut OpenList) -> Result<(bool, R), ErrorReply>,
-    answer: impl Fn(R, &mut Reply<'_>),
-) -> CommandResult {
+/// Changes a list atomically.
+pub(super) fn edit_list(context: &mut CommandContext<'_>, key: &[u8], edit: EditList<'_>) -> CommandResult {
     let Some(workspace) = &mut context.workspace else {
         return context.modify(key, &|stored, reply| {
             let mut list = list(stored)?;
-            let (has_written, result) = edit(&mut list)?;
-            answer(result, reply);
-            Ok(if has_written { list.to_change() } else { Change::None })
+            Ok(if edit(&mut list, reply)? { list.to_change() } else { Change::None })
         });
     };
-    let edited = workspace.edit_list(key, |list| {
-        let edited = edit(list);
-        (matches!(edited, Ok((true, _))), edited)
-    });
-    answer(edited.ok_or(ErrorReply::WRONG_TYPE)??.1, &mut context.reply);
-    Ok(Completion::Done)
+    workspace.edit_list(key, |list| edit(list, &mut context.reply)).map(|()| Completion::Done)
 }
 
 /// Reads a string and writes a reply.
@@ -89,31 +78,24 @@ pub(super) fn read_string(
     Ok(Completion::Done)
 }
 
-/// Overwrites a part of a string atomically, and replies. `decide` gets the string, which is empty if the key does not exist.
-/// It returns an offset, the bytes to write there, and the result for `answer`.
-pub(super) fn patch_string<B: AsRef<[u8]>, R>(
+/// Overwrites a part of a string atomically. `decide` gets the string, which is empty if the key does not exist. It writes the
+/// reply, and returns an offset and the bytes to write there.
+pub(super) fn patch_string<B: AsRef<[u8]>>(
     context: &mut CommandContext<'_>,
     key: &[u8],
-    decide: impl Fn(&[u8]) -> (usize, B, R),
-    answer: impl Fn(R, &mut Reply<'_>),
+    decide: impl Fn(&[u8], &mut Reply<'_>) -> (usize, B),
 ) -> CommandResult {
     let options = &context.redis.options;
-    let edit = |text: &mut Vec<u8>| {
-        let (at, bytes, result) = decide(text);
+    let edit = |text: &mut Vec<u8>, reply: &mut Reply<'_>| {
+        let (at, bytes) = decide(text, reply);
         options.check_pair(key, text.len().max(at.saturating_add(bytes.as_ref().len())))?;
-        patch(text, at, bytes.as_ref()).map(|()| result)
+        patch(text, at, bytes.as_ref())
     };
     let Some(workspace) = &mut context.workspace else {
         return context.modify(key, &|stored, reply| {
             let mut text = string(stored)?.unwrap_or_default().to_vec();
-            answer(edit(&mut text)?, reply);
-            Ok(Change::Put(Cow::Owned(text), Expiry::Keep))
+            edit(&mut text, reply).map(|()| Change::Put(Cow::Owned(text), Expiry::Keep))
         });
     };
-    let edited = workspace.edit_text(key, |text| {
-        let edited = edit(text);
-        (edited.is_ok(), edited)
-    });
-    answer(edited.ok_or(ErrorReply::WRONG_TYPE)??, &mut context.reply);
-    Ok(Completion::Done)
+    workspace.edit_text(key, |text| edit(text, &mut context.reply)).map(|()| Completion::Done)
 }

@@ -2,9 +2,10 @@
 
 use crate::args::{Args, is};
 use crate::error_reply::ErrorReply;
-use crate::execution::{CommandContext, CommandResult};
-use crate::keyspace::hash;
+use crate::execution::{CommandContext, CommandResult, Completion};
+use crate::keyspace::{Cleared, Keyspace, hash, wait_durable};
 use crate::value::type_name;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 pub(super) fn del(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
@@ -46,5 +47,32 @@ pub fn check_flush(args: Args<'_>) -> Result<(), ErrorReply> {
 
 pub(super) fn flushdb(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     check_flush(args)?;
-    context.reply_later(context.keyspace.clone().clear(), |(), reply| reply.ok())
+    flush(context, vec![context.keyspace.clone()])
+}
+
+/// Deletes all keys of `keyspaces`, and replies. Those that need no wait are cleared first, with no wait between them.
+pub fn flush(context: &mut CommandContext<'_>, keyspaces: Vec<Arc<dyn Keyspace>>) -> CommandResult {
+    if context.must_wait() {
+        return Ok(Completion::RunAgain);
+    }
+    let (start, mut last, mut others) = (context.reply.len(), None, Vec::new());
+    for keyspace in keyspaces {
+        match keyspace.clear()? {
+            Cleared::Now(commit) => last = commit.or(last),
+            Cleared::Later(clear) => others.push(clear),
+        }
+    }
+    if others.is_empty() {
+        context.reply.ok();
+        context.writes.add_commit(last, start..context.reply.len());
+        return Ok(Completion::Done);
+    }
+    let work = async move {
+        for clear in others {
+            clear.await?;
+        }
+        let Some(commit) = last else { return Ok(()) };
+        Ok(wait_durable(commit).await?)
+    };
+    context.reply_later(Box::pin(work), |(), reply| reply.ok())
 }

@@ -28,20 +28,16 @@ fn positions(list: &OpenList, start: i64, stop: i64) -> Range<usize> {
 fn push(context: &mut CommandContext<'_>, args: Args<'_>, end: End, creates: bool) -> CommandResult {
     let (options, key, elements) = (&context.redis.options, args.get(1), args.from(2));
     context.wake_later(key);
-    edit_list(
-        context,
-        key,
-        |list| {
-            if list.is_empty() && !creates {
-                return Ok((false, 0));
-            }
+    edit_list(context, key, &|list, reply| {
+        let pushes = creates || !list.is_empty();
+        if pushes {
             let more: usize = elements.iter().map(|element| OpenList::ELEMENT_BYTES + element.len()).sum();
             options.check_pair(key, list.encoded_len() + more)?;
             elements.iter().for_each(|element| list.push(end, element));
-            Ok((true, list.len()))
-        },
-        |len, reply| reply.size(len),
-    )
+        }
+        reply.size(list.len());
+        Ok(pushes)
+    })
 }
 
 pub(super) fn lpush(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
@@ -70,21 +66,16 @@ fn pop(context: &mut CommandContext<'_>, args: Args<'_>, end: End) -> CommandRes
         }
         _ => return Err(ErrorReply::arity(context.command.name)),
     };
-    edit_list(
-        context,
-        args.get(1),
-        |list| {
-            let was_there = !list.is_empty();
-            let popped: Vec<Vec<u8>> =
-                std::iter::from_fn(|| list.pop(end)).take(count.unwrap_or(1)).collect();
-            Ok((!popped.is_empty(), (was_there, popped)))
-        },
-        |(was_there, popped), reply| match count {
+    edit_list(context, args.get(1), &|list, reply| {
+        let was_there = !list.is_empty();
+        let popped: Vec<Vec<u8>> = std::iter::from_fn(|| list.pop(end)).take(count.unwrap_or(1)).collect();
+        match count {
             None => reply.optional(popped.first().map(Vec::as_slice)),
             Some(_) if !was_there => reply.null_array(),
             Some(_) => reply.bulks(&popped),
-        },
-    )
+        }
+        Ok(!popped.is_empty())
+    })
 }
 
 pub(super) fn lpop(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
@@ -124,22 +115,16 @@ pub(super) fn lindex(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 
 pub(super) fn lset(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (options, key, element) = (&context.redis.options, args.get(1), args.get(3));
-    edit_list(
-        context,
-        key,
-        |list| {
-            if list.is_empty() {
-                return Err(ErrorReply::fixed("ERR no such key"));
-            }
-            let at =
-                position(list, integer(args.get(2))?).ok_or(ErrorReply::fixed("ERR index out of range"))?;
-            options
-                .check_pair(key, list.encoded_len() - list.get(at).map_or(0, <[u8]>::len) + element.len())?;
-            list.set(at, element);
-            Ok((true, ()))
-        },
-        |(), reply| reply.ok(),
-    )
+    edit_list(context, key, &|list, reply| {
+        if list.is_empty() {
+            return Err(ErrorReply::fixed("ERR no such key"));
+        }
+        let at = position(list, integer(args.get(2))?).ok_or(ErrorReply::fixed("ERR index out of range"))?;
+        options.check_pair(key, list.encoded_len() - list.get(at).map_or(0, <[u8]>::len) + element.len())?;
+        list.set(at, element);
+        reply.ok();
+        Ok(true)
+    })
 }
 
 /// Removes the first `count` matches if `count` is positive, the last `-count` if it is negative, and all if it is 0. Returns how
@@ -163,28 +148,20 @@ fn remove_matches(list: &mut OpenList, unwanted: &[u8], count: i64) -> usize {
 
 pub(super) fn lrem(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let count = integer(args.get(2))?;
-    edit_list(
-        context,
-        args.get(1),
-        |list| {
-            let removed = remove_matches(list, args.get(3), count);
-            Ok((removed > 0, removed))
-        },
-        |removed, reply| reply.size(removed),
-    )
+    edit_list(context, args.get(1), &|list, reply| {
+        let removed = remove_matches(list, args.get(3), count);
+        reply.size(removed);
+        Ok(removed > 0)
+    })
 }
 
 pub(super) fn ltrim(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (start, stop) = (integer(args.get(2))?, integer(args.get(3))?);
-    edit_list(
-        context,
-        args.get(1),
-        |list| {
-            // As in Redis, `WATCH` sees a write even if all elements stay.
-            let was_there = !list.is_empty();
-            list.trim(positions(list, start, stop));
-            Ok((was_there, ()))
-        },
-        |(), reply| reply.ok(),
-    )
+    edit_list(context, args.get(1), &|list, reply| {
+        // As in Redis, `WATCH` sees a write even if all elements stay.
+        let was_there = !list.is_empty();
+        list.trim(positions(list, start, stop));
+        reply.ok();
+        Ok(was_there)
+    })
 }

@@ -20,6 +20,6 @@ mod time_unit;
 mod transactions;
 
 pub(crate) use blocking_pop::timeout;
-pub use keys::check_flush;
+pub use keys::{check_flush, flush};
 pub use table::COMMANDS;
 pub(crate) use transactions::{abort_on_error, queue};

@@ -217,12 +217,10 @@ pub(super) fn strlen(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
 
 pub(super) fn append(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let more = args.get(2);
-    patch_string(
-        context,
-        args.get(1),
-        |text| (text.len(), more, text.len() + more.len()),
-        |len, reply| reply.size(len),
-    )
+    patch_string(context, args.get(1), |text, reply| {
+        reply.size(text.len() + more.len());
+        (text.len(), more)
+    })
 }
 
 /// The part of a value from `start` to `end`, inclusive. Negative numbers count from the end.
@@ -259,12 +257,10 @@ pub(super) fn setrange(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
     }
     let len = offset.saturating_add(patch.len());
     context.redis.options.check_pair(args.get(1), len)?;
-    patch_string(
-        context,
-        args.get(1),
-        |text| (offset, patch, text.len().max(len)),
-        |len, reply| reply.size(len),
-    )
+    patch_string(context, args.get(1), |text, reply| {
+        reply.size(text.len().max(len));
+        (offset, patch)
+    })
 }
 
 #[cfg(test)]

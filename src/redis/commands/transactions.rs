@@ -10,6 +10,7 @@ use crate::execution::{
     ABORTED, AbortReason, Command, CommandContext, CommandResult, Completion, Flag, Job, Purpose, Queue,
     Session, Watched, sorted, transact,
 };
+use crate::keyspace::{Reach, Watch};
 
 /// The advice in the error message when a keyspace does not support transactions.
 const WITHOUT: &str = "send them without it (in most libraries: a pipeline without a transaction)";
@@ -100,27 +101,45 @@ pub(super) fn watch(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
         return Err(ErrorReply::fixed("ERR WATCH inside MULTI is not allowed"));
     }
     context.keyspace.check_atomic("watch", WITHOUT)?;
-    let (keys, limit) = (args.from(1), context.redis.options.max_request_bytes);
-    transact(context, &sorted(keys.iter()), Purpose::Watching, &mut |context, transaction| {
-        let (multi, is_shared) = (&mut context.session.multi, context.keyspace.is_shared());
-        for key in keys.iter() {
-            let watched_key = (context.session.database, key.to_vec());
-            if multi.watched.contains_key(&watched_key) {
-                continue;
-            }
-            if multi.bytes() + key.len() > limit {
-                let error = format!(
-                    "ERR the keys that are watched take more than the {limit} bytes that max-request-bytes allows; UNWATCH some"
-                );
-                return Err(ErrorReply::new(error).into());
-            }
-            multi.watched.insert(watched_key, Watched { watch: transaction.watch(key)?, is_shared });
-            // 128 bytes are about what the map needs for an entry.
-            multi.watched_bytes += key.len() + 128;
+    let keys = args.from(1);
+    match context.keyspace.reach() {
+        Reach::Local(_) if context.must_wait() => Ok(Completion::RunAgain),
+        // One key after the other, so that a long `WATCH` does not hold up all writers.
+        Reach::Local(local) => {
+            add_watches(context, keys, &mut |key| local.watch(key)).map(|()| Completion::Done)
         }
-        context.reply.ok();
-        Ok(())
-    })
+        Reach::Remote(_) => {
+            transact(context, &sorted(keys.iter()), Purpose::Watching, &mut |context, transaction| {
+                Ok(add_watches(context, keys, &mut |key| transaction.watch(key))?)
+            })
+        }
+    }
+}
+
+/// Watches the keys that are not watched yet, and replies.
+fn add_watches(
+    context: &mut CommandContext<'_>,
+    keys: Args<'_>,
+    watch: &mut dyn FnMut(&[u8]) -> Result<Watch, ErrorReply>,
+) -> Result<(), ErrorReply> {
+    let limit = context.redis.options.max_request_bytes;
+    let (multi, is_shared) = (&mut context.session.multi, context.keyspace.is_shared());
+    for key in keys.iter() {
+        let watched_key = (context.session.database, key.to_vec());
+        if multi.watched.contains_key(&watched_key) {
+            continue;
+        }
+        if multi.bytes() + key.len() > limit {
+            return Err(ErrorReply::new(format!(
+                "ERR the keys that are watched take more than the {limit} bytes that max-request-bytes allows; UNWATCH some"
+            )));
+        }
+        multi.watched.insert(watched_key, Watched { watch: watch(key)?, is_shared });
+        // 128 bytes are about what the map needs for an entry.
+        multi.watched_bytes += key.len() + 128;
+    }
+    context.reply.ok();
+    Ok(())
 }
 
 pub(super) fn exec(context: &mut CommandContext<'_>, _args: Args<'_>) -> CommandResult {

@@ -132,12 +132,8 @@ impl CommandContext<'_> {
         match send(Outbox { requests, offset: self.reply.len(), resp3: self.session.resp3 })? {
             Sent::Together => Ok(Completion::Sent),
             Sent::NotYet => Ok(Completion::RunAgain),
-            Sent::Alone(reply) => self.reply_alone(reply),
+            Sent::Alone(reply) => self.reply_later(reply, |encoded, reply| reply.encoded(&encoded)),
         }
-    }
-
-    fn reply_alone(&mut self, encoded: Later<Vec<u8>>) -> CommandResult {
-        self.reply_later(encoded, |encoded, reply| reply.encoded(&encoded))
     }
 
     /// If another client has a turn on one of `keys`, returns a completion that waits for it, and then runs the command again.
@@ -295,7 +291,7 @@ impl CommandContext<'_> {
         counts: bool,
         decide: Decide<'_, '_>,
     ) -> CommandResult {
-        let options = &self.redis.options;
+        let (options, keyspace) = (&self.redis.options, self.keyspace);
         let checked = |stored: Option<&StoredValue>, session: &mut Session, reply: &mut Reply<'_>| {
             counts.then(|| session.effects.count(stored.is_some()));
             let change = decide(stored, reply)?;
@@ -303,8 +299,9 @@ impl CommandContext<'_> {
                 Change::Put(value, _) => {
                     refuse_list(value).and_then(|()| options.check_pair(key, value.len()))?
                 }
-                Change::List(list) => options.check_pair(key, list.len())?,
-                Change::None | Change::Expire(_) | Change::Delete => {}
+                // Another node may have a higher limit, and its lists must be able to shrink. A command that adds checks itself.
+                Change::List(list) if !keyspace.is_shared() => options.check_pair(key, list.len())?,
+                Change::None | Change::List(_) | Change::Expire(_) | Change::Delete => {}
             }
             Ok::<_, ErrorReply>(change)
         };

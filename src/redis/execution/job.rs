@@ -122,9 +122,10 @@ impl Job {
             if watched.keys().any(|(number, _)| *number != database) {
                 return Err(Unwritten::WatchBroken);
             }
+            // Locks do not stop an expiry or an eviction. With the reads first, one that the commands would see breaks the watch.
+            let workspace = Workspace::of(&keys, transaction)?;
             check_watches(transaction, watched, database)?;
-            let (workspace, limits) = (Workspace::of(&keys, transaction)?, self.quick_limits(context));
-            let Some(ran) = self.run_quick(context, workspace, &limits)? else {
+            let Some(ran) = self.run_quick(context, workspace, &self.quick_limits(context))? else {
                 let (mut long, workspace) = (LongJob::of(self, context), Workspace::of(&keys, transaction)?);
                 return Err(Unwritten::Long(Box::pin(async move { long.run(workspace).await })));
             };

@@ -170,29 +170,25 @@ impl Workspace {
     }
 
     /// Calls `edit` with the list in a key, which is empty if the key does not exist. `edit` returns whether it has written.
-    /// Returns `None` if the key holds a string.
-    pub(crate) fn edit_list<R>(
+    pub(crate) fn edit_list(
         &mut self,
         key: &[u8],
-        edit: impl FnOnce(&mut OpenList) -> (bool, R),
-    ) -> Option<R> {
+        edit: impl FnOnce(&mut OpenList) -> Result<bool, ErrorReply>,
+    ) -> Result<(), ErrorReply> {
         self.change(key, |state| {
-            let (has_written, result) = edit(state.list()?);
-            has_written.then(|| state.mark_edited());
-            Some(result)
+            edit(state.list().ok_or(ErrorReply::WRONG_TYPE)?)?.then(|| state.mark_edited());
+            Ok(())
         })
     }
 
-    /// Like [`edit_list`](Workspace::edit_list), for a string.
-    pub(crate) fn edit_text<R>(
+    /// Like [`edit_list`](Workspace::edit_list), for a string. `edit` writes unless it fails.
+    pub(crate) fn edit_text(
         &mut self,
         key: &[u8],
-        edit: impl FnOnce(&mut Vec<u8>) -> (bool, R),
-    ) -> Option<R> {
+        edit: impl FnOnce(&mut Vec<u8>) -> Result<(), ErrorReply>,
+    ) -> Result<(), ErrorReply> {
         self.change(key, |state| {
-            let (has_written, result) = edit(state.text()?);
-            has_written.then(|| state.mark_edited());
-            Some(result)
+            edit(state.text().ok_or(ErrorReply::WRONG_TYPE)?).map(|()| state.mark_edited())
         })
     }
 

@@ -15,9 +15,10 @@ mod transaction;
 pub use cursors::{ScanPosition, cursor_bits, first_token};
 pub(crate) use cursors::{ScanPositions, hash_bits};
 pub use glob::Glob;
-pub use reach::{Answer, AnswerAll, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent};
+pub use reach::{Answer, AnswerAll, Cleared, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent};
 pub use scan::{KeyCounts, Matches, Scan, ScanFilter, ScanPage};
-pub use transaction::{Attempt, Later, Transaction, Watch, Work, wait_durable};
+pub(crate) use transaction::wait_durable;
+pub use transaction::{Attempt, Later, Transaction, Watch, Work};
 
 /// Returns the hash that assigns `key` to a lock or a queue. The hash is neither stored nor sent, so the function may change
 /// between releases.

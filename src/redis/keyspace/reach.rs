@@ -1,7 +1,7 @@
 //! [`Keyspace`]: the keys of a database, and the two ways to reach them: [`Local`] and [`Remote`].
 
 use super::scan::{KeyCounts, Matches, Scan, ScanPage};
-use super::transaction::{Attempt, Later, Work};
+use super::transaction::{Attempt, Later, Watch, Work};
 use crate::args::Args;
 use crate::error_reply::ErrorReply;
 use crate::reply::Reply;
@@ -65,8 +65,16 @@ pub trait Keyspace: Any + Send + Sync {
     /// Counts the keys.
     fn count(self: Arc<Self>) -> Later<KeyCounts>;
 
-    /// Deletes every key, durably.
-    fn clear(self: Arc<Self>) -> Later<()>;
+    /// Deletes every key.
+    fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply>;
+}
+
+/// When the keys of a keyspace are gone.
+pub enum Cleared {
+    /// They are gone now. The commit, if there is one, tells when that is durable.
+    Now(Option<Commit>),
+    /// This future deletes them, durably.
+    Later(Later<()>),
 }
 
 /// Where the keys of a keyspace are.
@@ -101,6 +109,9 @@ pub trait Local {
 
     /// Writes pairs atomically, without a read.
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply>;
+
+    /// Starts to watch a key, as [`Transaction::watch`](super::Transaction::watch) does on a remote keyspace.
+    fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply>;
 
     /// Runs `work` in a transaction on `keys`, which are sorted and distinct, and commits it. Nobody else writes them meanwhile.
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply>;

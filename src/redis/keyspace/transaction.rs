@@ -32,7 +32,7 @@ pub trait Transaction {
     /// Whether there is anything to commit.
     fn has_changes(&self) -> bool;
 
-    /// Starts to watch a key.
+    /// Starts to watch a key. Only the transaction of an [`Attempt`] is asked.
     fn watch(&mut self, _key: &[u8]) -> Result<Watch, ErrorReply> {
         Ok(Box::new(()))
     }
@@ -67,7 +67,7 @@ pub trait Attempt: Send + Sync {
 }
 
 /// Makes a write durable, and waits until it is.
-pub async fn wait_durable(commit: Commit) -> esker::Result<()> {
+pub(crate) async fn wait_durable(commit: Commit) -> esker::Result<()> {
     commit.begin();
     if let Some(result) = commit.poll() {
         return result;

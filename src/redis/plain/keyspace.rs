@@ -11,8 +11,7 @@ use super::watch::{KeyWatch, Watches};
 use crate::args::Args;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{
-    KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, Transaction, Watch, Work,
-    wait_durable,
+    Cleared, KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, Transaction, Watch, Work,
 };
 use crate::value::{StoredValue, millis_of, time_of};
 use esker::{Commit, Db, Durability, ReadOptions, WriteBatch, WriteOptions};
@@ -102,13 +101,11 @@ impl PlainKeyspace {
         Ok(found.map(|(value, time)| StoredValue { value, expires_at: time.map(millis_of) }))
     }
 
-    /// Adds a put to `batch`, and reports it to the watches. The caller must hold the key's lock.
     fn put_to(&self, batch: &mut WriteBatch, Put { key, value, expires_at }: Put<'_>) {
         match expires_at {
             None => self.data.put_to(batch, key, value),
             Some(at) => self.data.put_expiring_to(batch, key, value, time_of(at)),
         };
-        self.watches.touch(key);
     }
 
     /// Writes `batch` and makes it visible, without waiting for durability. If `is_deferred`, it becomes durable only on request,
@@ -126,15 +123,6 @@ impl PlainKeyspace {
             }
             other => Ok(other?),
         }
-    }
-
-    fn delete_all(&self) -> Result<Commit, ErrorReply> {
-        let _held = self.locks.exclusive(Stripes::ALL);
-        // If a key cannot be read, it counts as existing.
-        self.watches.touch_all(|key| !matches!(self.get(key), Ok(None)));
-        let mut batch = WriteBatch::new();
-        self.data.delete_range_to(&mut batch, ..);
-        self.submit(&batch, false)
     }
 }
 
@@ -180,8 +168,13 @@ impl Keyspace for PlainKeyspace {
         blocking(self, |plain| scan::count(&plain.data))
     }
 
-    fn clear(self: Arc<Self>) -> Later<()> {
-        Box::pin(async move { Ok(wait_durable(self.delete_all()?).await?) })
+    fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply> {
+        let _held = self.locks.exclusive(Stripes::ALL);
+        // If a key cannot be read, it counts as existing.
+        self.watches.touch_all(|key| !matches!(self.get(key), Ok(None)));
+        let mut batch = WriteBatch::new();
+        self.data.delete_range_to(&mut batch, ..);
+        Ok(Cleared::Now(Some(self.submit(&batch, false)?)))
     }
 }
 
@@ -198,10 +191,16 @@ impl Local for PlainKeyspace {
     fn put_all(&self, puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
         BLIND_WRITES.with_borrow_mut(|batch| {
             batch.clear();
-            let _held = self.locks.shared(Stripes::of(puts.iter().map(|put| put.key)));
             puts.iter().for_each(|put| self.put_to(batch, *put));
+            let _held = self.locks.shared(Stripes::of(puts.iter().map(|put| put.key)));
+            puts.iter().for_each(|put| self.watches.touch(put.key));
             self.submit(batch, true).map(Some)
         })
+    }
+
+    fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {
+        let _held = self.locks.exclusive(Stripes::of([key].into_iter()));
+        Ok(Box::new(KeyWatch::new(&self.watches, key, self.get(key)?.is_some())))
     }
 
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
@@ -224,6 +223,7 @@ impl Transaction for Locked<'_> {
 
     fn put(&mut self, key: &[u8], value: Cow<'_, [u8]>, expires_at: Option<u64>) {
         self.plain.put_to(&mut self.batch, Put { key, value: &value, expires_at });
+        self.plain.watches.touch(key);
     }
 
     fn delete(&mut self, key: &[u8]) {
@@ -233,10 +233,6 @@ impl Transaction for Locked<'_> {
 
     fn has_changes(&self) -> bool {
         !self.batch.is_empty()
-    }
-
-    fn watch(&mut self, key: &[u8]) -> Result<Watch, ErrorReply> {
-        Ok(Box::new(KeyWatch::new(&self.plain.watches, key, self.get(key)?.is_some())))
     }
 
     fn is_intact(&mut self, key: &[u8], watch: &Watch) -> Result<bool, ErrorReply> {

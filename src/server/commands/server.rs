@@ -6,7 +6,8 @@ use crate::server::Server;
 use esker_redis::keyspace::{Glob, KeyCounts};
 use esker_redis::value::now_ms;
 use esker_redis::{
-    Args, CommandContext, CommandResult, Completion, ErrorReply, check_flush, integer, is, parse_integer,
+    Args, CommandContext, CommandResult, Completion, ErrorReply, check_flush, flush, integer, is,
+    parse_integer,
 };
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
@@ -26,14 +27,8 @@ pub(super) fn flushall(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
             "NOPERM this user may not access the keyspace '{name}'; clear single ones with FLUSHDB"
         )));
     }
-    let keyspaces = caller.keyspaces();
-    let work = async move {
-        for (_, keyspace) in keyspaces {
-            keyspace.clear().await?;
-        }
-        Ok(())
-    };
-    context.reply_later(Box::pin(work), |(), reply| reply.ok())
+    let keyspaces = caller.keyspaces().into_iter().map(|(_, keyspace)| keyspace).collect();
+    flush(context, keyspaces)
 }
 
 /// The longest time that `WAIT` waits.

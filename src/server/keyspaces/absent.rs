@@ -5,7 +5,8 @@ use crate::server::Server;
 use esker::Commit;
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{
-    KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, ScanPosition, Work,
+    Cleared, KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, ScanPosition, Watch,
+    Work,
 };
 use esker_redis::value::StoredValue;
 use std::future::ready;
@@ -42,8 +43,8 @@ impl Keyspace for Absent {
         Box::pin(ready(Ok(KeyCounts::default())))
     }
 
-    fn clear(self: Arc<Self>) -> Later<()> {
-        Box::pin(ready(Ok(())))
+    fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply> {
+        Ok(Cleared::Now(None))
     }
 }
 
@@ -54,6 +55,10 @@ impl Local for Absent {
 
     fn put_all(&self, _puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
         Err(super::responses::NO_KEYSPACE)
+    }
+
+    fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {
+        Ok(Slot::new(key, None, Version::unwritten()).watch())
     }
 
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {

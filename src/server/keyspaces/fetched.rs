@@ -47,6 +47,11 @@ impl<K: AsRef<[u8]>> Slot<K> {
         Slot::new(key, stored, Version::Stored(Some(keyspace), seen.version.clone()))
     }
 
+    /// The state that a later transaction compares with its own slot of the key.
+    pub(super) fn watch(&self) -> Watch {
+        Box::new((self.version.clone(), self.stored.is_some()))
+    }
+
     /// Refuses a change that is over the limits.
     pub(super) fn check(&self, options: &Options) -> Result<(), ErrorReply> {
         match &self.change {
@@ -88,8 +93,7 @@ impl<K: AsRef<[u8]>, S: DerefMut<Target = [Slot<K>]>> Transaction for Fetched<S>
     }
 
     fn watch(&mut self, key: &[u8]) -> Result<Watch, ErrorReply> {
-        let slot = self.slot(key);
-        Ok(Box::new((slot.version.clone(), slot.stored.is_some())))
+        Ok(self.slot(key).watch())
     }
 
     fn is_intact(&mut self, key: &[u8], watch: &Watch) -> Result<bool, ErrorReply> {

@@ -5,7 +5,7 @@ use super::replicas::{Copies, Replicas};
 use super::requester::Requester;
 use super::single_copy::SingleCopy;
 use esker_redis::ErrorReply;
-use esker_redis::keyspace::{KeyCounts, Keyspace, Later, Matches, Reach, Scan, ScanPage};
+use esker_redis::keyspace::{Cleared, KeyCounts, Keyspace, Later, Matches, Reach, Scan, ScanPage};
 use std::any::Any;
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ impl Keyspace for Replicated {
         Box::pin(async move { key_scan::count(&self.replicas.requester).await })
     }
 
-    fn clear(self: Arc<Self>) -> Later<()> {
-        Box::pin(async move { key_scan::clear(&self.replicas.requester).await })
+    fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply> {
+        Ok(Cleared::Later(Box::pin(async move { key_scan::clear(&self.replicas.requester).await })))
     }
 }

@@ -5,7 +5,7 @@ use super::responses::failed;
 use crate::database::ReplicatedKeyspace;
 use esker::{Commit, Slice};
 use esker_cluster::store::{Change, KeyspaceId, Pair, Seen, StoreFailure, Update};
-use esker_redis::keyspace::{Local, Put, Work};
+use esker_redis::keyspace::{Local, Put, Watch, Work};
 use esker_redis::value::{StoredValue, now_ms};
 use esker_redis::{Args, ErrorReply, Options};
 use std::sync::Arc;
@@ -77,6 +77,11 @@ impl Local for SingleCopy {
             .store()
             .put_all(self.id, &pairs, now_ms(), self.keyspace.durability)
             .map_err(failed)
+    }
+
+    fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {
+        let seen = self.keyspace.node.store().see(self.id, key, now_ms()).map_err(failed)?;
+        Ok(Slot::of_seen(key, self.id, &seen).watch())
     }
 
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {

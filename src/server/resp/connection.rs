@@ -221,7 +221,7 @@ impl Connection {
                 self.record_held_bytes(pipeline.held_bytes());
             }
             match pause {
-                Pause::OutputFull | Pause::RunAgain => {}
+                Pause::Send => {}
                 Pause::Pending(later) => {
                     let result = tokio::select! {
                         result = later => result,

@@ -20,12 +20,10 @@ const KEEP_PIPELINES: usize = 64;
 pub(crate) enum Pause {
     /// All complete requests have run.
     InputEmpty,
-    /// The output must be sent before more requests run.
-    OutputFull,
+    /// The replies so far must be sent first: they fill a chunk, or the last command must run again after them.
+    Send,
     /// The last command waits for this future, and may then run again.
     Pending(Later<Resume>),
-    /// The last command must run again once all commands before it are answered.
-    RunAgain,
     /// The last command is a blocking pop. It must run again when its next attempt is due.
     Blocked,
     /// The connection ends after these replies.
@@ -106,11 +104,11 @@ impl Pipeline {
                 Completion::Done | Completion::Sent => self.start += self.request_len,
                 Completion::Pending(later) => break Pause::Pending(later),
                 Completion::Blocked => break Pause::Blocked,
-                Completion::RunAgain => break Pause::RunAgain,
+                Completion::RunAgain => break Pause::Send,
                 Completion::Close => break Pause::Close,
             }
             if self.output.len() >= OUTPUT_CHUNK {
-                break Pause::OutputFull;
+                break Pause::Send;
             }
         };
         self.node_requests = executor.host.node_requests.take();

@@ -273,3 +273,16 @@ fn what_has_expired_is_removed_from_every_database() {
         server = Server::start_in(&dir, &[]);
     }
 }
+
+#[test]
+fn an_overlong_key_does_not_cancel_the_watch_on_the_others() {
+    on_both(|server| {
+        let (mut client, mut other) = (server.client(), server.client());
+        client.play("SET a 1 => +OK");
+        assert_eq!(client.ask(&[b"WATCH", b"a", &vec![b'k'; esker::MAX_KEY_LEN]]), "+OK");
+        other.play("SET a 2 => +OK");
+        client.play("MULTI => +OK\nSET a 3 => +QUEUED");
+        assert_ne!(client.say("EXEC"), "[+OK]");
+        other.play("GET a => $2");
+    });
+}
