@@ -123,9 +123,9 @@ impl Subject<'_> {
             named("runs of 0xff", (0..300).map(|n| put(&vec![0xff; n], 9, &[n as u8; 3])).collect()),
             named("keys of 64 KiB", long_keys()),
             named("values of 1 MiB", large_values()),
-            named("keys in sequence", sequence(3000)),
-            named("random bytes", random_entries(&mut random, 2000, 20, 256)),
-            named("few letters", random_entries(&mut random, 2000, 12, 3)),
+            named("keys in sequence", sequence(sampled(3000) as u64)),
+            named("random bytes", random_entries(&mut random, sampled(2000), 20, 256)),
+            named("few letters", random_entries(&mut random, sampled(2000), 12, 3)),
             named("long common parts", long_common_parts(&mut random)),
             named("long common parts that end", ending_common_parts()),
             named("many versions of one key", versions(700)),
@@ -181,6 +181,19 @@ impl Subject<'_> {
             content.entries.dedup_by(|b, a| a.key == b.key);
         }
     }
+}
+
+/// Returns `len`, or a part of it if only a sample is checked.
+fn sampled(len: usize) -> usize {
+    len / stride()
+}
+
+/// The distance between the places that a check of every place tries.
+pub(crate) fn stride() -> usize {
+    #[cfg(feature = "sampled")]
+    return esker_test_depth::by_depth(11, 1);
+    #[cfg(not(feature = "sampled"))]
+    1
 }
 
 fn named(name: &'static str, mut entries: Vec<Entry>) -> Content {

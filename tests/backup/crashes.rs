@@ -4,6 +4,7 @@ use super::{Contents, backups, builder, contents, files, restored, write_day};
 use esker::operator::Append;
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Backups, Db, Error, KeyspaceOptions, Result};
+use esker_test_depth::by_depth;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -16,7 +17,7 @@ fn fail_everywhere<T>(
     check: impl Fn(&SimEnv, bool),
 ) {
     for fault in [Fault::Stop, Fault::Io, Fault::NoSpace] {
-        for at in 0.. {
+        for at in (0..).step_by(by_depth(7, 1)) {
             let env = SimEnv::new();
             let prepared = prepare(&env);
             let number = env.calls() + at;

@@ -7,6 +7,7 @@ use super::builder;
 use esker::operator::Append;
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Change, ChangeKind, Db, Durability, Keyspace, KeyspaceOptions, Result, WriteBatch};
+use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -212,11 +213,11 @@ fn seeds() -> std::ops::Range<u64> {
 
 #[test]
 fn a_mirror_survives_a_crash_at_every_call() {
-    seeds().for_each(|seed| fail_everywhere(2 * seed, Fault::Stop, 1));
+    seeds().for_each(|seed| fail_everywhere(2 * seed, Fault::Stop, by_depth(13, 1)));
 }
 
 #[test]
 fn a_mirror_survives_failures_of_the_device() {
-    let step = if seeds().count() > 1 { 1 } else { 5 };
+    let step = if seeds().count() > 1 { 1 } else { by_depth(29, 5) };
     seeds().for_each(|seed| fail_everywhere(2 * seed + 1, Fault::Io, step));
 }

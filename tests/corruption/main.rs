@@ -17,6 +17,7 @@ use esker::testing::SimEnv;
 use esker::{
     ByLevel, CompactionStrategy, Db, Durability, Error, KeyspaceOptions, Slice, TableIo, WriteBatch,
 };
+use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -196,7 +197,7 @@ fn sweep(what: &str, damage: impl Fn(&SimEnv, &str, u64) + Sync) {
     let newest = newest.expect("there is a log");
     let (mut tried, mut outcomes, mut findings) = (0, BTreeMap::new(), Vec::new());
     for (file, len) in &files {
-        let stride = if *len <= SMALL || full { 1 } else { STRIDE };
+        let stride = if full { 1 } else { by_depth(7, 1) * if *len <= SMALL { 1 } else { STRIDE } };
         let mut at = 0;
         while at < *len {
             for table_io in [TableIo::Mmap, TableIo::Pread] {

@@ -10,6 +10,7 @@ use esker::{
     Recovery, WriteBatch,
 };
 use esker_table::codec::Compression;
+use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -163,8 +164,8 @@ impl Store {
         let mut all = Vec::new();
         for (path, len) in self.env.files().into_iter().filter(|(path, _)| !path.ends_with("LOCK")) {
             let len = len as usize;
-            let stride = if full || len <= SMALL { 1 } else { len / SMALL * 2 + 1 };
-            for at in (0..len).step_by(stride) {
+            let stride = if len <= SMALL { 1 } else { len / SMALL * 2 + 1 };
+            for at in (0..len).step_by(if full { 1 } else { by_depth(7, 1) * stride }) {
                 let mask = if at % 3 == 0 { 0xff } else { 1 << (at * 5 % 8) };
                 all.push(Damage::Flip { path: path.clone(), at, mask });
                 all.push(Damage::Cut { path: path.clone(), len: at });

@@ -3,6 +3,7 @@
 
 use esker::testing::{CrashMode, Fault, Op, SimEnv};
 use esker::{Db, Durability, Error, Event, MIN_MEMORY_BUDGET, WriteBatch};
+use esker_test_depth::by_depth;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -45,7 +46,8 @@ fn writing_goes_on_once_there_is_space_again_wherever_it_was_missing() {
     let before = probe.calls();
     write(&db, 0..100).1.unwrap();
     let (after, mut failures) = (probe.calls(), 0);
-    for at in before..after {
+    let stride = by_depth(7, 1);
+    for at in (before..after).step_by(stride) {
         let env = SimEnv::new();
         let db = open(&env).unwrap();
         env.fail_from(at, Fault::NoSpace);
@@ -78,7 +80,7 @@ fn writing_goes_on_once_there_is_space_again_wherever_it_was_missing() {
             assert!(keys(&db).is_superset(&acknowledged), "call {at}, opened again");
         }
     }
-    assert!(failures > 50, "{failures}");
+    assert!(failures > 50 / stride, "{failures}");
 }
 
 #[test]

@@ -32,6 +32,7 @@ mod torn_tail;
 use check::{Depth, Finding, check_content, check_recovery};
 use esker::testing::{Call, CrashMode, Fault, SimEnv};
 use esker::{Durability, Error, TableIo};
+use esker_test_depth::by_depth;
 use script::{Dice, Op, STORE, Session, Step, open, script};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
@@ -91,7 +92,8 @@ impl Scenario {
         seeds().into_iter().map(|seed| Scenario::new(seed, table_io(seed))).collect()
     }
 
-    /// Runs `each` for every call, on all processors. Panics if there are findings.
+    /// Runs `each` for every call, or for a sample of them in a quick run, on all processors.
+    /// Panics if there are findings.
     fn sweep(&self, what: &str, each: impl Fn(&Call, &Count) -> Result<(), Finding> + Sync) {
         let count = Count::default();
         let next = AtomicU64::new(0);
@@ -103,7 +105,7 @@ impl Scenario {
                     loop {
                         let index = next.fetch_add(1, Ordering::Relaxed);
                         let Some(call) = self.calls.get(index as usize) else { return };
-                        if only_at().is_some_and(|at| at != index) {
+                        if only_at().map_or(!full() && index % by_depth(17, 1) != 0, |at| at != index) {
                             continue;
                         }
                         let result = catch_unwind(AssertUnwindSafe(|| each(call, &count)))

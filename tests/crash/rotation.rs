@@ -3,6 +3,7 @@
 
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Db, Durability, Error, MIN_MEMORY_BUDGET, WriteBatch};
+use esker_test_depth::by_depth;
 use std::sync::Arc;
 
 const WRITES: u32 = 150;
@@ -75,14 +76,14 @@ fn check(env: &SimEnv, least: u32, what: &str) {
     }
 }
 
-fn calls(seldom: u32) -> std::ops::Range<u64> {
+fn calls(seldom: u32) -> impl Iterator<Item = u64> {
     let probe = SimEnv::new();
     let db = open(&probe, false).unwrap();
     let before = probe.calls();
     let done = write_and_count(&db, seldom, || segments(&probe));
     assert_eq!(done.all, WRITES);
     assert!(done.tended >= 4, "background work began {} segments", done.tended);
-    before..probe.calls()
+    (before..probe.calls()).step_by(by_depth(13, 1))
 }
 
 #[test]

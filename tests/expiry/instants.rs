@@ -8,6 +8,7 @@ use esker::testing::SimEnv;
 use esker::{
     Backups, Cursor, Db, Durability, Env, Keyspace, KeyspaceOptions, ReadOptions, Snapshot, WriteBatch,
 };
+use esker_test_depth::by_depth;
 use esker_tests::bytes::Random;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -243,7 +244,7 @@ impl World {
 #[test]
 fn only_writes_and_the_clock_change_an_answer() {
     let number = |name| std::env::var(name).ok().map(|text: String| text.parse::<u64>().unwrap());
-    let all = 0..number("ESKER_EXPIRY_SEEDS").unwrap_or(40);
+    let all = 0..number("ESKER_EXPIRY_SEEDS").unwrap_or(by_depth(8, 40));
     for seed in number("ESKER_SEED").map_or(all, |seed| seed..seed + 1) {
         let run = || {
             let mut world = World::new(seed);

@@ -11,6 +11,7 @@ use esker_cluster::message::Message;
 use esker_cluster::message::encoding::testing::{KINDS, envelope};
 use esker_cluster::message::encoding::{decode, encode};
 use esker_table::codec::checksum::crc32c;
+use esker_test_depth::by_depth;
 use esker_tests::bytes::Random;
 use esker_tests::counting::{Counting, held};
 use std::sync::Mutex;
@@ -71,8 +72,8 @@ fn rewrite(pairs: u64, table_io: TableIo) -> Rewritten {
 fn the_memory_of_a_compaction_does_not_grow_with_its_level() {
     let _alone = COUNTING.lock().unwrap();
     for table_io in [TableIo::Mmap, TableIo::Pread] {
-        let small = rewrite(40_000, table_io);
-        let large = rewrite(640_000, table_io);
+        let small = rewrite(by_depth(20_000, 40_000), table_io);
+        let large = rewrite(by_depth(320_000, 640_000), table_io);
         println!("{table_io:?}: {small:?}, {large:?}");
         assert!(large.tables >= 10 * small.tables);
         // The lists of the level's tables may grow by 2 KiB for each table.

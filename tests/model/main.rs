@@ -10,6 +10,7 @@ mod serializable;
 mod threads;
 mod transactions;
 
+use esker_test_depth::by_depth;
 use esker_tests::op::Case;
 use esker_tests::run::Tally;
 use esker_tests::shrink::{attempt, shrink};
@@ -57,7 +58,8 @@ fn every_answer_is_the_models() {
     // The long run begins after the seeds of the plain run, so that it tries new ones.
     let first = if seconds.is_some() { number("ESKER_MODEL_FIRST").unwrap_or(SEEDS) } else { 0 };
     let next = AtomicU64::new(0);
-    let is_over = |seed| seconds.map_or(seed >= SEEDS, |seconds| began.elapsed() >= seconds);
+    let is_over =
+        |seed| seconds.map_or(seed >= by_depth(SEEDS / 10, SEEDS), |seconds| began.elapsed() >= seconds);
     let some_seeds = || {
         let mut tally = Tally::default();
         loop {

@@ -4,6 +4,7 @@
 
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Background, Db, Durability, Keyspace, Slice, Transaction, TransactionOptions};
+use esker_test_depth::by_depth;
 use esker_tests::bytes::Random;
 use std::collections::HashMap;
 use std::ops::Range;
@@ -15,7 +16,7 @@ const THREADS: u64 = 8;
 const ROUNDS: u64 = 8;
 
 fn transactions() -> u64 {
-    crate::number("ESKER_TRANSACTIONS").unwrap_or(16_000)
+    crate::number("ESKER_TRANSACTIONS").unwrap_or(by_depth(4000, 16_000))
 }
 
 fn open(env: &SimEnv) -> Db {

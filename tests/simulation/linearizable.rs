@@ -3,7 +3,7 @@
 use crate::atomic::LINEARIZABLE;
 use crate::plan::{FOCUSES, Focus, NetworkPlan, Plan};
 use crate::seeds::{from_environment, run_many};
-use crate::{is_noticed_in, print, replay};
+use crate::{is_noticed_in, print, replay, schedules};
 use esker_cluster::Protection;
 use esker_cluster::causality::ConflictMode;
 
@@ -45,7 +45,7 @@ fn are_accepted(count: u64, plan: impl Fn(u64) -> Plan + Sync) {
     if let Some(seed) = from_environment("ESKER_SIM_SEED") {
         return replay(plan(seed));
     }
-    let count = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(count);
+    let count = schedules(count);
     let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
     let report = run_many(first, count, plan);
     print(&report);

@@ -34,16 +34,22 @@ mod workload;
 mod world;
 
 use esker_cluster::Protection;
+use esker_test_depth::{by_depth, is_thorough};
 use history::Violation;
 use plan::{Focus, Plan};
 use seeds::{Report, from_environment, run_many, run_seed};
 use trace::TraceMode;
 
-/// The number of schedules in a normal test run.
+/// The number of schedules in a thorough run.
 const PLAIN: u64 = 200;
 
 /// The number of schedules in which a checker must notice that a safety mechanism is off.
 const PATIENCE: u64 = 500;
+
+/// The number of schedules to run, for a test that runs `thorough` of them at full depth.
+fn schedules(thorough: u64) -> u64 {
+    from_environment("ESKER_SIM_SCHEDULES").unwrap_or(by_depth(thorough.div_ceil(25), thorough))
+}
 
 fn print(report: &Report) {
     let Report { schedules, event_counts, failing, per_minute } = report;
@@ -90,7 +96,7 @@ fn no_checker_is_violated() {
     if let Some(seed) = from_environment("ESKER_SIM_SEED") {
         return replay(Plan::of(seed));
     }
-    let count = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(PLAIN);
+    let count = schedules(PLAIN);
     let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
     println!("seeds {first} to {}", first + count - 1);
     let report = run_many(first, count, Plan::of);
@@ -164,19 +170,20 @@ fn all_pass(plan: impl Fn(u64) -> Plan + Sync, count: u64, endings: &[&str]) {
     if let Some(seed) = from_environment("ESKER_SIM_SEED") {
         return replay(plan(seed));
     }
-    let count = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(count);
+    let count = schedules(count);
     let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
     let report = run_many(first, count, plan);
     print(&report);
     assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
-    for ending in endings {
+    // A few schedules need not reach every ending.
+    for ending in endings.iter().filter(|_| is_thorough()) {
         assert!(report.event_counts.changes.contains_key(*ending), "no schedule had `{ending}`");
     }
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in [3, 15, 21] {
+    for seed in [3, 15, 21].into_iter().take(by_depth(1, 3)) {
         let hash = |seed| {
             let ended = schedule::run(Plan::of(seed), TraceMode::Hash);
             (ended.trace.hash(), ended.events)
@@ -210,11 +217,11 @@ fn is_noticed_in(
     plan: impl Fn(u64, Option<Protection>) -> Plan + Sync,
 ) {
     // Runs in small batches, so that little runs after the first violation.
-    const PIECE: u64 = 4;
+    let piece = by_depth(1, 4);
     let begin = from_environment("ESKER_SIM_FIRST").unwrap_or(begin);
     let patience = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(PATIENCE);
-    for first in (begin..begin + patience).step_by(PIECE as usize) {
-        let report = run_many(first, PIECE, |seed| plan(seed, Some(protection)));
+    for first in (begin..begin + patience).step_by(piece as usize) {
+        let report = run_many(first, piece, |seed| plan(seed, Some(protection)));
         let noticed =
             |violations: &[Violation]| violations.iter().any(|violation| by.contains(&violation.checker));
         let Some((seed, violations)) = report.failing.iter().find(|(_, violations)| noticed(violations))

@@ -6,6 +6,7 @@ use esker::{
     CompactionStrategy, Db, Durability, Error, Event, Eviction, Fold, Folded, Keyspace, KeyspaceOptions,
     Shadow, WriteBatch, WriteOptions,
 };
+use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, mpsc};
@@ -360,7 +361,7 @@ fn the_resident_size_follows_the_limit() {
     };
     let value_len = number("ESKER_VALUE_BYTES").unwrap_or(8000);
     let db = Db::builder().in_memory_limited(limit, Eviction::LeastRecentlyUsed).unwrap();
-    for i in 0..10 * limit / (value_len + 144) {
+    for i in 0..by_depth(6, 10) * limit / (value_len + 144) {
         db.put(key(i), noise(i, value_len as usize)).unwrap();
     }
     let status = std::fs::read_to_string("/proc/self/status").unwrap();

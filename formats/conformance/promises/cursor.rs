@@ -4,7 +4,7 @@
 use crate::model::{entries_of, lower_bound};
 use crate::random::Random;
 use crate::sources;
-use crate::subject::{Entry, Subject};
+use crate::subject::{Entry, Subject, stride};
 use esker_table::{ReadOptions, Result, Run, TableCursor, Trailer};
 
 pub(crate) fn check(subject: &Subject<'_>) {
@@ -35,7 +35,7 @@ struct Walk<'e> {
 impl Walk<'_> {
     fn run(mut self, random: &mut Random) -> Result<()> {
         self.position(random)?;
-        for _ in 0..400 {
+        for _ in 0..400 / stride() {
             let want = [1, 2, 5, 40, 1000][random.below(5)];
             match random.below(6) {
                 0 => self.position(random)?,

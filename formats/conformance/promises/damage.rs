@@ -4,7 +4,7 @@
 use crate::model::{ask_each, assert_typed};
 use crate::random::Random;
 use crate::sources::{self, NEVER};
-use crate::subject::{Content, Shared, Subject};
+use crate::subject::{Content, Shared, Subject, stride};
 use esker_table::footer::{BODY_LEN, Features, Footer};
 use esker_table::{BlockSource, FormatId, ReadOptions, Result, Verify};
 
@@ -22,7 +22,7 @@ impl Drop for Context {
 pub(crate) fn cuts(subject: &Subject<'_>) {
     let content = subject.small();
     let written = subject.write(&content);
-    for len in 0..written.bytes.len() {
+    for len in (0..written.bytes.len()).step_by(stride()) {
         let _context = Context(format!("the file was cut to {len} of {} bytes", written.bytes.len()));
         interrogate(subject, &written.bytes[..len], &content);
     }
@@ -32,7 +32,7 @@ pub(crate) fn flips(subject: &Subject<'_>) {
     let content = subject.small();
     let written = subject.write(&content);
     let mut random = Random::new(3);
-    for at in 0..written.bytes.len() {
+    for at in (0..written.bytes.len()).step_by(stride()) {
         for pattern in [0xff, 1 << random.below(8)] {
             let _context = Context(format!("byte {at} was changed by {pattern:#04x}"));
             let mut bytes = written.bytes.clone();

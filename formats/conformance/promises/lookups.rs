@@ -3,7 +3,7 @@
 
 use crate::model::ask_get;
 use crate::sources;
-use crate::subject::Subject;
+use crate::subject::{Subject, stride};
 use esker_table::ReadOptions;
 use esker_table::key::MAX_SEQNO;
 
@@ -16,7 +16,7 @@ pub(crate) fn check(subject: &Subject<'_>) {
                 ask_get(&reader, &content.entries, key, snapshot, &ReadOptions::default())
                     .unwrap_or_else(|error| panic!("{} from {name}: {error}", content.name));
             };
-            for entry in &content.entries {
+            for entry in content.entries.iter().step_by(stride().min(3)) {
                 let seqno = entry.trailer.seqno();
                 for snapshot in [0, seqno - 1, seqno, seqno + 1, MAX_SEQNO] {
                     ask(&entry.key, snapshot);

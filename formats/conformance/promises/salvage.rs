@@ -3,7 +3,7 @@
 
 use crate::random::Random;
 use crate::sources::{self, NEVER};
-use crate::subject::{Content, Entry, Subject};
+use crate::subject::{Content, Entry, Subject, stride};
 use esker_table::{BlockSource, Result, key};
 
 pub(crate) fn check(subject: &Subject<'_>) {
@@ -21,7 +21,7 @@ pub(crate) fn check(subject: &Subject<'_>) {
 fn damaged(subject: &Subject<'_>, content: &Content) {
     let written = subject.write(content);
     let mut random = Random::new(6);
-    for at in (0..written.bytes.len()).step_by(7) {
+    for at in (0..written.bytes.len()).step_by(7 * stride()) {
         let mut bytes = written.bytes.clone();
         bytes[at] ^= 1 << random.below(8);
         bytes.truncate(if at % 3 == 0 { at } else { bytes.len() });

@@ -14,6 +14,7 @@ use esker::{
     ByLevel, CompactionStrategy, Db, Durability, Env, Error, Keyspace, KeyspaceOptions, RepairOptions,
     Snapshot, Transaction, WriteBatch,
 };
+use esker_test_depth::by_depth;
 use esker_tests::bytes::Random;
 use model::{EXPIRING, Footprint, MERGED, State, Write, key, millis};
 use std::sync::Arc;
@@ -337,8 +338,10 @@ impl World {
 #[test]
 fn every_answer_of_transactions_operands_and_expiries_is_the_models() {
     let only = crate::number("ESKER_SEED");
-    let seeds =
-        only.map_or(0..crate::number("ESKER_TRANSACTION_SEEDS").unwrap_or(150), |seed| seed..seed + 1);
+    let seeds = only
+        .map_or(0..crate::number("ESKER_TRANSACTION_SEEDS").unwrap_or(by_depth(16, 150)), |seed| {
+            seed..seed + 1
+        });
     let mut tally = Tally::default();
     for seed in seeds {
         let run = || {
@@ -352,5 +355,5 @@ fn every_answer_of_transactions_operands_and_expiries_is_the_models() {
     let Tally { commits_after_writes, conflicts, compactions, swaps, refused_swaps, .. } = tally;
     let by_expiry = tally.commits_after_expiry.min(tally.conflicts_by_expiry);
     let rarest = commits_after_writes.min(conflicts).min(compactions).min(swaps).min(refused_swaps);
-    assert!(only.is_some() || rarest > 500 && by_expiry > 20, "too tame a run");
+    assert!(only.is_some() || rarest > by_depth(40, 500) && by_expiry > by_depth(0, 20), "too tame a run");
 }

@@ -2,7 +2,6 @@
 
 use super::cluster::{Cluster, esker_cluster, info};
 use super::connection::Connection;
-use std::time::{Duration, Instant};
 
 fn connections(cluster: &Cluster) -> Vec<Connection> {
     cluster.nodes.iter().map(|node| node.connect().unwrap()).collect()
@@ -92,53 +91,5 @@ fn a_keyspace_becomes_linearizable_and_takes_atomic_commands() {
     for command in ["INCR hits", "SET hits 0", "EK.GET hits LEVEL ONE"] {
         let answer = clients[0].say(command).unwrap().text();
         assert!(answer.starts_with("CLUSTERDOWN") && answer.contains("majority"), "{command}: {answer}");
-    }
-}
-
-/// Prints the latencies of commands on a causal and on a linearizable keyspace. One client sends them to each node in turn.
-/// Each ratio compares with the first kind, a `SET` at QUORUM.
-#[test]
-fn compare_and_set_beside_a_quorum_put() {
-    if !super::is_full() {
-        return super::skip("it runs only with ESKER_CLUSTER_FULL=1");
-    }
-    let rounds = 6000;
-    let clusters = [Cluster::start(3), Cluster::start_with(3, &["--conflicts=linearizable"])];
-    let mut clients = clusters.each_ref().map(connections);
-    // A proposer skips the prepare for a key that it has just written. So `IFEQ` is also timed on keys written long before.
-    for n in 0..rounds {
-        assert_eq!(clients[1][n % 3].say(&format!("SET old-{n} v")).unwrap().text(), "OK");
-    }
-    let kinds = [
-        (0, "SET new-# v"),
-        (1, "INCR used-%"),
-        (1, "SET new-# v NX"),
-        (0, "GET new-#"),
-        (1, "GET new-#"),
-        (1, "SET new-# w IFEQ v"),
-        (1, "SET old-# w IFEQ v"),
-    ];
-    let mut took = kinds.map(|_| Vec::<Duration>::new());
-    // Alternate between the kinds of commands, in batches of 200.
-    for first in (0..rounds).step_by(200) {
-        for ((cluster, command), took) in kinds.iter().zip(&mut took) {
-            for n in first..first + 200 {
-                let line = command.replace('#', &n.to_string()).replace('%', &(n % 20).to_string());
-                let began = Instant::now();
-                let answer = clients[*cluster][n % 3].say(&line).unwrap().text();
-                took.push(began.elapsed());
-                assert!(!answer.is_empty() && !answer.contains(' '), "{line}: {answer}");
-            }
-        }
-    }
-    let percentiles = took.map(|mut took| {
-        took.sort_unstable();
-        (took[rounds / 2], took[rounds * 99 / 100])
-    });
-    let put = percentiles[0];
-    for ((cluster, command), (p50, p99)) in kinds.into_iter().zip(percentiles) {
-        let mode = ["causal", "linearizable"][cluster];
-        let (ratio50, ratio99) = (p50.div_duration_f64(put.0), p99.div_duration_f64(put.1));
-        println!("  {mode:13} {command:18} p50 {p50:?} ({ratio50:.2} x), p99 {p99:?} ({ratio99:.2} x)");
     }
 }

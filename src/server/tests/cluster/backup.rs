@@ -1,9 +1,8 @@
 //! Backups of running clusters, and restores into others.
 
-use super::cluster::{Cluster, esker, esker_cluster, http};
+use super::cluster::{Cluster, certify, esker, esker_cluster, flags, http, printed};
 use super::connection::{Answer, request};
 use super::process::{Addresses, Process, Settings};
-use super::secured::{certify, flags, printed};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;

@@ -3,7 +3,7 @@
 use super::process::{Addresses, Process, Settings};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use tempfile::TempDir;
 
@@ -41,6 +41,42 @@ pub(crate) fn esker(arguments: &[&str]) -> Output {
 /// Runs `esker cluster` with these arguments and `--at` with the HTTP address of a node.
 pub(crate) fn esker_cluster(http: SocketAddr, arguments: &[&str]) -> Output {
     esker(&[&["cluster"], arguments, &["--at", &http.to_string()]].concat())
+}
+
+/// Returns a command's standard output followed by its standard error.
+pub(crate) fn printed(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
+}
+
+/// Makes an authority and a certificate for this machine.
+pub(crate) fn certify(directory: &Path) {
+    let made = esker(&["certificates", directory.to_str().unwrap(), "127.0.0.1"]);
+    assert!(made.status.success(), "{}", printed(&made));
+}
+
+/// The flags for the certificate in this directory.
+pub(crate) fn flags(directory: &Path) -> Vec<String> {
+    let file = |name: &str| directory.join(name).display().to_string();
+    let (cert, key) = (file("127.0.0.1/cert.pem"), file("127.0.0.1/key.pem"));
+    ["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &file("ca.pem")].map(str::to_owned).to_vec()
+}
+
+/// Starts nodes that share a certificate, in the directory `tls` of the cluster.
+pub(crate) fn secured(nodes: usize) -> Cluster {
+    Cluster::start_at(nodes, |scratch, number| {
+        let tls = scratch.join("tls");
+        if number == 0 {
+            certify(&tls);
+        }
+        Settings {
+            data: scratch.join(format!("node{number}")),
+            addresses: Addresses::free(),
+            join: Vec::new(),
+            flags: flags(&tls),
+            namespace: None,
+            binary: None,
+        }
+    })
 }
 
 impl Cluster {

@@ -4,6 +4,7 @@ use super::cluster::{Cluster, http, info};
 use super::connection::Answer;
 use super::is_full;
 use super::process::{Addresses, PATIENCE, Process, Settings};
+use esker_test_depth::by_depth;
 use std::time::{Duration, Instant};
 
 fn settings(cluster: &Cluster, name: &str) -> Settings {
@@ -24,7 +25,7 @@ fn is_ok(answer: std::io::Result<Answer>) {
 
 #[test]
 fn a_node_can_join_during_the_first_write() {
-    for round in 0..if is_full() { 12 } else { 3 } {
+    for round in 0..if is_full() { 12 } else { by_depth(1, 3) } {
         // Each key has two copies. So if the third node joins after the first write, it has to take over partitions from the
         // other two.
         let flags = ["--replicas", "2"];

@@ -19,7 +19,7 @@ fn sorted(pairs: &str) -> Vec<&str> {
 }
 
 #[test]
-fn a_directory_of_the_first_release_grows_to_three_nodes() {
+fn a_directory_of_0_1_0_grows_to_three_nodes() {
     let (keyspaces, flags) = (["default", "second"], vec!["--databases=default,second".to_owned()]);
     let mut cluster = Cluster::start_at(1, |scratch, _| {
         unpack(&scratch);

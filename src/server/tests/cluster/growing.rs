@@ -4,13 +4,11 @@ use super::cluster::{Cluster, esker_cluster, http, info};
 use super::connection::request;
 use super::process::{Addresses, Process, Settings};
 use super::repair::own_keys;
+use esker_test_depth::by_depth;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-/// The number of keys that are written before other nodes join.
-const KEYS: usize = 2000;
 
 pub(super) fn joins(cluster: &Cluster, name: &str) -> Settings {
     Settings {
@@ -44,10 +42,11 @@ pub(super) fn wait_until_grown(cluster: &mut Cluster, count: usize) {
 #[test]
 fn a_node_that_began_alone_gets_others_while_it_is_written_to() {
     let mut cluster = Cluster::start(1);
-    for n in 0..KEYS {
+    let before = by_depth(200, 2000);
+    for n in 0..before {
         assert_eq!(cluster.nodes[0].say(&format!("SET missed-{n} value-{n}")).unwrap().text(), "OK");
     }
-    let mut written = KEYS;
+    let mut written = before;
     for name in ["second", "third"] {
         let settings = joins(&cluster, name);
         let mut grown = Cluster { nodes: Vec::new(), scratch: tempfile::tempdir().unwrap() };
@@ -59,7 +58,7 @@ fn a_node_that_began_alone_gets_others_while_it_is_written_to() {
         let count = cluster.nodes.len();
         wait_until_grown(&mut cluster, count);
     }
-    println!("  {} writes meanwhile", written - KEYS);
+    println!("  {} writes meanwhile", written - before);
     // The first node is lost, and the other two are a quorum.
     cluster.nodes[0].kill();
     std::fs::remove_dir_all(cluster.nodes[0].data()).unwrap();
@@ -135,8 +134,9 @@ fn five_nodes_shrink_to_three_while_the_cluster_is_written_to() {
     assert_eq!(own_keys(&last, written), written);
 }
 
-/// Writes [`KEYS`] further keys, without waiting for each reply.
+/// Writes 2,000 further keys, without waiting for each reply.
 fn write_together(node: &Process, written: &mut usize) {
+    const KEYS: usize = 2000;
     let (mut connection, mut bytes) = (node.connect().unwrap(), Vec::new());
     for n in *written..*written + KEYS {
         bytes.extend(request(&[b"SET", format!("missed-{n}").as_bytes(), format!("value-{n}").as_bytes()]));
@@ -207,6 +207,7 @@ pub(super) fn while_writing(node: &Process, written: &mut usize, work: impl FnOn
                 let answer = connection.say(&format!("SET missed-{n} value-{n}")).unwrap();
                 assert_eq!(answer.text(), "OK", "no write fails while the cluster changes");
                 n += 1;
+                std::thread::sleep(super::pause());
             }
             n
         });

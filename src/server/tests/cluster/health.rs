@@ -1,8 +1,7 @@
 //! Tests that every node reports what is wrong with any other.
 
-use super::cluster::{Cluster, http};
+use super::cluster::{Cluster, certify, flags, http};
 use super::process::{Addresses, Process, Settings};
-use super::secured::{certify, flags};
 use super::ways_out::command;
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -69,7 +69,7 @@ impl Load {
                 history: history.clone(),
                 random: number as u64 + 1,
                 count: 0,
-                pace: Duration::from_millis(2),
+                pace: Duration::from_millis(2) + super::pause(),
             };
             let stop = stop.clone();
             std::thread::spawn(move || {

@@ -2,7 +2,7 @@
 //!
 //! Most tests start nodes, let clients write under load and record the results, cause a fault, heal the cluster, and read
 //! everything back at QUORUM. By default each fault happens once and briefly. With `ESKER_CLUSTER_FULL=1`, the tests run longer,
-//! with more nodes and repetitions, and the measurements run too. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories.
+//! with more nodes and repetitions. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
@@ -52,6 +52,11 @@ mod writers;
 /// Returns whether `ESKER_CLUSTER_FULL` is set, which selects the long version of the tests.
 fn is_full() -> bool {
     std::env::var_os("ESKER_CLUSTER_FULL").is_some()
+}
+
+/// The pause of a client between two writes. A quick run writes little, so that it has little to read back.
+fn pause() -> std::time::Duration {
+    std::time::Duration::from_millis(esker_test_depth::by_depth(20, 0))
 }
 
 /// Reports that a test is skipped. The harness hides the output of a passing test, so this writes directly to standard error.

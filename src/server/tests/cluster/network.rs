@@ -11,6 +11,7 @@ use super::history::{History, Outcome};
 use super::is_full;
 use super::load::Load;
 use super::process::{Addresses, Settings};
+use esker_test_depth::by_depth;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -161,14 +162,12 @@ fn cut_in_one_direction() {
     let mute: &[(usize, usize)] = &[(1, 0), (1, 2)];
     let half: &[(usize, usize)] = &[(0, 1)];
     let cuts = [deaf, mute, half];
-    cut_and_heal("one-way", 3, if is_full() { &cuts } else { &cuts[..2] });
+    cut_and_heal("one-way", 3, if is_full() { &cuts } else { &cuts[..by_depth(1, 2)] });
 }
 
 #[test]
+#[ignore = "five nodes under load need an idle machine"]
 fn two_of_five_cut_off() {
-    if !is_full() {
-        return super::skip("it runs only with ESKER_CLUSTER_FULL=1");
-    }
     let mut cut = Vec::new();
     for few in [3, 4] {
         (0..3).for_each(|many| cut.extend([(few, many), (many, few)]));

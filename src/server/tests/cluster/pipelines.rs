@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::connection::{Answer, request};
+use esker_test_depth::by_depth;
 use std::time::Duration;
 
 /// A seeded generator of random numbers.
@@ -25,7 +26,7 @@ enum Expected {
 fn pipelines_are_answered_in_order_and_see_their_own_writes() {
     let cluster = Cluster::start(3);
     let mut dice = Dice(11);
-    for (round, node) in cluster.nodes.iter().cycle().take(9).enumerate() {
+    for (round, node) in cluster.nodes.iter().cycle().take(by_depth(3, 9)).enumerate() {
         let mut values: Vec<Option<String>> = vec![None; 12];
         let (mut bytes, mut expected) = (Vec::new(), Vec::new());
         let mut say = |words: &[&str], answer: Option<Expected>| {
@@ -38,7 +39,7 @@ fn pipelines_are_answered_in_order_and_see_their_own_writes() {
             Some(value) => Answer::Bytes(value.clone().into_bytes()),
             None => Answer::Nothing,
         };
-        for number in 0..1200 {
+        for number in 0..by_depth(400, 1200) {
             let which = dice.below(12) as usize;
             let (key, value) = (format!("{round}-{which}"), format!("v{number}"));
             match dice.below(13) {

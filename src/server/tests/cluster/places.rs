@@ -91,6 +91,7 @@ fn back_up(cluster: &Cluster, name: &str) -> (Vec<Output>, usize) {
                 let key = written.load(Ordering::Relaxed);
                 assert_eq!(connection.say(&format!("SET key{key} {key}")).unwrap(), ok());
                 written.store(key + 1, Ordering::Relaxed);
+                thread::sleep(super::pause());
             }
         });
         thread::sleep(Duration::from_secs(1));

@@ -10,6 +10,7 @@ use super::growing::{drain_at, joins, wait_until_grown};
 use super::is_full;
 use super::process::{PATIENCE, Process};
 use super::writers::{Seen, VALUE, Writers, key, number, value};
+use esker_test_depth::by_depth;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -292,7 +293,7 @@ fn judge_moved(phases: &[Phase]) {
 
 #[test]
 fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
-    let (keys, clients) = if is_full() { (200_000, 8) } else { (2000, 4) };
+    let (keys, clients) = if is_full() { (200_000, 8) } else { (by_depth(1000, 2000), by_depth(2, 4)) };
     let mut life = Life::begin(keys, clients);
     life.quiet("one node");
     for (name, then) in [("second", "two nodes"), ("third", "three nodes")] {

@@ -1,7 +1,7 @@
 //! Tests of clusters with TLS: setting one up with the documented commands, replacing certificates under load, and enabling TLS
 //! in a running cluster.
 
-use super::cluster::{Cluster, esker, info};
+use super::cluster::{Cluster, certify, esker, flags, info, printed, secured};
 use super::connection::{Answer, request, trusting};
 use super::process::{Addresses, PATIENCE, Process, Settings};
 use rustls::ClientConnection;
@@ -14,42 +14,6 @@ use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-
-/// Returns a command's standard output followed by its standard error.
-pub(crate) fn printed(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
-}
-
-/// Makes an authority and a certificate for this machine.
-pub(crate) fn certify(directory: &Path) {
-    let made = esker(&["certificates", directory.to_str().unwrap(), "127.0.0.1"]);
-    assert!(made.status.success(), "{}", printed(&made));
-}
-
-/// The flags for the certificate in this directory.
-pub(crate) fn flags(directory: &Path) -> Vec<String> {
-    let file = |name: &str| directory.join(name).display().to_string();
-    let (cert, key) = (file("127.0.0.1/cert.pem"), file("127.0.0.1/key.pem"));
-    ["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &file("ca.pem")].map(str::to_owned).to_vec()
-}
-
-/// Starts nodes that share a certificate, in the directory `tls` of the cluster.
-pub(crate) fn secured(nodes: usize) -> Cluster {
-    Cluster::start_at(nodes, |scratch, number| {
-        let tls = scratch.join("tls");
-        if number == 0 {
-            certify(&tls);
-        }
-        Settings {
-            data: scratch.join(format!("node{number}")),
-            addresses: Addresses::free(),
-            join: Vec::new(),
-            flags: flags(&tls),
-            namespace: None,
-            binary: None,
-        }
-    })
-}
 
 /// Returns the certificate that a new connection to `address` is served.
 fn served(address: SocketAddr, authority: &Path) -> CertificateDer<'static> {
@@ -218,51 +182,4 @@ fn a_running_cluster_is_secured_node_by_node() {
         }
     }
     assert_eq!(info(&cluster.nodes[0], "cluster_known_nodes").as_deref(), Some("3"));
-}
-
-/// Measures the requests per second with twelve clients. Each client sends pipelines of `depth` requests.
-fn throughput(cluster: &Cluster, command: &[&[u8]], depth: usize) -> f64 {
-    let began = Instant::now();
-    let client = |number: usize| {
-        let (mut connection, mut answered) = (cluster.nodes[number % 3].connect().unwrap(), 0);
-        while began.elapsed() < Duration::from_secs(1) {
-            let encode = |n: usize| {
-                let key = format!("key-{number}-{}", n % 256);
-                request(&[&[command[0], key.as_bytes()], &command[1..]].concat())
-            };
-            connection.send(&(answered..answered + depth).flat_map(encode).collect::<Vec<u8>>()).unwrap();
-            (0..depth).for_each(|_| assert!(!matches!(connection.answer().unwrap(), Answer::Error(_))));
-            answered += depth;
-        }
-        answered
-    };
-    let answered: usize = std::thread::scope(|scope| {
-        let clients: Vec<_> = (0..12).map(|number| scope.spawn(move || client(number))).collect();
-        clients.into_iter().map(|client| client.join().unwrap()).sum()
-    });
-    answered as f64 / began.elapsed().as_secs_f64()
-}
-
-/// Prints the throughput with and without TLS. Each figure is the median of five rounds, which alternate between the two
-/// clusters.
-#[test]
-fn throughput_with_and_without_tls() {
-    if !super::is_full() {
-        return super::skip("it runs only with ESKER_CLUSTER_FULL=1");
-    }
-    let clusters = [Cluster::start(3), secured(3)];
-    let (set, get): (&[&[u8]], &[&[u8]]) = (&[b"SET", &[b'v'; 100]], &[b"GET"]);
-    for (command, depth) in [(set, 32), (set, 1), (get, 32), (get, 1)] {
-        let rounds = [(); 5].map(|()| clusters.each_ref().map(|cluster| throughput(cluster, command, depth)));
-        let [plain, tls] = [0, 1].map(|which| {
-            let mut rates = rounds.map(|round| round[which]);
-            rates.sort_by(f64::total_cmp);
-            rates[2]
-        });
-        let name = command[0].escape_ascii();
-        println!(
-            "  {name}, {depth:2} at once: {plain:7.0} a second, with TLS {tls:7.0}: {:.2} x",
-            tls / plain
-        );
-    }
 }

@@ -1,10 +1,9 @@
 //! Connections that fail because one side uses TLS and the other does not, or because of a certificate. The error or the log says
 //! why.
 
-use super::cluster::{Cluster, esker};
+use super::cluster::{Cluster, certify, esker, flags, printed, secured};
 use super::connection::{Connection, provider, trusting};
 use super::process::{Addresses, PATIENCE, Process, Settings};
-use super::secured::{certify, flags, printed, secured};
 use esker_server::rpc::proto::esker_client::EskerClient;
 use esker_server::rpc::proto::peer_client::PeerClient;
 use esker_server::rpc::proto::{Frames, StatusRequest};

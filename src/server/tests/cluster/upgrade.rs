@@ -11,11 +11,9 @@ use super::repair::{own_keys, repair};
 const KEYS: usize = 500;
 
 #[test]
-fn a_cluster_of_the_first_release_is_upgraded_node_by_node() {
-    let Some(old) = std::env::var_os("ESKER_FIRST_RELEASE") else {
-        println!("skipped: tests/upgrade/run builds 0.1.0, which this test needs");
-        return;
-    };
+#[ignore = "needs a binary of 0.1.0, which tests/upgrade/run builds"]
+fn a_cluster_of_0_1_0_is_upgraded_node_by_node() {
+    let old = std::env::var_os("ESKER_FIRST_RELEASE").expect("ESKER_FIRST_RELEASE names the binary of 0.1.0");
     let mut cluster = Cluster::start_at(3, |scratch, number| Settings {
         data: scratch.join(format!("node{number}")),
         addresses: Addresses::free(),

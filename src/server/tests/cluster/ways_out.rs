@@ -1,9 +1,8 @@
 //! Tests of the commands that end a state which the cluster cannot leave by itself. The simulation has many more such states.
 
-use super::cluster::{Cluster, esker_cluster, http, info};
+use super::cluster::{Cluster, esker_cluster, http, info, printed};
 use super::growing::{joins, own_id, wait_until_grown};
 use super::process::Process;
-use super::secured::printed;
 
 /// Runs `esker cluster` at a node. Returns whether it succeeded, and what it printed.
 pub(super) fn command(at: &Process, arguments: &[&str]) -> (bool, String) {

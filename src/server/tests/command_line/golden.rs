@@ -7,7 +7,7 @@ use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
 
 #[test]
-fn stores_of_the_first_release_open_whole() {
+fn stores_of_0_1_0_open_whole() {
     let scratch = Scratch::new();
     let files = unpack(scratch.dir.path());
     let stores: Vec<_> = files.iter().filter(|path| path.ends_with("CURRENT")).collect();

@@ -3,6 +3,7 @@
 //! `ESKER_KILLS` sets the number of kills (5 by default), and `ESKER_SEED` the seed.
 
 use crate::process::{Scratch, command, esker};
+use esker_test_depth::by_depth;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
 use std::sync::mpsc::channel;
@@ -44,7 +45,7 @@ fn stored(db: &str) -> std::collections::HashMap<String, String> {
 
 #[test]
 fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
-    let kills = number("ESKER_KILLS", 5);
+    let kills = number("ESKER_KILLS", by_depth(2, 5));
     let clock = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() as u64;
     let seed = number("ESKER_SEED", clock) | 1;
     println!("seed {seed}, {kills} kills");

@@ -3,7 +3,6 @@
 mod client;
 mod codes;
 mod leaving;
-mod measure;
 mod members;
 mod quorum;
 mod trouble;

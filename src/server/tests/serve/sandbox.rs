@@ -8,6 +8,7 @@ use crate::http::get;
 use crate::process::Server;
 use crate::redis::Dice;
 use crate::scripts::{eval, play};
+use esker_test_depth::by_depth;
 use std::time::{Duration, Instant};
 
 const FLAGS: [&str; 6] = ["--threads", "1", "--durability", "buffered", "--script-time-limit", "200ms"];
@@ -149,7 +150,9 @@ fn every_function_survives_random_extreme_arguments() {
     let extremes: Vec<&str> =
         EXTREMES.iter().copied().chain(EDGES.split(", ")).chain([gaps.as_str()]).collect();
     let functions = functions(&mut client);
-    for seed in 0..std::env::var("ESKER_SANDBOX_ROUNDS").map_or(4, |rounds| rounds.parse().unwrap()) {
+    for seed in
+        0..std::env::var("ESKER_SANDBOX_ROUNDS").map_or(by_depth(1, 4), |rounds| rounds.parse().unwrap())
+    {
         let mut dice = Dice::new(seed);
         for function in &functions {
             let arguments: Vec<&str> = (0..=dice.below(4)).map(|_| dice.of(&extremes)).collect();

@@ -14,6 +14,7 @@ mod server;
 use crate::process::Server;
 use crate::siblings::two;
 use answers::{Connection, show};
+use esker_test_depth::by_depth;
 pub(crate) use requests::Dice;
 use requests::{Request, SHAPES, request};
 use server::Redis;
@@ -25,7 +26,7 @@ use std::time::{Duration, Instant};
 const LENGTH: usize = 60;
 
 fn rounds() -> u64 {
-    std::env::var("ESKER_REDIS_ROUNDS").map_or(40, |rounds| rounds.parse().unwrap())
+    std::env::var("ESKER_REDIS_ROUNDS").map_or(by_depth(8, 40), |rounds| rounds.parse().unwrap())
 }
 
 /// Starts a Redis server. Returns `None` if `redis-server` is not installed, and the test is then skipped. In CI, panics instead.
