@@ -62,7 +62,8 @@ fn words(text: &str) -> Vec<&str> {
         let mut rest = line.split("//").next().unwrap().trim_start();
         while let Some(first) = rest.chars().next() {
             let name = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
-            let (word, after) = rest.split_at(if rest.starts_with("::") { 2 } else { name.max(first.len_utf8()) });
+            let (word, after) =
+                rest.split_at(if rest.starts_with("::") { 2 } else { name.max(first.len_utf8()) });
             words.push(word);
             rest = after.trim_start();
         }

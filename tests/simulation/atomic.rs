@@ -6,13 +6,13 @@
 //! answers promise nothing: reads are left out, and writes count as unknown. Every later answer must be linearizable.
 
 use crate::history::{KeyIndex, OpId};
+use crate::linearizability::{self, Call};
 use crate::random::Random;
 use esker::Slice;
 use esker_cluster::causality::Dot;
 use esker_cluster::consensus::Group;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Request, Response, Version};
 use esker_cluster::store::Change;
-use esker_tests::linearizability::{self, Call};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
