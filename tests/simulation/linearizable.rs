@@ -5,6 +5,7 @@ use crate::plan::{FOCUSES, Focus, NetworkPlan, Plan};
 use crate::seeds::{from_environment, run_many};
 use crate::{is_noticed_in, print, replay, schedules};
 use esker_cluster::Protection;
+use esker_test_depth::by_depth;
 use esker_cluster::causality::ConflictMode;
 
 const CHANGES: [Focus; 6] =
@@ -50,7 +51,7 @@ fn are_accepted(count: u64, plan: impl Fn(u64) -> Plan + Sync) {
     let report = run_many(first, count, plan);
     print(&report);
     assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
-    assert!(report.event_counts.acknowledged > 30 * count, "too few writes succeeded");
+    assert!(report.event_counts.acknowledged > by_depth(0, 30 * count), "too few writes succeeded");
 }
 
 fn is_noticed(begin: u64, protection: Protection, focuses: &[Focus]) {

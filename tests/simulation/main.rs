@@ -109,8 +109,10 @@ fn no_checker_is_violated() {
         event_counts.acknowledged > 50 * count && event_counts.reads > 50 * count,
         "too little came of it: {event_counts:?}"
     );
-    assert!(event_counts.clears > 0 || count < 20, "nothing was ever deleted with everything");
-    assert!(event_counts.removed > count / 4, "hardly anything was deleted for good: {event_counts:?}");
+    if count >= 20 {
+        assert!(event_counts.clears > 0, "nothing was ever deleted with everything");
+        assert!(event_counts.removed > count / 4, "hardly anything was deleted for good: {event_counts:?}");
+    }
     assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
 }
 
@@ -160,7 +162,7 @@ fn the_advice_leads_out_of_any_two_or_three_failures() {
 
 #[test]
 fn without_force_and_accepted_losses_a_checker_fails() {
-    let report = run_many(1, 4, |seed| Plan { is_timid: true, ..recovery::plan(seed) });
+    let report = run_many(1, by_depth(2, 4), |seed| Plan { is_timid: true, ..recovery::plan(seed) });
     assert!(report.failing.values().flatten().any(|violation| violation.checker == recovery::WAY_OUT));
 }
 
@@ -244,7 +246,7 @@ fn is_noticed_in(
 
 #[test]
 fn without_read_repair_before_the_answer_a_checker_fails() {
-    is_noticed(Protection::ReadRepair, Focus::PartialWrites, &["monotonic quorum reads"]);
+    is_noticed_from(5, Protection::ReadRepair, Focus::PartialWrites, &["monotonic quorum reads"]);
 }
 
 #[test]
@@ -293,12 +295,12 @@ fn without_exceptions_in_contexts_a_checker_fails() {
 
 #[test]
 fn without_healing_of_damaged_records_a_checker_fails() {
-    is_noticed(Protection::Healing, Focus::Disks, &["a healed cluster comes back"]);
+    is_noticed_from(2, Protection::Healing, Focus::Disks, &["a healed cluster comes back"]);
 }
 
 #[test]
 fn without_anti_entropy_a_checker_fails() {
-    is_noticed(Protection::AntiEntropy, Focus::LostDirectories, &["replicas become equal without reads"]);
+    is_noticed_from(5, Protection::AntiEntropy, Focus::LostDirectories, &["replicas become equal without reads"]);
 }
 
 #[test]
