@@ -51,7 +51,7 @@ const PATIENCE: u64 = 500;
 
 /// The number of schedules to run, for a test that runs `thorough` of them at full depth.
 fn schedules(thorough: u64) -> u64 {
-    from_environment("ESKER_SIM_SCHEDULES").unwrap_or(by_depth(thorough.div_ceil(25), thorough))
+    from_environment("ESKER_SIM_SCHEDULES").unwrap_or(by_depth(thorough.div_ceil(25).max(2), thorough))
 }
 
 fn print(report: &Report) {
