@@ -2,14 +2,113 @@
 
 use crate::{imports, is_test_file, production, sources};
 
-/// Folders with their floors, lowest first. The modules of one floor do not know each other. `mod` stands for what the folder's
-/// `mod.rs` or `lib.rs` defines itself; it is on top unless it is listed. Tests may import anything.
-const FLOORS: &[(&str, &str)] = &[];
+/// Folders with their floors, lowest first. The modules of one floor do not know each other. A folder's door (`mod.rs` or
+/// `lib.rs`) and its tests may import anything in it.
+const FLOORS: &[(&str, &str)] = &[
+    (
+        "src/engine",
+        "entry hooks metrics sync < error expiry operator pin < event fs memtable options < record < \
+         manifest wal < tables < read remains < compaction < write < retention < store < background < \
+         in_memory < api < changes tools transaction",
+    ),
+    ("src/engine/store", "directory settings < recorded < recovery < core < ttl < open"),
+    (
+        "src/engine/background",
+        "new_tables < flush given_up space < run < outdated scheduler < purge < steps < threads",
+    ),
+    ("src/engine/in_memory", "usage < sizes < limit"),
+    (
+        "src/engine/api",
+        "handle stats view < ingest < keyspace < damaged snapshot writes < db < builder definitions < \
+         in_memory",
+    ),
+    ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
+    ("src/engine/transaction", "own_range_deletes < own_writes retry writes < range single_key < reads"),
+    ("src/engine/tools", "checkpoint inspect repair < verify < backup"),
+    (
+        "src/engine/tools/backup",
+        "digest identity < checksums pool < catalog < in_place restore < generations < adding < create < \
+         cluster",
+    ),
+    ("src/engine/retention", "frontier ledger"),
+    ("src/engine/remains", "entries < candidate"),
+    (
+        "src/cluster",
+        "component id random tree < bytes < causality ring < config consensus membership < store < request \
+         state < cluster_view message < event < outbox < formation handoff rebuild replica < anti_entropy \
+         coordinator < settling < node",
+    ),
+    (
+        "src/cluster/node",
+        "forwarded peers < absence other_states < cluster < address copying departure forget identity < \
+         data stored strangers < queue report ring_change < messages operator",
+    ),
+    ("src/cluster/node/report", "view < change < problems < status < health"),
+    (
+        "src/cluster/store",
+        "config keyspace lock < failure < engine layout < record < watermark < digests identity < operation \
+         < replicated < keys offline < hints votes < progress < damage placement < store < execute \
+         single_copy",
+    ),
+    ("src/cluster/store/record", "scan < newest"),
+    ("src/cluster/store/watermark", "gained settlement trust < fold"),
+    ("src/cluster/store/identity", "directory_info left marks < author"),
+    ("src/cluster/store/digests", "tree < collector key_list sums < recount"),
+    ("src/cluster/store/replicated", "cleared options < key_count pages registry size"),
+    ("src/cluster/store/keys", "batch < stripes"),
+    ("src/cluster/store/hints", "hint_record < usage"),
+    ("src/cluster/store/damage", "healing mending"),
+    (
+        "src/redis",
+        "error_reply reply < args value < keyspace scripts < execution plain < commands < executor",
+    ),
+    ("src/redis/value", "stored < change < list"),
+    ("src/redis/keyspace", "cursors glob transaction < scan < reach"),
+    ("src/redis/plain", "locks scan watch < keyspace"),
+    (
+        "src/redis/commands",
+        "editing introspection keys long_double object ping rename scan scripting time_unit transactions < \
+         bits blocking_pop counters expiry lists strings < table",
+    ),
+    ("src/tools", "pairs size < bench"),
+    (
+        "src/tools/bench",
+        "choice presence process store < latency record < dataset < worker < runner < workload < report < \
+         session",
+    ),
+    ("src/tools/pairs", "jsonl < escape < plain_text < read tsv"),
+    (
+        "src/server",
+        "addresses log metrics proto tasks < tls < config limited_listener node < access database serving \
+         warnings < rpc < clients < server < backup keyspaces < commands health < http resp < demo runtime \
+         < cli",
+    ),
+    ("src/server/clients", "connected < memory"),
+    ("src/server/database", "group_locks old_expiries < replicated < adoption < databases < sweep"),
+    (
+        "src/server/keyspaces",
+        "fetched responses < absent node_requests single_copy < requester < key_scan linearizable quorum < \
+         replicas < replicated < choice",
+    ),
+    ("src/server/commands", "caller < causal cluster server < connection < client < table"),
+    ("src/server/resp", "parse < fuzz pipeline < connection < listener"),
+    (
+        "src/server/http",
+        "call client machine port < adopt checkpoint exposition node_state permission < backup drain \
+         keyspace opening operator repair restore status < forget plan < routes",
+    ),
+    (
+        "src/server/cli",
+        "failure progress < generations kubernetes output < certificates cluster demo inspect serve store < \
+         bench borrowed compact load pair_source repair restore stats subscriptions verify < backup \
+         checkpoint scan < kv",
+    ),
+];
 
-/// The module of `folder` that a file belongs to.
+/// The module of `folder` that a file belongs to, unless the file is a door or a test.
 fn room<'a>(file: &'a str, folder: &str) -> Option<&'a str> {
     let name = file.strip_prefix(folder)?.strip_prefix('/')?.split('/').next()?.trim_end_matches(".rs");
-    Some(if ["lib", "main"].contains(&name) { "mod" } else { name })
+    (!["mod", "lib", "main", "examples"].contains(&name) && !is_test_file(file)).then_some(name)
 }
 
 /// The path of a file's or folder's module, from the root of its crate, which is `src/NAME`.
@@ -23,31 +122,24 @@ fn modules_import_only_from_lower_floors() {
     let sources = sources();
     let mut wrong = Vec::new();
     for (folder, floors) in FLOORS {
-        let floor = |room: &str| {
-            let listed =
-                floors.split('<').position(|floor| floor.split_whitespace().any(|name| name == room));
-            listed.or((room == "mod").then_some(usize::MAX))
-        };
-        let is_door =
-            |name: &str| name.strip_prefix(folder).is_some_and(|rest| ["/mod.rs", "/lib.rs"].contains(&rest));
-        let (_, door) = sources.iter().find(|(name, _)| is_door(name)).expect(folder);
+        let floor =
+            |room: &str| floors.split('<').position(|floor| floor.split(' ').any(|name| name == room));
+        let doors = [format!("{folder}/mod.rs"), format!("{folder}/lib.rs")];
+        let (_, door) = sources.iter().find(|(name, _)| doors.contains(name)).expect(folder);
+        let inside = module(folder);
         for (name, text) in &sources {
-            let Some(own) = room(name, folder).filter(|own| *own != "examples" && !is_test_file(name)) else {
-                continue;
-            };
-            let Some(own_floor) = floor(own) else {
+            let Some(own) = room(name, folder) else { continue };
+            if floor(own).is_none() {
                 wrong.push(format!("{name}: give `{own}` a floor in this test"));
                 continue;
-            };
-            let inside = module(folder);
+            }
             for path in imports::paths(production(text), &module(name)) {
                 let Some(named) = path.get(inside.len()).filter(|_| path[..inside.len()] == inside) else {
                     continue;
                 };
-                let is_module = door.contains(&format!("mod {named};"));
-                let other = is_module.then(|| named.clone()).or_else(|| imports::origin(door, named));
-                let other = other.as_deref().unwrap_or("mod");
-                if other != own && floor(other).is_some_and(|floor| floor >= own_floor) {
+                let other =
+                    if floor(named).is_some() { Some(named.clone()) } else { imports::origin(door, named) };
+                if let Some(other) = other.filter(|other| other != own && floor(other) >= floor(own)) {
                     wrong.push(format!("{name}: `{own}` must not import `{other}` ({})", path.join("::")));
                 }
             }

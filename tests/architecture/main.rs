@@ -8,6 +8,7 @@
 mod floors;
 mod imports;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("formats/table", &[]),
     ("formats/block", &["esker-table"]),
     ("formats/plain", &["esker-table"]),
-    ("formats/conformance", &["esker-table"]),
+    ("formats/conformance", &["esker-table", "esker-test-depth"]),
     ("src/engine", &["esker-table", "esker-format-block", "esker-format-plain"]),
     ("src/cluster", &["esker"]),
     ("src/server", &["esker", "esker-cluster", "esker-redis", "esker-tools"]),
@@ -166,6 +167,35 @@ fn names_say_something() {
         .filter(|name| name.split('/').any(|part| BANNED_NAMES.contains(&part.trim_end_matches(".rs"))))
         .collect();
     assert!(empty.is_empty(), "these names say nothing: {empty:?}");
+}
+
+/// `expiry.rs` beside `expiring.rs` leaves a reader to guess.
+#[test]
+fn no_two_names_in_a_folder_differ_only_by_an_ending() {
+    let mut seen = BTreeMap::new();
+    for (name, _) in sources().iter().filter(|(name, _)| name.starts_with("src/") && !is_test_file(name)) {
+        let module = name.trim_end_matches(".rs").trim_end_matches("/mod");
+        let stem =
+            ["ies", "ing", "ed", "es", "e", "s", "y"].iter().find_map(|ending| module.strip_suffix(ending));
+        if let Some(other) = seen.insert(stem.unwrap_or(module).to_owned(), name.clone()) {
+            panic!("{other} and {name}: name each for its job");
+        }
+    }
+}
+
+#[test]
+fn links_of_the_manual_lead_to_files() {
+    let mut dead = Vec::new();
+    let pages = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    for page in pages.chain([root().join("README.md")]).filter(|path| path.is_file()) {
+        for link in fs::read_to_string(&page).unwrap().split("](").skip(1) {
+            let file = link.split([')', '#']).next().unwrap();
+            if !file.contains("://") && !page.with_file_name(file).exists() {
+                dead.push(format!("{}: {file}", page.display()));
+            }
+        }
+    }
+    assert!(dead.is_empty(), "{}", dead.join("\n"));
 }
 
 #[test]
