@@ -124,7 +124,7 @@ impl Subject<'_> {
             named("keys of 64 KiB", long_keys()),
             named("values of 1 MiB", large_values()),
             named("keys in sequence", sequence(sampled(3000) as u64)),
-            named("random bytes", random_entries(&mut random, sampled(2000), 20, 256)),
+            named("random bytes", random_entries(&mut random, 2000, 20, 256)),
             named("few letters", random_entries(&mut random, sampled(2000), 12, 3)),
             named("long common parts", long_common_parts(&mut random)),
             named("long common parts that end", ending_common_parts()),

@@ -5,8 +5,8 @@ use crate::plan::{FOCUSES, Focus, NetworkPlan, Plan};
 use crate::seeds::{from_environment, run_many};
 use crate::{is_noticed_in, print, replay, schedules};
 use esker_cluster::Protection;
-use esker_test_depth::by_depth;
 use esker_cluster::causality::ConflictMode;
+use esker_test_depth::by_depth;
 
 const CHANGES: [Focus; 6] =
     [Focus::Growth, Focus::Moves, Focus::Leavers, Focus::Copies, Focus::GoneForGood, Focus::Operators];

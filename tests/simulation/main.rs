@@ -300,7 +300,12 @@ fn without_healing_of_damaged_records_a_checker_fails() {
 
 #[test]
 fn without_anti_entropy_a_checker_fails() {
-    is_noticed_from(5, Protection::AntiEntropy, Focus::LostDirectories, &["replicas become equal without reads"]);
+    is_noticed_from(
+        5,
+        Protection::AntiEntropy,
+        Focus::LostDirectories,
+        &["replicas become equal without reads"],
+    );
 }
 
 #[test]

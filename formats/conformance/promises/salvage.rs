@@ -7,7 +7,7 @@ use crate::subject::{Content, Entry, Subject, stride};
 use esker_table::{BlockSource, Result, key};
 
 pub(crate) fn check(subject: &Subject<'_>) {
-    for content in [subject.small(), subject.large()] {
+    for content in [subject.small(), subject.large()].into_iter().step_by(stride()) {
         let written = subject.write(&content);
         match salvage(subject, BlockSource::from_memory(&written.bytes[..])) {
             Ok(None) => return,

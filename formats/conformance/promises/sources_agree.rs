@@ -3,7 +3,7 @@
 
 use crate::model::{ask_everything, ask_scan};
 use crate::sources::{self, KeepAll, NEVER};
-use crate::subject::Subject;
+use crate::subject::{Subject, stride};
 use esker_table::{BlockSource, LookupKey, ReadOptions, TableReader, Verify};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -42,7 +42,7 @@ fn many_threads(subject: &Subject<'_>) {
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
-                    for _ in 0..20 {
+                    for _ in (0..20).step_by(stride()) {
                         ask_everything(&reader, &content, &ReadOptions::default(), collected)
                             .expect("an intact table");
                     }

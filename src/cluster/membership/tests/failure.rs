@@ -3,6 +3,7 @@
 
 use super::simulator::{World, ms, secs};
 use crate::membership::{Change, Liveness};
+use esker_test_depth::by_depth;
 use std::time::Duration;
 
 /// Kills `victim` and returns how long each other node took to declare it down.
@@ -34,7 +35,7 @@ fn a_killed_node_is_down_at_all_others() {
 #[test]
 fn at_a_hundred_nodes_nearly_all_know_within_five_seconds() {
     let mut all = Vec::new();
-    for seed in 0..3 {
+    for seed in 0..by_depth(1, 3) {
         let mut world = World::formed(seed, 100);
         for victim in [17, 55, 93] {
             world.run_for(secs(2));
@@ -61,13 +62,13 @@ fn report(nodes: usize, samples: &mut [Duration]) -> Duration {
 #[test]
 fn lost_messages_alone_take_no_node_down() {
     for (nodes, seeds, minutes) in [(2, 4, 30), (3, 6, 30), (5, 6, 20), (20, 3, 5), (60, 1, 1)] {
-        for seed in 0..seeds {
+        for seed in 0..by_depth(1, seeds) {
             let mut world = World::new(seed, nodes);
             world.network.loss_per_mille = 100;
             world.network.repeat_per_mille = 50;
             world.network.delay_ms = (1, 100);
             world.start_all();
-            world.run_for(secs(60 * minutes));
+            world.run_for(secs(by_depth(20, 60) * minutes));
             let downs = world.downs_since(Duration::ZERO);
             assert!(downs.is_empty(), "seed {seed}, {nodes} nodes: {downs:?}");
             assert!(world.all_know_all() || nodes == 2, "seed {seed}, {nodes} nodes");

@@ -3,6 +3,7 @@
 use super::simulator::{World, secs};
 use crate::NodeId;
 use crate::membership::{Change, Liveness};
+use esker_test_depth::by_depth;
 
 const QUARTER: u64 = 15 * 60;
 
@@ -12,7 +13,7 @@ fn knows(world: &World, id: NodeId) -> bool {
 
 #[test]
 fn a_dead_member_is_removed_and_does_not_return() {
-    for seed in 0..4 {
+    for seed in 0..by_depth(1, 4) {
         let mut world = World::formed(seed, 4);
         world.network.loss_per_mille = 100;
         let ghost = world.id(3);
@@ -31,7 +32,7 @@ fn a_dead_member_is_removed_and_does_not_return() {
 
 #[test]
 fn late_and_suspended_nodes_do_not_keep_a_dead_member() {
-    for seed in 0..4 {
+    for seed in 0..by_depth(1, 4) {
         let mut world = World::formed(seed, 5);
         let ghost = world.id(4);
         world.kill(4);
@@ -58,7 +59,7 @@ fn late_and_suspended_nodes_do_not_keep_a_dead_member() {
 
 #[test]
 fn new_nodes_do_not_pass_on_a_dead_member() {
-    for seed in 0..4 {
+    for seed in 0..by_depth(1, 4) {
         let mut world = World::new(seed, 10);
         world.config.forget_after = secs(60);
         for process in 0..3 {
@@ -103,7 +104,7 @@ fn members_of_the_ring_are_never_removed() {
 
 #[test]
 fn a_removed_member_can_return() {
-    for seed in 0..4 {
+    for seed in 0..by_depth(1, 4) {
         let mut world = World::formed(seed, 4);
         // For half of the seeds, the removed member resumes after a suspension. For the others, it restarts.
         if seed % 2 == 0 {

@@ -2,11 +2,12 @@
 
 use super::simulator::{World, secs};
 use crate::membership::{Change, Liveness};
+use esker_test_depth::by_depth;
 
 #[test]
 fn two_halves_that_consider_each_other_down_reunite() {
     for (nodes, seeds) in [(2, 20), (3, 20), (6, 20), (30, 3)] {
-        for seed in 0..seeds {
+        for seed in 0..by_depth(1, seeds) {
             let mut world = World::formed(seed, nodes);
             let (left, right): (Vec<usize>, Vec<usize>) =
                 (0..nodes).partition(|process| *process < nodes / 2);
@@ -33,7 +34,7 @@ fn two_halves_that_consider_each_other_down_reunite() {
 
 #[test]
 fn the_end_of_a_partition_does_not_revive_dead_members() {
-    for seed in 0..20 {
+    for seed in 0..by_depth(4, 20) {
         let mut world = World::formed(seed, 6);
         world.separate(&[0, 1, 2], &[3, 4, 5]);
         world.run_for(secs(20));
@@ -52,7 +53,7 @@ fn the_end_of_a_partition_does_not_revive_dead_members() {
 
 #[test]
 fn one_blocked_connection_takes_no_node_down() {
-    for seed in 0..20 {
+    for seed in 0..by_depth(4, 20) {
         // Process 1 receives nothing from process 0, but the others do.
         let mut world = World::formed(seed, 3 + seed as usize % 4);
         let since = world.now;
@@ -65,7 +66,7 @@ fn one_blocked_connection_takes_no_node_down() {
 
 #[test]
 fn a_node_that_receives_nothing_takes_no_other_node_down() {
-    for seed in 0..20 {
+    for seed in 0..by_depth(4, 20) {
         let mut world = World::formed(seed, 5);
         let since = world.now;
         world.network.cut.extend((1..5).map(|process| (process, 0)));
@@ -82,7 +83,7 @@ fn a_node_that_receives_nothing_takes_no_other_node_down() {
 
 #[test]
 fn a_node_that_can_only_receive_is_down() {
-    for seed in 0..20 {
+    for seed in 0..by_depth(4, 20) {
         let mut world = World::formed(seed, 5);
         world.network.cut.extend((1..5).map(|process| (0, process)));
         world.run_for(secs(10));
@@ -93,7 +94,7 @@ fn a_node_that_can_only_receive_is_down() {
 
 #[test]
 fn each_of_two_nodes_decides_by_what_it_receives() {
-    for seed in 0..20 {
+    for seed in 0..by_depth(4, 20) {
         let mut world = World::formed(seed, 2);
         world.network.cut.insert((0, 1));
         world.run_for(secs(10));

@@ -5,6 +5,7 @@ use super::least::least_moved;
 use super::reference::best_shares;
 use super::rows;
 use crate::ring::{Partition, Ring};
+use esker_test_depth::{by_depth, is_thorough};
 use std::collections::BTreeMap;
 
 const PARTITIONS: u32 = Ring::DEFAULT_PARTITIONS;
@@ -86,7 +87,7 @@ fn walk(
 #[test]
 fn small_clusters_move_little_or_the_forced_minimum() {
     let mut sum = Sum::default();
-    for seed in 0..30 {
+    for seed in 0..by_depth(3, 30) {
         let mut draw = Draw::new(seed);
         let cluster = Cluster::draw(&mut draw, 12);
         walk(&mut sum, cluster, &mut draw, 12, |previous, cluster, moved, what| {
@@ -95,14 +96,16 @@ fn small_clusters_move_little_or_the_forced_minimum() {
         });
     }
     println!("{sum:?}");
-    assert!(sum.forced > 0, "no cluster tested what the constraints force");
-    assert!(sum.forced * 20 <= sum.steps, "{sum:?}");
+    if is_thorough() {
+        assert!(sum.forced > 0, "no cluster tested what the constraints force");
+        assert!(sum.forced * 20 <= sum.steps, "{sum:?}");
+    }
 }
 
 #[test]
 fn large_clusters_move_little() {
     let mut sum = Sum::default();
-    for seed in 1000..1012 {
+    for seed in 1000..by_depth(1001, 1012) {
         let mut draw = Draw::new(seed);
         let mut cluster = Cluster::draw(&mut draw, 64);
         while cluster.members.len() < 13 {
@@ -119,7 +122,7 @@ fn large_clusters_move_little() {
 
 #[test]
 fn clusters_with_similar_zones_move_little() {
-    for seed in 2000..2008 {
+    for seed in 2000..by_depth(2001, 2008) {
         let mut draw = Draw::new(seed);
         let cluster = Cluster::even(&mut draw);
         let mut previous = cluster.ring(PARTITIONS, None);

@@ -4,6 +4,7 @@ use super::store::{Random, Store};
 use crate::compaction::{Choice, Reason};
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
+use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -25,12 +26,12 @@ fn all() -> [KeyspaceOptions; 3] {
 #[test]
 fn the_young_stay_the_old_go_and_nothing_older_comes_back() {
     for (i, options) in all().into_iter().enumerate() {
-        for seed in 0..4 {
+        for seed in 0..by_depth(1, 4) {
             let what = format!("strategy {i}, seed {seed}");
             let mut random = Random(seed);
             let mut store = Store::new(options.clone());
             let mut newest: BTreeMap<String, Option<u64>> = BTreeMap::new();
-            for round in 0..120 {
+            for round in 0..by_depth(70, 120) {
                 store.now_millis += random.below(6000);
                 let now = store.now_millis;
                 // Leave each part of the key space without writes for long periods.

@@ -12,6 +12,7 @@ use esker_table::{
     BlockSource, Capabilities, FormatId, RangeTombstone, TableError, TableFormat, TableReader, TableSummary,
     TableWriter, Trailer, WriteOptions,
 };
+use esker_test_depth::by_depth;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,13 +83,13 @@ fn against_the_model(options: &KeyspaceOptions, seeds: std::ops::Range<u64>) {
 
 #[test]
 fn leveled_keeps_every_answer() {
-    against_the_model(&leveled(2000), 0..5);
+    against_the_model(&leveled(2000), 0..by_depth(1, 5));
 }
 
 #[test]
 fn leveled_with_one_layout_keeps_every_answer() {
     // Moves and block copies are possible everywhere.
-    against_the_model(&leveled(1000).compression(ByLevel::all(Compression::None)), 100..105);
+    against_the_model(&leveled(1000).compression(ByLevel::all(Compression::None)), 100..by_depth(101, 105));
 }
 
 #[test]
@@ -97,7 +98,7 @@ fn tiered_keeps_every_answer() {
         .compaction(CompactionStrategy::tiered())
         .compression(ByLevel::all(Compression::None))
         .block_bytes(256);
-    against_the_model(&options, 200..205);
+    against_the_model(&options, 200..by_depth(201, 205));
 }
 
 #[test]
@@ -357,7 +358,7 @@ fn a_flush_in_the_middle_of_a_merge_stays_above_it() {
     for strategy in [leveled(1500).compaction, CompactionStrategy::tiered()] {
         let mut random = Random(77);
         let mut store = Store::new(leveled(1500).compaction(strategy));
-        for round in 0..40 {
+        for round in 0..by_depth(12, 40) {
             for step in 0..100 {
                 let (a, b) = (random.below(300), random.below(300));
                 match random.below(12) {

@@ -8,6 +8,7 @@ use esker_format_block::BlockFormat;
 use esker_format_plain::PlainFormat;
 use esker_table::key::compare;
 use esker_table::{LookupKey, TableFormat};
+use esker_test_depth::by_depth;
 use std::sync::Arc;
 
 /// Makes random moves and compares the cursor with `expected`. `at` is the index of the current entry. Without a current entry,
@@ -222,7 +223,7 @@ fn with_seeds(check: fn(u64)) {
     let number = |name| std::env::var(name).ok().and_then(|s| s.parse::<u64>().ok());
     let (from, count) = match number("ESKER_SEED") {
         Some(seed) => (seed, number("ESKER_SEEDS").unwrap_or(1)),
-        None => (0, number("ESKER_SEEDS").unwrap_or(200)),
+        None => (0, number("ESKER_SEEDS").unwrap_or(by_depth(30, 200))),
     };
     for seed in from..from + count {
         if let Err(panic) = std::panic::catch_unwind(|| check(seed)) {

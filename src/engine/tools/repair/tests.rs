@@ -10,6 +10,7 @@ use crate::wal::{self, Segment};
 use crate::write::batch::{PayloadHeader, decode_payload};
 use esker_table::codec::varint;
 use esker_table::{Fragments, Kind, RangeTombstone, Slice, Trailer};
+use esker_test_depth::by_depth;
 
 mod unknown;
 
@@ -580,7 +581,7 @@ fn a_repair_that_is_interrupted_can_be_repeated() {
         let expected = read(&store.env);
         assert_eq!(expected, store.model, "the log still has what the damaged table lost");
         // Fail all calls that change something, and some of the many reads.
-        for at in (from..to).filter(|at| to - at < 150 || at % 17 == 0) {
+        for at in (from..to).filter(|at| to - at < 150 || at % 17 == 0).step_by(by_depth(11, 1)) {
             let (store, _) = prepare();
             store.env.fail_at(at, Fault::Stop);
             if run(&store.env).is_ok() {

@@ -3,11 +3,11 @@
 
 use super::cluster::{Cluster, esker_cluster, http, info};
 use super::connection::Answer;
-use super::process::{Addresses, Process, Settings};
+use super::process::{Addresses, PATIENCE, Process, Settings};
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 fn ok() -> Answer {
     Answer::Word("OK".to_owned())
@@ -94,7 +94,10 @@ fn back_up(cluster: &Cluster, name: &str) -> (Vec<Output>, usize) {
                 thread::sleep(super::pause());
             }
         });
-        thread::sleep(Duration::from_secs(1));
+        let end = Instant::now() + PATIENCE;
+        while written.load(Ordering::Relaxed) < 20 && Instant::now() < end {
+            thread::sleep(Duration::from_millis(50));
+        }
         let before = written.load(Ordering::Relaxed);
         let make = |node: &Process| esker_cluster(node.settings.addresses.http, &["checkpoint", name]);
         let outputs = cluster.nodes.iter().map(make).collect();

@@ -2,7 +2,7 @@
 //! in a running cluster.
 
 use super::cluster::{Cluster, certify, esker, flags, info, printed, secured};
-use super::connection::{Answer, request, trusting};
+use super::connection::{Answer, trusting};
 use super::process::{Addresses, PATIENCE, Process, Settings};
 use rustls::ClientConnection;
 use rustls::pki_types::CertificateDer;
@@ -10,7 +10,6 @@ use rustls::pki_types::pem::PemObject as _;
 use std::net::{SocketAddr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::Path;
-use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
