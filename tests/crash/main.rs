@@ -105,7 +105,9 @@ impl Scenario {
                     loop {
                         let index = next.fetch_add(1, Ordering::Relaxed);
                         let Some(call) = self.calls.get(index as usize) else { return };
-                        if only_at().map_or(!full() && index % by_depth(17, 1) != 0, |at| at != index) {
+                        if only_at()
+                            .map_or(!full() && !index.is_multiple_of(by_depth(17, 1)), |at| at != index)
+                        {
                             continue;
                         }
                         let result = catch_unwind(AssertUnwindSafe(|| each(call, &count)))

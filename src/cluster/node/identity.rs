@@ -237,7 +237,8 @@ impl OwnIdentity {
         if remembered <= identity.claim.max(self.announced) {
             return;
         }
-        if !protected!(cluster.config, Incarnations) || !protected!(cluster.config, Marks) {
+        let protections = [protected!(cluster.config, Incarnations), protected!(cluster.config, Marks)];
+        if protections.contains(&false) {
             return;
         }
         if self.rebuilt {

@@ -377,7 +377,8 @@ impl Keyspace {
     /// Makes background work remove [expired keys](Keyspace::put_expiring) from the disk soon, even if nobody writes. This holds until
     /// the store is closed. A keyspace of up to 16 MiB is then compacted when a key has expired, and a larger one is flushed. After
     /// that, it rests for four seconds per MiB. Has no effect with [`Fifo`](crate::CompactionStrategy::Fifo), or in a store with a
-    /// [size limit](crate::Builder::in_memory_limited), which counts its expired keys itself.
+    /// [size limit](crate::Builder::in_memory_limited), which counts its expired keys itself. Purges share their threads with
+    /// compactions, so a long compaction delays them.
     pub fn purge_expired_keys(&self) {
         if self.handle.limit.is_none() {
             std_lock(&self.state.purge_at).get_or_insert(Duration::ZERO);

@@ -33,9 +33,9 @@ pub(super) fn is_purged(keyspace: &KeyspaceState) -> bool {
     std_try_lock(&keyspace.purge_at).is_none_or(|at| at.is_some())
 }
 
-/// Purges one keyspace in which a key has expired. Returns whether there was any work.
-pub(super) fn purge_once(core: &Core) -> bool {
-    let env = &core.store.env;
+/// Purges each keyspace in which a key has expired, once. Returns whether there was any work.
+pub(super) fn purge_due(core: &Core) -> bool {
+    let (env, mut has_worked) = (&core.store.env, false);
     for keyspace in core.all_keyspaces() {
         // The lock keeps other threads from the same purge.
         let Some(mut purge_at) = std_try_lock(&keyspace.purge_at) else { continue };
@@ -52,9 +52,9 @@ pub(super) fn purge_once(core: &Core) -> bool {
             continue;
         };
         *purge_at = Some(env.monotonic() + LEAST_PAUSE + Duration::from_secs(bytes / BYTES_PER_SECOND));
-        return true;
+        has_worked = true;
     }
-    false
+    has_worked
 }
 
 /// Compacts a small keyspace, or flushes a large one. Returns the size of the keyspace before that.
@@ -134,6 +134,25 @@ mod tests {
         let db = store(&env, 10_000);
         db.purge_expired_keys();
         assert_eq!([Duration::ZERO, SECOND].map(|time| expired_after(&env, &db, time)), [0, 1]);
+    }
+
+    #[test]
+    fn purges_that_are_always_due_hold_up_neither_each_other_nor_compactions() {
+        let env = SimEnv::new();
+        let db = store(&env, 0);
+        let purged = ["a", "b"].map(|name| db.create_keyspace(name, KeyspaceOptions::new()).unwrap());
+        purged.iter().for_each(|keyspace| keyspace.purge_expired_keys());
+        db.step_background().unwrap();
+        for round in 1..=12 {
+            for keyspace in &purged {
+                keyspace.put_expiring("key", "", SECOND).unwrap();
+            }
+            db.put("lasting", [round as u8]).and_then(|()| db.keyspace("default")?.flush()).unwrap();
+            env.advance(2 * SECOND);
+            db.step_background().unwrap();
+            assert_eq!(db.stats().expired, 2 * round);
+        }
+        assert!(db.stats().keyspaces[0].levels[0].tables < 8);
     }
 
     #[test]

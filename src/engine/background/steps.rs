@@ -2,7 +2,7 @@
 
 use super::flush::flush_pending;
 use super::outdated::rewrite_outdated;
-use super::purge::purge_once;
+use super::purge::purge_due;
 use super::scheduler::compact_once;
 use super::space::{count_droppable, seal_expired, seal_for_space};
 use crate::error::Result;
@@ -36,16 +36,18 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
     flush_pending(core)
 }
 
-/// Purges expired keys, or runs the compactions that are needed most. If there are none, counts the entries that merges could drop, or rewrites a
-/// table that the keyspace's collector reports as outdated. Returns whether there was any work.
+/// Purges expired keys, and runs the compactions that are needed most. If there are none, counts the entries that merges could
+/// drop, or rewrites a table that the keyspace's collector reports as outdated. Returns whether there was any work.
 pub(super) fn compact_step(core: &Core) -> Result<bool> {
     core.store.health.check_writable()?;
     core.committer.trim_closed_segments();
     let is_paused = core.store.health.table_space.is_paused(core.store.env.monotonic());
-    if !is_paused
-        && (purge_once(core) || compact_once(core)? || count_droppable(core) || rewrite_outdated(core)?)
-    {
-        return Ok(true);
+    if !is_paused {
+        // Some purge may always be due, so a compaction follows in the same step.
+        let has_purged = purge_due(core);
+        if compact_once(core)? || count_droppable(core) || rewrite_outdated(core)? || has_purged {
+            return Ok(true);
+        }
     }
     core.share_memory(true);
     core.remove_obsolete();

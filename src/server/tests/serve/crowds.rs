@@ -83,12 +83,13 @@ fn clients_over_the_limit_get_an_error() {
 fn counters_are_exact_among_many_writers() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &["--durability", "buffered"]);
+    let rounds = esker_test_depth::by_depth(100, 500);
     let threads: Vec<_> = (0..8)
         .map(|t| {
             let mut client = server.client();
             std::thread::spawn(move || {
                 let mut set = 0;
-                for i in 0..500 {
+                for i in 0..rounds {
                     assert!(client.say("INCR n").starts_with(':'));
                     client.say("APPEND a x");
                     // Mixes blind writes with the read-modify-writes, which must stay exact.
@@ -104,7 +105,7 @@ fn counters_are_exact_among_many_writers() {
         .collect();
     let set: i64 = threads.into_iter().map(|t| t.join().unwrap()).sum();
     let mut client = server.client();
-    assert_eq!(client.say("GET n"), "$4000");
-    assert_eq!(client.say("STRLEN a"), ":4000");
-    assert_eq!(set, 500);
+    assert_eq!(client.say("GET n"), format!("${}", 8 * rounds));
+    assert_eq!(client.say("STRLEN a"), format!(":{}", 8 * rounds));
+    assert_eq!(set, rounds);
 }
