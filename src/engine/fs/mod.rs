@@ -81,7 +81,6 @@ fn within(file_len: u64, offset: u64, len: u64) -> io::Result<Range<usize>> {
 }
 
 /// Has no effect. Kept so that environments that implement it still compile.
-#[doc(hidden)]
 pub trait SpareTime: Send + Sync + fmt::Debug {
     /// Not called.
     fn may_return(&self) -> bool;
@@ -354,7 +353,6 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Never called. Kept so that environments that implement it still compile.
-    #[doc(hidden)]
     fn spare_time(&self) -> Option<Box<dyn SpareTime>> {
         None
     }

@@ -12,13 +12,15 @@ use crate::memtable::Gaps;
 use crate::sync::std_lock;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 
 /// The live snapshots of one store.
 pub(crate) struct SnapshotList {
     /// How many snapshots have each instant.
     live: Mutex<BTreeMap<Held, usize>>,
-    clock: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// It only reads. The wrapper keeps the public `ReadOptions` unwind safe.
+    clock: AssertUnwindSafe<Box<dyn Fn() -> u64 + Send + Sync>>,
 }
 
 /// The instant of a snapshot.
@@ -33,7 +35,7 @@ struct Held {
 impl SnapshotList {
     /// An empty list. `clock` returns the wall clock in milliseconds since 1970.
     pub(crate) fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Arc<SnapshotList> {
-        Arc::new(SnapshotList { live: Mutex::default(), clock: Box::new(clock) })
+        Arc::new(SnapshotList { live: Mutex::default(), clock: AssertUnwindSafe(Box::new(clock)) })
     }
 
     /// Adds a snapshot of the present, at the sequence number that `visible` returns. `visible` runs under the list's lock and
@@ -55,7 +57,7 @@ impl SnapshotList {
 
     fn add(self: &Arc<Self>, visible: &dyn Fn() -> SeqNo, latest: Option<u64>) -> Arc<SnapshotGuard> {
         let mut live = std_lock(&self.live);
-        let (seqno, now) = simultaneous(visible, &self.clock);
+        let (seqno, now) = simultaneous(visible, &self.clock.0);
         let held = Held { millis: now.min(latest.unwrap_or(now)), seqno, holds_later: latest.is_some() };
         *live.entry(held).or_insert(0) += 1;
         Arc::new(SnapshotGuard { held, list: self.clone(), gaps: Mutex::default() })
