@@ -152,7 +152,8 @@ mod tests {
             db.step_background().unwrap();
             assert_eq!(db.stats().expired, 2 * round);
         }
-        assert!(db.stats().keyspaces[0].levels[0].tables < 8);
+        let levels = db.stats().keyspaces.into_iter().flat_map(|keyspace| keyspace.levels);
+        assert!(levels.map(|level| level.tables).sum::<u64>() < 8);
     }
 
     #[test]
