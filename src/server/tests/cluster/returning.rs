@@ -20,8 +20,8 @@ fn a_node_that_left_joins_again() {
         cluster.nodes[0].say(&format!("DEL key-{n}")).unwrap();
         assert_eq!(cluster.nodes[0].say(&format!("SET key-{} new-value", n + 50)).unwrap().text(), "OK");
     }
-    let returned = Process::start(settings);
-    assert!(returned.log().contains("it joins as a new one"), "{}", returned.log());
+    let mut returned = Process::start(settings);
+    returned.until("say that it joins anew", |node| node.log().contains("it joins as a new one"));
     cluster.nodes.push(returned);
     wait_until_grown(&mut cluster, 3);
     for n in 0..100 {
