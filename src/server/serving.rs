@@ -1,7 +1,4 @@
-//! [`Incoming`] and [`Handler`]: the two arguments of the HTTP server that `tonic` brings.
-//!
-//! That server answers at the peer port and at the HTTP port. It is generic, and large. Both ports give it these two types, so it is
-//! compiled once.
+//! [`Handler`] answers the requests of the peer port or of the HTTP port. [`Incoming`] gives the gRPC server its connections.
 
 use crate::limited_listener::{LimitedListener, LimitedStream};
 use crate::tasks::Boxed;

@@ -1,16 +1,21 @@
 //! The connections of the HTTP port, and the [`Reply`] that each request gets.
 
-use crate::limited_listener::{IdleTimeout, LimitedListener};
-use crate::serving::{Handler, Incoming};
+use crate::limited_listener::{IdleTimeout, LimitedListener, LimitedStream};
+use crate::serving::Handler;
 use crate::tls::{Port, Tls};
 use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto::Builder;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderValue, Method, Response, StatusCode, header};
-use tonic::transport::Server;
+use tonic::codegen::http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use tonic::transport::server::Connected as _;
 
 /// The most connections at once.
 pub(crate) const CONNECTIONS: usize = 128;
@@ -19,11 +24,28 @@ pub(crate) const CONNECTIONS: usize = 128;
 /// closes once it has been idle for `silence`.
 pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, silence: Duration, handler: Handler) {
     let listener = LimitedListener::new(listener, CONNECTIONS, IdleTimeout::Any(silence), Port::Http, tls);
-    // Only a server that waits for a signal closes its connections when it is dropped.
-    let (server, never) = (Server::builder().accept_http1(true), std::future::pending());
-    if let Err(error) = server.serve_with_incoming_shutdown(handler, Incoming::of(listener), never).await {
-        tracing::error!("the HTTP listener ended: {error}");
+    // Not the server of `tonic`: it obeys the header `grpc-timeout`, and answers an expired request with the status 200.
+    let (_open, closed) = watch::channel(());
+    loop {
+        tokio::spawn(converse(listener.next().await, handler.clone(), closed.clone()));
     }
+}
+
+/// Answers the requests of one connection, until it ends or the sender of `closed` is dropped.
+async fn converse(stream: LimitedStream, Handler(handler): Handler, mut closed: watch::Receiver<()>) {
+    let caller = stream.connect_info();
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(caller.clone());
+        handler(request.map(Body::new))
+    });
+    let builder = Builder::new(TokioExecutor::new());
+    let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
+    // An error is the client's, and ends only this connection.
+    tokio::select! {
+        _ = connection.as_mut() => return,
+        _ = closed.changed() => connection.as_mut().graceful_shutdown(),
+    }
+    let _ = connection.await;
 }
 
 /// The body of a response. The default is none.

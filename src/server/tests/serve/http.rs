@@ -29,6 +29,10 @@ fn health_metrics_and_status() {
     );
     assert_eq!(get(server.http, "/healthz"), (200, "ok\n".to_owned()));
     assert_eq!(get(server.http, "/readyz"), (200, "ready\n".to_owned()));
+    // The header of another protocol must not turn a slow answer into an empty 200.
+    for path in ["/status", "/metrics", "/safe-to-stop"] {
+        assert_ne!(ask(server.http, &format!("GET {path}"), "grpc-timeout: 0n\r\n").1, "", "{path}");
+    }
     let (status, metrics) = get(server.http, "/metrics");
     assert_eq!(status, 200);
     for line in [
