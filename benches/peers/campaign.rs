@@ -1,6 +1,6 @@
 //! [`Campaign`]: runs measurements in several rounds, each in a child process.
 
-use crate::command::{Size, Task};
+use crate::command::{Case, Size, Task};
 use crate::confinement::Confinement;
 use crate::lines::Out;
 use crate::measured::Measured;
@@ -20,8 +20,7 @@ const SIGABRT: i32 = 6;
 /// What to measure, and where.
 #[derive(Debug)]
 pub(crate) struct Campaign {
-    pub(crate) size: Size,
-    pub(crate) value_size: usize,
+    pub(crate) case: Case,
     pub(crate) dir: PathBuf,
     pub(crate) peers: Vec<PeerName>,
     pub(crate) workloads: Vec<Workload>,
@@ -94,7 +93,7 @@ impl Campaign {
 
     fn measure(&self, peer: PeerName, workload: Workload) -> Result<Measured> {
         let own = self.dir.join(peer.name()).join("run");
-        let dir = match workload.start() {
+        let dir = match workload.start_in(self.case.tree) {
             Start::Loaded => self.loaded(peer),
             Start::Empty => empty(own)?,
             Start::Copied => {
@@ -115,12 +114,15 @@ impl Campaign {
 
     /// Runs a child process, and returns its output.
     fn child(&self, task: Task, peer: PeerName, workload: Workload, dir: &Path) -> Result<String> {
-        let Size { keys, seconds, cache, write_buffer, memory_limit } = &self.size;
+        let Case { size, value_size, data, tree } = &self.case;
+        let Size { keys, seconds, cache, write_buffer, memory_limit, file } = size;
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args(["child", &task.name(), &peer.name(), &workload.name()])
             .arg(dir)
-            .args(["--keys", &keys.to_string(), "--value-size", &self.value_size.to_string()])
+            .args(["--keys", &keys.to_string(), "--value-size", &value_size.to_string()])
+            .args(["--data", &data.name(), "--tree", &tree.name()])
+            .args(file.iter().flat_map(|file| ["--file".as_ref(), file.as_os_str()]))
             .args(["--seconds", &seconds.to_string(), "--cache", &cache.to_string()])
             .args(["--write-buffer", &write_buffer.to_string()])
             .stdin(Stdio::null())

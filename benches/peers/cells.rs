@@ -1,9 +1,11 @@
-//! [`Group`]: measurements with the same value size, number of records and memory limit. It has them by workload and by peer (a
+//! [`Group`]: measurements with the same data, tree, number of records and memory limit. It has them by workload and by peer (a
 //! compared store), with their medians.
 
+use crate::data::Data;
 use crate::measured::Measured;
+use crate::named::Named as _;
 use crate::peer::PeerName;
-use crate::workload::Workload;
+use crate::workload::{Tree, Workload};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -17,18 +19,20 @@ pub(crate) struct Group<'a> {
 
 /// What distinguishes groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Kind {
-    memory_limit_mib: Option<u64>,
-    value_bytes: usize,
-    keys: u64,
+pub(crate) struct Kind {
+    pub(crate) memory_limit_mib: Option<u64>,
+    pub(crate) data: Data,
+    pub(crate) value_bytes: usize,
+    pub(crate) keys: u64,
+    pub(crate) tree: Tree,
 }
 
-/// All groups, sorted by memory limit, value size and number of records. Those without a memory limit come first.
+/// All groups, sorted by memory limit, data, number of records and tree. Those without a memory limit come first.
 pub(crate) fn groups(measured: &[Measured]) -> Vec<Group<'_>> {
     let mut kinds: BTreeMap<Kind, BTreeMap<(Workload, PeerName), Vec<&Measured>>> = BTreeMap::new();
     for one in measured {
-        let Measured { memory_limit_mib, value_bytes, keys, .. } = *one;
-        let cells = kinds.entry(Kind { memory_limit_mib, value_bytes, keys }).or_default();
+        let Measured { memory_limit_mib, data, tree, value_bytes, keys, .. } = *one;
+        let cells = kinds.entry(Kind { memory_limit_mib, data, tree, value_bytes, keys }).or_default();
         cells.entry((one.workload, one.peer)).or_default().push(one);
     }
     let group = |(kind, cells): (Kind, BTreeMap<(Workload, PeerName), Vec<_>>)| {
@@ -67,8 +71,16 @@ impl<'a> Group<'a> {
 
 impl fmt::Display for Group<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Kind { memory_limit_mib, value_bytes, keys } = self.kind;
-        write!(f, "values of {value_bytes} bytes, {keys} records")?;
+        self.kind.fmt(f)
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Kind { memory_limit_mib, data, tree, value_bytes, keys } = *self;
+        let values =
+            if data.is_sized() { format!(" with values of {value_bytes} bytes") } else { String::new() };
+        write!(f, "{}{values}, {keys} records, {}", data.name(), tree.name())?;
         memory_limit_mib.map_or(Ok(()), |limit| write!(f, ", {limit} MiB of memory"))
     }
 }
@@ -124,9 +136,9 @@ mod tests {
         assert_eq!(
             names,
             [
-                "values of 100 bytes, 5000 records",
-                "values of 1024 bytes, 500 records",
-                "values of 100 bytes, 5000 records, 64 MiB of memory"
+                "db-bench with values of 100 bytes, 5000 records, loaded",
+                "db-bench with values of 1024 bytes, 500 records, loaded",
+                "db-bench with values of 100 bytes, 5000 records, loaded, 64 MiB of memory"
             ]
         );
         let groups = groups(&all);

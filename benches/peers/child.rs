@@ -1,5 +1,6 @@
 //! What a child process does with one store: it runs a workload and measures it, fills the store, or writes to it and aborts.
 
+use crate::cells::Kind;
 use crate::files;
 use crate::latency::Quantiles;
 use crate::measured::Measured;
@@ -7,11 +8,10 @@ use crate::pace::longfill;
 use crate::peer::{Peer, PeerName, Result, Setup};
 use crate::spent::Spent;
 use crate::work::{Scale, work};
-use crate::workload::{Start, Workload};
-use esker_tools::bench::Done;
+use crate::workload::{Start, Tree, Workload};
 use esker_tools::bench::latency::{histogram, nanos};
 use esker_tools::bench::process::MemoryWatch;
-use esker_tools::bench::record::{KEY_LEN, is_value_of, key};
+use esker_tools::bench::{Dataset, Done};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -24,16 +24,17 @@ pub(crate) fn measure(
     workload: Workload,
     dir: &Path,
     setup: Setup,
-    scale: Scale,
-    memory_limit_mib: Option<u64>,
+    scale: Scale<'_>,
+    kind: Kind,
 ) -> Result<Measured> {
+    let Kind { memory_limit_mib, data, value_bytes, keys, tree } = kind;
     // With a memory limit, the measurement is about reads from the device, so no file may be in the system's cache.
     match memory_limit_mib {
         Some(_) => files::cool(dir)?,
         None if workload.start() != Start::Empty => files::warm(dir)?,
         None => {}
     }
-    let data = scale.dataset();
+    let records = scale.dataset()?;
     let before_opening = Spent::now();
     let (store, opened) = open(peer, dir, setup)?;
     let before = if workload == Workload::Reopen { before_opening } else { Spent::now() };
@@ -41,8 +42,8 @@ pub(crate) fn measure(
     let watch = MemoryWatch::start();
     let (done, mut long) = match workload {
         Workload::Reopen => (opened, None),
-        Workload::Longfill => longfill(&*store, scale, &data?).map(|(done, long)| (done, Some(long)))?,
-        _ => (work(&*store, workload, scale, &data?)?, None),
+        Workload::Longfill => longfill(&*store, scale, &records).map(|(done, long)| (done, Some(long)))?,
+        _ => (work(&*store, workload, scale, &records)?, None),
     };
     let syncs = store.syncs().zip(syncs_before).map(|(after, before)| after - before);
     let settling = Instant::now();
@@ -61,8 +62,10 @@ pub(crate) fn measure(
     Ok(Measured {
         peer,
         workload,
-        keys: scale.keys,
-        value_bytes: scale.value_bytes,
+        data,
+        tree,
+        keys,
+        value_bytes,
         memory_limit_mib,
         operations: done.operations,
         seconds,
@@ -73,7 +76,9 @@ pub(crate) fn measure(
         p9999_us: latencies.p9999_us,
         max_us: latencies.max_us,
         cut_short: workload.writes_all().is_some_and(|times| done.operations < times * scale.keys),
-        kept: (workload == Workload::Reopen).then(|| kept(&*store, killed_keys(scale))).transpose()?,
+        kept: (workload == Workload::Reopen)
+            .then(|| kept(&*store, &records, killed_keys(&records)))
+            .transpose()?,
         settle_s,
         beside_ops_per_s: done.beside,
         peak_anon_bytes: peak.map(|peak| peak.anon),
@@ -89,7 +94,7 @@ pub(crate) fn measure(
 }
 
 /// Fills a store with all records in random order.
-pub(crate) fn load(peer: PeerName, dir: &Path, setup: Setup, scale: Scale) -> Result<()> {
+pub(crate) fn load(peer: PeerName, dir: &Path, setup: Setup, scale: Scale<'_>) -> Result<()> {
     let store = peer.open(dir, setup)?;
     // Writes all records, without a time limit.
     work(
@@ -98,20 +103,27 @@ pub(crate) fn load(peer: PeerName, dir: &Path, setup: Setup, scale: Scale) -> Re
         Scale { time: Duration::from_secs(1 << 30), ..scale },
         &scale.dataset()?,
     )?;
+    if scale.tree == Tree::Compacted {
+        store.compact()?;
+    }
     store.settle()
 }
 
 /// Writes records to a store and aborts.
-pub(crate) fn be_killed(peer: PeerName, dir: &Path, setup: Setup, scale: Scale) -> Result<()> {
+pub(crate) fn be_killed(peer: PeerName, dir: &Path, setup: Setup, scale: Scale<'_>) -> Result<()> {
     let store = peer.open(dir, setup)?;
-    let scale = Scale { keys: killed_keys(scale), ..scale };
-    work(&*store, Workload::Fillrandom, scale, &scale.dataset()?)?;
+    let records = scale.dataset()?;
+    let keys = killed_keys(&records);
+    work(&*store, Workload::Fillrandom, Scale { keys, ..scale }, &Dataset::shaped(keys, records.shape, 0))?;
     std::process::abort();
 }
 
 /// How many records a store had received when its process was killed.
-fn killed_keys(scale: Scale) -> u64 {
-    KILLED_BYTES / (scale.value_bytes as u64 + KEY_LEN as u64)
+fn killed_keys(records: &Dataset) -> u64 {
+    let (mut key, mut value) = (Vec::new(), Vec::new());
+    records.shape.key(0, &mut key);
+    records.shape.value(0, &key, 0, &mut value);
+    (KILLED_BYTES / (key.len() + value.len()) as u64).max(1)
 }
 
 /// Opens a store, and measures the time until the first read.
@@ -126,11 +138,12 @@ fn open(peer: PeerName, dir: &Path, setup: Setup) -> Result<(Box<dyn Peer>, Done
 }
 
 /// Which part of the first `records` records a store still has, from 0 to 1.
-fn kept(store: &dyn Peer, records: u64) -> Result<f64> {
-    let mut kept = 0;
+fn kept(store: &dyn Peer, data: &Dataset, records: u64) -> Result<f64> {
+    let (mut kept, mut key) = (0, Vec::new());
     for number in 0..records {
         let mut is_right = false;
-        store.get(&key(number), &mut |value| is_right = is_value_of(number, value))?;
+        data.shape.key(number, &mut key);
+        store.get(&key, &mut |value| is_right = data.shape.is_record(number, &key, value))?;
         kept += u64::from(is_right);
     }
     Ok(kept as f64 / records as f64)

@@ -1,9 +1,11 @@
 //! [`Command`]: the command line.
 
+use crate::cells::Kind;
+use crate::data::Data;
 use crate::header::Settings;
 use crate::peer::{PeerName, Result};
 use crate::work::Scale;
-use crate::workload::Workload;
+use crate::workload::{Tree, Workload};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use esker_tools::bench::record::KEY_LEN;
 use std::path::PathBuf;
@@ -49,13 +51,41 @@ pub(crate) struct Size {
     /// workload. This needs control groups, and usually root. [default: no limit]
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..1 << 30))]
     pub(crate) memory_limit: Option<u64>,
+    /// The pairs for `--data file`: lines of a key, a tab and a value.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) file: Option<PathBuf>,
+}
+
+/// What one campaign measures on.
+#[derive(Args, Debug)]
+pub(crate) struct Case {
+    #[command(flatten)]
+    pub(crate) size: Size,
+    /// Bytes of a value.
+    #[arg(long, value_name = "B", default_value_t = 100)]
+    pub(crate) value_size: usize,
+    /// The kind of keys and values.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) data: Data,
+    /// The state of a filled store.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) tree: Tree,
+}
+
+impl Case {
+    pub(crate) fn scale(&self) -> Scale<'_> {
+        let Case { size: Size { keys, seconds, ref file, .. }, value_size, data, tree } = *self;
+        let time = Duration::from_secs(seconds);
+        Scale { keys, value_bytes: value_size, time, data, tree, file: file.as_deref() }
+    }
+
+    pub(crate) fn kind(&self) -> Kind {
+        let Case { size: Size { keys, memory_limit, .. }, value_size, data, tree } = *self;
+        Kind { memory_limit_mib: memory_limit, data, value_bytes: value_size, keys, tree }
+    }
 }
 
 impl Size {
-    pub(crate) fn scale(&self, value_bytes: usize) -> Scale {
-        Scale { keys: self.keys, value_bytes, time: Duration::from_secs(self.seconds) }
-    }
-
     /// The same settings for values of another size, with as many records as take the same space.
     pub(crate) fn with_values(&self, first: usize, value_size: usize) -> Size {
         let record = |value_size: usize| KEY_LEN as u128 + value_size as u128;
@@ -68,10 +98,16 @@ impl Size {
 pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) size: Size,
-    /// Bytes of a value, half of them compressible. Several sizes give one campaign each. For a later size B there are keys * (16
+    /// Bytes of a value in `db-bench` and `random`. Several sizes give one campaign each. For a later size B there are keys * (16
     /// + first) / (16 + B) records, which take the same space.
     #[arg(long, value_name = "B", value_delimiter = ',', default_value = "100")]
     pub(crate) value_size: Vec<usize>,
+    /// The kinds of keys and values. Each gives one campaign.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "db-bench")]
+    pub(crate) data: Vec<Data>,
+    /// The states of a filled store. Each gives one campaign.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "loaded")]
+    pub(crate) tree: Vec<Tree>,
     /// The directory for the stores. Its contents are overwritten.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: PathBuf,
@@ -81,7 +117,7 @@ pub(crate) struct Run {
     /// The stores. [default: all that are built in]
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) peers: Vec<PeerName>,
-    /// The workloads. [default: all except longfill]
+    /// The workloads. [default: those before longfill]
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) workloads: Vec<Workload>,
     /// The file for all measurements, with one line of JSON each.
@@ -102,12 +138,33 @@ impl Run {
         }
     }
 
+    /// Each kind of data with each size of values and each tree.
+    ///
+    /// # Errors
+    /// If the file of pairs cannot be read.
+    pub(crate) fn cases(&self) -> Result<Vec<Case>> {
+        let mut cases = Vec::new();
+        for &data in &self.data {
+            data.shape(self.size.keys, 0, self.size.file.as_deref())?;
+            for &value_size in self.value_size.iter().take(if data.is_sized() { usize::MAX } else { 1 }) {
+                let size = self.size.with_values(self.value_size[0], value_size);
+                cases.extend(self.tree.iter().map(|&tree| Case {
+                    size: size.clone(),
+                    value_size,
+                    data,
+                    tree,
+                }));
+            }
+        }
+        Ok(cases)
+    }
+
     pub(crate) fn workloads(&self) -> Vec<Workload> {
         if self.workloads.is_empty() { Workload::defaults() } else { self.workloads.clone() }
     }
 
     pub(crate) fn settings(&self) -> Settings {
-        let Size { keys, seconds, cache, write_buffer, memory_limit } = self.size;
+        let Size { keys, seconds, cache, write_buffer, memory_limit, .. } = self.size;
         Settings {
             keys,
             value_bytes: self.value_size.clone(),
@@ -155,10 +212,7 @@ pub(crate) struct Child {
     pub(crate) workload: Workload,
     pub(crate) dir: PathBuf,
     #[command(flatten)]
-    pub(crate) size: Size,
-    /// Bytes of a value, half of them compressible.
-    #[arg(long, value_name = "B", default_value_t = 100)]
-    pub(crate) value_size: usize,
+    pub(crate) case: Case,
 }
 
 #[cfg(test)]

@@ -49,6 +49,8 @@ fn one(workload: Workload, peer: PeerName, place: f64) -> Measured {
     Measured {
         peer,
         workload,
+        data: Default::default(),
+        tree: Default::default(),
         keys: 5000,
         value_bytes: 100,
         memory_limit_mib: None,

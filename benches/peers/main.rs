@@ -8,6 +8,7 @@
 //! | [`command`] | the command line |
 //! | [`named`] | names of options, for the command line and tables |
 //! | [`peer`] | the compared stores, called peers, behind one trait |
+//! | [`data`] | the kinds of keys and values |
 //! | [`workload`] | the workloads by name, and what each needs |
 //! | [`work`] | runs a workload, with the operations and the runner of `esker_tools::bench` |
 //! | [`pace`] | the workload with paced writes |
@@ -37,6 +38,7 @@ mod cells;
 mod child;
 mod command;
 mod confinement;
+mod data;
 mod date;
 mod device;
 #[cfg(test)]
@@ -70,7 +72,7 @@ use lines::{Lines, Out};
 use peer::{Result, Setup};
 use std::process::ExitCode;
 
-/// Runs a campaign for each size of values, and prints the tables of all.
+/// Runs a campaign for each kind of data, tree and size of values, and prints the tables of all.
 fn run(run: &Run) -> Result<()> {
     let (peers, workloads) = (run.peers()?, run.workloads());
     if let Some(limit) = run.size.memory_limit {
@@ -81,19 +83,10 @@ fn run(run: &Run) -> Result<()> {
     let mut out = Out::create(run.out.as_deref())?;
     out.write(&header)?;
     let mut outcome = Outcome::default();
-    for value_size in &run.value_size {
-        let first = run.value_size.first().unwrap_or(value_size);
-        let campaign = Campaign {
-            size: run.size.with_values(*first, *value_size),
-            value_size: *value_size,
-            dir: run.dir.clone(),
-            peers: peers.clone(),
-            workloads: workloads.clone(),
-        };
-        if run.value_size.len() > 1 {
-            eprintln!("values of {value_size} bytes, {} records", campaign.size.keys);
-        }
-        campaign.run(run.rounds, &mut out, &mut outcome)?;
+    for case in run.cases()? {
+        eprintln!("{}", case.kind());
+        let (dir, peers, workloads) = (run.dir.clone(), peers.clone(), workloads.clone());
+        Campaign { case, dir, peers, workloads }.run(run.rounds, &mut out, &mut outcome)?;
     }
     print!("{}", table::of(&[header], &outcome.measured));
     match outcome.failed {
@@ -120,7 +113,8 @@ fn plot(plot: &Plot) -> Result<()> {
 }
 
 fn child(child: &Child) -> Result<()> {
-    let Child { task, peer, workload, dir, size, value_size } = child;
+    let Child { task, peer, workload, dir, case } = child;
+    let size = &case.size;
     let _confinement = size.memory_limit.map(|limit| Confinement::enter(limit << 20)).transpose()?;
     std::fs::create_dir_all(dir)?;
     let setup = Setup {
@@ -128,14 +122,15 @@ fn child(child: &Child) -> Result<()> {
         write_buffer: size.write_buffer << 20,
         synced: workload.is_synced() && *task == Task::Measure,
         limited: size.memory_limit.is_some(),
+        large_values: case.data.is_sized() && case.value_size >= peer::LARGE_VALUE,
         extra: workload.extra().filter(|_| *task == Task::Measure),
     };
-    let scale = size.scale(*value_size);
+    let scale = case.scale();
     match task {
         Task::Load => child::load(*peer, dir, setup, scale),
         Task::Die => child::be_killed(*peer, dir, setup, scale),
         Task::Measure => {
-            let measured = child::measure(*peer, *workload, dir, setup, scale, size.memory_limit)?;
+            let measured = child::measure(*peer, *workload, dir, setup, scale, case.kind())?;
             println!("{}", serde_json::to_string(&measured)?);
             Ok(())
         }

@@ -1,9 +1,10 @@
 //! [`Measured`]: the results of one measurement, as a line of JSON.
 
+use crate::data::Data;
 use crate::latency::Quantiles;
 use crate::peer::PeerName;
 use crate::series::Second;
-use crate::workload::Workload;
+use crate::workload::{Tree, Workload};
 use serde::{Deserialize, Serialize};
 
 /// The results of one workload on one peer.
@@ -11,6 +12,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Measured {
     pub(crate) peer: PeerName,
     pub(crate) workload: Workload,
+    #[serde(default)]
+    pub(crate) data: Data,
+    #[serde(default)]
+    pub(crate) tree: Tree,
     pub(crate) keys: u64,
     pub(crate) value_bytes: usize,
     /// The memory limit of the process, which includes the system's cache of its files.

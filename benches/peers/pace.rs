@@ -40,7 +40,7 @@ pub(crate) struct Long {
 }
 
 /// Writes at full speed and then at a fixed rate, while another thread reads.
-pub(crate) fn longfill(peer: &dyn Peer, scale: Scale, data: &Dataset) -> Result<(Done, Long)> {
+pub(crate) fn longfill(peer: &dyn Peer, scale: Scale<'_>, data: &Dataset) -> Result<(Done, Long)> {
     let (mut writer, mut reader) = (Thread::new(peer, data, 0), Thread::new(peer, data, 1));
     let began = Instant::now();
     // The reader runs during the fill too. It takes processor time, so without it the measured rate would be too high to sustain.
@@ -118,7 +118,7 @@ fn beside_reads<T>(
 impl Long {
     /// Measures the same reads on an otherwise idle store. Before that, it reads for half as long without measuring, because the
     /// last writes have not been read yet.
-    pub(crate) fn read_idle(&mut self, peer: &dyn Peer, scale: Scale) -> Result<()> {
+    pub(crate) fn read_idle(&mut self, peer: &dyn Peer, scale: Scale<'_>) -> Result<()> {
         let (shortest, longest) = IDLE_SECONDS;
         let time = (scale.time / 6).clamp(Duration::from_secs(shortest), Duration::from_secs(longest));
         let data = scale.dataset()?;
@@ -137,7 +137,7 @@ impl Long {
 fn fill(
     writer: &mut Thread<'_>,
     began: Instant,
-    scale: Scale,
+    scale: Scale<'_>,
     there: &AtomicU64,
     stop: &AtomicBool,
 ) -> Result<(u64, Vec<Sample>, Histogram<u64>)> {
@@ -241,8 +241,9 @@ mod tests {
     use super::*;
     use crate::peer::{Order, PeerName, Setup, Store, Visit};
 
-    const SETUP: Setup = Setup { cache: 0, write_buffer: 0, synced: false, limited: false, extra: None };
-    const SCALE: Scale = Scale { keys: 1000, value_bytes: 100, time: Duration::from_millis(300) };
+    const SETUP: Setup =
+        Setup { cache: 0, write_buffer: 0, synced: false, limited: false, large_values: false, extra: None };
+    const SCALE: Scale<'_> = Scale::small(1000, Duration::from_millis(300));
 
     #[test]
     fn writes_that_wait_for_others_count_from_when_they_were_due() {

@@ -38,6 +38,10 @@ pub(crate) enum Workload {
     Seekrandom10,
     /// Reads 100 records from a random one on.
     Seekrandom100,
+    /// Reads the 8 records between two bounds. In `paths` these are the records of one user.
+    Range8,
+    /// Gets 100 random records with one call. The rate counts records.
+    Multiget100,
     /// Gets random records while another thread overwrites.
     Readwhilewriting,
     /// Writes random records. Each is synced before the next.
@@ -60,7 +64,7 @@ pub(crate) enum Workload {
     Reopen,
     /// Writes at full speed, and then at 70 % of that rate with concurrent reads, second by second. Runs only if it is named.
     Longfill,
-    /// Adds 1 to random counters by a merge operator. Runs only if it is named, as do the next three.
+    /// Adds 1 to random counters by a merge operator. Runs only if it is named, as do all that follow.
     Counters,
     /// Reads two random records and writes both, in an optimistic, serializable transaction.
     Transactions,
@@ -68,6 +72,27 @@ pub(crate) enum Workload {
     Transactions2,
     /// The same reads and writes without a transaction: two gets and a batch.
     Unchecked,
+    /// Writes every record in one transaction, in random order.
+    Bulkload,
+    /// Counts the records. The rate counts records.
+    Len,
+    /// Reads the records in order, and deletes every second one.
+    Retain,
+    /// Reads and deletes the first record, until none is left.
+    Pops,
+}
+
+/// The state of a filled store when a workload begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Tree {
+    /// After a random load and a full compaction.
+    Compacted,
+    /// After a random load, when background work has ended.
+    #[default]
+    Loaded,
+    /// As `loaded`, and another thread overwrites records during each workload that only reads.
+    Written,
 }
 
 /// The store with which a workload starts.
@@ -93,12 +118,24 @@ impl Workload {
         use Workload as W;
         match self {
             W::Fillseq | W::Fillrandom | W::Fillrandom2 | W::Fillbatch100 | W::Overwrite3 => Start::Empty,
-            W::Syncedputs | W::Syncedputs8 | W::Longfill | W::Counters => Start::Empty,
+            W::Syncedputs | W::Syncedputs8 | W::Longfill | W::Counters | W::Bulkload => Start::Empty,
             W::Readrandom | W::Readrandom2 | W::Readmissing | W::Readseq | W::Readreverse => Start::Loaded,
-            W::Seekrandom10 | W::Seekrandom100 | W::YcsbC => Start::Loaded,
+            W::Seekrandom10 | W::Seekrandom100 | W::Range8 | W::Multiget100 | W::YcsbC | W::Len => {
+                Start::Loaded
+            }
             W::Reopen => Start::Killed,
             _ => Start::Copied,
         }
+    }
+
+    /// Whether another thread overwrites records meanwhile.
+    pub(crate) fn has_writer(self, tree: Tree) -> bool {
+        self == Workload::Readwhilewriting || tree == Tree::Written && self.start() == Start::Loaded
+    }
+
+    /// Like [`start`](Workload::start), but a writing thread needs a copy too.
+    pub(crate) fn start_in(self, tree: Tree) -> Start {
+        if self.has_writer(tree) { Start::Copied } else { self.start() }
     }
 
     pub(crate) fn threads(self) -> u64 {
@@ -132,14 +169,20 @@ impl Workload {
         use Workload as W;
         match self {
             W::Fillseq | W::Fillrandom | W::Fillrandom2 | W::Fillbatch100 | W::Deleterandom => Some(1),
+            W::Bulkload | W::Retain | W::Pops => Some(1),
             W::Overwrite3 => Some(3),
             _ => None,
         }
     }
 
+    /// Whether it is one long operation on all records, without latencies.
+    pub(crate) fn is_one_pass(self) -> bool {
+        matches!(self, Workload::Readseq | Workload::Readreverse | Workload::Bulkload | Workload::Len)
+    }
+
     /// Whether it always runs to its end, without a time limit.
     pub(crate) fn is_whole(self) -> bool {
-        self.settles() || matches!(self, Workload::Readseq | Workload::Readreverse | Workload::Reopen)
+        self.settles() || self.is_one_pass() || self == Workload::Reopen
     }
 }
 
@@ -154,7 +197,8 @@ mod tests {
             let name = workload.name();
             let reads = name.starts_with("read") && *workload != Workload::Readwhilewriting
                 || name.starts_with("seek")
-                || *workload == Workload::YcsbC;
+                || [Workload::YcsbC, Workload::Range8, Workload::Multiget100, Workload::Len]
+                    .contains(workload);
             assert_eq!(workload.start() == Start::Loaded, reads && *workload != Workload::Reopen, "{name}");
         }
     }

@@ -30,6 +30,7 @@ const FLOORS: &[(&str, &str)] = &[
         "digest identity < checksums pool < catalog < in_place restore < generations < adding < create < \
          cluster",
     ),
+    ("src/engine/tools/repair", "knowledge report writer < log rebuild"),
     ("src/engine/retention", "frontier ledger"),
     ("src/engine/remains", "entries < candidate"),
     (
@@ -43,6 +44,7 @@ const FLOORS: &[(&str, &str)] = &[
         "forwarded peers < absence other_states < cluster < address copying departure forget identity < \
          data stored strangers < queue report ring_change < messages operator",
     ),
+    ("src/cluster/bytes", "reader writer"),
     ("src/cluster/node/report", "view < change < problems < status < health"),
     (
         "src/cluster/store",
@@ -62,6 +64,11 @@ const FLOORS: &[(&str, &str)] = &[
         "src/redis",
         "error_reply reply < args value < keyspace scripts < execution plain < commands < executor",
     ),
+    (
+        "src/redis/scripts",
+        "header limits numbers < cache values < redis < failure < arguments < bits json patterns random < interpreter",
+    ),
+    ("src/redis/scripts/json", "settings < reader < library"),
     ("src/redis/value", "stored < change < list"),
     ("src/redis/keyspace", "cursors glob transaction < scan < reach"),
     ("src/redis/plain", "locks scan watch < keyspace"),
@@ -73,10 +80,14 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/tools", "pairs size < bench"),
     (
         "src/tools/bench",
-        "choice presence process store < latency record < dataset < worker < runner < workload < report < \
+        "choice presence process store < latency record < shape < dataset < worker < runner < workload < report < \
          session",
     ),
     ("src/tools/pairs", "jsonl < escape < plain_text < read tsv"),
+    (
+        "src/tools/pairs/read",
+        "backslashes encoding input < fields file_type objects rows < trial < header < columns form < table",
+    ),
     (
         "src/server",
         "addresses log metrics proto tasks < tls < config limited_listener node < access database serving \

@@ -36,7 +36,7 @@ impl Records {
     }
 
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
-        let number = number_of(key).ok_or("a key that is none of a record's")?;
+        let number = number_of(key).ok_or("the array holds only the keys of db-bench")?;
         if self.size == 0 {
             self.size = LEN + value.map_or(0, <[u8]>::len);
         }
@@ -88,7 +88,7 @@ impl Store for Array {
 
     fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()> {
         let records = self.records.read().map_err(|_| "a writer panicked")?;
-        let Some(mut number) = number_of(from.get(..KEY_LEN).unwrap_or(from)) else { return Ok(()) };
+        let mut number = number_of(from.get(..KEY_LEN).unwrap_or(from)).unwrap_or(0);
         let count = records.bytes.len().checked_div(records.size).unwrap_or(0) as u64;
         while number < count {
             if let Some(value) = records.value(number)

@@ -2,7 +2,7 @@
 
 use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use esker::operator::Counter;
-use esker::{ByLevel, Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
 use esker_tools::bench::Engine;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ pub(super) struct Esker {
 }
 
 impl Esker {
-    /// Opens the store with this format for all tables.
-    pub(super) fn open(dir: &Path, setup: Setup, format: &str) -> Result<Esker> {
+    /// Opens the store with these options for its keyspace.
+    pub(super) fn open(dir: &Path, setup: Setup, options: KeyspaceOptions) -> Result<Esker> {
         let durability = if setup.synced { Durability::Synced } else { Durability::Buffered };
         let compactions = Arc::new(AtomicI64::new(0));
         let running = compactions.clone();
@@ -31,7 +31,7 @@ impl Esker {
             .memory_budget(setup.cache + 2 * setup.write_buffer)
             .background_threads(2)
             .durability(durability)
-            .keyspace_defaults(KeyspaceOptions::new().format(ByLevel::all(format.to_owned())))
+            .keyspace_defaults(options)
             .listener(Arc::new(count))
             .open(dir)?;
         let keyspace = db.keyspace("default")?;
@@ -77,6 +77,27 @@ impl Peer for Esker {
         while quiet < 4 * QUIET_LOOKS {
             std::thread::sleep(LOOK);
             quiet = if self.compactions.load(Ordering::Acquire) == 0 { quiet + 1 } else { 0 };
+        }
+        Ok(())
+    }
+
+    fn compact(&self) -> Result<()> {
+        Ok(self.engine.keyspace.compact(..)?)
+    }
+
+    fn get_all(&self, keys: &[&[u8]], found: Found<'_>) -> Result<()> {
+        for (key, value) in keys.iter().zip(self.engine.keyspace.multi_get(keys)) {
+            found(key, value?.as_deref());
+        }
+        Ok(())
+    }
+
+    fn range(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        for pair in self.engine.keyspace.range(from..to) {
+            let (key, value) = pair?;
+            if !visit(&key, &value) {
+                break;
+            }
         }
         Ok(())
     }

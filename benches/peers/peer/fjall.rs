@@ -103,6 +103,11 @@ impl Peer for Fjall {
         }
     }
 
+    fn compact(&self) -> Result<()> {
+        self.keyspace.rotate_memtable_and_wait()?;
+        Ok(self.keyspace.major_compact()?)
+    }
+
     fn settle(&self) -> Result<()> {
         self.keyspace.rotate_memtable_and_wait()?;
         let mut quiet = 0;

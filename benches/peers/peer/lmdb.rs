@@ -94,6 +94,10 @@ impl Peer for Lmdb {
         Ok(transaction.commit()?)
     }
 
+    fn len(&self) -> Result<u64> {
+        Ok(self.pairs.len(&*self.env.read_txn()?)?)
+    }
+
     fn settle(&self) -> Result<()> {
         Ok(self.env.force_sync()?)
     }

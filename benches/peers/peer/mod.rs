@@ -2,7 +2,7 @@
 //!
 //! All stores have settings that are as similar as possible: the same memory for cache and write buffer, blocks of 4 KiB, 10
 //! filter bits per key, two background threads, and a log that is handed to the operating system with every write. RocksDB and
-//! fjall compress every level with LZ4, as Esker does by default. `esker-plain`, LMDB and redb do not compress.
+//! fjall compress every level with LZ4, as `esker-block` does. `esker-plain`, LMDB and redb do not compress.
 
 mod array;
 mod esker;
@@ -17,6 +17,7 @@ mod rocksdb;
 mod version;
 
 use crate::named::Named as _;
+use ::esker::{ByLevel, KeyspaceOptions};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::error::Error;
@@ -28,6 +29,9 @@ pub(crate) use esker_tools::bench::{Order, Result, Store, Visit};
 /// Background work is done if none was running at this many checks in a row, with this pause between them.
 const QUIET_LOOKS: u32 = 20;
 const LOOK: Duration = Duration::from_millis(50);
+
+/// From this length of values on, RocksDB keeps them in blob files.
+pub(crate) const LARGE_VALUE: usize = 8 << 10;
 
 /// Takes a key, and its value if it has one.
 pub(crate) type Found<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>);
@@ -46,6 +50,36 @@ pub(crate) trait Peer: Store {
 
     /// Waits until everything is in files and background work is done.
     fn settle(&self) -> Result<()>;
+
+    /// Merges everything into one sorted run. A store without runs does nothing.
+    fn compact(&self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Passes each key and its value to `found`, in the order of `keys`.
+    fn get_all(&self, keys: &[&[u8]], found: Found<'_>) -> Result<()> {
+        for key in keys {
+            if !self.get(key, &mut |value| found(key, Some(value)))? {
+                found(key, None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes the pairs at or after `from` and before `to` to `visit`.
+    fn range(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        self.scan(from, Order::Forwards, &mut |key, value| key < to && visit(key, value))
+    }
+
+    /// The exact number of pairs.
+    fn len(&self) -> Result<u64> {
+        let mut len = 0;
+        self.scan(&[0], Order::Forwards, &mut |_, _| {
+            len += 1;
+            true
+        })?;
+        Ok(len)
+    }
 
     /// Adds 1 to a counter without reading it. Needs [`Extra::Counters`].
     fn count(&self, _key: &[u8]) -> Result<()> {
@@ -86,6 +120,9 @@ pub(crate) struct Setup {
     /// Whether memory is limited, so that files may not fit into the system's cache.
     #[cfg_attr(not(feature = "lmdb"), expect(dead_code, reason = "LMDB alone is set up otherwise then"))]
     pub(crate) limited: bool,
+    /// Whether values have at least [`LARGE_VALUE`] bytes.
+    #[cfg_attr(not(feature = "rocksdb"), expect(dead_code, reason = "RocksDB alone must be told"))]
+    pub(crate) large_values: bool,
     pub(crate) extra: Option<Extra>,
 }
 
@@ -94,6 +131,8 @@ pub(crate) struct Setup {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum PeerName {
     Esker,
+    /// Esker with the format `block` for all tables.
+    EskerBlock,
     /// Esker with the format `plain` for all tables.
     EskerPlain,
     /// An array in memory instead of a store. It shows the cost of the workload and the checks.
@@ -113,7 +152,7 @@ impl PeerName {
     /// Whether it is built in.
     pub(crate) fn is_built(self) -> bool {
         match self {
-            PeerName::Esker | PeerName::EskerPlain | PeerName::Array => true,
+            PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain | PeerName::Array => true,
             PeerName::Rocksdb => cfg!(feature = "rocksdb"),
             PeerName::Fjall => cfg!(feature = "fjall"),
             PeerName::Lmdb => cfg!(feature = "lmdb"),
@@ -123,7 +162,7 @@ impl PeerName {
 
     /// Whether it is Esker, with any settings.
     pub(crate) fn is_own(self) -> bool {
-        matches!(self, PeerName::Esker | PeerName::EskerPlain)
+        matches!(self, PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain)
     }
 
     /// Whether it is a log-structured merge tree.
@@ -139,9 +178,11 @@ impl PeerName {
 
     /// Opens the store in this directory, or creates it.
     pub(crate) fn open(self, dir: &Path, setup: Setup) -> Result<Box<dyn Peer>> {
+        let in_format = |name: &str| KeyspaceOptions::new().format(ByLevel::all(name.to_owned()));
         Ok(match self {
-            PeerName::Esker => Box::new(esker::Esker::open(dir, setup, "block")?),
-            PeerName::EskerPlain => Box::new(esker::Esker::open(dir, setup, "plain")?),
+            PeerName::Esker => Box::new(esker::Esker::open(dir, setup, KeyspaceOptions::new())?),
+            PeerName::EskerPlain => Box::new(esker::Esker::open(dir, setup, in_format("plain"))?),
+            PeerName::EskerBlock => Box::new(esker::Esker::open(dir, setup, in_format("block"))?),
             PeerName::Array => Box::new(array::Array::open(dir)?),
             #[cfg(feature = "rocksdb")]
             PeerName::Rocksdb => Box::new(rocksdb::Rocks::open(dir, setup)?),
@@ -161,8 +202,14 @@ impl PeerName {
 mod tests {
     use super::*;
 
-    const SETUP: Setup =
-        Setup { cache: 8 << 20, write_buffer: 4 << 20, synced: false, limited: false, extra: None };
+    const SETUP: Setup = Setup {
+        cache: 8 << 20,
+        write_buffer: 4 << 20,
+        synced: false,
+        limited: false,
+        large_values: false,
+        extra: None,
+    };
 
     fn keys(peer: &dyn Peer, from: &str, order: Order) -> Vec<String> {
         let mut keys = Vec::new();

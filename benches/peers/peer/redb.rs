@@ -1,7 +1,9 @@
 //! redb. Writes that are not synced are in no file, so they are lost if the process is killed.
 
 use super::{Order, Peer, Result, Setup, Store, Visit};
-use redb::{Database, Durability, ReadableDatabase, TableDefinition, WriteTransaction};
+use redb::{
+    Database, Durability, ReadableDatabase, ReadableTableMetadata as _, TableDefinition, WriteTransaction,
+};
 use std::path::Path;
 
 const PAIRS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pairs");
@@ -85,6 +87,10 @@ impl Peer for Redb {
             }
             Ok(())
         })
+    }
+
+    fn len(&self) -> Result<u64> {
+        Ok(self.db.begin_read()?.open_table(PAIRS)?.len()?)
     }
 
     fn settle(&self) -> Result<()> {

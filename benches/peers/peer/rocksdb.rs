@@ -3,7 +3,7 @@
 use super::{Extra, Found, Order, Peer, Result, Setup, Store, Visit};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, OptimisticTransactionDB,
-    OptimisticTransactionOptions, Options, WaitForCompactOptions, WriteBatch, WriteOptions,
+    OptimisticTransactionOptions, Options, ReadOptions, WaitForCompactOptions, WriteBatch, WriteOptions,
 };
 use std::path::Path;
 
@@ -29,6 +29,9 @@ impl Rocks {
         options.set_write_buffer_size(setup.write_buffer);
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_max_background_jobs(2);
+        options.set_enable_blob_files(setup.large_values);
+        options.set_enable_blob_gc(setup.large_values);
+        options.set_blob_compression_type(DBCompressionType::Lz4);
         if setup.extra == Some(Extra::Counters) {
             // RocksDB's own operator, so that no call crosses from C++ to Rust.
             options = options.get_options_from_string("merge_operator=uint64add")?;
@@ -97,6 +100,29 @@ impl Peer for Rocks {
             batch.put(key, value);
         }
         Ok(self.plain()?.write_opt(batch, &self.write())?)
+    }
+
+    fn compact(&self) -> Result<()> {
+        self.plain()?.compact_range(None::<&[u8]>, None::<&[u8]>);
+        Ok(())
+    }
+
+    fn get_all(&self, keys: &[&[u8]], found: Found<'_>) -> Result<()> {
+        for (key, value) in keys.iter().zip(self.plain()?.multi_get(keys)) {
+            found(key, value?.as_deref());
+        }
+        Ok(())
+    }
+
+    fn range(&self, from: &[u8], to: &[u8], visit: Visit<'_>) -> Result<()> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound(to);
+        let mut iterator = self.plain()?.raw_iterator_opt(options);
+        iterator.seek(from);
+        while iterator.item().is_some_and(|(key, value)| visit(key, value)) {
+            iterator.next();
+        }
+        Ok(iterator.status()?)
     }
 
     fn count(&self, key: &[u8]) -> Result<()> {

@@ -6,7 +6,7 @@ impl PeerName {
     /// The version of the store, with that of its binding crate if there is one. The array has none.
     pub(crate) fn version(self) -> Option<String> {
         Some(match self {
-            PeerName::Esker | PeerName::EskerPlain => env!("VERSION_ESKER").to_owned(),
+            PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain => env!("VERSION_ESKER").to_owned(),
             PeerName::Array => return None,
             PeerName::Rocksdb => {
                 // The crate's version ends with that of the library.

@@ -147,8 +147,8 @@ mod tests {
         let large = small.iter().map(|one| Measured { value_bytes: 1024, ..one.clone() });
         let all: Vec<Measured> = small.iter().cloned().chain(large).collect();
         let text = of(&[], &all);
-        assert!(text.contains("### Of values of 100 bytes, 5000 records\n"));
-        assert!(text.contains("\n\n### Of values of 1024 bytes, 5000 records\n"));
+        assert!(text.contains("### Of db-bench with values of 100 bytes, 5000 records, loaded\n"));
+        assert!(text.contains("\n\n### Of db-bench with values of 1024 bytes, 5000 records, loaded\n"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::choice::{Permutation, Zipfian};
 use super::presence::Presence;
-use super::record::{is_value_of, number_of};
+use super::shape::{DbBench, Shape};
 use super::store::Result;
 use std::fmt;
 use std::ops::Range;
@@ -33,7 +33,8 @@ pub(super) const MARKER: &[u8] = b"records";
 pub struct Dataset {
     /// The workloads choose among the records below this number. Only `ycsb-d` also chooses records that were inserted later.
     pub(super) records: u64,
-    pub(super) value_size: usize,
+    /// What the records look like.
+    pub shape: Box<dyn Shape>,
     pub(super) seed: u64,
     order: Permutation,
     pub(super) zipfian: Zipfian,
@@ -54,8 +55,13 @@ pub(super) struct Tracked {
 impl Dataset {
     /// Records that all exist when they are read. The checks then need no memory, but only one thread may insert.
     pub fn new(records: u64, value_size: usize, seed: u64) -> Dataset {
+        Dataset::shaped(records, Box::new(DbBench { value_size }), seed)
+    }
+
+    /// Like [`new`](Dataset::new), for records of any shape.
+    pub fn shaped(records: u64, shape: Box<dyn Shape>, seed: u64) -> Dataset {
         let (order, zipfian) = (Permutation::new(records, seed), Zipfian::new(records));
-        Dataset { records, value_size, seed, order, zipfian, next_insert: records.into(), tracked: None }
+        Dataset { records, shape, seed, order, zipfian, next_insert: records.into(), tracked: None }
     }
 
     /// Tracks each record. The first `present` ones exist, and there is room for `inserts` new ones.
@@ -84,21 +90,24 @@ impl Dataset {
             None => Ok(()),
         }
     }
-}
 
-/// Fails unless a workload can have written `value` to record `number`.
-pub(super) fn check_value(number: u64, value: &[u8]) -> Result<()> {
-    if is_value_of(number, value) {
-        return Ok(());
+    /// Fails unless a workload can have written `value` to record `number`, which has this key.
+    pub fn check_value(&self, number: u64, key: &[u8], value: &[u8]) -> Result<()> {
+        if self.shape.is_record(number, key, value) {
+            return Ok(());
+        }
+        wrong(format!("record {number} has a value of {} bytes that was never written to it", value.len()))
     }
-    wrong(format!("record {number} has a value of {} bytes that was never written to it", value.len()))
-}
 
-/// Checks an entry that a scan has found. Returns its record number, or `None` for the marker entry.
-pub(super) fn check_entry(key: &[u8], value: &[u8]) -> Result<Option<u64>> {
-    match number_of(key) {
-        Some(number) => check_value(number, value).map(|()| Some(number)),
-        None if key == MARKER => Ok(None),
-        None => wrong("the keyspace has keys that no benchmark wrote; use another directory"),
+    /// Checks an entry that a scan has found, probably record `expected`. Returns its number, or `None` for the marker entry.
+    pub(super) fn check_entry(&self, key: &[u8], value: &[u8], expected: u64) -> Result<Option<u64>> {
+        if self.shape.is_record(expected, key, value) {
+            return Ok(Some(expected));
+        }
+        match self.shape.number_of(key, self.next_insert.load(Ordering::Acquire)) {
+            Some(number) => self.check_value(number, key, value).map(|()| Some(number)),
+            None if key == MARKER => Ok(None),
+            None => wrong("the keyspace has keys that no benchmark wrote; use another directory"),
+        }
     }
 }

@@ -1,8 +1,7 @@
 //! [`Worker`]: the operations of the workloads, as one thread runs them. Every operation checks what it reads.
 
 use super::choice::{Random, mix};
-use super::dataset::{Dataset, check_entry, check_value, wrong};
-use super::record::{KEY_LEN, fill_value, key, missing_key};
+use super::dataset::{Dataset, wrong};
 use super::store::{Order, Result, Store};
 use esker::Cursor;
 use std::ops::Range;
@@ -27,6 +26,7 @@ pub struct Worker<'a> {
     /// The source of its choices.
     pub random: Random,
     stamp: u64,
+    key: Vec<u8>,
     value: Vec<u8>,
     /// Bytes of keys and values that it has written.
     pub user_bytes: u64,
@@ -36,7 +36,8 @@ impl<'a> Worker<'a> {
     /// Creates thread number `thread` of workload number `workload`. The two numbers and the seed decide its choices.
     pub fn new(store: &'a dyn Store, data: &'a Dataset, workload: u64, thread: u64) -> Worker<'a> {
         let seed = mix(data.seed ^ mix(workload * 1000 + thread));
-        Worker { store, data, random: Random::new(seed), stamp: seed, value: Vec::new(), user_bytes: 0 }
+        let (key, value) = (Vec::new(), Vec::new());
+        Worker { store, data, random: Random::new(seed), stamp: seed, key, value, user_bytes: 0 }
     }
 
     /// Chooses a record uniformly.
@@ -50,21 +51,22 @@ impl<'a> Worker<'a> {
         operation(self, number)
     }
 
-    /// Makes a new value for record `number`, and counts the record as written.
-    pub fn fill(&mut self, number: u64, value: &mut Vec<u8>) {
+    /// Makes the key and a new value for record `number`, and counts the record as written.
+    pub fn fill(&mut self, number: u64) -> (&[u8], &[u8]) {
         self.stamp = self.stamp.wrapping_add(1);
-        fill_value(number, self.stamp, self.data.value_size, value);
-        self.user_bytes += (KEY_LEN + value.len()) as u64;
+        self.data.shape.key(number, &mut self.key);
+        self.data.shape.value(number, &self.key, self.stamp, &mut self.value);
+        self.user_bytes += (self.key.len() + self.value.len()) as u64;
+        (&self.key, &self.value)
     }
 
     /// Writes a record with a new value.
     pub fn put(&mut self, number: u64) -> Result<()> {
-        let (tracked, mut value) = (self.data.tracked.as_ref(), std::mem::take(&mut self.value));
-        self.fill(number, &mut value);
+        let tracked = self.data.tracked.as_ref();
+        self.fill(number);
         tracked.inspect(|tracked| tracked.absent.clear(number));
-        self.store.put(&key(number), &value)?;
+        self.store.put(&self.key, &self.value)?;
         tracked.inspect(|tracked| tracked.present.set(number));
-        self.value = value;
         Ok(())
     }
 
@@ -72,9 +74,10 @@ impl<'a> Worker<'a> {
     pub fn delete(&mut self, number: u64) -> Result<()> {
         let tracked = self.data.tracked.as_ref();
         tracked.inspect(|tracked| tracked.present.clear(number));
-        self.store.delete(&key(number))?;
+        self.data.shape.key(number, &mut self.key);
+        self.store.delete(&self.key)?;
         tracked.inspect(|tracked| tracked.absent.set(number));
-        self.user_bytes += KEY_LEN as u64;
+        self.user_bytes += self.key.len() as u64;
         Ok(())
     }
 
@@ -83,7 +86,10 @@ impl<'a> Worker<'a> {
         let tracked = self.data.tracked.as_ref();
         let must_exist = tracked.is_none_or(|tracked| tracked.present.has(number));
         let mut checked = Ok(());
-        let found = self.store.get(&key(number), &mut |value| checked = check_value(number, value))?;
+        self.data.shape.key(number, &mut self.key);
+        let found = self
+            .store
+            .get(&self.key, &mut |value| checked = self.data.check_value(number, &self.key, value))?;
         checked?;
         match found {
             // A writer clears the `absent` bit before it writes, and no workload deletes while gets run. So if
@@ -98,16 +104,22 @@ impl<'a> Worker<'a> {
 
     /// Reads a key between a record and the next, which must not exist.
     pub fn get_missing(&mut self, number: u64) -> Result<()> {
-        if !self.store.get(&missing_key(number), &mut |_| ())? {
+        self.data.shape.key(number, &mut self.key);
+        self.key.push(0);
+        if !self.store.get(&self.key, &mut |_| ())? {
             return Ok(());
         }
         wrong(format!("a key between record {number} and the next was never written, but it exists"))
     }
 
     /// Seeks to record `number`, and checks that the cursor lands on that record or on the next one that exists.
-    pub(super) fn seek(&self, cursor: &mut Cursor, number: u64) -> Result<()> {
+    pub(super) fn seek(&mut self, cursor: &mut Cursor, number: u64) -> Result<()> {
         let expected = self.data.tracked.as_ref().and_then(|tracked| tracked.present.first_from(number));
-        let found = if cursor.seek(key(number))? { check_entry(cursor.key(), cursor.value())? } else { None };
+        self.data.shape.key(number, &mut self.key);
+        let found = match cursor.seek(&self.key)? {
+            true => self.data.check_entry(cursor.key(), cursor.value(), number)?,
+            false => None,
+        };
         if found.is_some_and(|found| found < number) {
             return wrong(format!("a seek to record {number} returned an earlier one"));
         }
@@ -126,16 +138,23 @@ impl<'a> Worker<'a> {
     }
 
     /// Reads the records of a range in one scan. After each record, `more` says whether to go on.
-    pub fn walk(&self, mut unseen: Range<u64>, order: Order, mut more: impl FnMut() -> bool) -> Result<()> {
+    pub fn walk(
+        &mut self,
+        mut unseen: Range<u64>,
+        order: Order,
+        mut more: impl FnMut() -> bool,
+    ) -> Result<()> {
         let from = match order {
             _ if unseen.is_empty() => return Ok(()),
             Order::Forwards => unseen.start,
             Order::Backwards => unseen.end - 1,
         };
+        self.data.shape.key(from, &mut self.key);
         let mut step = |key: &[u8], value: &[u8]| {
             let Range { start, end } = unseen;
             let after = |found, last| wrong(format!("a scan returned record {found} after record {last}"));
-            let (gap, rest) = match (order, check_entry(key, value)?) {
+            let expected = if order == Order::Forwards { start } else { end - 1 };
+            let (gap, rest) = match (order, self.data.check_entry(key, value, expected)?) {
                 (Order::Forwards, Some(found)) if found < start => return after(found, start - 1),
                 (Order::Backwards, Some(found)) if found >= end => return after(found, end),
                 (Order::Forwards, Some(found)) if found < end => (start..found, found + 1..end),
@@ -147,7 +166,7 @@ impl<'a> Worker<'a> {
             Ok(!unseen.is_empty())
         };
         let mut checked = Ok(());
-        self.store.scan(&key(from), order, &mut |key, value| {
+        self.store.scan(&self.key, order, &mut |key, value| {
             step(key, value).unwrap_or_else(|error| {
                 checked = Err(error);
                 false
@@ -180,6 +199,7 @@ impl<'a> Worker<'a> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::record::{fill_value, key};
     use super::super::{Visit, Wrong};
     use super::*;
 
