@@ -204,13 +204,8 @@ impl<'a> Block<'a> {
     pub(crate) fn ok<T>(&self, answer: Option<T>) -> Result<T> {
         match answer {
             Some(answer) => Ok(answer),
-            None => Err(self.malformed()),
+            None => Err(malformed_entry(self.at)),
         }
-    }
-
-    #[cold]
-    fn malformed(&self) -> TableError {
-        TableError::corruption(self.at, "an entry of a block lies outside the block")
     }
 
     /// Returns the `N` bytes at offset `at` of the body. They must lie within a column.
@@ -547,6 +542,11 @@ impl<'a> Block<'a> {
         }
         Ok(())
     }
+}
+
+#[cold]
+pub(crate) fn malformed_entry(at: u64) -> TableError {
+    TableError::corruption(at, "an entry of a block lies outside the block")
 }
 
 #[cold]

@@ -6,6 +6,7 @@
 
 use crate::block::{FLAG_SHARED, GROUP, HEAD, HEAD_LENGTHS, HEADER};
 use esker_table::Trailer;
+use esker_table::key::common_len;
 
 /// A buffer that grew above this size for a large entry is shrunk afterwards.
 const KEEP_CAPACITY: usize = 1 << 20;
@@ -133,15 +134,8 @@ impl BlockBuilder {
 
     /// The trailer base, shift and width.
     fn trailer_layout(&self) -> (u64, u8, u8) {
-        let base = self.trailers.iter().copied().min().unwrap_or(0);
-        let (mut largest, mut bits) = (0, 0);
-        for &trailer in &self.trailers {
-            largest = largest.max(trailer - base);
-            bits |= trailer - base;
-        }
-        // Entries of one kind differ only in the sequence number. The shift then saves a byte for each entry.
-        let shift = if bits != 0 && bits & 0xff == 0 { 8 } else { 0 };
-        let width = match largest >> shift {
+        let (base, shift, largest) = trailer_layout(&self.trailers);
+        let width = match largest {
             0 => 0,
             1..=0xff => 1,
             0x100..=0xffff => 2,
@@ -187,9 +181,17 @@ impl BlockBuilder {
     }
 }
 
-/// The length of the longest common prefix.
-pub(crate) fn common_len(a: &[u8], b: &[u8]) -> usize {
-    a.iter().zip(b).take_while(|(a, b)| a == b).count()
+/// The base of these trailers, their shift, and the largest number that is stored for one.
+pub(crate) fn trailer_layout(trailers: &[u64]) -> (u64, u8, u64) {
+    let base = trailers.iter().copied().min().unwrap_or(0);
+    let (mut largest, mut bits) = (0, 0);
+    for &trailer in trailers {
+        largest = largest.max(trailer - base);
+        bits |= trailer - base;
+    }
+    // Entries of one kind differ only in the sequence number. The shift then saves a byte for each entry.
+    let shift = if bits != 0 && bits & 0xff == 0 { 8 } else { 0 };
+    (base, shift, largest >> shift)
 }
 
 fn uniform(mut numbers: impl Iterator<Item = u8>) -> Option<u8> {

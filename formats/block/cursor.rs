@@ -1,6 +1,6 @@
 //! [`BlockCursor`]: ordered iteration, a run at a time.
 
-use crate::block::Block;
+use crate::data_block::DataBlock;
 use crate::handle::Handle;
 use crate::index::IndexWalk;
 use crate::loader::Access;
@@ -10,10 +10,6 @@ use esker_table::layout::readahead::{Foresight, Readahead};
 use esker_table::{ReadOptions, Result, Run, Slice, TableCursor, TableError, Trailer, Verify};
 use std::ops::Range;
 use std::sync::Arc;
-
-/// A run ends early if its keys would exceed this many bytes in total. A run holds keys in full, so a small block of
-/// keys with a long common prefix could otherwise expand to a huge run.
-const MAX_RUN_KEYS: usize = 256 << 10;
 
 /// What [`BlockCursor::find`] returns for a damaged block that the read options say to skip. No entry has this index, so the seek
 /// goes on in the next block.
@@ -69,31 +65,24 @@ impl BlockCursor {
 
     /// Fills the run with entries from `from` on. The block must have that entry.
     fn fill_forwards(&mut self, from: usize, run: &mut Run, want: usize) -> Result<()> {
-        let block = Block::parse(&self.body, self.at)?;
+        let block = DataBlock::parse(&self.body, self.at)?;
         let limit = block.len().min(from.saturating_add(want.max(1)));
-        run.begin(self.body.clone());
-        let to = block.ok(block.fill(from, limit, run, MAX_RUN_KEYS))?;
+        let to = block.fill(from, limit, run)?;
         self.position = Position::Run(from..to);
         Ok(())
     }
 
     /// Fills the run with the entries before `to`. `to` must be above 0.
     fn fill_backwards(&mut self, to: usize, run: &mut Run, want: usize) -> Result<()> {
-        let block = Block::parse(&self.body, self.at)?;
-        let limit = to.saturating_sub(want.max(1));
-        // Most blocks have short keys, so it is rarely necessary to add up their lengths.
-        let from = match block.most_key_bytes(to - limit) {
-            ..=MAX_RUN_KEYS => limit,
-            _ => block.ok(block.fitting_backwards(to, limit, MAX_RUN_KEYS))?,
-        };
-        run.begin(self.body.clone());
-        let to = block.ok(block.fill(from, to, run, MAX_RUN_KEYS))?;
+        let block = DataBlock::parse(&self.body, self.at)?;
+        let from = block.fitting_backwards(to, to.saturating_sub(want.max(1)))?;
+        let to = block.fill(from, to, run)?;
         self.position = Position::Run(from..to);
         Ok(())
     }
 
     fn len(&self) -> Result<usize> {
-        Ok(Block::parse(&self.body, self.at)?.len())
+        Ok(DataBlock::parse(&self.body, self.at)?.len())
     }
 
     fn enter_front(&mut self, mut handle: Option<Handle>, run: &mut Run, want: usize) -> Result<()> {
@@ -129,8 +118,9 @@ impl BlockCursor {
     /// Loads the block for `(user_key, trailer)`. Returns the number of entries in that block before the key,
     /// [`SKIPPED`] if the block is damaged and skipped, or `None` if the table is empty.
     fn find(&mut self, user_key: &[u8], trailer: Trailer, direction: Direction) -> Result<Option<usize>> {
-        let table = self.table.clone();
-        let Some(handle) = self.walk.seek(&table, user_key, trailer, &self.options)? else { return Ok(None) };
+        let Some(handle) = self.walk.seek(&self.table, user_key, trailer, &self.options)? else {
+            return Ok(None);
+        };
         // A cursor that stays in its block need not load it again.
         if handle.offset != self.at || self.body.is_empty() || self.options.verify == Verify::Always {
             match self.load(handle, direction) {
@@ -141,8 +131,7 @@ impl BlockCursor {
                 loaded => loaded?,
             }
         }
-        let block = Block::parse(&self.body, self.at)?;
-        block.ok(block.lower_bound(user_key, trailer)).map(Some)
+        DataBlock::parse(&self.body, self.at)?.lower_bound(user_key, trailer).map(Some)
     }
 }
 

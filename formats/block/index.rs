@@ -14,9 +14,10 @@
 //! ```
 
 use crate::block::Block;
-use crate::block_builder::{BlockBuilder, common_len};
+use crate::block_builder::BlockBuilder;
 use crate::handle::{HANDLE_LEN, Handle};
 use crate::reader::BlockTable;
+use esker_table::key::common_len;
 use esker_table::{ReadOptions, Result, Slice, TableError, Trailer};
 
 /// Returns the separator for a block that begins with `(key, trailer)`. `last` is the last user key of the previous block.

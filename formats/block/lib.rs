@@ -4,6 +4,8 @@
 mod block;
 mod block_builder;
 mod cursor;
+mod data_block;
+mod dict;
 mod filter;
 mod handle;
 mod index;
@@ -17,16 +19,18 @@ pub mod testing;
 mod verify;
 mod writer;
 
+pub use dict::DictFormat;
 pub use reader::BlockTable;
 
-use block::Block;
+use data_block::DataBlock;
 use esker_table::footer::Features;
+use esker_table::layout::entries::Entries;
 use esker_table::layout::tail::Expected;
 use esker_table::{
     BlockSource, Capabilities, EachEntry, FormatId, Result, TableError, TableFormat, TableReader,
     TableWriter, WriteOptions,
 };
-use esker_table::{Trailer, key};
+use esker_table::{Slice, Trailer};
 use std::io::Write;
 use std::sync::Arc;
 
@@ -38,11 +42,11 @@ pub const VERSION: u32 = 1;
 pub const FEATURE_ZSTD: u32 = 1;
 
 /// Returns the format, version and features that this build can open.
-fn expected() -> Expected {
+fn expected(format: &dyn TableFormat) -> Expected {
     let zstd = esker_table::codec::Compression::Zstd(1).is_available();
     let incompatible = if zstd { FEATURE_ZSTD } else { 0 };
     let features = Features { incompatible, ..Features::default() };
-    Expected { format: FormatId::BLOCK, name: "block", version: VERSION, features }
+    Expected { format: format.id(), name: format.name(), version: VERSION, features }
 }
 
 /// The format `block`.
@@ -67,7 +71,7 @@ impl BlockFormat {
     /// # Errors
     /// As [`TableFormat::open`].
     pub fn open_table(&self, source: BlockSource) -> Result<Arc<BlockTable>> {
-        Ok(Arc::new(BlockTable::open(source)?))
+        Ok(Arc::new(BlockTable::open(source, self)?))
     }
 }
 
@@ -77,59 +81,61 @@ impl BlockFormat {
 /// # Errors
 /// `Corruption` if the body is malformed.
 pub fn decode_block(body: &[u8], mut entry: impl FnMut(&[u8], Trailer, &[u8])) -> Result<()> {
-    let block = Block::parse(body, 0)?;
-    block.check()?;
-    let mut last: Option<(Vec<u8>, Trailer)> = None;
-    for i in 0..block.len() {
-        let (key, trailer) = (block.key_vec(i)?, block.trailer(i));
-        if last.is_some_and(|(last, before)| key::compare(&last, before, &key, trailer).is_ge()) {
-            return Err(TableError::corruption(
-                0,
-                format!("entry {i} of a block is not above the one before"),
-            ));
+    let body = Slice::copy_from(body);
+    let block = DataBlock::parse(&body, 0)?;
+    let (mut entries, mut i) = (Entries::default(), 0);
+    block.each(|key, trailer, value| {
+        let bad = |what: &str| Err(TableError::corruption(0, format!("entry {i} of a block is {what}")));
+        if !entries.are_before(key, trailer) {
+            return bad("not above the one before");
         }
-        if block.lower_bound(&key, trailer) != Some(i) {
-            return Err(TableError::corruption(0, format!("entry {i} of a block is not found where it is")));
+        if block.lower_bound(key, trailer).ok() != Some(i) {
+            return bad("not found where it is");
         }
-        entry(&key, trailer, block.ok(block.value(i))?);
-        last = Some((key, trailer));
-    }
-    Ok(())
+        entry(key, trailer, value);
+        entries.add(key, trailer, value, true);
+        i += 1;
+        Ok(())
+    })
 }
 
-impl TableFormat for BlockFormat {
-    fn id(&self) -> FormatId {
-        FormatId::BLOCK
-    }
+/// The two formats differ only in their names, and in the data blocks that their writers choose.
+macro_rules! table_format {
+    ($format:ty, $id:expr, $name:literal) => {
+        impl TableFormat for $format {
+            fn id(&self) -> FormatId {
+                $id
+            }
 
-    fn name(&self) -> &'static str {
-        "block"
-    }
+            fn name(&self) -> &'static str {
+                $name
+            }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities::ALL
-    }
+            fn capabilities(&self) -> Capabilities {
+                Capabilities::ALL
+            }
 
-    fn writer<'a>(
-        &self,
-        out: Box<dyn Write + Send + 'a>,
-        options: &WriteOptions,
-    ) -> Result<Box<dyn TableWriter + 'a>> {
-        if !options.compression.is_available() {
-            return Err(TableError::unsupported("zstd was left out of this build (feature `zstd`)"));
+            fn writer<'a>(
+                &self,
+                out: Box<dyn Write + Send + 'a>,
+                options: &WriteOptions,
+            ) -> Result<Box<dyn TableWriter + 'a>> {
+                Ok(Box::new(writer::BlockWriter::new(out, options, $id)?))
+            }
+
+            fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>> {
+                Ok(Arc::new(BlockTable::open(source, self)?))
+            }
+
+            fn salvage(&self, source: BlockSource, each: &mut EachEntry<'_>) -> Result<bool> {
+                salvage::salvage(&source, each).map(|()| true)
+            }
         }
-        Ok(Box::new(writer::BlockWriter::new(out, options)))
-    }
-
-    fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>> {
-        Ok(self.open_table(source)?)
-    }
-
-    fn salvage(&self, source: BlockSource, each: &mut EachEntry<'_>) -> Result<bool> {
-        salvage::salvage(&source, each)?;
-        Ok(true)
-    }
+    };
 }
+
+table_format!(BlockFormat, FormatId::BLOCK, "block");
+table_format!(DictFormat, FormatId::DICT, "dict");
 
 /// Runs the example in the README as a test.
 #[cfg(doctest)]

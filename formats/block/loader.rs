@@ -17,6 +17,7 @@
 //! The loader verifies a mapped block only on its first read, and a block read by position on every read. The cache holds only
 //! verified blocks. With [`Verify::Always`], the loader verifies every block on every read and bypasses the cache.
 
+use crate::dict::prefetch_front;
 use crate::handle::Handle;
 use esker_table::codec::compression::{MAX_PLAIN_LEN, TAG_NONE};
 use esker_table::layout::readahead::{Foresight, Readahead};
@@ -44,6 +45,10 @@ pub(crate) struct BlockLoader {
     /// Whether the loader always looks for data blocks in the cache. False for a mapped file without compressed
     /// blocks: for such a file, the loader uses the cache only while it reads by position.
     is_always_cached: bool,
+    /// Whether a data block is compressed.
+    has_compressed: bool,
+    /// Whether most data blocks are probably not compressed, so that the map is asked before the cache.
+    is_mostly_plain: bool,
 }
 
 impl BlockLoader {
@@ -54,10 +59,12 @@ impl BlockLoader {
         ordinals: usize,
         data_end: u64,
         has_compressed: bool,
+        may_have_rows: bool,
     ) -> BlockLoader {
         let verified = Verified::new(if source.is_mapped() { ordinals } else { 0 });
         let is_always_cached = has_compressed || !source.is_mapped();
-        BlockLoader { source, verified, data_end, is_always_cached }
+        let is_mostly_plain = may_have_rows || !has_compressed;
+        BlockLoader { source, verified, data_end, is_always_cached, has_compressed, is_mostly_plain }
     }
 
     pub(crate) fn source(&self) -> &BlockSource {
@@ -73,9 +80,47 @@ impl BlockLoader {
         self.data_end
     }
 
+    /// Borrows the body of a block from the map, if it has been verified there. A borrow writes to no shared memory.
+    #[inline(always)]
+    fn borrow(&self, handle: Handle, options: &ReadOptions, may_be_compressed: bool) -> Option<&[u8]> {
+        if options.verify == Verify::Always || !self.verified.get(handle.ordinal) {
+            return None;
+        }
+        let stored = self.source.view(handle.offset, handle.len as usize)?;
+        let (body, frame) = stored.split_last_chunk::<{ stored::FRAME }>()?;
+        prefetch_front(body);
+        // The frame lies in a cache line that a lookup would not read otherwise.
+        (!may_be_compressed || frame[0] == TAG_NONE).then_some(body)
+    }
+
+    /// Borrows the body of an index partition from the map. If that fails, call [`partition`](Self::partition).
+    #[inline(always)]
+    pub(crate) fn borrow_partition(&self, handle: Handle, options: &ReadOptions) -> Option<&[u8]> {
+        self.borrow(handle, options, false)
+    }
+
+    /// Borrows the body of a data block from the map. If that fails, call [`load`](Self::load).
+    #[inline(always)]
+    pub(crate) fn borrow_data(&self, handle: Handle, options: &ReadOptions) -> Option<&[u8]> {
+        let is_worth = self.is_mostly_plain && !self.source.prefers_positions();
+        is_worth.then(|| self.borrow(handle, options, self.has_compressed))?
+    }
+
     /// Loads a data block. Returns its body.
     #[inline]
-    pub(crate) fn body(&self, handle: Handle, options: &ReadOptions, access: Access<'_>) -> Result<Slice> {
+    pub(crate) fn body(
+        &self,
+        handle: Handle,
+        options: &ReadOptions,
+        mut access: Access<'_>,
+    ) -> Result<Slice> {
+        if let Access::Cursor(foresight) = &mut access
+            && let Some(body) = self.borrow_data(handle, options)
+        {
+            // A verified block may have been evicted since.
+            foresight.bring_in(&self.source, self.data_end);
+            return self.source.read(handle.offset, body.len());
+        }
         match self.load(handle, options, access)? {
             CachedBlock::Decoded(body) => Ok(body),
             CachedBlock::Compressed(stored) => stored::body(stored, handle.offset),
@@ -87,6 +132,9 @@ impl BlockLoader {
     /// cache even when `options.fill_cache` is false, because partitions are small and used often.
     #[inline]
     pub(crate) fn partition(&self, handle: Handle, options: &ReadOptions) -> Result<Slice> {
+        if let Some(body) = self.borrow_partition(handle, options) {
+            return self.source.read(handle.offset, body.len());
+        }
         if self.source.is_mapped() {
             return stored::body(self.view(handle, options, Access::Single)?, handle.offset);
         }

@@ -3,7 +3,9 @@
 //! A reader keeps in memory: the section table, the properties, the root index block, the range tombstones
 //! once they are read, and for a mapped file a bit for each block and each page of the filter.
 
-use crate::block::{Block, HEADER, Layout, malformed_header};
+use crate::block::{Block, HEADER, Layout, malformed_entry, malformed_header};
+use crate::data_block::DataBlock;
+use crate::dict::{FLAGS_AT, Rows, has_rows};
 use crate::filter::Filter;
 use crate::handle::Handle;
 use crate::index::{IndexWalk, handle_at};
@@ -18,8 +20,8 @@ use esker_table::layout::stored;
 use esker_table::layout::tail::Tail;
 use esker_table::layout::tombstones::Loaded;
 use esker_table::{
-    Advice, BlockSource, CachedBlock, Found, Fragments, LookupKey, Properties, RawBlock, ReadOptions, Result,
-    Slice, TableCursor, TableError, TableReader, Trailer,
+    Advice, BlockSource, CachedBlock, FormatId, Found, Fragments, LookupKey, Properties, RawBlock,
+    ReadOptions, Result, Slice, TableCursor, TableError, TableFormat, TableReader, Trailer,
 };
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,6 +32,8 @@ const MIN_BLOCK: u64 = 9;
 /// An open table.
 pub struct BlockTable {
     pub(crate) loader: BlockLoader,
+    /// The name of its format.
+    pub(crate) name: &'static str,
     pub(crate) footer: Footer,
     pub(crate) sections: Sections,
     pub(crate) properties: Properties,
@@ -62,8 +66,8 @@ impl BlockTable {
     ///
     /// # Errors
     /// See [`esker_table::TableFormat::open`].
-    pub(crate) fn open(source: BlockSource) -> Result<BlockTable> {
-        let tail = Tail::read(&source, &expected())?;
+    pub(crate) fn open(source: BlockSource, format: &dyn TableFormat) -> Result<BlockTable> {
+        let tail = Tail::read(&source, &expected(format))?;
         let properties = tail.properties(&source, sections::PROPERTIES)?;
         let (at, sections) = (tail.sections.at, &tail.sections);
         let data = sections.get(sections::DATA);
@@ -89,8 +93,17 @@ impl BlockTable {
         // Lookups read data blocks in random order. The advice excludes the index and the filter, because every lookup uses them.
         source.advise(Advice::Random, 0, data.end());
         let has_compressed = data.extra & sections::SOME_COMPRESSED != 0;
+        let may_have_rows =
+            format.id() == FormatId::DICT && tail.footer.features.incompatible & crate::FEATURE_ZSTD == 0;
         Ok(BlockTable {
-            loader: BlockLoader::new(source, blocks as usize + pages as usize, data.end(), has_compressed),
+            loader: BlockLoader::new(
+                source,
+                blocks as usize + pages as usize,
+                data.end(),
+                has_compressed,
+                may_have_rows,
+            ),
+            name: format.name(),
             footer: tail.footer,
             properties,
             filter,
@@ -144,8 +157,15 @@ impl BlockTable {
         if self.levels == 1 {
             return Ok(Some(handle));
         }
-        let body = self.loader.partition(handle, options)?;
-        let partition = Block::parse(&body, handle.offset)?;
+        let loaded;
+        let body = match self.loader.borrow_partition(handle, options) {
+            Some(body) => body,
+            None => {
+                loaded = self.loader.partition(handle, options)?;
+                &loaded
+            }
+        };
+        let partition = Block::parse(body, handle.offset)?;
         let i = partition.ok(partition.floor(user_key, trailer))?;
         handle_at(&partition, i, handle.offset).map(Some)
     }
@@ -153,14 +173,18 @@ impl BlockTable {
     /// Looks `key` up in the data block at `handle`.
     #[inline]
     fn get_in(&self, handle: Handle, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Lookup<Found>> {
+        if let Some(body) = self.loader.borrow_data(handle, options) {
+            let share =
+                |value: Range<usize>| self.source().lent(handle.offset + value.start as u64, value.len());
+            return look_up_in(body, handle.offset, key, share);
+        }
         let body = match self.loader.load(handle, options, Access::Single)? {
             CachedBlock::Decoded(body) => body,
             CachedBlock::Compressed(stored) => {
                 return look_up_in_front(stored::decoding(&stored, handle.offset)?, handle, key);
             }
         };
-        let lookup = look_up(&Block::parse(&body, handle.offset)?, key)?;
-        Ok(lookup.map(|(trailer, value)| Found { trailer, value: body.into_part(value) }))
+        look_up_in(&body, handle.offset, key, |value| Some(body.slice(value)))
     }
 
     /// Continues a lookup in the next block, after all entries of the first block sorted before `key`. The next block
@@ -209,6 +233,11 @@ fn look_up_in_front(
 ) -> Result<Lookup<Found>> {
     let len = front.plain_len();
     let malformed = || malformed_header(handle.offset);
+    if has_rows(front.reach(len.min(FLAGS_AT + 1))?) {
+        front.reach(len)?;
+        let body = front.finish();
+        return look_up_in(&body, handle.offset, key, |value| Some(body.slice(value)));
+    }
     let layout = Layout::parse(front.reach(HEADER)?, len).ok_or_else(malformed)?;
     let columns = front.reach(layout.values_at())?;
     let block = Block::of_front(columns, handle.offset, layout).ok_or_else(malformed)?;
@@ -219,7 +248,36 @@ fn look_up_in_front(
     Ok(lookup.map(|(trailer, value)| Found { trailer, value: front.finish().into_part(value) }))
 }
 
-/// Looks `key` up in a data block. Returns the trailer, and the range of the value in the body. This is the
+/// Looks `key` up in the body of the data block at `at`. `share` makes a value from its range in the body.
+#[inline(always)]
+fn look_up_in(
+    body: &[u8],
+    at: u64,
+    key: &LookupKey<'_>,
+    share: impl FnOnce(Range<usize>) -> Option<Slice>,
+) -> Result<Lookup<Found>> {
+    let malformed = || malformed_entry(at);
+    if !has_rows(body) {
+        return match look_up(&Block::parse(body, at)?, key)? {
+            Lookup::Found((trailer, value)) => {
+                Ok(Lookup::Found(Found { trailer, value: share(value).ok_or_else(malformed)? }))
+            }
+            Lookup::Absent => Ok(Lookup::Absent),
+            Lookup::Behind => Ok(Lookup::Behind),
+        };
+    }
+    let rows = Rows::parse(body).ok_or_else(|| malformed_header(at))?;
+    Ok(match rows.search(key.user_key, key.trailer()).ok_or_else(malformed)? {
+        (_, Some(hit)) => Lookup::Found(Found {
+            trailer: hit.trailer,
+            value: rows.value(hit.value, share).ok_or_else(malformed)?,
+        }),
+        (i, None) if i == rows.len() => Lookup::Behind,
+        (_, None) => Lookup::Absent,
+    })
+}
+
+/// Looks `key` up in a body of columns. Returns the trailer, and the range of the value in the body. This is the
 /// hot path of lookups.
 #[inline(always)]
 fn look_up(block: &Block<'_>, key: &LookupKey<'_>) -> Result<Lookup<(Trailer, Range<usize>)>> {
@@ -255,6 +313,15 @@ impl TableReader for BlockTable {
             Lookup::Found(found) => Ok(Some(found)),
             Lookup::Absent => Ok(None),
             Lookup::Behind => self.get_behind(key, options),
+        }
+    }
+
+    fn prefetch(&self, key: &LookupKey<'_>, options: &ReadOptions) {
+        // The lookup reports an error.
+        if let Ok(Some(handle)) = self.locate(key.user_key, key.trailer(), options)
+            && !self.source().is_cached(handle.offset)
+        {
+            self.source().advise(Advice::WillNeed, handle.offset, u64::from(handle.len));
         }
     }
 
@@ -312,8 +379,8 @@ impl TableReader for BlockTable {
         let mut walk = IndexWalk::new();
         let Some(mut handle) = walk.seek(self, user_key, trailer, &options)? else { return Ok(None) };
         let mut body = self.loader.body(handle, &options, Access::Single)?;
-        let block = Block::parse(&body, handle.offset)?;
-        let position = block.ok(block.lower_bound(user_key, trailer))?;
+        let block = DataBlock::parse(&body, handle.offset)?;
+        let position = block.lower_bound(user_key, trailer)?;
         if position > 0 {
             if position < block.len() {
                 return Ok(None);
@@ -326,25 +393,24 @@ impl TableReader for BlockTable {
         }
         let stored = self.source().read_at(handle.offset, handle.len as usize)?;
         stored::check(&stored, handle.offset)?;
-        let block = Block::parse(&body, handle.offset)?;
-        let (mut counts, mut hashes) = (Properties::default(), Vec::with_capacity(block.len()));
-        let mut last_key = Vec::new();
-        for i in 0..block.len() {
-            let new_key = i == 0 || !block.ok(block.is_key(i, &last_key))?;
-            if new_key {
-                last_key = block.key_vec(i)?;
-                hashes.push(filter_hash(&last_key));
+        let block = DataBlock::parse(&body, handle.offset)?;
+        let (first_key, last_key, hashes) = (Vec::new(), Vec::new(), Vec::with_capacity(block.len()));
+        let (last_trailer, counts) = (Trailer::FIRST, Properties::default());
+        let mut raw = RawBlock { stored, first_key, last_key, last_trailer, counts, hashes };
+        block.each(|key, trailer, value| {
+            let new_key = raw.hashes.is_empty() || key != raw.last_key;
+            if raw.hashes.is_empty() {
+                raw.first_key = key.to_vec();
             }
-            counts.count(&last_key, block.trailer(i), block.ok(block.value(i))?, new_key);
-        }
-        Ok(Some(RawBlock {
-            stored,
-            first_key: block.key_vec(0)?,
-            last_key,
-            last_trailer: block.trailer(block.len() - 1),
-            counts,
-            hashes,
-        }))
+            if new_key {
+                key.clone_into(&mut raw.last_key);
+                raw.hashes.push(filter_hash(key));
+            }
+            raw.last_trailer = trailer;
+            raw.counts.count(key, trailer, value, new_key);
+            Ok(())
+        })?;
+        Ok(Some(raw))
     }
 
     fn verify(&self) -> Result<()> {

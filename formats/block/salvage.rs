@@ -5,7 +5,8 @@
 //! bytes match it. The next block starts directly after that, or after a gap of zeros. After a damaged block, the
 //! search tries every byte as the start of the next block.
 
-use crate::block::Block;
+use crate::data_block::DataBlock;
+use crate::dict::has_rows;
 use crate::handle::Handle;
 use esker_table::codec::compression::{TAG_LZ4, TAG_NONE, TAG_ZSTD};
 use esker_table::layout::gap;
@@ -93,19 +94,18 @@ fn stored_len(bytes: &[u8], limit: usize, budget: &mut u64) -> Option<usize> {
 fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool {
     let at = range.start as u64;
     let Ok(body) = stored::body(file.slice(range), at) else { return false };
-    let Ok(block) = Block::parse(&body, at) else {
+    let mut found = Vec::new();
+    let keep = |key: &[u8], trailer, value: &[u8]| {
+        found.push((key.to_vec(), trailer, value.to_vec()));
+        Ok(())
+    };
+    if DataBlock::parse(&body, at).and_then(|block| block.each(keep)).is_err() {
         // An intact block that is not a data block, for example the properties.
         return true;
-    };
-    let mut found = Vec::with_capacity(block.len());
-    for i in 0..block.len() {
-        match (block.key_vec(i), block.value(i)) {
-            (Ok(key), Some(value)) => found.push((key, block.trailer(i), value)),
-            _ => return true,
-        }
     }
     let is_entry = |trailer: Trailer| trailer.kind().is_some_and(Kind::is_in_tables);
-    if !is_index(&found, file) && found.iter().all(|(_, trailer, _)| is_entry(*trailer)) {
+    if (has_rows(&body) || !is_index(&found, file)) && found.iter().all(|(_, trailer, _)| is_entry(*trailer))
+    {
         found.iter().for_each(|(key, trailer, value)| each(key, *trailer, value));
     }
     true
@@ -117,7 +117,7 @@ fn entries(file: &Slice, range: Range<usize>, each: &mut EachEntry<'_>) -> bool 
 /// In an index block, all values are handles, and most keys have `Trailer::FIRST`, which no real entry has. But a
 /// separator between two versions of one key has a real trailer, and an index partition may hold only such
 /// separators. So a block also counts as an index if its handles ascend and at least one points to an intact block.
-fn is_index(found: &[(Vec<u8>, Trailer, &[u8])], file: &Slice) -> bool {
+fn is_index(found: &[(Vec<u8>, Trailer, Vec<u8>)], file: &Slice) -> bool {
     let handles: Option<Vec<Handle>> = found.iter().map(|(_, _, value)| Handle::decode(value)).collect();
     let is_block = |handle: &Handle| {
         let range = usize::try_from(handle.offset).ok().zip(usize::try_from(handle.end()).ok());
@@ -225,7 +225,9 @@ mod tests {
             .filter(|page| bytes[page - 4..*page] == [0; 4])
             .flat_map(|page| page - 4..page)
             .collect();
-        let reader = crate::reader::BlockTable::open(BlockSource::from_memory(bytes.clone())).unwrap();
+        let reader =
+            crate::reader::BlockTable::open(BlockSource::from_memory(bytes.clone()), &BlockFormat::new())
+                .unwrap();
         let data = reader.loader.data_end() as usize;
         let gaps: Vec<usize> = gaps.into_iter().filter(|at| *at < data).collect();
         assert!(gaps.len() >= 8, "{gaps:?}");

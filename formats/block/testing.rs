@@ -5,6 +5,7 @@
 //! damaged bytes.
 
 use crate::block::Block;
+use crate::dict::Rows;
 use esker_table::layout::sections::Sections;
 use esker_table::layout::{stored, tombstones};
 use esker_table::{Result, Run, Slice, Trailer};
@@ -54,6 +55,32 @@ pub fn block(body: &[u8], probe: &[u8]) -> Result<usize> {
         }
     }
     Ok(block.len())
+}
+
+/// Reads a body of rows in every way, and searches for `probe`. Does nothing if the bytes do not begin as such a body.
+pub fn rows(body: &[u8], probe: &[u8]) {
+    let Some(rows) = Rows::parse(body) else { return };
+    let (shared, mut all, mut one) = (Slice::copy_from(body), Run::new(), Run::new());
+    let look_up = |key: &[u8], trailer| {
+        let (at, hit) = rows.search(key, trailer)?;
+        assert!(at <= rows.len());
+        Some((at, rows.value(hit?.value, |value| Some(shared.slice(value)))?))
+    };
+    look_up(probe, Trailer::FIRST);
+    let is_sound = rows.fill(&shared, 0, rows.len(), &mut all).and_then(|()| rows.check(&all)).is_some();
+    let is_sorted =
+        (1..all.len()).all(|i| (all.key(i - 1), all.trailer(i)) < (all.key(i), all.trailer(i - 1)));
+    for i in 0..rows.len() {
+        let filled = rows.fill(&shared, i, i + 1, &mut one);
+        if is_sound && is_sorted {
+            assert!(filled.is_some(), "a sound block has entry {i}");
+            assert_eq!(
+                (one.key(0), one.trailer(0), one.value(0)),
+                (all.key(i), all.trailer(i), all.value(i))
+            );
+            assert_eq!(look_up(all.key(i), all.trailer(i)), Some((i, all.value_slice(i))));
+        }
+    }
 }
 
 /// Decodes a stored block, with compression and checksum. Returns the length of its body.

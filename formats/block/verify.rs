@@ -1,11 +1,11 @@
 //! Verification and description of a whole table.
 
-use crate::block::Block;
+use crate::data_block::DataBlock;
 use crate::index::IndexWalk;
 use crate::loader::Access;
 use crate::reader::BlockTable;
 use crate::sections;
-use esker_table::key::{self, MAX_KEY_LEN, filter_hash};
+use esker_table::key::{MAX_KEY_LEN, filter_hash};
 use esker_table::layout::entries::Entries;
 use esker_table::layout::gap;
 use esker_table::layout::readahead::Readahead;
@@ -67,14 +67,12 @@ fn walk_blocks(table: &BlockTable, is_known: &dyn Fn(u64) -> bool, entries: &mut
         }
         let (separator, separator_trailer) = walk.separator()?;
         let body = table.loader.body(handle, &options, Access::Sequential(&mut ahead))?;
-        let block = Block::parse(&body, handle.offset)?;
-        block.check()?;
-        let at_or_below_first =
-            key::compare(&separator, separator_trailer, &block.key_vec(0)?, block.trailer(0)).is_le();
-        if !entries.are_before(&separator, separator_trailer) || !at_or_below_first {
+        let block = DataBlock::parse(&body, handle.offset)?;
+        let is_above_earlier = entries.are_before(&separator, separator_trailer);
+        check_entries(&block, is_known, entries, handle.offset)?;
+        if !is_above_earlier || block.lower_bound(&separator, separator_trailer)? > 0 {
             return Err(bad("the index's separator is not between the blocks"));
         }
-        check_entries(&block, is_known, entries, handle.offset)?;
         entries.counts.data_blocks += 1;
         entries.counts.data_bytes += u64::from(handle.len);
         end = handle.end();
@@ -84,27 +82,28 @@ fn walk_blocks(table: &BlockTable, is_known: &dyn Fn(u64) -> bool, entries: &mut
 }
 
 fn check_entries(
-    block: &Block<'_>,
+    block: &DataBlock<'_>,
     is_known: &dyn Fn(u64) -> bool,
     entries: &mut Entries,
     at: u64,
 ) -> Result<()> {
-    for i in 0..block.len() {
-        let (user_key, trailer) = (block.key_vec(i)?, block.trailer(i));
+    let before = entries.counts.entries;
+    block.each(|user_key, trailer, value| {
+        let i = entries.counts.entries - before;
         let bad = |what: &str| Err(TableError::corruption(at, format!("entry {i} of a block: {what}")));
-        if !entries.are_before(&user_key, trailer) {
+        if !entries.are_before(user_key, trailer) {
             return bad("it is not above the one before");
         }
         if user_key.len() > MAX_KEY_LEN {
             return bad("its key is too long");
         }
-        let new_key = entries.is_new_key(&user_key);
-        if new_key && !is_known(filter_hash(&user_key)) {
+        let new_key = entries.is_new_key(user_key);
+        if new_key && !is_known(filter_hash(user_key)) {
             return bad("the filter does not know its key");
         }
-        entries.add(&user_key, trailer, block.ok(block.value(i))?, new_key);
-    }
-    Ok(())
+        entries.add(user_key, trailer, value, new_key);
+        Ok(())
+    })
 }
 
 /// Describes each part of the file in one line.
@@ -127,5 +126,5 @@ pub(crate) fn describe(table: &BlockTable, line: &mut dyn FnMut(String)) {
             _ => return None,
         })
     };
-    tail::describe(table.source(), &table.sections, ("block", &table.footer), what, line);
+    tail::describe(table.source(), &table.sections, (table.name, &table.footer), what, line);
 }

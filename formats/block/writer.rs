@@ -9,6 +9,7 @@
 //! the filter, and the range tombstones.
 
 use crate::block_builder::BlockBuilder;
+use crate::dict::{Rows, RowsBuilder, has_rows};
 use crate::filter;
 use crate::handle::Handle;
 use crate::index::{IndexBuilder, Partition, separator};
@@ -54,11 +55,14 @@ const MAX_FILTER_BITS: u32 = 64;
 /// Writes one table.
 pub(crate) struct BlockWriter<'a> {
     out: Output<'a>,
+    format: FormatId,
     compression: Compression,
     block_size: usize,
     filter_bits: u32,
 
     block: BlockBuilder,
+    /// If there is one, it takes all entries but those with long values. It and `block` never both have entries.
+    rows: Option<RowsBuilder>,
     packing: Packing,
     body: Vec<u8>,
     index: IndexBuilder,
@@ -74,10 +78,23 @@ pub(crate) struct BlockWriter<'a> {
 }
 
 impl<'a> BlockWriter<'a> {
-    pub(crate) fn new(out: Box<dyn Write + Send + 'a>, options: &WriteOptions) -> BlockWriter<'a> {
+    pub(crate) fn new(
+        out: Box<dyn Write + Send + 'a>,
+        options: &WriteOptions,
+        format: FormatId,
+    ) -> Result<BlockWriter<'a>> {
+        if !options.compression.is_available() {
+            return Err(TableError::unsupported("zstd was left out of this build (feature `zstd`)"));
+        }
         let size = |bytes: usize| bytes.clamp(*BLOCK_SIZES.start(), *BLOCK_SIZES.end());
-        BlockWriter {
+        Ok(BlockWriter {
             out: Output::new(out),
+            format,
+            rows: if format == FormatId::DICT {
+                RowsBuilder::new(size(options.block_size), options)
+            } else {
+                None
+            },
             compression: options.compression,
             block_size: size(options.block_size),
             filter_bits: options.filter_bits.min(MAX_FILTER_BITS),
@@ -92,7 +109,7 @@ impl<'a> BlockWriter<'a> {
             entries: Entries::default(),
             written_key: None,
             tombstones: Tombstones::default(),
-        }
+        })
     }
 
     /// Closes the current block if the next entry does not belong in it.
@@ -120,6 +137,7 @@ impl<'a> BlockWriter<'a> {
 
     /// Writes the current block if it has entries.
     fn flush(&mut self) -> Result<()> {
+        self.flush_rows()?;
         if self.block.is_empty() {
             return Ok(());
         }
@@ -140,6 +158,30 @@ impl<'a> BlockWriter<'a> {
         let (offset, len, tag) = written?;
         self.packing.learn(estimate, len);
         self.enter_block(&first_key, first_trailer, offset, len, tag)
+    }
+
+    /// Writes the current block of rows if it has entries.
+    fn flush_rows(&mut self) -> Result<()> {
+        let Some(rows) = &mut self.rows else { return Ok(()) };
+        let Some((first_key, first_trailer)) = rows.first().map(|(key, trailer)| (key.to_vec(), trailer))
+        else {
+            return Ok(());
+        };
+        let compression = rows.finish(&mut self.body);
+        let (offset, len, tag) = self.out.write_block(&self.body, compression)?;
+        self.enter_block(&first_key, first_trailer, offset, len, tag)
+    }
+
+    /// Whether this writer could have stored a block in this way.
+    fn would_store(&self, stored: &[u8]) -> bool {
+        let rows = Rows::parse(stored).filter(|_| self.rows.is_some());
+        match (self.compression, stored::tag(stored)) {
+            (compression, Some(TAG_NONE)) if has_rows(stored) => {
+                rows.is_some_and(|rows| rows.was_to_compress() == (compression == Compression::Lz4))
+            }
+            (Compression::None, Some(TAG_NONE)) | (Compression::Lz4, Some(TAG_LZ4)) => true,
+            (compression, tag) => matches!(compression, Compression::Zstd(_)) && tag == Some(TAG_ZSTD),
+        }
     }
 
     /// Writes the gap before the next block, if there is one.
@@ -207,14 +249,24 @@ impl TableWriter for BlockWriter<'_> {
     fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.entries.check(user_key, trailer, value)?;
         let new_key = self.entries.is_new_key(user_key);
-        self.make_room(user_key, value.len(), new_key)?;
-        self.block.add(user_key, trailer, value);
+        let is_full = match self.rows.as_mut().filter(|rows| rows.takes(value.len())) {
+            Some(rows) => {
+                rows.add(self.entries.last_key(), user_key, trailer, value);
+                rows.is_full()
+            }
+            None => {
+                self.flush_rows()?;
+                self.make_room(user_key, value.len(), new_key)?;
+                self.block.add(user_key, trailer, value);
+                // A value longer than the block size has a block of its own.
+                value.len() > self.block_size
+            }
+        };
         if new_key && self.filter_bits > 0 {
             self.filter.add(filter_hash(user_key));
         }
         self.entries.add(user_key, trailer, value, new_key);
-        // A value longer than the block size has a block of its own.
-        if value.len() > self.block_size { self.flush() } else { Ok(()) }
+        if is_full { self.flush() } else { Ok(()) }
     }
 
     fn add_range_tombstone(&mut self, tombstone: &RangeTombstone) -> Result<()> {
@@ -222,12 +274,7 @@ impl TableWriter for BlockWriter<'_> {
     }
 
     fn add_raw_block(&mut self, block: &RawBlock) -> Result<bool> {
-        let wanted = match self.compression {
-            Compression::None => TAG_NONE,
-            Compression::Lz4 => TAG_LZ4,
-            _ => TAG_ZSTD,
-        };
-        if stored::tag(&block.stored) != Some(wanted) || block.counts.entries == 0 {
+        if !self.would_store(&block.stored) || block.counts.entries == 0 {
             return Ok(false);
         }
         match self.entries.last_key().cmp(&block.first_key) {
@@ -252,12 +299,14 @@ impl TableWriter for BlockWriter<'_> {
         if self.filter_bits > 0 {
             block.hashes.iter().for_each(|&hash| self.filter.add(hash));
         }
-        self.enter_block(&block.first_key, Trailer::FIRST, offset, block.stored.len() as u32, wanted)?;
+        let tag = stored::tag(&block.stored).unwrap_or(TAG_NONE);
+        self.enter_block(&block.first_key, Trailer::FIRST, offset, block.stored.len() as u32, tag)?;
         Ok(true)
     }
 
     fn estimated_size(&self) -> u64 {
         let block = if self.block.is_empty() { 0 } else { self.block.estimate() };
+        let block = block + self.rows.as_ref().map_or(0, RowsBuilder::estimate);
         let filter = self.filter.built_len(self.filter_bits);
         let rest = block + self.index.estimate() + filter + filter / 63 + self.tombstones.estimate();
         self.out.offset() + rest as u64 + 512
@@ -288,7 +337,7 @@ impl TableWriter for BlockWriter<'_> {
         }
         let mut properties = self.entries.properties(self.tombstones.as_slice());
         records.push(self.out.write_properties(sections::PROPERTIES, &mut properties, collected)?);
-        let file_size = self.out.finish(FormatId::BLOCK, VERSION, self.features, records)?;
+        let file_size = self.out.finish(self.format, VERSION, self.features, records)?;
         Ok(TableSummary { file_size, properties })
     }
 }

@@ -139,6 +139,7 @@ impl Run {
     }
 
     /// Removes all entries and releases the block.
+    #[inline]
     pub fn clear(&mut self) {
         self.keys.clear();
         self.entries.clear();
@@ -146,11 +147,19 @@ impl Run {
     }
 
     /// For formats: starts a run over `block`. All values of the run must lie in it.
+    #[inline]
     pub fn begin(&mut self, block: Slice) {
         self.keys.clear();
         self.entries.clear();
         self.block = block;
         self.borrowed = false;
+    }
+
+    /// For formats: makes room for so many more entries, and bytes of copied keys.
+    #[inline]
+    pub fn reserve(&mut self, entries: usize, key_bytes: usize) {
+        self.entries.reserve(entries);
+        self.keys.reserve(key_bytes);
     }
 
     /// For formats whose blocks store keys in full: starts a run that borrows its keys from `block`. Each key must
@@ -238,6 +247,41 @@ impl Run {
         self.push(parts, trailer, value_start, value_len);
     }
 
+    /// Like [`push`](Run::push), for a key that is the first `shared` bytes of the last key, and then `suffix`. Returns `None` if
+    /// there is no such key, or it is shorter, or the value does not lie within the block.
+    #[inline]
+    pub fn push_sharing(
+        &mut self,
+        shared: usize,
+        suffix: &[u8],
+        trailer: Trailer,
+        value: std::ops::Range<usize>,
+    ) -> Option<()> {
+        let last = self.entries.last().filter(|last| !self.borrowed && shared <= last.key_len as usize)?;
+        let (from, key_start, value_len) =
+            (last.key_start as usize, self.keys.len(), self.block.get(value.clone())?.len());
+        self.keys.extend_from_within(from..from + shared);
+        self.keys.extend_from_slice(suffix);
+        self.push_entry(key_start, trailer, value.start, value_len);
+        Some(())
+    }
+
+    /// For formats that decode values: replaces the block with one that has the values one after the other. `ends` has the end of
+    /// each.
+    ///
+    /// # Panics
+    /// If the run borrows its keys, or `ends` lacks an ascending offset within the block for each entry.
+    #[inline]
+    pub fn set_values(&mut self, block: Slice, ends: &[u32]) {
+        assert!(!self.borrowed && ends.len() >= self.len());
+        let mut start = 0;
+        for (entry, &end) in self.entries.iter_mut().zip(ends) {
+            assert!(start <= end && end as usize <= block.len());
+            (entry.value_start, entry.value_len, start) = (start, end - start, end);
+        }
+        self.block = block;
+    }
+
     #[inline]
     fn push_entry(&mut self, key_start: usize, trailer: Trailer, value_start: usize, value_len: usize) {
         self.entries.push(RunEntry {
@@ -261,6 +305,7 @@ impl Run {
     ///
     /// # Panics
     /// If `from` is greater than `to` or than the number of entries.
+    #[inline]
     pub fn keep(&mut self, from: usize, to: usize) {
         self.entries.truncate(to);
         self.entries.drain(..from);

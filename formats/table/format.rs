@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub struct FormatId(pub u32);
 
 impl FormatId {
-    /// `block`, the default format.
+    /// `block`, which compresses whole blocks.
     pub const BLOCK: FormatId = FormatId(1);
     /// `plain`, uncompressed, made for mapped files.
     pub const PLAIN: FormatId = FormatId(2);
@@ -22,6 +22,8 @@ impl FormatId {
     pub const LEVELDB: FormatId = FormatId(3);
     /// Reserved for RocksDB's block-based tables.
     pub const ROCKSDB: FormatId = FormatId(4);
+    /// `dict`, the default format, which compresses each value by itself.
+    pub const DICT: FormatId = FormatId(5);
 }
 
 impl fmt::Display for FormatId {

@@ -92,6 +92,12 @@ impl Slice {
         Slice::from(Arc::<[u8]>::from(bytes))
     }
 
+    /// Allocates `len` zero bytes, and calls `fill` to overwrite them. Returns `None` if `fill` does.
+    #[inline]
+    pub fn filled(len: usize, fill: impl FnOnce(&mut [u8]) -> Option<()>) -> Option<Slice> {
+        Growing::filled(len, |out| fill(out).ok_or(())).ok().map(Growing::freeze)
+    }
+
     /// Creates a slice of all the bytes of `owner`. The slice keeps the owner alive.
     pub fn from_owner<T>(owner: Arc<T>) -> Slice
     where
@@ -160,6 +166,19 @@ impl Slice {
     }
 }
 
+/// Starts to load `bytes` into the processor's cache, so that reading them waits for memory once and not line by line. Does
+/// nothing where Rust has no stable intrinsic for it.
+#[inline(always)]
+pub fn prefetch(bytes: &[u8]) {
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
+    for line in bytes.chunks(LINE) {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+        // SAFETY: a prefetch reads nothing and never faults, and every x86-64 processor has the instruction.
+        unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
+    }
+    let _ = bytes;
+}
+
 /// The LZ4 decoder copies in fixed-size steps, so it may write up to this many bytes beyond the capacity of a
 /// [`Growing`]. These extra bytes never become part of the slice.
 pub(crate) const SLACK: usize = 32;
@@ -174,6 +193,7 @@ pub(crate) struct Growing {
 
 impl Growing {
     /// Allocates memory for `capacity` bytes.
+    #[inline]
     pub(crate) fn with_capacity(capacity: usize) -> Growing {
         let lines = Arc::new_uninit_slice(capacity.saturating_add(SLACK).div_ceil(LINE));
         Growing { lines, capacity, len: 0 }
@@ -196,6 +216,7 @@ impl Growing {
     }
 
     /// Returns a pointer to the first byte. The caller may write up to `capacity` + [`SLACK`] bytes there.
+    #[inline]
     pub(crate) fn as_mut_ptr(&mut self) -> *mut u8 {
         // A `Growing` is the only owner of its buffer, so `get_mut` always succeeds.
         match Arc::get_mut(&mut self.lines) {
@@ -230,6 +251,7 @@ impl Growing {
     }
 
     /// The written bytes as a slice.
+    #[inline]
     pub(crate) fn freeze(self) -> Slice {
         let data = NonNull::from(&*self.lines).cast();
         Slice { data, len: self.len, owner: Some(Holder::Lines(self.lines)) }

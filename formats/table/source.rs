@@ -5,7 +5,8 @@
 
 use crate::{Result, Slice, TableError};
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// A hint about how a part of a file will be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +112,11 @@ pub trait BlockCache: Send + Sync {
         }
     }
 
+    /// Whether the cache has this block. Unlike [`get_block`](BlockCache::get_block), it need not count as a use.
+    fn contains(&self, table: u64, offset: u64) -> bool {
+        self.get_block(table, offset).is_some()
+    }
+
     /// Returns whether the cache would admit one more block now. A reader calls this once per block, before it
     /// decodes the block for the cache. If the answer is `true`, the reader inserts that block.
     fn wants(&self) -> bool {
@@ -125,6 +131,32 @@ pub trait BlockCache: Send + Sync {
     }
 }
 
+/// A mapped file has this many reference counts, so that threads rarely write the same one.
+const SHARES: usize = 16;
+
+/// A reference to a mapped file. Its own reference count has a cache line to itself.
+#[repr(align(64))]
+struct Share(Slice);
+
+impl AsRef<[u8]> for Share {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Numbers the threads in the order in which they first ask. Counters and slots use it to give each thread a cache line.
+#[inline]
+pub fn thread_number() -> usize {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    thread_local! {
+        static MINE: std::cell::Cell<usize> = const { std::cell::Cell::new(usize::MAX) };
+    }
+    if MINE.get() == usize::MAX {
+        MINE.set(NEXT.fetch_add(1, Ordering::Relaxed));
+    }
+    MINE.get()
+}
+
 /// The bytes of one table, and the block cache.
 #[derive(Clone)]
 pub struct BlockSource {
@@ -132,6 +164,8 @@ pub struct BlockSource {
     /// The whole file, if it is mapped in one piece. Reading from this slice needs no dynamic call, and a borrowed
     /// [`view`](BlockSource::view) does not touch a reference count.
     whole: Option<Slice>,
+    /// The slices that readers get are parts of these, which hold `whole`. Each is made when a thread first needs it.
+    shares: Arc<[OnceLock<Slice>; SHARES]>,
     /// Whether the file is mapped, which never changes.
     is_mapped: bool,
     cache: Option<Arc<dyn BlockCache>>,
@@ -141,7 +175,8 @@ pub struct BlockSource {
 impl BlockSource {
     /// Reads from `bytes` without a cache.
     pub fn new(bytes: Arc<dyn ByteSource>) -> BlockSource {
-        BlockSource { whole: bytes.whole(), is_mapped: bytes.is_mapped(), bytes, cache: None, table: 0 }
+        let (whole, is_mapped) = (bytes.whole(), bytes.is_mapped());
+        BlockSource { whole, shares: Arc::default(), is_mapped, bytes, cache: None, table: 0 }
     }
 
     /// Reads from `bytes` and keeps blocks in `cache` under the number `table`. No other table may use this
@@ -183,10 +218,8 @@ impl BlockSource {
     /// damaged. `Io` if the device failed.
     #[inline]
     pub fn read(&self, offset: u64, len: usize) -> Result<Slice> {
-        if let Some(whole) = &self.whole
-            && let Some((start, end)) = range_of(whole, offset, len)
-        {
-            return Ok(whole.slice(start..end));
+        if let Some(lent) = self.lent(offset, len) {
+            return Ok(lent);
         }
         self.check(offset, len)?;
         self.bytes.read(offset, len).map_err(TableError::Io)
@@ -225,10 +258,12 @@ impl BlockSource {
     }
 
     /// As [`view`](BlockSource::view), but returns a slice that shares the file's memory.
+    #[inline]
     pub fn lent(&self, offset: u64, len: usize) -> Option<Slice> {
         let whole = self.whole.as_ref()?;
         let (start, end) = range_of(whole, offset, len)?;
-        Some(whole.slice(start..end))
+        let share = || Slice::from_owner(Arc::new(Share(whole.clone())));
+        Some(self.shares[thread_number() % SHARES].get_or_init(share).slice(start..end))
     }
 
     fn check(&self, offset: u64, len: usize) -> Result<()> {
@@ -259,6 +294,11 @@ impl BlockSource {
     #[inline]
     pub fn cached_block(&self, offset: u64) -> Option<CachedBlock> {
         self.cache.as_ref()?.get_block(self.table, offset)
+    }
+
+    /// Whether the cache has the block that starts at `offset`.
+    pub fn is_cached(&self, offset: u64) -> bool {
+        self.cache.as_ref().is_some_and(|cache| cache.contains(self.table, offset))
     }
 
     /// The decoded block that starts at `offset`, if the cache has it.

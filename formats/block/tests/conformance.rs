@@ -1,6 +1,6 @@
 //! Runs the conformance suite on the format `block`, with all options that change the layout.
 
-use esker_format_block::BlockFormat;
+use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::WriteOptions;
 use esker_table::codec::Compression;
 use esker_table_conformance::{Subject, conformance};
@@ -22,6 +22,9 @@ conformance!(
     BlockFormat::new(),
     WriteOptions::default().with_fit_pages(true).with_compression(Compression::Lz4)
 );
+
+conformance!(dict, DictFormat::new(), WriteOptions::default().with_compression(Compression::Lz4));
+conformance!(tiny_dict, DictFormat::new(), tiny_blocks());
 
 /// With the smallest block size, nearly every entry gets its own block. With a large block size, the table may be a
 /// single block, which cannot be split evenly. So this test runs only part of the suite.

@@ -1,11 +1,13 @@
-//! A second reader, written from FORMAT.md. It shares no code with the crate, decodes whole tables, and must
+//! A second reader, written from FORMAT.md and dict/FORMAT.md. It shares no code with the crate, decodes whole tables, and must
 //! find the entries that were written. If this file and the crate disagree, one of them contradicts the
 //! specification.
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 
-use esker_format_block::BlockFormat;
-use esker_table::key::Kind;
+use esker_format_block::{BlockFormat, DictFormat};
+use esker_table::codec::Compression;
+use esker_table::codec::compression::decompress;
+use esker_table::key::{Kind, filter_hash};
 use esker_table::{RangeTombstone, TableFormat, Trailer, WriteOptions};
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
@@ -67,8 +69,7 @@ fn body(file: &[u8], offset: u64, len: u64) -> &[u8] {
     let (framed, crc) = stored.split_at(stored.len() - 4);
     assert_eq!(number(crc) as u32, crc32c(framed));
     let (&compression, payload) = framed.split_last().unwrap();
-    assert_eq!(compression, 0, "this reader does not decompress");
-    payload
+    if compression == 0 { payload } else { decompress(compression, payload).unwrap().to_vec().leak() }
 }
 
 /// Takes the next `len` bytes from the front of a body.
@@ -121,6 +122,52 @@ fn block(body: &[u8]) -> Vec<Entry> {
         .collect()
 }
 
+/// A body of rows.
+fn rows(body: &[u8]) -> Vec<Entry> {
+    let (n, width, shift, flags) = (body[0] as usize, body[1] as usize, body[2], body[6]);
+    let mut rest = &body[20..];
+    let groups = column(&mut rest, (n.div_ceil(8) - 1) * 4);
+    let trailers = column(&mut rest, n * width);
+    let mut rows = column(&mut rest, number(&body[16..20]) as usize);
+    let dictionary = column(&mut rest, number(&body[4..6]) as usize);
+    let (rows_len, values_len, mut entries) = (rows.len(), rest.len(), Vec::<Entry>::new());
+    for i in 0..n {
+        if i % 8 == 0 && i > 0 {
+            let offsets = [rows_len - rows.len(), values_len - rest.len()];
+            assert_eq!(groups[i / 2 - 4..][..4], *offsets.map(|at| (at as u16).to_le_bytes()).as_flattened());
+        }
+        let [shared, own, stored] = [(); 3].map(|()| varint(&mut rows) as usize);
+        let earlier = entries.get(if i % 8 == 0 { 0 } else { i - 1 }).map_or(&[][..], |entry| &entry.0);
+        let key = [&earlier[..shared], column(&mut rows, own)].concat();
+        let trailer = number(&body[8..16]) + (number(&trailers[i * width..][..width]) << shift);
+        let stored = column(&mut rest, stored);
+        let is_coded = flags & 4 != 0 && !stored.is_empty();
+        entries.push((key, trailer, if is_coded { coded(stored, dictionary) } else { stored.to_vec() }));
+    }
+    assert!(rows.is_empty() && rest.is_empty());
+    entries
+}
+
+fn coded(mut stored: &[u8], dictionary: &[u8]) -> Vec<u8> {
+    let (len, mut value) = (varint(&mut stored) as usize + stored.len(), Vec::new());
+    while stored.len() < len - value.len() {
+        let token = number(column(&mut stored, 3)) as usize;
+        let mut field =
+            |field, most| if field == most { field + varint(&mut stored) as usize } else { field };
+        let (literals, matched, address) =
+            (field(token & 31, 31), field(token >> 5 & 63, 63) + 4, token >> 11);
+        value.extend_from_slice(column(&mut stored, literals));
+        for i in 0..matched {
+            value.push(if address < 4096 {
+                dictionary[address + i]
+            } else {
+                value[value.len() - (address - 4095)]
+            });
+        }
+    }
+    [&value, stored].concat()
+}
+
 struct Section {
     offset: u64,
     len: u64,
@@ -138,10 +185,10 @@ struct Parsed {
     properties: Vec<(u64, Vec<u8>)>,
 }
 
-fn parse(file: &[u8]) -> Parsed {
+fn parse(file: &[u8], format: u64) -> Parsed {
     let footer = &file[file.len() - 64..];
     assert_eq!(&footer[56..], b"ESKERTBL");
-    assert_eq!((number(&footer[0..4]), number(&footer[4..8])), (1, 1));
+    assert_eq!((number(&footer[0..4]), number(&footer[4..8])), (format, 1));
     assert_eq!(number(&footer[52..56]) as u32, crc32c(&footer[..52]));
     let (at, len) = (number(&footer[20..28]), number(&footer[28..32]));
     assert_eq!(at + len, file.len() as u64 - 64);
@@ -170,7 +217,7 @@ fn parse(file: &[u8]) -> Parsed {
             handles = handles.iter().flat_map(|entry| block(below(entry))).collect();
         }
         let data = section(1).unwrap();
-        assert_eq!(data.extra, handles.len() as u64);
+        assert_eq!(data.extra & !(1 << 63), handles.len() as u64);
         parsed.blocks = handles.len();
         let mut end = data.offset;
         for (ordinal, (separator, trailer, handle)) in handles.iter().enumerate() {
@@ -182,7 +229,8 @@ fn parse(file: &[u8]) -> Parsed {
                 end = offset;
             }
             assert_eq!(number(&handle[12..]), ordinal as u64);
-            let entries = block(body(file, end, number(&handle[8..12])));
+            let body = body(file, end, number(&handle[8..12]));
+            let entries = if format == 5 && body[6] & 2 != 0 { rows(body) } else { block(body) };
             end += number(&handle[8..12]);
             let above = |a: (&[u8], u64), b: (&[u8], u64)| a.0 > b.0 || (a.0 == b.0 && a.1 < b.1);
             let first = (entries[0].0.as_slice(), entries[0].1);
@@ -218,7 +266,7 @@ fn parse(file: &[u8]) -> Parsed {
 }
 
 fn may_contain(parsed: &Parsed, user_key: &[u8]) -> bool {
-    let h = esker_table::key::filter_hash(user_key);
+    let h = filter_hash(user_key);
     let (lines, probes) = (parsed.filter_extra & 0xffff_ffff, parsed.filter_extra >> 32);
     let line = (((h >> 32) * lines) >> 32) as usize;
     let page = &parsed.filter[line / 63 * 4096..];
@@ -236,7 +284,7 @@ fn may_contain(parsed: &Parsed, user_key: &[u8]) -> bool {
 fn write(
     entries: &[Entry],
     tombstones: &[RangeTombstone],
-    format: BlockFormat,
+    format: impl TableFormat,
     options: &WriteOptions,
 ) -> Vec<u8> {
     let out = Shared::default();
@@ -287,7 +335,7 @@ fn a_reader_written_from_the_specification_finds_everything() {
         (BlockFormat::new(), WriteOptions::default().with_block_size(512), 2),
         (BlockFormat::new(), WriteOptions::default().with_block_size(200).with_index_block_size(300), 2),
     ] {
-        let parsed = parse(&write(&entries, &tombstones, format, &options));
+        let parsed = parse(&write(&entries, &tombstones, format, &options), 1);
         assert_eq!(parsed.levels, levels);
         assert!(parsed.blocks > 3);
         assert_eq!(parsed.gaps > 3, options.fit_pages, "{} gaps", parsed.gaps);
@@ -304,6 +352,57 @@ fn a_reader_written_from_the_specification_finds_everything() {
         assert_eq!(property(12), entries.last().unwrap().0);
         assert_eq!(property(20), b"\x04nameleft");
     }
+}
+
+#[test]
+fn a_reader_written_from_the_specification_finds_rows() {
+    let plain = write(&entries(), &[], DictFormat::new(), &WriteOptions::default());
+    assert!(parse(&plain, 5).entries == entries());
+    // Stretches of noise, of records and of repetitions, each long enough for the writer to change its means.
+    let noise = |i: u64, words: u64| {
+        (0..words).flat_map(move |word| filter_hash(&(i << 16 | word).to_le_bytes()).to_le_bytes())
+    };
+    let value = |i: u64| -> Vec<u8> {
+        let fields = [
+            "{'id':",
+            ",'a field with a name that is longer than any match that a token alone can have':",
+            ",'z':",
+        ];
+        match i / 1000 {
+            _ if i.is_multiple_of(997) => noise(i, 513).collect(),
+            0 => noise(i, i % 9).collect(),
+            1 | 3 => {
+                fields.iter().zip(1..).flat_map(|(name, n)| name.bytes().chain(noise(i * n, i % 6))).collect()
+            }
+            _ => noise(i, 8)
+                .chain(noise(i, 2).take(1 + i as usize % 11).cycle().take(i as usize % 400))
+                .collect(),
+        }
+    };
+    let entries: Vec<Entry> = (0..4000u64)
+        .map(|i| (i.to_be_bytes().to_vec(), Trailer::new(i * i, Kind::Put).0, value(i)))
+        .collect();
+    let file =
+        write(&entries, &[], DictFormat::new(), &WriteOptions::default().with_compression(Compression::Lz4));
+    assert!(parse(&file, 5).entries == entries);
+    let bytes: usize = entries.iter().map(|(.., value)| value.len()).sum();
+    assert!(file.len() < bytes * 6 / 10, "{} bytes for values of {bytes}", file.len());
+}
+
+#[test]
+fn a_small_table_of_rows_has_these_bytes() {
+    let entry = |key: &str, seqno, value: &str| (key.into(), Trailer::new(seqno, Kind::Put).0, value.into());
+    let entries = [entry("key1", 3, "colour=red"), entry("key2", 2, "colour=blue"), entry("kite", 4, "")];
+    let file =
+        write(&entries, &[], DictFormat::new(), &WriteOptions::default().with_compression(Compression::Lz4));
+    let expected = [
+        &[3, 1, 8, 0, 21, 0, 14, 0, 1, 2, 0, 0, 0, 0, 0, 0, 17, 0, 0, 0, 1, 0, 2][..],
+        b"\x00\x04\x04key1\x03\x01\x042\x01\x03\x00ite",
+        b"colour=redcolour=blue",
+        // Each value is one match: 10 bytes at 0, and 11 bytes at 10.
+        &[7, 6 << 5, 0, 0, 8, 7 << 5, 10 << 3, 0],
+    ];
+    assert_eq!(body(&file, 0, 74), expected.concat());
 }
 
 /// Compares a table's data block and file length with fixed expected values. This catches a layout change even if

@@ -1,0 +1,97 @@
+//! [`DataBlock`]: the body of a data block, in columns or in rows.
+
+use crate::block::{Block, malformed_entry, malformed_header};
+use crate::dict::{Rows, has_rows};
+use esker_table::{Result, Run, Slice, TableError, Trailer};
+
+/// A run ends early if its keys would exceed this many bytes in total. A run holds keys in full, so a small block of
+/// keys with a long common prefix could otherwise expand to a huge run.
+const MAX_RUN_KEYS: usize = 256 << 10;
+
+/// A parsed body.
+pub(crate) struct DataBlock<'a> {
+    body: &'a Slice,
+    at: u64,
+    layout: Arranged<'a>,
+}
+
+enum Arranged<'a> {
+    Columns(Block<'a>),
+    Rows(Rows<'a>),
+}
+
+impl<'a> DataBlock<'a> {
+    /// Parses a body. `at` is the offset of the block in the file, for errors. All methods fail with `Corruption`.
+    #[inline(always)]
+    pub(crate) fn parse(body: &'a Slice, at: u64) -> Result<DataBlock<'a>> {
+        let layout = match has_rows(body) {
+            true => Arranged::Rows(Rows::parse(body).ok_or_else(|| malformed_header(at))?),
+            false => Arranged::Columns(Block::parse(body, at)?),
+        };
+        Ok(DataBlock { body, at, layout })
+    }
+
+    #[inline]
+    fn ok<T>(&self, answer: Option<T>) -> Result<T> {
+        answer.ok_or_else(|| malformed_entry(self.at))
+    }
+
+    /// The number of entries, at least 1.
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        match &self.layout {
+            Arranged::Columns(block) => block.len(),
+            Arranged::Rows(rows) => rows.len(),
+        }
+    }
+
+    /// The number of entries before `(user_key, trailer)`.
+    #[inline]
+    pub(crate) fn lower_bound(&self, user_key: &[u8], trailer: Trailer) -> Result<usize> {
+        self.ok(match &self.layout {
+            Arranged::Columns(block) => block.lower_bound(user_key, trailer),
+            Arranged::Rows(rows) => rows.search(user_key, trailer).map(|(before, _)| before),
+        })
+    }
+
+    /// Makes `run` hold the entries `from..limit`, or the first of them, at least one. Returns the index after its last entry.
+    #[inline]
+    pub(crate) fn fill(&self, from: usize, limit: usize, run: &mut Run) -> Result<usize> {
+        self.ok(match &self.layout {
+            Arranged::Columns(block) => {
+                run.begin(self.body.clone());
+                block.fill(from, limit, run, MAX_RUN_KEYS)
+            }
+            Arranged::Rows(rows) => rows.fill(self.body, from, limit, run).map(|()| limit),
+        })
+    }
+
+    /// The first entry, at `limit` or later, from which one run can hold the entries before `to`. `to` must be above `limit`.
+    #[inline]
+    pub(crate) fn fitting_backwards(&self, to: usize, limit: usize) -> Result<usize> {
+        match &self.layout {
+            // Most blocks have short keys, so it is rarely necessary to add up their lengths.
+            Arranged::Columns(block) if block.most_key_bytes(to - limit) > MAX_RUN_KEYS => {
+                self.ok(block.fitting_backwards(to, limit, MAX_RUN_KEYS))
+            }
+            _ => Ok(limit),
+        }
+    }
+
+    /// Checks that the body is well formed, and calls `each` for every entry.
+    pub(crate) fn each(&self, mut each: impl FnMut(&[u8], Trailer, &[u8]) -> Result<()>) -> Result<()> {
+        if let Arranged::Columns(block) = &self.layout {
+            block.check()?;
+        }
+        let (mut run, mut from) = (Run::new(), 0);
+        while from < self.len() {
+            from = self.fill(from, self.len(), &mut run)?;
+            if let Arranged::Rows(rows) = &self.layout {
+                rows.check(&run)
+                    .ok_or_else(|| TableError::corruption(self.at, "the rows of a block are malformed"))?;
+            }
+            (0..run.len()).try_for_each(|i| each(run.key(i), run.trailer(i), run.value(i)))?;
+        }
+        Ok(())
+    }
+}

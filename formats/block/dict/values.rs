@@ -1,0 +1,373 @@
+//! Compresses one short value at a time, against the dictionary of its block.
+//!
+//! ```text
+//!   a value    saved varint │ step │ step │ ... │ literals        empty for an empty value
+//!   a step     token u24 │ more literals varint * │ more match varint * │ literals       * if the token's field is all ones
+//!   a token    bits 0..5 literals, bits 5..11 match length − 4, bits 11..24 address
+//! ```
+//!
+//! `saved` is the length of the value minus the length of what follows `saved`. Each step saves at least one byte, so the steps end
+//! when the rest of the input is as long as the rest of the value. A value that did not shrink has no steps, and is used in place.
+
+use esker_table::codec::varint;
+use std::ops::Range;
+
+/// The longest value and the longest dictionary. An address below this is an offset in the dictionary. A greater one is
+/// `LONGEST - 1` plus a distance back in the value.
+pub(crate) const LONGEST: usize = 4096;
+
+/// Usual literals and matches are copied as this many bytes, which needs no call and no branch.
+const LITERALS: usize = 32;
+const MATCH: usize = 64;
+
+/// The decoder may write this far beyond a value.
+pub(crate) const SLACK: usize = LITERALS + MATCH;
+
+const TOKEN: usize = 3;
+const SHORTEST: usize = 4;
+const MORE_LITERALS: usize = 31;
+const MORE_MATCH: usize = 63;
+
+/// A value in the body of a block.
+pub(crate) struct Coded {
+    /// The steps and the last literals.
+    pub(crate) payload: Range<usize>,
+    /// The length of the value.
+    pub(crate) len: usize,
+}
+
+impl Coded {
+    /// Reads the header of the value at `stored`.
+    #[inline(always)]
+    pub(crate) fn parse(body: &[u8], stored: Range<usize>) -> Option<Coded> {
+        let mut at = stored.start;
+        let saved = if stored.is_empty() { 0 } else { number(body, &mut at)? };
+        let len = stored.end.checked_sub(at)? + saved;
+        (len <= LONGEST && stored.end <= body.len()).then_some(Coded { payload: at..stored.end, len })
+    }
+
+    /// Whether the payload is the value itself.
+    #[inline]
+    pub(crate) fn is_plain(&self) -> bool {
+        self.payload.len() == self.len
+    }
+
+    /// Writes the value to the front of `out`, which must have [`SLACK`] more bytes. Returns `None` if the value is malformed.
+    #[inline]
+    pub(crate) fn decode(&self, body: &[u8], dictionary: &Range<usize>, out: &mut [u8]) -> Option<()> {
+        let (known, known_len) = (body.get(dictionary.start..)?, dictionary.len());
+        let (mut input, mut saved, mut done) =
+            (body.get(self.payload.start..)?, self.len - self.payload.len(), 0);
+        while saved > 0 {
+            // The usual step: it has no varints, its match is in the dictionary, and it is not at the very end of the body.
+            if let Some(&[a, b, c, ref next @ ..]) = input.first_chunk::<{ TOKEN + LITERALS }>()
+                && let (literals, matched, address) = fields([a, b, c])
+                && (literals < MORE_LITERALS) & (matched <= MATCH) & (address + matched <= known_len)
+                && let Some(source) = known.get(address..address + MATCH)
+            {
+                let window = out.get_mut(done..done + SLACK)?;
+                window[..LITERALS].copy_from_slice(next);
+                window[literals..literals + MATCH].copy_from_slice(source);
+                (input, done) = (&input[TOKEN + literals..], done + literals + matched);
+                saved = saved.checked_sub(matched - TOKEN)?;
+            } else {
+                let (read, written) = any_step(input, known.get(..known_len)?, out, done)?;
+                (input, done) = (&input[read..], done + written);
+                saved = (saved + read).checked_sub(written).filter(|less| *less < saved)?;
+            }
+        }
+        copy_literals(input, out.get_mut(done..)?, self.len.checked_sub(done)?)
+    }
+}
+
+/// The number of literals, the length of the match and its address, as far as a token has them.
+#[inline(always)]
+fn fields([a, b, c]: [u8; TOKEN]) -> (usize, usize, usize) {
+    let token = u32::from_le_bytes([a, b, c, 0]) as usize;
+    (token & MORE_LITERALS, (token >> 5 & MORE_MATCH) + SHORTEST, token >> 11)
+}
+
+/// Runs the step at the front of `input`, after `done` bytes of `out`. Returns how many bytes it has read and written.
+fn any_step(input: &[u8], dictionary: &[u8], out: &mut [u8], done: usize) -> Option<(usize, usize)> {
+    let ((mut literals, mut matched, address), mut at) = (fields(*input.first_chunk()?), TOKEN);
+    if literals == MORE_LITERALS {
+        literals += number(input, &mut at)?;
+    }
+    if matched == MORE_MATCH + SHORTEST {
+        matched += number(input, &mut at)?;
+    }
+    let out = out.get_mut(..done + literals + matched + SLACK)?;
+    copy_literals(&input[at..], &mut out[done..], literals)?;
+    match address.checked_sub(LONGEST) {
+        None => {
+            out[done + literals..][..matched].copy_from_slice(dictionary.get(address..address + matched)?)
+        }
+        Some(back) => repeat(out, done + literals, back + 1, matched)?,
+    }
+    Some((at + literals, literals + matched))
+}
+
+/// Reads a varint of at most three bytes at `at`, and moves `at` past it.
+#[inline(always)]
+pub(crate) fn number(bytes: &[u8], at: &mut usize) -> Option<usize> {
+    let mut number = 0;
+    for shift in [0, 7, 14] {
+        let byte = usize::from(*bytes.get(*at)?);
+        *at += 1;
+        number |= (byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+/// Copies at least `n` bytes.
+#[inline(always)]
+fn copy_literals(from: &[u8], to: &mut [u8], n: usize) -> Option<()> {
+    // Not inlined, or the compiler joins both copies to one call.
+    #[inline(never)]
+    fn exactly(from: &[u8], to: &mut [u8], n: usize) -> Option<()> {
+        to.get_mut(..n)?.copy_from_slice(from.get(..n)?);
+        Some(())
+    }
+    match (from.first_chunk::<LITERALS>(), to.first_chunk_mut::<LITERALS>()) {
+        (Some(from), Some(to)) if n <= LITERALS => *to = *from,
+        _ => exactly(from, to, n)?,
+    }
+    Some(())
+}
+
+/// Fills `n` bytes at `at` by repeating the `distance` bytes before.
+#[inline(always)]
+fn repeat(out: &mut [u8], mut at: usize, distance: usize, n: usize) -> Option<()> {
+    const WORD: usize = 8;
+    let (from, end) = (at.checked_sub(distance)?, at + n);
+    if distance >= WORD && n <= 8 * WORD {
+        while at < end {
+            out.copy_within(at - distance..at - distance + WORD, at);
+            at += WORD;
+        }
+    }
+    // Each copy doubles the bytes that the next one can take.
+    while at < end {
+        let n = (at - from).min(end - at);
+        out.copy_within(from..from + n, at);
+        at += n;
+    }
+    Some(())
+}
+
+/// The number of slots in the hash table.
+const SLOTS: usize = 4096;
+
+/// The bytes that are hashed to find a match. Four would mostly find the quotes and colons of another field.
+const HASHED: usize = 5;
+
+/// Bytes in an array that is long enough for any position in a dictionary and a value, so that no access needs a check.
+struct Buffer([u8; 2 * LONGEST + SLACK]);
+
+impl Buffer {
+    #[inline(always)]
+    fn from(&self, at: usize) -> &[u8] {
+        &self.0[at % (2 * LONGEST)..]
+    }
+
+    #[inline(always)]
+    fn word(&self, at: usize) -> u64 {
+        self.from(at).first_chunk().map_or(0, |word| u64::from_le_bytes(*word))
+    }
+
+    /// How many of `most` bytes are equal at two positions.
+    #[inline(always)]
+    fn common_len(&self, a: usize, b: usize, most: usize) -> usize {
+        let mut len = 0;
+        loop {
+            let differing = self.word(a + len) ^ self.word(b + len);
+            len += differing.trailing_zeros() as usize / 8;
+            if differing != 0 || len >= most {
+                return len.min(most);
+            }
+        }
+    }
+}
+
+/// The dictionary of one block, and the hash table that finds matches.
+pub(crate) struct Encoder {
+    /// The dictionary, and from [`LONGEST`] on the value.
+    text: Buffer,
+    known: usize,
+    /// Positions in `text`. Those of the dictionary are not replaced. A stale one does no harm, because every match is compared.
+    slots: [u16; SLOTS],
+    steps: Buffer,
+    /// The bytes that matches have taken from the dictionary.
+    pub(crate) borrowed: usize,
+}
+
+#[inline(always)]
+fn hashed(word: u64) -> u64 {
+    word << (64 - 8 * HASHED)
+}
+
+#[inline(always)]
+fn slot(word: u64) -> usize {
+    (hashed(word).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - SLOTS.ilog2())) as usize
+}
+
+impl Encoder {
+    pub(crate) fn new() -> Box<Encoder> {
+        let buffer = || Buffer([0; 2 * LONGEST + SLACK]);
+        Box::new(Encoder { text: buffer(), known: 0, slots: [u16::MAX; SLOTS], steps: buffer(), borrowed: 0 })
+    }
+
+    pub(crate) fn dictionary(&self) -> &[u8] {
+        &self.text.0[..self.known]
+    }
+
+    /// Empties the dictionary.
+    pub(crate) fn clear(&mut self) {
+        if self.known > 0 {
+            self.slots.fill(u16::MAX);
+        }
+        (self.known, self.borrowed) = (0, 0);
+    }
+
+    /// Appends bytes to the dictionary, which must stay within [`LONGEST`].
+    pub(crate) fn learn(&mut self, bytes: &[u8]) {
+        let from = self.known;
+        self.known += bytes.len();
+        self.text.0[from..self.known].copy_from_slice(bytes);
+        // Backwards, so that the first of equal places stays.
+        for at in (from..(self.known + 1).saturating_sub(HASHED)).rev() {
+            self.slots[slot(self.text.word(at))] = at as u16;
+        }
+    }
+
+    /// Appends a value of at most [`LONGEST`] bytes to `out`.
+    pub(crate) fn encode(&mut self, value: &[u8], out: &mut Vec<u8>) {
+        let (done, steps) = self.find_steps(value);
+        if !value.is_empty() {
+            varint::put(out, (done - steps) as u64);
+            out.extend_from_slice(&self.steps.0[..steps]);
+            out.extend_from_slice(&value[done..]);
+        }
+    }
+
+    /// Writes the steps of a value. Returns how many bytes of it they cover, and their own length.
+    fn find_steps(&mut self, value: &[u8]) -> (usize, usize) {
+        let end = LONGEST + value.len();
+        self.text.0[LONGEST..end].copy_from_slice(value);
+        let (mut at, mut done, mut steps) = (LONGEST, LONGEST, 0);
+        while at + HASHED <= end {
+            let here = self.text.word(at);
+            let slot = &mut self.slots[slot(here)];
+            let from = usize::from(*slot);
+            let is_known = from < LONGEST;
+            *slot = std::hint::select_unpredictable(is_known, from, at) as u16;
+            if (hashed(self.text.word(from) ^ here) != 0) | (from >= at) {
+                // The longer nothing matches, the more bytes are skipped.
+                at += 1 + (at - done) / 16;
+                continue;
+            }
+            let (first, most) =
+                if is_known { (0, (self.known - from).min(end - at)) } else { (LONGEST, end - at) };
+            let mut back = 0;
+            while back < (from - first).min(at - done)
+                && self.text.from(from - back - 1)[0] == self.text.from(at - back - 1)[0]
+            {
+                back += 1;
+            }
+            let (literals, matched) = (at - back - done, back + self.text.common_len(from, at, most));
+            // A step must save a byte, even with two bytes for the number of its literals.
+            if literals >= MORE_LITERALS && matched <= TOKEN + 2 {
+                at += 1;
+                continue;
+            }
+            let address = if is_known { from - back } else { LONGEST - 1 + (at - from) };
+            self.borrowed += if is_known { matched } else { 0 };
+            steps += put_step(&mut self.steps.0[steps..], self.text.from(done), literals, matched, address);
+            done += literals + matched;
+            at = done;
+        }
+        (done - LONGEST, steps)
+    }
+}
+
+/// Writes a step whose literals begin `text`. Returns its length.
+#[inline(always)]
+fn put_step(out: &mut [u8], text: &[u8], literals: usize, matched: usize, address: usize) -> usize {
+    let fields = [(literals, MORE_LITERALS), (matched - SHORTEST, MORE_MATCH)];
+    let token = literals.min(MORE_LITERALS) | (matched - SHORTEST).min(MORE_MATCH) << 5 | address << 11;
+    out[..4].copy_from_slice(&(token as u32).to_le_bytes());
+    let mut at = TOKEN;
+    for (field, most) in fields {
+        if let Some(more) = field.checked_sub(most) {
+            // A varint of one or two bytes.
+            out[at..at + 2].copy_from_slice(&[more as u8 | u8::from(more >= 0x80) << 7, (more >> 7) as u8]);
+            at += 1 + usize::from(more >= 0x80);
+        }
+    }
+    copy_literals(text, &mut out[at..], literals);
+    at + literals
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A pseudo-random number below `below`.
+    fn draw(seed: &mut u64, below: usize) -> usize {
+        *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (*seed >> 33) as usize % below
+    }
+
+    /// A value of noise, of parts of `dictionary`, and of repetitions at many distances.
+    fn mixture(seed: &mut u64, dictionary: &[u8]) -> Vec<u8> {
+        let longest = [20, 300, LONGEST + 1][draw(seed, 3)];
+        let (len, mut value) = (draw(seed, longest), Vec::new());
+        while value.len() < len {
+            let (longest, farthest) = ([8, 40, 300][draw(seed, 3)], [9, 40, LONGEST][draw(seed, 3)]);
+            let n = 1 + draw(seed, longest);
+            match draw(seed, 3) {
+                0 if !dictionary.is_empty() => {
+                    value.extend(dictionary.iter().skip(draw(seed, dictionary.len())).take(n))
+                }
+                1 if !value.is_empty() => {
+                    let distance = 1 + draw(seed, value.len().min(farthest));
+                    (0..n).for_each(|_| value.push(value[value.len() - distance]));
+                }
+                _ => value.extend((0..n).map(|_| draw(seed, 256) as u8)),
+            }
+        }
+        value.truncate(len);
+        value
+    }
+
+    fn decode(body: &[u8], dictionary: usize) -> Option<Vec<u8>> {
+        let coded = Coded::parse(body, dictionary..body.len())?;
+        let mut out = vec![0; coded.len + SLACK];
+        coded.decode(body, &(0..dictionary), &mut out)?;
+        Some(out[..coded.len].to_vec())
+    }
+
+    #[test]
+    fn values_come_back_and_damage_is_no_panic() {
+        let (mut seed, mut encoder, mut sizes, mut refused) = (1, Encoder::new(), (0, 0), 0);
+        for _ in 0..2000 {
+            encoder.clear();
+            encoder.learn(&mixture(&mut seed, &[]));
+            let (value, mut body) = (mixture(&mut seed, encoder.dictionary()), encoder.dictionary().to_vec());
+            let known = body.len();
+            encoder.encode(&value, &mut body);
+            assert!(body.len() - known <= value.len() + 1);
+            assert!(decode(&body, known).unwrap() == value);
+            sizes = (sizes.0 + body.len() - known, sizes.1 + value.len());
+            if !value.is_empty() {
+                let at = known + draw(&mut seed, (body.len() - known).min(20));
+                body[at] = draw(&mut seed, 256) as u8;
+                refused += usize::from(decode(&body, known).is_none());
+            }
+        }
+        assert!(sizes.0 < sizes.1 * 6 / 10 && refused > 200, "{sizes:?} {refused}");
+    }
+}
