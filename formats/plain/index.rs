@@ -141,8 +141,7 @@ impl IndexBuilder {
                 self.shared = user_key.len();
             }
             Some(first) => {
-                let alike = first[..self.shared].iter().zip(user_key).take_while(|(a, b)| a == b);
-                self.shared = alike.count();
+                self.shared = key::common_len(&first[..self.shared], user_key);
             }
         }
         let is_full = self

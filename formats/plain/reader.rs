@@ -99,14 +99,7 @@ impl PlainTable {
     }
 
     /// The last group that begins at or before `(user_key, trailer)`, or the first group if there is none.
-    fn floor(
-        &self,
-        body: &Body,
-        window: &mut Window,
-        user_key: &[u8],
-        trailer: Trailer,
-        reads: &Reads<'_>,
-    ) -> Result<u32> {
+    fn floor(&self, body: &Body, user_key: &[u8], trailer: Trailer, reads: &Reads<'_>) -> Result<u32> {
         let shared = user_key.len().min(body.prefix.len());
         let (front, rest) = user_key.split_at(shared);
         match front.cmp(&body.prefix[..shared]) {
@@ -117,6 +110,29 @@ impl PlainTable {
             Ordering::Equal => {}
         }
         let head = key::head(rest);
+        let mut low = self.groups_below(body, head)?;
+        if low == body.groups || self.group(body, low)?.0 != head {
+            return Ok(low.saturating_sub(1));
+        }
+        // Any number of groups may have this head. The search compares the key with their first entries.
+        let mut high = low + 1;
+        if high < body.groups && self.group(body, high)?.0 == head {
+            high = head.checked_add(1).map_or(Ok(body.groups), |above| self.groups_below(body, above))?;
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.compare_at(body, self.group(body, middle)?.1, user_key, trailer, reads)?.is_gt() {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        Ok(low.saturating_sub(1))
+    }
+
+    /// The number of groups whose head is below `head`.
+    #[inline]
+    fn groups_below(&self, body: &Body, head: u64) -> Result<u32> {
         let mut node = 0;
         for (start, below) in body.levels.inner() {
             node = body.index.with(start + node, &self.source, &self.verified, |line| {
@@ -126,26 +142,27 @@ impl PlainTable {
         let leaf = body.levels.leaves() + node;
         let before =
             body.index.with(leaf, &self.source, &self.verified, |line| index::below_in(line, head))?;
-        let first = (node * LEAF_GROUPS as u32 + before).min(body.groups);
-        // Several groups may have this head. Then the search compares the key with their first entries.
-        let mut begins_behind = |group: u32| -> Result<bool> {
-            let (other, at) = self.group(body, group)?;
-            if other != head {
-                return Ok(true);
-            }
-            let entry = window.entry(&body.data, at, reads)?;
-            Ok(key::compare(window.key(&entry), entry.trailer, user_key, trailer).is_gt())
+        Ok((node * LEAF_GROUPS as u32 + before).min(body.groups))
+    }
+
+    /// Compares the entry at `at` with `(user_key, trailer)`. It does not use a window, which would read ahead at every probe.
+    #[inline]
+    fn compare_at(
+        &self,
+        body: &Body,
+        at: u64,
+        user_key: &[u8],
+        trailer: Trailer,
+        reads: &Reads<'_>,
+    ) -> Result<Ordering> {
+        let Some(bytes) = self.source.view(0, body.data.len() as usize) else {
+            let (entry, _, bytes) = body.data.entry(at, reads)?;
+            return Ok(key::compare(entry.key(&bytes), entry.trailer, user_key, trailer));
         };
-        let (mut low, mut step) = (first, 1);
-        while low < body.groups && !begins_behind(low)? {
-            low += 1;
-            while low + step < body.groups && !begins_behind(low + step)? {
-                low += step + 1;
-                step *= 2;
-            }
-            step = (step / 2).max(1);
-        }
-        Ok(low.saturating_sub(1))
+        body.data.ensure(at..at + MAX_HEADER as u64, reads)?;
+        let entry = body.data.decode(bytes, at, 0)?;
+        body.data.ensure(at..entry.value_start() as u64, reads)?;
+        Ok(key::compare(entry.key(bytes), entry.trailer, user_key, trailer))
     }
 
     /// The offset of the first entry at or after `(user_key, trailer)`, or the end of the data if there is
@@ -158,7 +175,7 @@ impl PlainTable {
         trailer: Trailer,
         reads: &Reads<'_>,
     ) -> Result<(u64, u32)> {
-        let group = self.floor(body, window, user_key, trailer, reads)?;
+        let group = self.floor(body, user_key, trailer, reads)?;
         let (_, mut at) = self.group(body, group)?;
         while at < body.data.len() {
             let entry = window.entry(&body.data, at, reads)?;
@@ -396,10 +413,7 @@ impl TableReader for PlainTable {
         }
         let options = ReadOptions::default();
         let reads = self.reads(&options);
-        let mut window = Window::new(Some(&body.data), false);
-        let at = self
-            .floor(body, &mut window, user_key, Trailer::FIRST, &reads)
-            .and_then(|group| self.group(body, group));
+        let at = self.floor(body, user_key, Trailer::FIRST, &reads).and_then(|group| self.group(body, group));
         // An estimate may be wrong, so an error is ignored here. The read that needs the data will report it.
         at.map_or(body.data.len(), |(_, at)| at.min(body.data.len()))
     }
