@@ -14,18 +14,21 @@ pub(crate) const RECORDS: u64 = 100_000;
 pub(crate) enum Layout {
     /// The default keyspace, with default options.
     Default,
+    /// All tables are of the format `block`.
+    Block,
     /// All tables are of the format `plain`.
     Plain,
 }
 
 impl Layout {
     /// All keyspaces.
-    pub(crate) const ALL: [Layout; 2] = [Layout::Default, Layout::Plain];
+    pub(crate) const ALL: [Layout; 3] = [Layout::Default, Layout::Block, Layout::Plain];
 
     /// The name of the keyspace.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Layout::Default => "default",
+            Layout::Block => "block",
             Layout::Plain => "plain",
         }
     }
@@ -34,7 +37,9 @@ impl Layout {
 /// Builds the store for reads.
 pub(crate) fn build(dir: &Path) -> Result<()> {
     let db = Db::builder().error_if_exists(true).open(dir)?;
-    db.create_keyspace("plain", KeyspaceOptions::new().format(ByLevel::all("plain".to_owned())))?;
+    for name in [Layout::Block, Layout::Plain].map(Layout::name) {
+        db.create_keyspace(name, KeyspaceOptions::new().format(ByLevel::all(name.to_owned())))?;
+    }
     for layout in Layout::ALL {
         let keyspace = db.keyspace(layout.name())?;
         for number in 0..RECORDS {

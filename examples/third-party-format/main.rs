@@ -28,7 +28,7 @@ fn tell(dir: &Path) -> esker::Result<()> {
     let readings = db.create_keyspace("readings", chunked())?;
     for hour in 0..24 {
         readings.put(format!("2026-01-01T{hour:02}"), format!("{} degrees", hour % 7))?;
-        db.put(format!("note/{hour}"), "in the format `block`")?;
+        db.put(format!("note/{hour}"), "in the default format")?;
     }
     readings.delete_range("2026-01-01T03".."2026-01-01T20")?;
     db.close()?;
@@ -40,7 +40,7 @@ fn tell(dir: &Path) -> esker::Result<()> {
         let (hour, reading) = pair?;
         println!("{}: {}", hour.escape_ascii(), reading.escape_ascii());
     }
-    println!("{} notes in `block`", db.prefix("note/").count());
+    println!("{} notes in the default format", db.prefix("note/").count());
     let report = db.verify()?;
     println!("{} tables verified, {} problems", report.tables, report.problems.len());
     db.close()?;

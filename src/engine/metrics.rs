@@ -1,57 +1,63 @@
 //! [`Metrics`]: the counters of the engine, in a group for reads and a group for writes and background work.
 //!
-//! Each counter is spread over several cache lines (*stripes*), so that concurrent threads rarely write to the same line. The
-//! counter's value is the sum of its stripes. A read may miss concurrent additions, but the value never decreases.
+//! Each thread adds to one of several copies (*stripes*) of the counters, so that concurrent threads rarely write to the same cache
+//! line. A counter's value is the sum of its stripes. A read may miss concurrent additions, but the value never decreases.
 
-use std::cell::Cell;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use esker_table::source::thread_number;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The number of cache lines that a counter is spread over.
-const STRIPES: usize = 4;
+/// Copies of `T`, each in cache lines of its own.
+#[derive(Debug)]
+pub(crate) struct Striped<T, const N: usize>([Stripe<T>; N]);
 
 #[derive(Debug, Default)]
 #[repr(align(64))]
-struct Stripe(AtomicU64);
+struct Stripe<T>(T);
 
-/// A number that never decreases.
-#[derive(Debug, Default)]
-pub(crate) struct Counter {
-    stripes: [Stripe; STRIPES],
+impl<T: Default, const N: usize> Default for Striped<T, N> {
+    fn default() -> Self {
+        Striped(std::array::from_fn(|_| Stripe::default()))
+    }
 }
+
+impl<T, const N: usize> Striped<T, N> {
+    /// The copy that this thread writes to.
+    #[inline]
+    pub(crate) fn mine(&self) -> &T {
+        &self.0[thread_number() % N].0
+    }
+
+    /// The sum of one counter over all copies.
+    pub(crate) fn sum(&self, counter: impl Fn(&T) -> &AtomicU64) -> u64 {
+        self.0.iter().map(|stripe| counter(&stripe.0).load(Ordering::Relaxed)).sum()
+    }
+}
+
+/// Adds `n`. Adding zero accesses no memory.
+#[inline]
+pub(crate) fn add(counter: &AtomicU64, n: u64) {
+    if n != 0 {
+        counter.fetch_add(n, Ordering::Relaxed);
+    }
+}
+
+/// A number that never decreases. It has few stripes, because writers share the commit lock anyway.
+pub(crate) type Counter = Striped<AtomicU64, 4>;
 
 impl Counter {
-    /// Adds `n`. Adding zero accesses no memory.
     #[inline]
     pub(crate) fn add(&self, n: u64) {
-        if n != 0 {
-            self.stripes[stripe()].0.fetch_add(n, Ordering::Relaxed);
-        }
+        add(self.mine(), n);
     }
 
-    /// The current sum.
     pub(crate) fn get(&self) -> u64 {
-        self.stripes.iter().map(|s| s.0.load(Ordering::Relaxed)).sum()
+        self.sum(|counter| counter)
     }
-}
-
-/// Returns the index of this thread's stripe. Stripes are assigned to threads round-robin.
-#[inline]
-fn stripe() -> usize {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    thread_local! {
-        static MINE: Cell<usize> = const { Cell::new(usize::MAX) };
-    }
-    MINE.with(|mine| {
-        if mine.get() == usize::MAX {
-            mine.set(NEXT.fetch_add(1, Ordering::Relaxed) % STRIPES);
-        }
-        mine.get()
-    })
 }
 
 #[cfg(any(test, feature = "testing"))]
 thread_local! {
-    static STEPS: Cell<u64> = const { Cell::new(0) };
+    static STEPS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
 /// How many entries, operations and ranges the engine has stepped over on this thread. Always 0 without debug assertions.
@@ -75,27 +81,29 @@ pub(crate) fn step() {
 /// All counters of a store.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
-    pub(crate) read: ReadMetrics,
+    pub(crate) read: Box<Striped<ReadMetrics, 128>>,
     pub(crate) write: WriteMetrics,
 }
 
-/// The counters of the read path.
+/// The counters of the read path. They fill one cache line.
 #[derive(Debug, Default)]
 pub(crate) struct ReadMetrics {
     /// Point lookups.
-    pub(crate) gets: Counter,
+    pub(crate) gets: AtomicU64,
     /// Point lookups that found a value.
-    pub(crate) hits: Counter,
+    pub(crate) hits: AtomicU64,
     /// Tables that point lookups searched, including those whose filter excluded the key.
-    pub(crate) table_probes: Counter,
+    pub(crate) table_probes: AtomicU64,
     /// Tables whose filter excluded the key, so that no block was read.
-    pub(crate) filter_negatives: Counter,
+    pub(crate) filter_negatives: AtomicU64,
     /// Blocks found in the block cache.
-    pub(crate) cache_hits: Counter,
+    pub(crate) cache_hits: AtomicU64,
     /// Blocks not found in the block cache.
-    pub(crate) cache_misses: Counter,
+    pub(crate) cache_misses: AtomicU64,
     /// Deleted entries that cursors and ranges stepped over.
-    pub(crate) deletes_passed: Counter,
+    pub(crate) deletes_passed: AtomicU64,
+    /// Seeks in keyspaces with several sorted runs.
+    pub(crate) seeks: AtomicU64,
 }
 
 /// The counters of the write path and of background work.

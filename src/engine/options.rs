@@ -198,16 +198,20 @@ impl<T> ByLevel<T> {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct KeyspaceOptions {
-    /// The name of the table format, by level. Default `block`. The format `plain` is uncompressed and read through memory maps.
-    /// It suits keyspaces or levels that fit into memory. Compared with `block`, lookups of small pairs take a third of the time,
-    /// and the data takes about twice the space. Existing tables keep their format until a compaction rewrites them.
+    /// The name of the table format, by level. Existing tables keep their format until a compaction rewrites them.
+    ///
+    /// - `dict`, the default, compresses each value by itself. A lookup decodes only its value. With zstd, a larger block size,
+    ///   long values or a store that is larger than memory, it compresses as `block` does.
+    /// - `block` compresses whole blocks. It is slower to read, unless the block cache has the block. It is the default of
+    ///   keyspaces that 0.1.0 or 0.1.1 created.
+    /// - `plain` is uncompressed. It has the fastest reads from memory, and takes two or three times the space.
     pub format: ByLevel<String>,
     /// Compression of data blocks, by level. Default: lz4 at every level.
     pub compression: ByLevel<Compression>,
     /// The size of each table's filter in bits per key, by level. The filter rules out most absent keys. 0 means no filter.
     /// Default 10.
     pub filter_bits: ByLevel<u32>,
-    /// The size at which a data block is closed, in bytes before compression. Default 4096. In a store larger
+    /// The size at which a data block is closed, in bytes before the block is compressed. Default 4096. In a store larger
     /// than memory, blocks usually have between 0.75 and 1.5 times this size, so that they fit into pages.
     pub block_bytes: usize,
     /// When tables are merged.
@@ -263,7 +267,7 @@ pub struct KeyspaceOptions {
 impl Default for KeyspaceOptions {
     fn default() -> KeyspaceOptions {
         KeyspaceOptions {
-            format: ByLevel::all("block".to_owned()),
+            format: ByLevel::all("dict".to_owned()),
             compression: ByLevel::all(Compression::Lz4),
             filter_bits: ByLevel::all(10),
             block_bytes: 4096,

@@ -19,10 +19,15 @@
 //! It waits only until the reader has counted its reference, which takes a few instructions, and not as long as
 //! the reader uses the value.
 //!
+//! Counting writes a cache line that all readers share. So a lookup only *borrows* the value: it announces the pointer in a slot
+//! of a second kind, and leaves it there. A writer does not wait for a borrower, who may be reading from a disk. It counts a
+//! reference for the borrower, and marks the slot as *paid*. The borrower drops that reference when it clears the slot.
+//!
 //! This file uses `unsafe`. Why it is sound: `current` always owns one reference to its value. A reader changes the count of `p`
 //! only after it has seen `current == p` with `p` announced. The writer that replaces `p` releases the reference of `current`
 //! only after the announcement is gone. (`p` may have been replaced and freed, and a new value with the same address stored
-//! before the second read. Then `p` refers to the new value.)
+//! before the second read. Then `p` refers to the new value.) Likewise a borrower uses `p` only after it has seen `current == p`
+//! with `p` announced, and the writer releases its reference only after it has paid or has seen the slot cleared.
 
 #![allow(unsafe_code)]
 
@@ -35,14 +40,35 @@ const SLOTS: usize = 32;
 #[cfg(loom)]
 const SLOTS: usize = 2;
 
+/// How many threads can borrow at the same time. A thread whose slot is taken counts a reference instead.
+const LOANS: usize = 2 * SLOTS;
+
+/// Marks the pointer in the slot of a borrower. The value in an `Arc` follows two counters, so this bit of its address is zero.
+const PAID: usize = 1;
+
 /// Each slot has its own cache line, so that readers on different cores do not slow each other down.
 #[repr(align(64))]
 struct Slot<T>(AtomicPtr<T>);
+
+/// Clears the slot of a borrower, also if the borrower panics.
+struct Loan<'a, T>(&'a AtomicPtr<T>);
+
+impl<T> Drop for Loan<'_, T> {
+    #[inline]
+    fn drop(&mut self) {
+        let borrowed = self.0.swap(std::ptr::null_mut(), Ordering::AcqRel);
+        if borrowed.addr() & PAID != 0 {
+            // SAFETY: the writer that marked the slot has counted a reference for it.
+            unsafe { Arc::decrement_strong_count(borrowed.map_addr(|address| address & !PAID)) };
+        }
+    }
+}
 
 /// See the head of this file.
 pub(crate) struct Pinned<T> {
     current: AtomicPtr<T>,
     slots: Box<[Slot<T>]>,
+    loans: Box<[Slot<T>]>,
     owns: std::marker::PhantomData<Arc<T>>,
 }
 
@@ -54,9 +80,9 @@ unsafe impl<T: Send + Sync> Sync for Pinned<T> {}
 impl<T> Pinned<T> {
     /// Stores `value`.
     pub(crate) fn new(value: Arc<T>) -> Pinned<T> {
-        let slots = (0..SLOTS).map(|_| Slot(AtomicPtr::new(std::ptr::null_mut()))).collect();
+        let slots = |count| (0..count).map(|_| Slot(AtomicPtr::new(std::ptr::null_mut()))).collect();
         let current = AtomicPtr::new(Arc::into_raw(value).cast_mut());
-        Pinned { current, slots, owns: std::marker::PhantomData }
+        Pinned { current, slots: slots(SLOTS), loans: slots(LOANS), owns: std::marker::PhantomData }
     }
 
     /// The current value.
@@ -95,6 +121,22 @@ impl<T> Pinned<T> {
         value
     }
 
+    /// Calls `read` with the current value. Usually this writes only to the slot of this thread.
+    #[inline]
+    pub(crate) fn with<R>(&self, read: impl FnOnce(&T) -> R) -> R {
+        let (slot, seen) = (&self.loans[first_slot() % LOANS].0, self.current.load(Ordering::SeqCst));
+        let claimed = slot.compare_exchange(std::ptr::null_mut(), seen, Ordering::SeqCst, Ordering::Relaxed);
+        let loan = claimed.ok().map(|_| Loan(slot));
+        order();
+        let (now, counted) = (self.current.load(Ordering::SeqCst), &mut None);
+        let value = match loan.is_some() && now == seen {
+            // SAFETY: see the head of this file. The loan ends after `read`.
+            true => unsafe { &*now },
+            false => &**counted.insert(self.load()),
+        };
+        read(value)
+    }
+
     /// Whether `value` is the current value.
     pub(crate) fn is(&self, value: &Arc<T>) -> bool {
         std::ptr::eq(self.current.load(Ordering::SeqCst), Arc::as_ptr(value))
@@ -109,6 +151,16 @@ impl<T> Pinned<T> {
             while slot.0.load(Ordering::SeqCst) == old {
                 tries += 1;
                 if tries < 16 && cfg!(not(loom)) { std::hint::spin_loop() } else { yield_now() }
+            }
+        }
+        for Slot(loan) in self.loans.iter().filter(|loan| loan.0.load(Ordering::SeqCst) == old) {
+            // SAFETY: the reference that `current` owned keeps the value alive. The new one belongs to the slot, or is dropped.
+            unsafe {
+                Arc::increment_strong_count(old);
+                let paid = old.map_addr(|address| address | PAID);
+                if loan.compare_exchange(old, paid, Ordering::AcqRel, Ordering::Acquire).is_err() {
+                    Arc::decrement_strong_count(old);
+                }
             }
         }
         // SAFETY: `old` came from `Arc::into_raw` and `current` owned this reference.
@@ -134,12 +186,7 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Pinned<T> {
 #[cfg(not(loom))]
 #[inline]
 fn first_slot() -> usize {
-    use std::sync::atomic::AtomicUsize;
-    static THREADS: AtomicUsize = AtomicUsize::new(0);
-    thread_local! {
-        static FIRST: usize = THREADS.fetch_add(1, Ordering::Relaxed) % SLOTS;
-    }
-    FIRST.try_with(|first| *first).unwrap_or(0)
+    esker_table::source::thread_number()
 }
 
 #[cfg(loom)]
@@ -184,6 +231,22 @@ mod tests {
         assert_eq!(Arc::strong_count(&same), 2);
         drop(pinned);
         assert_eq!((Arc::strong_count(&same), dead.load(Ordering::Relaxed)), (1, 1));
+    }
+
+    #[test]
+    fn a_borrowed_value_outlives_its_replacement_and_no_longer() {
+        let dead = AtomicUsize::new(0);
+        let pinned = Pinned::new(Arc::new(Counted(1, &dead)));
+        pinned.with(|first| {
+            assert_eq!(Arc::strong_count(&pinned.load()), 2, "a borrower counts no reference");
+            pinned.store(Arc::new(Counted(2, &dead)));
+            pinned.with(|second| {
+                pinned.store(Arc::new(Counted(3, &dead)));
+                assert_eq!((first.0, second.0, dead.load(Ordering::Relaxed)), (1, 2, 0));
+            });
+            assert_eq!(dead.load(Ordering::Relaxed), 1);
+        });
+        assert_eq!((pinned.with(|third| third.0), dead.load(Ordering::Relaxed)), (3, 2));
     }
 
     #[test]
@@ -274,8 +337,9 @@ mod loom_tests {
             let pinned = Arc::new(Pinned::new(Value::new(0, &dead)));
             let read = |pinned: &Pinned<Value>| {
                 let first = pinned.load();
-                let second = pinned.load();
-                assert!(first.number() <= second.number());
+                let number = first.number();
+                drop(first);
+                pinned.with(|second| assert!(number <= second.number()));
             };
             let readers: Vec<_> = (0..readers)
                 .map(|_| {

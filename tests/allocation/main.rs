@@ -65,9 +65,10 @@ fn gets(db: &Db) -> u64 {
     made
 }
 
-fn gets_from_tables(compression: Compression, table_io: TableIo) -> u64 {
+fn gets_from_tables(format: &str, compression: Compression, table_io: TableIo) -> u64 {
     let dir = tempfile::tempdir().unwrap();
-    let options = KeyspaceOptions::new().compression(ByLevel::all(compression));
+    let options =
+        KeyspaceOptions::new().format(ByLevel::all(format.to_owned())).compression(ByLevel::all(compression));
     let db = Db::builder().keyspace_defaults(options).table_io(table_io).open(dir.path()).unwrap();
     for i in 0..PUTS {
         db.put(key(i), [7; 100]).unwrap();
@@ -78,19 +79,29 @@ fn gets_from_tables(compression: Compression, table_io: TableIo) -> u64 {
 
 #[test]
 fn a_get_from_a_mapped_block_allocates_nothing() {
-    assert_eq!(gets_from_tables(Compression::None, TableIo::Mmap), 0);
+    for format in ["block", "dict"] {
+        assert_eq!(gets_from_tables(format, Compression::None, TableIo::Mmap), 0);
+    }
 }
 
 #[test]
 fn a_get_from_a_cached_block_allocates_nothing() {
-    assert_eq!(gets_from_tables(Compression::Lz4, TableIo::Mmap), 0);
-    assert_eq!(gets_from_tables(Compression::None, TableIo::Pread), 0);
+    assert_eq!(gets_from_tables("block", Compression::Lz4, TableIo::Mmap), 0);
+    for format in ["block", "dict"] {
+        assert_eq!(gets_from_tables(format, Compression::None, TableIo::Pread), 0);
+    }
+}
+
+#[test]
+fn a_get_of_a_compressed_value_allocates_only_the_value() {
+    assert_eq!(gets_from_tables("dict", Compression::Lz4, TableIo::Mmap), PUTS);
 }
 
 /// A store whose entries lie in a table, some of them overwritten and deleted in the memtable.
-fn mixed(compression: Compression, table_io: TableIo) -> (tempfile::TempDir, Db) {
+fn mixed(format: &str, compression: Compression, table_io: TableIo) -> (tempfile::TempDir, Db) {
     let dir = tempfile::tempdir().unwrap();
-    let options = KeyspaceOptions::new().compression(ByLevel::all(compression));
+    let options =
+        KeyspaceOptions::new().format(ByLevel::all(format.to_owned())).compression(ByLevel::all(compression));
     let db = Db::builder().keyspace_defaults(options).table_io(table_io).open(dir.path()).unwrap();
     for i in 0..PUTS {
         db.put(key(i), [7; 100]).unwrap();
@@ -105,12 +116,13 @@ fn mixed(compression: Compression, table_io: TableIo) -> (tempfile::TempDir, Db)
 
 #[test]
 fn a_cursor_that_has_its_buffers_allocates_nothing() {
-    for (compression, table_io) in [
-        (Compression::None, TableIo::Mmap),
-        (Compression::Lz4, TableIo::Mmap),
-        (Compression::None, TableIo::Pread),
+    for (format, compression, table_io) in [
+        ("dict", Compression::None, TableIo::Mmap),
+        ("block", Compression::None, TableIo::Mmap),
+        ("block", Compression::Lz4, TableIo::Mmap),
+        ("block", Compression::None, TableIo::Pread),
     ] {
-        let (_dir, db) = mixed(compression, table_io);
+        let (_dir, db) = mixed(format, compression, table_io);
         let mut cursor = db.cursor().unwrap();
         let mut round = || {
             assert!(cursor.seek_first().unwrap());
@@ -142,7 +154,7 @@ fn a_cursor_that_has_its_buffers_allocates_nothing() {
 
 #[test]
 fn a_range_allocates_for_many_pairs_at_once() {
-    let (_dir, db) = mixed(Compression::None, TableIo::Mmap);
+    let (_dir, db) = mixed("dict", Compression::None, TableIo::Mmap);
     assert_eq!(db.range(..).count() as u64, PUTS - PUTS / 10);
     for reverse in [false, true] {
         let made = allocations(|| {

@@ -6,8 +6,9 @@ use esker::{Db, Durability, Env, KeyspaceOptions, MIN_MEMORY_BUDGET, WriteBatch}
 use esker_cluster::causality::{Actor, Context, ContextKey, Dot};
 use esker_cluster::message::encoding::encode;
 use esker_cluster::message::encoding::testing::{KINDS, envelope};
-use esker_format_block::BlockFormat;
+use esker_format_block::{BlockFormat, DictFormat};
 use esker_format_plain::PlainFormat;
+use esker_table::codec::Compression;
 use esker_table::{BlockSource, Kind, RawBlock, ReadOptions, Run, TableFormat, Trailer, WriteOptions};
 use esker_tests::bytes::Random;
 use esker_tests::fuzz::{CONTEXT_KEY, CONTEXT_KEYSPACE, join};
@@ -76,8 +77,8 @@ fn after(first: &[u8], rest: &[u8]) -> Vec<u8> {
 }
 
 /// The first data block of a table.
-fn first_block(table: &[u8]) -> Option<RawBlock> {
-    let reader = BlockFormat::new().open(BlockSource::from_memory(table.to_vec())).unwrap();
+fn first_block(format: &dyn TableFormat, table: &[u8]) -> Option<RawBlock> {
+    let reader = format.open(BlockSource::from_memory(table.to_vec())).unwrap();
     let mut cursor = reader.clone().cursor(&ReadOptions::default());
     let mut run = Run::new();
     cursor.first(&mut run, 1).unwrap();
@@ -129,7 +130,7 @@ pub(crate) fn all() -> Vec<(&'static str, Seeds)> {
     let env = store();
     let random = |seed: u64, len: usize| Random::new(seed).bytes(len);
     let tables = files(&env, ".sst");
-    let mut table_open: Vec<Vec<u8>> = tables.iter().take(3).map(|table| after(&[0], table)).collect();
+    let mut table_open: Vec<Vec<u8>> = tables.iter().take(3).map(|table| after(&[4], table)).collect();
     table_open.extend((0..3).map(|i| after(&[1], &random(i, 120 + 200 * i as usize))));
     table_open.push(after(&[2], &small_table(&PlainFormat::new(), &WriteOptions::default())));
     table_open.extend((3..6).map(|i| after(&[3], &random(i, 200 * i as usize))));
@@ -137,7 +138,16 @@ pub(crate) fn all() -> Vec<(&'static str, Seeds)> {
     let in_pages = WriteOptions::default().with_block_size(1000).with_fit_pages(true);
     table_open.push(after(&[0], &small_table(&BlockFormat::new(), &in_pages)));
     let mut block_decode: Vec<Vec<u8>> = Vec::new();
-    for block in tables.iter().filter_map(|table| first_block(table)).take(2) {
+    table_open.extend((6..9).map(|i| after(&[5], &random(i, 100 * i as usize))));
+    let lz4 = WriteOptions::default().with_compression(Compression::Lz4);
+    let formats: [(&dyn TableFormat, _); 3] = [
+        (&BlockFormat::new(), WriteOptions::default().with_block_size(1000)),
+        (&BlockFormat::new(), lz4.clone()),
+        (&DictFormat::new(), lz4),
+    ];
+    for block in
+        formats.iter().filter_map(|(format, options)| first_block(*format, &small_table(*format, options)))
+    {
         block_decode.push(after(&[0], &block.stored[..block.stored.len() - 5]));
         block_decode.push(after(&[3], &block.stored[..block.stored.len() - 4]));
     }

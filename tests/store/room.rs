@@ -81,7 +81,8 @@ fn memory_that_memtables_do_not_take_is_for_blocks() {
 #[test]
 fn a_long_scan_leaves_the_cache_to_others() {
     let dir = tempfile::tempdir().unwrap();
-    let db = Db::builder().memory_budget(64 << 20).open(dir.path()).unwrap();
+    let options = KeyspaceOptions::new().format(ByLevel::all("block".to_owned()));
+    let db = Db::builder().memory_budget(64 << 20).keyspace_defaults(options).open(dir.path()).unwrap();
     fill(&db);
     db.compact(..).unwrap();
     assert_eq!(db.range(..).count(), PAIRS as usize);

@@ -195,3 +195,31 @@ fn compact_returns_when_the_replaced_tables_are_gone() {
         }
     }
 }
+
+#[test]
+fn seeks_that_meet_several_runs_get_them_merged() {
+    let env = SimEnv::new();
+    let db = open(&env, CompactionStrategy::default());
+    fill(&db, 1);
+    db.compact(..).unwrap();
+    for key in [0u32, KEYS - 1] {
+        db.put(key.to_be_bytes(), "newer").unwrap();
+    }
+    db.flush().unwrap();
+    let tables_in_l0 = || db.view().unwrap().tables().iter().filter(|table| table.level == 0).count();
+    let seek = |times: u32| {
+        let mut cursor = db.cursor().unwrap();
+        (0..times).for_each(|i| assert!(cursor.seek((i % KEYS).to_be_bytes()).unwrap()));
+        drop(cursor);
+        idle(&env, &db);
+    };
+    // Lookups have filters, and a few seeks are not worth a merge.
+    (0..10_000).for_each(|i| drop(db.get((i % KEYS).to_be_bytes()).unwrap()));
+    seek(1000);
+    assert_eq!(tables_in_l0(), 1);
+    seek(4000);
+    assert_eq!(tables_in_l0(), 0);
+    assert_eq!(db.get(0u32.to_be_bytes()).unwrap().unwrap(), "newer");
+    seek(5000);
+    is_at_rest(&env, &db);
+}

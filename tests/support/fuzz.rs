@@ -7,7 +7,7 @@ use esker::testing::{self, Header, SimEnv};
 use esker::{Env, Recovery};
 use esker_cluster::causality::{Context, ContextKey};
 use esker_cluster::message::encoding::testing::fuzz_message;
-use esker_format_block::BlockFormat;
+use esker_format_block::{BlockFormat, DictFormat};
 use esker_format_plain::PlainFormat;
 use esker_table::codec::Compression;
 use esker_table::codec::checksum::crc32c;
@@ -48,7 +48,11 @@ fn typed(error: &TableError) {
 /// written as a table and then damaged. The second form reaches code behind the checksums, which arbitrary bytes do not pass.
 pub fn table_open(data: &[u8]) {
     let Some((&mode, rest)) = data.split_first() else { return };
-    let format: &dyn TableFormat = if mode & 2 == 0 { &BlockFormat::new() } else { &PlainFormat::new() };
+    let format: &dyn TableFormat = match mode & 6 {
+        0 => &BlockFormat::new(),
+        4 => &DictFormat::new(),
+        _ => &PlainFormat::new(),
+    };
     if mode.is_multiple_of(2) {
         let _ = format.salvage(BlockSource::from_memory(rest.to_vec()), &mut |_, _, _| ()).inspect_err(typed);
         return ask_table(format, rest, None);
@@ -67,13 +71,13 @@ pub fn table_open(data: &[u8]) {
     ask_table(format, &file, None);
 }
 
-/// Every salvaged entry must have been written. Entries of index blocks are an exception in the format `block`: an index block
+/// Every salvaged entry must have been written. Entries of index blocks are an exception in `block` and `dict`: an index block
 /// looks like a data block if all its separators lie between versions of one key.
 fn salvage_table(format: &dyn TableFormat, file: &[u8], entries: &[Entry]) {
     let source = BlockSource::from_memory(file.to_vec());
     let salvaged = format.salvage(source, &mut |key, trailer, value| {
         let was_written = entries.iter().any(|(k, t, v)| (&k[..], *t, &v[..]) == (key, trailer, value));
-        let may_be_index = format.id() == FormatId::BLOCK && value.len() == 16;
+        let may_be_index = format.id() != FormatId::PLAIN && value.len() == 16;
         assert!(was_written || may_be_index, "{key:?} at {trailer:?} is salvaged and was never written");
     });
     let _ = salvaged.inspect_err(typed);
@@ -225,6 +229,7 @@ pub fn block_decode(data: &[u8]) {
     let result = match part % 4 {
         0 => {
             let probe = rest.get(..3).unwrap_or_default();
+            block::rows(rest, probe);
             block::block(rest, probe).map(drop)
         }
         1 => block::range_tombstones(rest).map(drop),

@@ -59,8 +59,8 @@ impl StoreChoice {
     }
 }
 
-/// The table formats to choose from. `block` is twice as likely as the others.
-const FORMATS: [&str; 4] = ["block", "plain", "block", bare::NAME];
+/// The table formats to choose from.
+const FORMATS: [&str; 4] = ["dict", "plain", "block", bare::NAME];
 
 /// The hook in a keyspace's compactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

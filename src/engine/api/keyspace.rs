@@ -131,9 +131,10 @@ impl Keyspace {
         let fixed = self.snapshot_in(options)?.map(SnapshotGuard::seqno);
         self.handle.note_lookup(&self.state, key);
         // The state comes before the sequence number, as in `begin_read`.
-        let state = self.state.read_state();
-        let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
-        state.get(&LookupKey::new(key, seqno), &options.tables)
+        self.state.with_read_state(|state| {
+            let seqno = fixed.unwrap_or_else(|| self.core().committer.visible());
+            state.get(&LookupKey::new(key, seqno), &options.tables)
+        })
     }
 
     /// Returns the value of a key and its expiry time, if it has one. For scans, see

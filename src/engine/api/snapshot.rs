@@ -85,7 +85,7 @@ impl Snapshot {
     /// [`get_in`](Snapshot::get_in) returns an error may be absent here, or have an older value. Iterate the range only
     /// forwards.
     ///
-    /// Damage to the index of a table is still an error, and so is any damage to tables whose format is not `block`.
+    /// Damage to the index of a table is still an error, and so is any damage to tables whose format is not `dict` or `block`.
     pub fn readable_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
         keyspace.range_with(range, &self.options().skip_damaged())
     }

@@ -12,6 +12,7 @@ use crate::sync::{std_lock, std_try_lock};
 use crate::write::keyspace_state::KeyspaceState;
 use esker_table::Fragments;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// `compact_once` compacts one keyspace after another until the input tables total this many bytes. Only then does it rank all
 /// keyspaces by urgency again.
@@ -37,6 +38,7 @@ fn with_pick_context<T>(
         tombstones: &tombstones,
         shadowed: &|meta| keyspace.droppable.shadowed(meta),
         ended: &|meta| keyspace.droppable.ended(meta),
+        seeks: &|meta| core.caches.tables.slot(meta).seeks.load(Ordering::Relaxed),
         is_unreadable: &|meta| keyspace.unreadable.has(meta.number),
     })
 }

@@ -35,6 +35,8 @@ pub(crate) struct KeyspaceRecord {
     pub(crate) inherited: Chosen,
     /// Values that a builder gave the keyspace by name, and that the same program then replaced in `own`.
     pub(crate) overruled: Chosen,
+    /// Whether the format is `dict` unless one was chosen. Older keyspaces keep `block`, which older versions can read.
+    pub(crate) prefers_dict: bool,
 }
 
 /// A table that the edit adds, with its level and run.

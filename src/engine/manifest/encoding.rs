@@ -48,6 +48,7 @@ mod record_tag {
     pub(super) const OPTIONS: u64 = super::IGNORABLE | 7;
     pub(super) const INHERITED: u64 = super::IGNORABLE | 8;
     pub(super) const OVERRULED: u64 = super::IGNORABLE | 10;
+    pub(super) const PREFERS_DICT: u64 = super::IGNORABLE | 11;
 }
 
 mod file_tag {
@@ -261,6 +262,7 @@ pub(super) fn encode_record(record: &KeyspaceRecord, out: &mut Vec<u8>) {
             put_bytes(out, tag, &keyspace_options::encode(chosen));
         }
     }
+    put_flag(out, record_tag::PREFERS_DICT, record.prefers_dict);
 }
 
 pub(super) fn decode_record(bytes: &[u8]) -> Result<KeyspaceRecord, DecodeError> {
@@ -270,6 +272,7 @@ pub(super) fn decode_record(bytes: &[u8]) -> Result<KeyspaceRecord, DecodeError>
         match tag {
             record_tag::NAME => fields.once(&mut record.name, text(value)?)?,
             record_tag::NO_LOG => fields.flag(&mut record.log, false, value)?,
+            record_tag::PREFERS_DICT => fields.flag(&mut record.prefers_dict, true, value)?,
             record_tag::FILTER => fields.once(&mut record.filter, text(value)?)?,
             record_tag::FOLD => fields.once(&mut record.fold, text(value)?)?,
             record_tag::COLLECTOR => fields.once(&mut record.collector, text(value)?)?,

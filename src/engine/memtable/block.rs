@@ -115,7 +115,7 @@ pub(super) fn head(key: &[u8], skip: usize) -> u32 {
 
 /// Returns the length of the common prefix of a block's bounds, up to 255. Key heads in the block skip this many bytes.
 pub(super) fn common(lower: &[u8], upper: &[u8]) -> usize {
-    lower.iter().zip(upper).take(usize::from(u8::MAX)).take_while(|(a, b)| a == b).count()
+    esker_table::key::common_len(lower, upper).min(usize::from(u8::MAX))
 }
 
 /// A block's order word. It packs the number of slots, their order by key, and the length of the keys' common prefix.

@@ -8,9 +8,13 @@ use super::point::ReadPoint;
 use super::read_state::ReadState;
 use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
+use crate::metrics::add;
 use crate::tables::{LevelView, TableSlot};
 use esker_table::{Found, LookupKey, ReadOptions, SeqNo, Slice, Trailer};
 use std::path::Path;
+
+/// How many blocks a lookup of many keys has under way, enough for the queue of a device.
+const AHEAD: usize = 128;
 
 /// A value and its expiry.
 #[derive(Clone, Debug)]
@@ -89,7 +93,7 @@ impl ReadState {
     }
 
     /// For each key, its value at `point`, in the order of `keys`. The lookups run in ascending key
-    /// order, so that neighbouring keys share blocks.
+    /// order, so that neighbouring keys share blocks. The device is asked for the blocks of [`AHEAD`] keys together.
     pub(crate) fn multi_get<K: AsRef<[u8]>>(
         &self,
         keys: &[K],
@@ -99,11 +103,33 @@ impl ReadState {
         let mut order: Vec<usize> = (0..keys.len()).collect();
         order.sort_unstable_by(|&a, &b| keys[a].as_ref().cmp(keys[b].as_ref()));
         let mut values: Vec<Result<Option<Slice>>> = (0..keys.len()).map(|_| Ok(None)).collect();
-        for i in order {
-            let key = &LookupKey::new(keys[i].as_ref(), point.seqno);
-            values[i] = Lookup { state: self, key, point: Some(point), options, lapse: Lapse::Never }.run();
+        let mut wanted = Vec::with_capacity(keys.len().min(AHEAD));
+        for part in order.chunks(AHEAD) {
+            wanted.extend(part.iter().map(|&i| (i, LookupKey::new(keys[i].as_ref(), point.seqno))));
+            if part.len() > 1 && self.is_larger_than_memory() {
+                wanted.iter().for_each(|(_, key)| self.prefetch(key, options));
+            }
+            for (i, key) in wanted.drain(..) {
+                values[i] =
+                    Lookup { state: self, key: &key, point: Some(point), options, lapse: Lapse::Never }.run();
+            }
         }
         values
+    }
+
+    /// Starts to load the block that probably ends the lookup of `key`. Ignores errors, which the lookup reports.
+    #[inline]
+    fn prefetch(&self, key: &LookupKey<'_>, options: &ReadOptions) {
+        if self.memtables().all(|memtable| memtable.get(key).is_none()) {
+            let mut tables = self
+                .runs()
+                .iter()
+                .map_while(|view| table_for(view, key).map(TableSlot::table).transpose().ok())
+                .flatten();
+            if let Some(table) = tables.find(|table| table.may_contain(key.hash).unwrap_or(true)) {
+                table.prefetch(key, options);
+            }
+        }
     }
 }
 
@@ -128,11 +154,11 @@ impl Lookup<'_> {
     fn run(&mut self) -> Result<Option<Slice>> {
         let mut counts = ProbeCounts::default();
         let found = self.search(&mut counts);
-        let read = &self.state.metrics().read;
-        read.gets.add(1);
-        read.hits.add(u64::from(matches!(found, Ok(Some(_)))));
-        read.table_probes.add(counts.probes);
-        read.filter_negatives.add(counts.filter_negatives);
+        let read = self.state.metrics().read.mine();
+        add(&read.gets, 1);
+        add(&read.hits, u64::from(matches!(found, Ok(Some(_)))));
+        add(&read.table_probes, counts.probes);
+        add(&read.filter_negatives, counts.filter_negatives);
         found
     }
 

@@ -173,6 +173,9 @@ impl Range {
                 cursor.share_values();
             }
             end.cursor = Some(Box::new(cursor));
+            // Room for a short range, which would otherwise grow each buffer several times.
+            (end.ready, end.ends, end.keys) =
+                (VecDeque::with_capacity(8), Vec::with_capacity(8), Vec::with_capacity(512));
         }
         if front { end.draw(Cursor::next) } else { end.draw(Cursor::prev) }
     }

@@ -16,8 +16,13 @@ use crate::memtable::Memtable;
 use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
 use crate::tables::{LevelView, TableCache, TableSlot};
-use esker_table::{ReadOptions, SeqNo};
+use esker_table::key::MAX_SEQNO;
+use esker_table::{LookupKey, ReadOptions, SeqNo};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A prime, so that the sample does not follow a program that seeks in a fixed pattern.
+const SAMPLED: u64 = 127;
 
 /// The memtables and the [`Version`] (the list of tables) of one keyspace at one moment. Only the active memtable still changes.
 /// Its new entries have higher sequence numbers, so existing readers do not see them.
@@ -171,6 +176,35 @@ impl ReadState {
     #[inline]
     pub(crate) fn metrics(&self) -> &Metrics {
         self.cache.metrics()
+    }
+
+    /// Whether the store's tables do not fit into memory.
+    pub(super) fn is_larger_than_memory(&self) -> bool {
+        self.cache.read_mode().is_pread()
+    }
+
+    /// Prepares a seek to `key` in several runs. If they are on the device, asks for their blocks together.
+    ///
+    /// Also counts the seek against the tables that a merge would spare it. Only one in [`SAMPLED`] seeks writes to the tables'
+    /// counters, which all readers share.
+    #[inline]
+    pub(super) fn before_seek(&self, key: &[u8], options: &ReadOptions) {
+        if self.runs.len() < 2 {
+            return;
+        }
+        let oldest_first = || self.runs.iter().rev().filter_map(|view| view.find(key));
+        if self.metrics().read.mine().seeks.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLED) {
+            for slot in oldest_first().skip(1) {
+                slot.seeks.fetch_add(SAMPLED, Ordering::Relaxed);
+            }
+        }
+        if self.is_larger_than_memory() {
+            let key = LookupKey::new(key, MAX_SEQNO);
+            // The seek reads the newest run at once, and reports errors.
+            let mut tables = oldest_first();
+            tables.next_back();
+            tables.filter_map(|slot| slot.table().ok()).for_each(|table| table.prefetch(&key, options));
+        }
     }
 
     /// All memtables, newest first.

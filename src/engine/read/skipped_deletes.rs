@@ -153,7 +153,7 @@ impl SkippedDeletes {
     }
 
     fn count(&self) {
-        self.state.metrics().read.deletes_passed.add(self.steps);
+        crate::metrics::add(&self.state.metrics().read.mine().deletes_passed, self.steps);
     }
 
     /// Ends the series without recording it.

@@ -209,7 +209,8 @@ impl VisibleCursor {
         if self.bounds.is_empty() {
             return self.end(Position::AfterLast);
         }
-        let placed = match self.bounds.lower() {
+        let placed = match self.bounds.lower().inspect(|lower| self.state().before_seek(lower, &self.options))
+        {
             Some(lower) => self.merge.seek(lower, Trailer::FIRST),
             None => self.merge.first(),
         };
@@ -221,7 +222,8 @@ impl VisibleCursor {
         if self.bounds.is_empty() {
             return self.end(Position::BeforeFirst);
         }
-        let placed = match self.bounds.upper() {
+        let placed = match self.bounds.upper().inspect(|upper| self.state().before_seek(upper, &self.options))
+        {
             Some(upper) => self.merge.seek_before(upper, Trailer::FIRST),
             None => self.merge.last(),
         };
@@ -237,6 +239,7 @@ impl VisibleCursor {
         if self.bounds.is_above(key) {
             return self.end(Position::AfterLast);
         }
+        self.state().before_seek(key, &self.options);
         self.merge.seek(key, Trailer::lookup(self.point.seqno)).map_err(|e| self.fail(e))?;
         self.find_forward(false)
     }
@@ -249,6 +252,7 @@ impl VisibleCursor {
         if self.bounds.is_above(key) {
             return self.seek_last();
         }
+        self.state().before_seek(key, &self.options);
         self.merge.seek_before(key, Trailer::LAST).map_err(|e| self.fail(e))?;
         self.find_backward(false)
     }

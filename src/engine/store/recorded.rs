@@ -20,7 +20,7 @@ use super::settings::{Settings, check_formats};
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceRecord;
 use crate::operator;
-use crate::options::{Chosen, CompactionStrategy, KeyspaceOptions};
+use crate::options::{ByLevel, Chosen, CompactionStrategy, KeyspaceOptions};
 use crate::tables::FormatRegistry;
 
 /// Returns the MANIFEST record for a new keyspace with this `name` and `options`.
@@ -36,6 +36,7 @@ fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {
         own: Chosen::of(options),
         inherited: Chosen::default(),
         overruled: Chosen::default(),
+        prefers_dict: true,
     }
 }
 
@@ -269,6 +270,9 @@ fn name_hooks(record: &mut KeyspaceRecord, given: &KeyspaceOptions) {
 /// The recorded options, with the hooks of `given`.
 fn in_force(record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions {
     let mut options = KeyspaceOptions::new();
+    if !record.prefers_dict {
+        options.format = ByLevel::all("block".to_owned());
+    }
     options.log = record.log;
     options.kind.clone_from(&record.kind);
     options.filter.clone_from(&given.filter);

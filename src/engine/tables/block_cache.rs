@@ -1,7 +1,7 @@
 //! [`CachedBlocks`]: the block cache. All tables of a store share it, and its size is counted in bytes.
 
 use super::offers::RecentOffers;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, add};
 use esker_table::{BlockCache, CachedBlock, Slice};
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
@@ -130,9 +130,13 @@ impl BlockCache for CachedBlocks {
 
     fn get_block(&self, table: u64, offset: u64) -> Option<CachedBlock> {
         let found = self.cache.get(&(table, offset));
-        let read = &self.metrics.read;
-        if found.is_some() { &read.cache_hits } else { &read.cache_misses }.add(1);
+        let read = self.metrics.read.mine();
+        add(if found.is_some() { &read.cache_hits } else { &read.cache_misses }, 1);
         found
+    }
+
+    fn contains(&self, table: u64, offset: u64) -> bool {
+        self.cache.contains_key(&(table, offset))
     }
 
     fn insert_block(&self, table: u64, offset: u64, block: CachedBlock) {
@@ -177,8 +181,8 @@ mod tests {
         let kept = (0..1000u64).filter(|o| cache.get(1, o * 4096).is_some()).count();
         assert!(kept > 100, "{kept} of about 248 blocks were kept");
         assert!(cache.get(2, 0).is_none());
-        assert_eq!(metrics.read.cache_hits.get(), kept as u64);
-        assert_eq!(metrics.read.cache_misses.get(), 1001 - kept as u64);
+        assert_eq!(metrics.read.sum(|read| &read.cache_hits), kept as u64);
+        assert_eq!(metrics.read.sum(|read| &read.cache_misses), 1001 - kept as u64);
         for offset in 0..1000u64 {
             if let Some(block) = cache.get(1, offset * 4096) {
                 assert!(block.iter().all(|&b| b == offset as u8));

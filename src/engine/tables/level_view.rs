@@ -33,8 +33,7 @@ impl LevelView {
         let prefix = Prefix::new(match (slots.first(), slots.last()) {
             (Some(first), Some(last)) => {
                 let (a, b) = (&first.meta().smallest, &last.meta().largest);
-                let shared = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-                a[..shared].to_vec()
+                a[..key::common_len(a, b)].to_vec()
             }
             _ => Vec::new(),
         });

@@ -16,6 +16,7 @@ impl FormatRegistry {
         FormatRegistry {
             formats: vec![
                 Arc::new(esker_format_block::BlockFormat::new()),
+                Arc::new(esker_format_block::DictFormat::new()),
                 Arc::new(esker_format_plain::PlainFormat::new()),
             ],
         }

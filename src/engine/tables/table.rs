@@ -85,6 +85,12 @@ impl Table {
         Ok(found.map(|f| Found { trailer: f.trailer.with_seqno(seqno), value: f.value }))
     }
 
+    /// See [`TableReader::prefetch`].
+    #[inline]
+    pub(crate) fn prefetch(&self, key: &LookupKey<'_>, options: &ReadOptions) {
+        self.reader.prefetch(key, options);
+    }
+
     /// Whether the table may hold a key with this hash, as far as its filter tells.
     #[inline]
     pub(crate) fn may_contain(&self, hash: u64) -> Result<bool> {

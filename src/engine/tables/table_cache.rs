@@ -19,7 +19,7 @@ use esker_table::{BlockSource, TableFormat};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 /// The tables of one store.
@@ -91,6 +91,7 @@ impl TableCache {
             meta: meta.clone(),
             opened: OnceLock::new(),
             opening: Mutex::default(),
+            seeks: AtomicU64::new(0),
             shared: self.shared.clone(),
         });
         slots.insert(meta.number, Arc::downgrade(&slot));
@@ -184,6 +185,8 @@ pub(crate) struct TableSlot {
     /// Held while the table is opened, so that two readers do not open it twice. A failure is not stored: the
     /// next reader tries again.
     opening: Mutex<()>,
+    /// About how many seeks have read this table although an older one also covers their key.
+    pub(crate) seeks: AtomicU64,
     shared: Arc<TableCacheInner>,
 }
 

@@ -193,6 +193,12 @@ impl KeyspaceState {
         self.read.load()
     }
 
+    /// Calls `read` with the current read state. Unlike [`read_state`](Self::read_state), it writes nothing that readers share.
+    #[inline]
+    pub(crate) fn with_read_state<R>(&self, read: impl FnOnce(&ReadState) -> R) -> R {
+        self.read.with(read)
+    }
+
     /// The current read state, and the point at which to read it: that of `snapshot`, or else the present. `visible` returns the
     /// newest visible sequence number.
     #[inline]

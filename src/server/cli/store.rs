@@ -42,7 +42,7 @@ pub(crate) struct Layout {
     /// Memory for memtables, caches and compaction, such as 64MiB. [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory_budget: Option<u64>,
-    /// The format of new tables: block or plain. [default: as before; for a new keyspace, block]
+    /// The format of new tables: dict, block or plain. [default: as before; for a new keyspace, dict]
     #[arg(long, value_name = "NAME")]
     table_format: Option<String>,
     /// The compression of new blocks. [default: as before; for a new keyspace, lz4]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub(crate) type ByName = BTreeMap<String, KeyspaceOptions>;
 
 /// The formats that a server can write.
-const FORMATS: [&str; 2] = ["block", "plain"];
+const FORMATS: [&str; 3] = ["dict", "block", "plain"];
 
 /// The section of `docs/configuration.md` about these options.
 #[cfg(test)]
@@ -18,8 +18,8 @@ pub(super) const REFERENCE: &str = "\n\
     them, even if you remove them from the file. A change applies only to new tables. `esker compact` rewrites the others.\n\n\
     | key | takes | what it is for |\n\
     |---|---|---|\n\
-    | `format` | block or plain | The format of tables. `plain` is faster for data that is read from memory, and takes about twice the space. |\n\
-    | `compression` | none, lz4, zstd or zstd:1 to zstd:22 | How blocks are compressed, in the format `block`. |\n\n\
+    | `format` | dict, block or plain | The format of tables. `block` is a little smaller than `dict`, and slower to read. `plain` is not compressed, and fastest from memory. |\n\
+    | `compression` | none, lz4, zstd or zstd:1 to zstd:22 | How tables are compressed, except in the format `plain`. |\n\n\
     A list has one choice for each level, from the top. The last choice applies to all lower levels.\n\n\
     ```toml\n\
     databases = [\"default\", \"archive\"]\n\n\

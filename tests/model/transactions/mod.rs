@@ -105,7 +105,7 @@ impl World {
             0 => CompactionStrategy::Tiered { runs: 3, max_space_amp_percent: 400 },
             n => CompactionStrategy::Leveled { l0_trigger: n + 1, ratio: 2, table_bytes: 4096 },
         };
-        let format = ByLevel::all(["block", "plain"][random.below(2)].to_owned());
+        let format = ByLevel::all(["dict", "plain"][random.below(2)].to_owned());
         let options = KeyspaceOptions::new().compaction(compaction).block_bytes(256).format(format);
         let operator: Arc<dyn MergeOperator> =
             if random.below(2) == 0 { Arc::new(Append) } else { Arc::new(Apart) };

@@ -24,6 +24,7 @@ mod outlived;
 mod quiet;
 #[cfg(test)]
 pub(crate) mod sketch;
+mod sought;
 mod tiered;
 
 pub(crate) use manual::ManualPlan;
@@ -55,6 +56,8 @@ pub(crate) struct PickContext<'a> {
     pub(crate) shadowed: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many entries of a table the fold is known to drop at the bottom; see `Fold::drop_at_bottom`.
     pub(crate) ended: &'a dyn Fn(&FileMeta) -> u64,
+    /// Returns how many seeks have read a table although a deeper one also covers their key.
+    pub(crate) seeks: &'a dyn Fn(&Arc<FileMeta>) -> u64,
     /// Whether a table is damaged and must not be merged.
     pub(crate) is_unreadable: &'a dyn Fn(&FileMeta) -> bool,
 }
@@ -108,6 +111,8 @@ pub(crate) enum Reason {
     Reshape,
     /// An idle keyspace holds deleted or obsolete entries.
     Quiet,
+    /// Many seeks meet several runs.
+    Sought,
     /// The collector considers a table's collected data outdated.
     Outdated,
     /// A caller asked for the compaction.
@@ -127,6 +132,7 @@ impl Reason {
             Reason::Lapsed => "many expired entries",
             Reason::Reshape => "another strategy than before",
             Reason::Quiet => "space to give back while nobody writes",
+            Reason::Sought => "many seeks that meet several runs",
             Reason::Outdated => "a table without current collected data",
             Reason::Manual => "asked for",
         }
@@ -285,7 +291,9 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     };
     let can_run = |pick: &Pick| context.can_run(&pick.choice);
     let urgent = pick.filter(can_run).or_else(|| lapsed::pick(version, context));
-    urgent.or_else(|| quiet::pick(version, context).filter(can_run))
+    urgent
+        .or_else(|| sought::pick(version, context))
+        .or_else(|| quiet::pick(version, context).filter(can_run))
 }
 
 /// Returns the compaction debt: how many bytes must be rewritten before the levels meet the strategy's targets. A large debt

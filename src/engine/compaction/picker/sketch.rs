@@ -70,6 +70,8 @@ pub(crate) struct Sketch {
     pub(crate) shadowed: BTreeMap<u64, u64>,
     /// By table number.
     pub(crate) ended: BTreeMap<u64, u64>,
+    /// By table number.
+    pub(crate) seeks: BTreeMap<u64, u64>,
     pub(crate) horizon: SeqNo,
     pub(crate) snapshots: Vec<SeqNo>,
     pub(crate) tombstones: BTreeMap<u64, Vec<RangeTombstone>>,
@@ -128,6 +130,7 @@ impl Sketch {
             tombstones: &|table| Some(Arc::new(Fragments::new(self.tombstones.get(&table.number)?.clone()))),
             shadowed: &|table| self.shadowed.get(&table.number).copied().unwrap_or(0),
             ended: &|table| self.ended.get(&table.number).copied().unwrap_or(0),
+            seeks: &|table| self.seeks.get(&table.number).copied().unwrap_or(0),
             is_unreadable: &|table| self.damaged == Some(table.number),
         })
     }

@@ -16,7 +16,7 @@ use crate::metrics::Metrics;
 use crate::options::{KeyspaceOptions, TableIo};
 use crate::read::Lifetimes;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
-use esker_format_block::BlockFormat;
+use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::{Fragments, Kind, LookupKey, ReadOptions, Run, SeqNo, TableFormat, Trailer};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -60,11 +60,11 @@ impl Random {
 
 impl Store {
     pub(super) fn new(options: KeyspaceOptions) -> Store {
-        Store::with_formats(options, vec![Arc::new(BlockFormat::new())])
+        Store::with_formats(options, vec![Arc::new(BlockFormat::new()), Arc::new(DictFormat::new())])
     }
 
     pub(super) fn with_format(options: KeyspaceOptions, format: Arc<dyn TableFormat>) -> Store {
-        Store::with_formats(options, vec![Arc::new(BlockFormat::new()), format])
+        Store::with_formats(options, vec![Arc::new(BlockFormat::new()), Arc::new(DictFormat::new()), format])
     }
 
     fn with_formats(options: KeyspaceOptions, formats: Vec<Arc<dyn TableFormat>>) -> Store {
@@ -255,6 +255,7 @@ impl Store {
             is_disk_full: false,
             shadowed: &|_| 0,
             ended: &|_| 0,
+            seeks: &|_| 0,
             is_unreadable: &|_| false,
             expired: self.expired(),
             snapshots: &self.snapshots,

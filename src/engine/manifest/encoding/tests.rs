@@ -57,6 +57,7 @@ fn everything() -> VersionEdit {
         ),
         inherited: Chosen::of(&KeyspaceOptions::new().no_ttl().compaction(CompactionStrategy::tiered())),
         overruled: Chosen::of(&KeyspaceOptions::new().block_bytes(512)),
+        prefers_dict: true,
     };
     VersionEdit {
         next_file: Some(301),

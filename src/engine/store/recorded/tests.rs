@@ -235,15 +235,18 @@ fn a_store_of_the_first_release_has_the_defaults_and_stays_one_until_it_has_opti
     let dir = tempfile::tempdir().unwrap();
     released(dir.path());
     let db = Db::open(dir.path()).unwrap();
-    assert_eq!((said(&db, "default"), said(&db, "second")), (String::new(), String::new()));
+    assert_eq!([said(&db, "default"), said(&db, "second")], ["format block"; 2]);
     assert_eq!((db.options().log, db.keyspace("second").unwrap().options().log), (true, false));
     assert_eq!((db.options().ttl, db.options().format.at(0).as_str()), (None, "block"));
     db.put("k", "v").unwrap();
     db.flush().unwrap();
     assert_eq!(features(dir.path()), 0, "0.1.0 can still write it");
+    let new = db.create_keyspace("new", KeyspaceOptions::new()).unwrap();
+    assert_eq!(new.options().format.at(0), "dict");
     db.set_options(ttl(5)).unwrap();
     assert_eq!(features(dir.path()), 1, "0.1.0 would drop the options");
     db.close().unwrap();
     let db = Db::open(dir.path()).unwrap();
-    assert_eq!((features(dir.path()), said(&db, "default")), (1, "ttl 5s".to_owned()));
+    assert_eq!((features(dir.path()), said(&db, "default")), (1, "format block, ttl 5s".to_owned()));
+    assert_eq!(db.keyspace("new").unwrap().options().format.at(0), "dict");
 }

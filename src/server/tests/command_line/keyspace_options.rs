@@ -45,7 +45,7 @@ fn keyspaces_shows_options_as_text_and_as_objects() {
     esker(&["put", "--db", db, "--compression", "none", "a", "b"]).text(0);
     assert_eq!(esker(&["keyspaces", "--db", db, "--json"]).json(0), serde_json::json!(["default"]));
     let all = esker(&["keyspaces", "--db", db, "--options"]);
-    assert!(all.text(0).starts_with("default\tformat block, compression none, filter_bits 10, "), "{all:?}");
+    assert!(all.text(0).starts_with("default\tformat dict, compression none, filter_bits 10, "), "{all:?}");
     let objects = esker(&["keyspaces", "--db", db, "--options", "--json"]).json(0);
     assert_eq!(objects[0]["name"], "default");
     assert_eq!(objects[0]["compression"], serde_json::json!(["none"]));
