@@ -196,7 +196,7 @@ fn blocks_that_nothing_meets_are_copied() {
 
 #[test]
 fn a_range_delete_drops_whole_tables_without_reading() {
-    let mut store = Store::new(leveled(4000));
+    let mut store = Store::new(leveled(4000).format(ByLevel::all("block".to_owned())));
     for i in 0..2000 {
         store.put(&format!("key{i:05}"), &"v".repeat(50));
     }
