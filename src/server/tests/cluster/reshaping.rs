@@ -293,7 +293,7 @@ fn judge_moved(phases: &[Phase]) {
 
 #[test]
 fn a_cluster_grows_and_shrinks_under_load_while_nodes_are_killed() {
-    let (keys, clients) = if is_full() { (200_000, 8) } else { (by_depth(1000, 2000), by_depth(2, 4)) };
+    let (keys, clients) = if is_full() { (200_000, 8) } else { (2000, by_depth(2, 4)) };
     let mut life = Life::begin(keys, clients);
     life.quiet("one node");
     for (name, then) in [("second", "two nodes"), ("third", "three nodes")] {
