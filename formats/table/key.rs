@@ -35,7 +35,7 @@ pub enum Kind {
     Merge = 2,
     /// A value, followed by the time at which it expires: a little-endian `u64` in milliseconds since 1970.
     PutExpiry = 3,
-    /// Reserved: a pointer to a value that is kept elsewhere.
+    /// A pointer to a value that another table holds. The engine defines its bytes. Only tables have such entries.
     ValuePointer = 4,
     /// A merge operand that combines several others. It is followed by the sequence number of the oldest combined
     /// operand, as a little-endian `u64`. Only tables have such entries.
@@ -63,7 +63,7 @@ impl Kind {
 
     /// Whether the engine writes entries of this kind to tables.
     pub fn is_in_tables(self) -> bool {
-        !matches!(self, Kind::ValuePointer | Kind::RangeDelete)
+        self != Kind::RangeDelete
     }
 }
 

@@ -7,13 +7,15 @@
 //! |---|---|---|
 //! | `Put` | the value | [`Value`](Entry::Value) |
 //! | `PutExpiry` | the value, then `expires_at` | [`Value`](Entry::Value) |
+//! | `ValuePointer` | `table`, `bytes`, and `expires_at` if there is one | [`Pointer`](Entry::Pointer) |
 //! | `Merge` | the operand | [`Operand`](Entry::Operand) |
 //! | `Combined` | the operand, then `oldest` | [`Operand`](Entry::Operand) |
 //! | `Delete` | none | [`Delete`](Entry::Delete) |
 //! | `RangeDelete` | the end of the range | [`RangeDelete`](Entry::RangeDelete) |
 //!
-//! Both numbers are stored as a little-endian `u64`.
+//! Numbers are little-endian. `bytes` is a `u32`, and the others are `u64`.
 
+use esker_table::codec::varint::Reader;
 use esker_table::key::MAX_VALUE_LEN;
 use esker_table::{Found, Kind, SeqNo, Slice, Trailer};
 use std::borrow::Cow;
@@ -21,11 +23,23 @@ use std::borrow::Cow;
 /// The longest value that can have an expiry.
 pub(crate) const MAX_EXPIRING_LEN: usize = MAX_VALUE_LEN - size_of::<u64>();
 
+/// Where a long value is. The *value table* holds it under the key and the sequence number of the entry that points to it, or under
+/// the sequence number 0 if it was ingested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// The number of the value table.
+    pub(crate) table: u64,
+    /// How many bytes the value takes there.
+    pub(crate) bytes: u32,
+}
+
 /// A decoded entry. `B` holds its bytes: borrowed ones, or a [`Slice`] that shares them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entry<B> {
     /// The key has this value. From `expires_at` on, in milliseconds since 1970, the entry counts as a delete.
     Value { bytes: B, expires_at: Option<u64> },
+    /// The same for a value that is kept apart. Only tables have such entries.
+    Pointer { to: Place, expires_at: Option<u64> },
     /// A change of the key's older value. If it combines several writes, `oldest` is the sequence number of the first.
     Operand { bytes: B, oldest: Option<SeqNo> },
     /// The key has no value.
@@ -48,12 +62,21 @@ impl<'a> Entry<&'a [u8]> {
         Some(match trailer.kind()? {
             Kind::Put => Entry::lasting(stored),
             Kind::PutExpiry => numbered().map(|(bytes, at)| Entry::Value { bytes, expires_at: Some(at) })?,
+            Kind::ValuePointer => Entry::pointer(stored)?,
             Kind::Merge => Entry::Operand { bytes: stored, oldest: None },
             Kind::Combined => numbered().map(|(bytes, at)| Entry::Operand { bytes, oldest: Some(at) })?,
             Kind::Delete => Entry::Delete,
             Kind::RangeDelete => Entry::RangeDelete { end: stored },
             _ => return None,
         })
+    }
+
+    #[inline(never)]
+    fn pointer(stored: &[u8]) -> Option<Self> {
+        let mut reader = Reader::new(stored);
+        let to = Place { table: reader.u64()?, bytes: reader.u32()? };
+        let expires_at = reader.u64();
+        reader.is_empty().then_some(Entry::Pointer { to, expires_at })
     }
 
     /// The kind and the bytes to store. Always inlined, because most callers pass a constant variant.
@@ -63,6 +86,11 @@ impl<'a> Entry<&'a [u8]> {
         match self {
             Entry::Value { bytes, expires_at: None } => (Kind::Put, bytes.into()),
             Entry::Value { bytes, expires_at: Some(at) } => (Kind::PutExpiry, numbered(bytes, at)),
+            Entry::Pointer { to, expires_at } => {
+                let mut stored = [&to.table.to_le_bytes()[..], &to.bytes.to_le_bytes()].concat();
+                stored.extend(expires_at.into_iter().flat_map(u64::to_le_bytes));
+                (Kind::ValuePointer, stored.into())
+            }
             Entry::Operand { bytes, oldest: None } => (Kind::Merge, bytes.into()),
             Entry::Operand { bytes, oldest: Some(at) } => (Kind::Combined, numbered(bytes, at)),
             Entry::Delete => (Kind::Delete, Cow::Borrowed(&[])),
@@ -88,13 +116,18 @@ impl<B> Entry<B> {
 
     #[inline]
     pub(crate) fn expires_at(&self) -> Option<u64> {
-        if let Entry::Value { expires_at, .. } = self { *expires_at } else { None }
+        if let Entry::Value { expires_at, .. } | Entry::Pointer { expires_at, .. } = self {
+            *expires_at
+        } else {
+            None
+        }
     }
 
     /// The same entry, with its bytes in another form.
     pub(crate) fn map<C>(self, convert: impl FnOnce(B) -> C) -> Entry<C> {
         match self {
             Entry::Value { bytes, expires_at } => Entry::Value { bytes: convert(bytes), expires_at },
+            Entry::Pointer { to, expires_at } => Entry::Pointer { to, expires_at },
             Entry::Operand { bytes, oldest } => Entry::Operand { bytes: convert(bytes), oldest },
             Entry::Delete => Entry::Delete,
             Entry::RangeDelete { end } => Entry::RangeDelete { end: convert(end) },
@@ -116,6 +149,20 @@ pub(crate) fn is_delete(trailer: Trailer) -> bool {
 #[inline]
 pub(crate) fn is_range_delete(trailer: Trailer) -> bool {
     trailer.kind_number() == Kind::RangeDelete as u8
+}
+
+#[inline]
+pub(crate) fn is_pointer(trailer: Trailer) -> bool {
+    trailer.kind_number() == Kind::ValuePointer as u8
+}
+
+/// Where the value is, if the entry is a pointer.
+#[inline]
+pub(crate) fn place_of(trailer: Trailer, stored: &[u8]) -> Option<Place> {
+    match is_pointer(trailer).then(|| Entry::pointer(stored))?? {
+        Entry::Pointer { to, .. } => Some(to),
+        _ => None,
+    }
 }
 
 #[inline]
@@ -148,9 +195,13 @@ mod tests {
     #[test]
     fn each_entry_has_one_stored_form() {
         let (bytes, numbered) = (&b"v"[..], &b"v\x01\x02\0\0\0\0\0\0"[..]);
+        let (to, pointer) =
+            (Place { table: 7, bytes: 258 }, b"\x07\0\0\0\0\0\0\0\x02\x01\0\0\x01\x02\0\0\0\0\0\0");
         for (entry, kind, stored) in [
             (Entry::lasting(bytes), Kind::Put, bytes),
             (Entry::Value { bytes, expires_at: Some(513) }, Kind::PutExpiry, numbered),
+            (Entry::Pointer { to, expires_at: None }, Kind::ValuePointer, &pointer[..12]),
+            (Entry::Pointer { to, expires_at: Some(513) }, Kind::ValuePointer, pointer),
             (Entry::Operand { bytes, oldest: None }, Kind::Merge, bytes),
             (Entry::Operand { bytes, oldest: Some(513) }, Kind::Combined, numbered),
             (Entry::Delete, Kind::Delete, b""),

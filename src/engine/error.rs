@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
 /// The `action` of an [`Error::Io`] when the error comes from a table format.
-pub(crate) const READ_TABLE: &str = "read or write";
+const READ_TABLE: &str = "read or write";
 
 /// The directory of the most recent `Error::Locked`, and the holder of that lock. The error has no field for the holder, so
 /// `Display` looks it up here.
@@ -233,6 +233,14 @@ impl Error {
     /// Whether a file is damaged or missing.
     pub fn is_corruption(&self) -> bool {
         matches!(self, Error::Corruption { .. } | Error::MissingFile { .. })
+    }
+
+    /// The path of the file, if reading it met damage or a sector that cannot be read.
+    pub(crate) fn damaged_table(&self) -> Option<&Path> {
+        match self {
+            Error::Corruption { path, .. } | Error::Io { path, action: READ_TABLE, .. } => Some(path),
+            _ => None,
+        }
     }
 }
 

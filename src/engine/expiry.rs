@@ -1,6 +1,6 @@
 //! [`Expiry`]: when a single entry expires. [`ExpiryTally`]: when the entries of a table do.
 
-use crate::entry::Entry;
+use crate::entry::{Entry, place_of};
 use esker_table::{Properties, Trailer};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -96,15 +96,12 @@ impl ExpiryTally {
     /// Counts an entry.
     #[inline]
     pub(crate) fn add(&mut self, key: &[u8], trailer: Trailer, stored: &[u8]) {
-        self.add_lasting(key.len() + stored.len(), 1);
+        let bytes = key.len() + place_of(trailer, stored).map_or(stored.len(), |place| place.bytes as usize);
+        self.add_lasting(bytes, 1);
         if let Some(millis) = Entry::decode(trailer, stored).and_then(|entry| entry.expires_at()) {
             let life = millis.min(LATEST).saturating_sub(self.now).max(1);
             let step = 1 << life.ilog2().saturating_sub(3);
-            add_to(
-                self.expiring.entry(life.next_multiple_of(step)).or_default(),
-                key.len() + stored.len(),
-                1,
-            );
+            add_to(self.expiring.entry(life.next_multiple_of(step)).or_default(), bytes, 1);
         }
     }
 

@@ -113,6 +113,11 @@ impl Default for CompactionStrategy {
 }
 
 impl CompactionStrategy {
+    /// The target size of tables, or a usual one if the strategy has none.
+    pub(crate) fn table_bytes(&self) -> u64 {
+        if let CompactionStrategy::Leveled { table_bytes, .. } = *self { table_bytes } else { 32 << 20 }
+    }
+
     /// The tiered strategy with its defaults.
     pub fn tiered() -> CompactionStrategy {
         CompactionStrategy::Tiered { runs: 4, max_space_amp_percent: 200 }
@@ -262,6 +267,8 @@ pub struct KeyspaceOptions {
     given: SetOptions,
     /// Of the options in force: what the builder of this opening gives the keyspace by name.
     pub(crate) by_name: Chosen,
+    /// Of the options in force: whether the store allows value tables.
+    pub(crate) may_separate: bool,
 }
 
 impl Default for KeyspaceOptions {
@@ -282,6 +289,7 @@ impl Default for KeyspaceOptions {
             keep_unreadable: false,
             given: SetOptions::default(),
             by_name: Chosen::default(),
+            may_separate: true,
         }
     }
 }
@@ -299,6 +307,16 @@ macro_rules! setters {
 }
 
 impl KeyspaceOptions {
+    /// Whether long values go to value tables. Formats that were chosen for other readers get whole values. FIFO never copies a value
+    /// anyway. Hooks read every value in every merge, and the tree is shaped as if a merge read only pointers.
+    pub(crate) fn keeps_values_apart(&self) -> bool {
+        let has_hooks = self.filter.is_some() || self.fold.is_some() || self.collector.is_some();
+        self.may_separate
+            && !has_hooks
+            && self.format.iter().all(|name| name == "dict")
+            && !matches!(self.compaction, CompactionStrategy::Fifo { .. })
+    }
+
     /// Creates options with nothing set. A new keyspace gets the defaults, and an existing one does not change.
     pub fn new() -> KeyspaceOptions {
         KeyspaceOptions::default()

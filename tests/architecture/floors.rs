@@ -14,7 +14,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/store", "directory settings < recorded < recovery < core < ttl < open"),
     (
         "src/engine/background",
-        "new_tables < flush given_up space < run < outdated scheduler < purge < steps < threads",
+        "new_tables < flush space < run < given_up < outdated scheduler < purge < steps < threads",
     ),
     ("src/engine/in_memory", "usage < sizes < limit"),
     (
@@ -30,7 +30,7 @@ const FLOORS: &[(&str, &str)] = &[
         "digest identity < checksums pool < catalog < in_place restore < generations < adding < create < \
          cluster",
     ),
-    ("src/engine/tools/repair", "knowledge report writer < log rebuild"),
+    ("src/engine/tools/repair", "knowledge report values writer < log rebuild"),
     ("src/engine/retention", "frontier ledger"),
     ("src/engine/remains", "entries < candidate"),
     (

@@ -105,7 +105,8 @@ fn op(dice: &mut Dice, stamp: usize) -> Op {
             Op::DeleteRange(a.clone().min(b.clone()), a.max(b))
         }
         _ => {
-            let len = [5, 40, 300, 1300][dice.below(4) as usize];
+            // The longest values go to value tables.
+            let len = [5, 40, 300, if stamp.is_multiple_of(4) { 8200 } else { 1300 }][dice.below(4) as usize];
             let mut value = format!("{stamp}:").into_bytes();
             value.resize(value.len() + len, b'a' + (stamp % 26) as u8);
             Op::Put(key(dice), value)

@@ -25,6 +25,12 @@ impl Dice {
         Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
+    /// One value in twenty is so long that it goes to a value table.
+    fn value(&mut self) -> Vec<u8> {
+        let (byte, len) = (self.below(256) as u8, self.below(200) as usize);
+        vec![byte; if len < 10 { 9000 } else { len }]
+    }
+
     fn below(&mut self, n: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -82,7 +88,7 @@ impl Life {
             0..80 => {
                 let mut batch = WriteBatch::new();
                 for _ in 0..1 + dice.below(4) {
-                    let (key, value) = (key(dice), vec![dice.below(256) as u8; dice.below(200) as usize]);
+                    let (key, value) = (key(dice), dice.value());
                     keyspace.put_to(&mut batch, &key, &value);
                     self.history.get_mut(name).unwrap().entry(key.clone()).or_default().insert(value.clone());
                     self.content.get_mut(name).unwrap().insert(key, value);
@@ -103,7 +109,7 @@ impl Life {
             92..95 => keyspace.flush().unwrap(),
             95..97 => {
                 let first = dice.below(1500);
-                let value = vec![dice.below(256) as u8; dice.below(200) as usize];
+                let value = dice.value();
                 let keys: Vec<Vec<u8>> =
                     (first..first + dice.below(80)).map(|i| format!("key{i:04}").into_bytes()).collect();
                 keyspace.ingest(|writer| keys.iter().try_for_each(|key| writer.put(key, &value))).unwrap();

@@ -15,6 +15,7 @@ mod in_memory;
 mod instants;
 mod keyspaces;
 mod kinds;
+mod long_values;
 mod old_tables;
 mod operators;
 mod panics;

@@ -66,7 +66,7 @@ impl Value {
         *number += 1;
         let len = match bytes.u8() {
             0..=7 => 0,
-            8..=15 => 3000 + 16 * u32::from(bytes.u8()),
+            8..=15 => 3000 + 40 * u32::from(bytes.u8()),
             16 => 30_000 + 256 * u32::from(bytes.u8()),
             class => 8 + u32::from(class) / 4,
         };

@@ -111,7 +111,7 @@ impl KeyspaceChoice {
             },
             _ => CompactionStrategy::Fifo { max_bytes: bytes.pick(&[u64::MAX, 30_000, 3000]) },
         };
-        KeyspaceChoice {
+        let choice = KeyspaceChoice {
             block: bytes.pick(&[64, 100, 512, 4096]),
             compression: (bytes.pick(&compressions), bytes.pick(&compressions)),
             filter: bytes.pick(&[0, 1, 10, 10]),
@@ -121,6 +121,11 @@ impl KeyspaceChoice {
             log: !bytes.one_in(8),
             collector: bytes.one_in(3),
             hook: bytes.pick(&[Hook::None, Hook::None, Hook::Filter, Hook::Fold]),
+        };
+        // Chance alone would seldom give the settings with which long values are kept apart.
+        match choice.block {
+            512 => KeyspaceChoice { format: ("dict", "dict"), collector: false, hook: Hook::None, ..choice },
+            _ => choice,
         }
     }
 

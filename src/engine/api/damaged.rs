@@ -40,7 +40,7 @@ impl Keyspace {
         }
         let version = self.state.version();
         let described = errors.into_iter().filter_map(|(number, error)| {
-            let (_, _, table) = version.find(number)?;
+            let table = version.all_tables().find(|table| table.number == number)?;
             let (first_key, last_key) = (table.smallest.clone(), table.largest.clone());
             Some(UnreadableTable { number, first_key, last_key, what: error.to_string() })
         });

@@ -53,7 +53,9 @@ impl Builder {
             let option = if self.settings.read_only { "read_only" } else { "create_if_missing" };
             return Err(Error::invalid(option, "a store in memory is always new; leave this option out"));
         }
-        Db::open_with(self.env(Arc::new(MemoryEnv::default())).settings, DIRECTORY.as_ref(), limit)
+        let mut settings = self.env(Arc::new(MemoryEnv::default())).settings;
+        settings.is_in_memory = true;
+        Db::open_with(settings, DIRECTORY.as_ref(), limit)
     }
 
     /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. Each key-value

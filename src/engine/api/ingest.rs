@@ -12,7 +12,6 @@ use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::in_memory::{self, Limit};
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
-use crate::options::CompactionStrategy;
 use crate::retention::Marked;
 use crate::store::{Core, ttl};
 use crate::sync::std_lock;
@@ -21,9 +20,6 @@ use crate::write::keyspace_state::KeyspaceState;
 use crate::{MAX_KEY_LEN, MAX_VALUE_LEN};
 use esker_table::{Fragments, SeqNo};
 use std::sync::Arc;
-
-/// The target size of tables, if the compaction strategy has none.
-const TABLE_BYTES: u64 = 32 << 20;
 
 /// Takes the entries of one [`crate::Keyspace::ingest`], in ascending order of their keys.
 pub struct IngestWriter<'a> {
@@ -113,12 +109,8 @@ pub(super) fn ingest(
         let what = format!("keyspace `{}` has a fold, which ingested tables would pass by", keyspace.name());
         return Err(Error::invalid("ingest", what));
     }
-    let table_bytes = match keyspace.options().compaction {
-        CompactionStrategy::Leveled { table_bytes, .. } => table_bytes,
-        _ => TABLE_BYTES,
-    };
     let context = background::job_context(core, keyspace, None);
-    let splitter = Splitter::new(Vec::new(), table_bytes, u64::MAX);
+    let splitter = Splitter::new(Vec::new(), context.options.compaction.table_bytes(), u64::MAX);
     let mut outputs = Outputs::new(&context, 0, None, splitter, Fragments::default())?;
     outputs.mark_ingested();
     let mut writer = IngestWriter {
@@ -201,7 +193,7 @@ impl Built<'_> {
     /// concludes from these numbers that the ingested entries are newer.
     fn renumber(&mut self) -> Result<()> {
         let StoreContext { env, dir, versions, .. } = &*self.core.store;
-        for file in &mut self.files {
+        for file in self.files.iter_mut().filter(|file| !file.meta.is_value_table()) {
             let number = versions.new_file_number();
             let to = FileName::TableTmp(number).path(dir);
             env.rename(&FileName::TableTmp(file.meta.number).path(dir), &to)
@@ -215,6 +207,9 @@ impl Built<'_> {
     /// Returns the tables as the sorted run `run`, with `seqno` as the sequence number of all their entries.
     fn as_of(&self, seqno: SeqNo, run: u64) -> Vec<AddedFile> {
         let counted = |file: &AddedFile| {
+            if file.meta.is_value_table() {
+                return file.clone();
+            }
             let (meta, seqno_override) = (FileMeta::clone(&file.meta), Some(seqno));
             let meta = FileMeta { seqno_override, min_seqno: seqno, max_seqno: seqno, ..meta };
             AddedFile { level: file.level, run, meta: Arc::new(meta) }

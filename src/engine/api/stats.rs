@@ -95,6 +95,10 @@ pub struct KeyspaceStats {
     pub entries: u64,
     /// Memtables that wait to be flushed.
     pub sealed_memtables: u64,
+    /// Tables that hold long values. They are in no level.
+    pub value_tables: u64,
+    /// Bytes in them that are known to be overwritten or deleted, and are not freed yet.
+    pub dead_value_bytes: u64,
 }
 
 /// One level.
@@ -107,7 +111,7 @@ pub struct LevelStats {
     pub runs: u64,
     /// Tables.
     pub tables: u64,
-    /// Their total size in bytes.
+    /// Their total size in bytes, with the long values that they point to.
     pub bytes: u64,
     /// Entries, including deletes.
     pub entries: u64,
@@ -128,14 +132,22 @@ fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
         level: number,
         runs: level.runs.len() as u64,
         tables: level.tables().count() as u64,
-        bytes: level.bytes(),
+        bytes: level.tables().map(|t| t.size_with_values()).sum(),
         entries: level.tables().map(|t| t.entries).sum(),
         deletes: level.tables().map(|t| t.deletes).sum(),
         range_deletes: level.tables().map(|t| t.range_tombstones).sum(),
     }));
     let (entries, sealed_memtables) =
         (levels.iter().map(|l| l.entries).sum(), keyspace.sealed().len() as u64);
-    KeyspaceStats { name: keyspace.name().to_owned(), levels, entries, sealed_memtables }
+    let (value_tables, dead_value_bytes) = (version.values.len() as u64, version.dead_bytes());
+    KeyspaceStats {
+        name: keyspace.name().to_owned(),
+        levels,
+        entries,
+        sealed_memtables,
+        value_tables,
+        dead_value_bytes,
+    }
 }
 
 pub(super) fn stats(core: &Core) -> Stats {
@@ -144,7 +156,9 @@ pub(super) fn stats(core: &Core) -> Stats {
     let stalls = &backpressure.counters;
     let all = core.all_keyspaces();
     let keyspaces: Vec<KeyspaceStats> = all.iter().map(|keyspace| keyspace_stats(keyspace)).collect();
-    let table_bytes = keyspaces.iter().flat_map(|keyspace| &keyspace.levels).map(|level| level.bytes).sum();
+    let bytes_of =
+        |one: &KeyspaceStats| one.levels.iter().map(|level| level.bytes).sum::<u64>() + one.dead_value_bytes;
+    let table_bytes = keyspaces.iter().map(bytes_of).sum();
     let bottom_bytes = keyspaces.iter().filter_map(|keyspace| keyspace.levels.last()).map(|l| l.bytes).sum();
     let (open_tables, open_table_bytes) = core.caches.tables.open_tables();
     let written = write.wal_bytes.get() + write.flush_bytes.get() + write.compaction_bytes.get();
@@ -202,6 +216,13 @@ impl fmt::Display for Stats {
                     f,
                     "  {:>5} {:>5} {:>7} {:>13} {:>13} {:>13} {:>14}",
                     l.level, l.runs, l.tables, l.bytes, l.entries, l.deletes, l.range_deletes
+                )?;
+            }
+            if keyspace.value_tables > 0 {
+                let KeyspaceStats { value_tables, dead_value_bytes, .. } = keyspace;
+                writeln!(
+                    f,
+                    "  long values are in {value_tables} more tables, beside {dead_value_bytes} dead bytes"
                 )?;
             }
         }

@@ -39,7 +39,7 @@ pub struct TableInfo {
     pub number: u64,
     /// Its level.
     pub level: usize,
-    /// Its length in bytes.
+    /// Its length in bytes, with the long values that it points to.
     pub bytes: u64,
     /// Its entries, including deletes.
     pub entries: u64,
@@ -67,7 +67,7 @@ impl View {
             tables.push(TableInfo {
                 number: meta.number,
                 level,
-                bytes: meta.size,
+                bytes: meta.size_with_values(),
                 entries: meta.entries,
                 smallest: meta.smallest.clone(),
                 largest: meta.largest.clone(),

@@ -1,8 +1,9 @@
 //! Replaces a damaged table by its intact entries, once the program has accepted the loss by calling `give_up_unreadable`.
 
 use super::new_tables::{job_context, replace_tables};
-use crate::compaction::{Outputs, Sink, Splitter};
-use crate::error::Result;
+use super::run::run_pick;
+use crate::compaction::{Choice, Moves, OldValues, Outputs, Pick, Reason, Sink, Splitter};
+use crate::error::{Error, Result};
 use crate::manifest::KeyspaceEdit;
 use crate::remains::Remains;
 use crate::store::Core;
@@ -17,12 +18,31 @@ pub(super) fn replace_given_up(core: &Core) -> Result<bool> {
     for keyspace in core.all_keyspaces() {
         let Some(number) = keyspace.unreadable.given_up(core.store.env.monotonic()) else { continue };
         let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
+        if !keyspace.is_dropped() && move_out_of(core, &keyspace, number)? {
+            return Ok(true);
+        }
         if keyspace.is_dropped() || replace_by_remains(core, &keyspace, number)? {
             keyspace.unreadable.remove(number);
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// If `number` is a value table, rewrites one of the tables that point into it, without the entries whose values are damaged. The
+/// last such rewrite frees it. Returns whether there was such a table.
+fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
+    let moves = Moves { out_of: [number].into(), given_up: Some(number) };
+    let Some(choice) = Choice::moving_out_of(&keyspace.version(), number, moves) else { return Ok(false) };
+    match run_pick(core, keyspace, &Pick { choice, reason: Reason::Garbage, score: 1.0 }) {
+        Err(Error::Closed) => {}
+        // Another table is damaged too, and must be given up first.
+        Err(error) if error.damaged_table().is_some() => {
+            _ = keyspace.unreadable.may_try_again(number, core.store.env.monotonic());
+        }
+        done => done?,
+    }
+    Ok(true)
 }
 
 /// Replaces a table by a new one with the intact entries. Returns `false` if the table could not be read, but a later
@@ -43,8 +63,10 @@ fn replace_by_remains(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -
         }
     };
     let write = || {
+        let values = OldValues::new(&context, Moves::default())?;
         let mut outputs = Outputs::new(&context, level, Some(run), Splitter::never(), remains.tombstones)?
-            .for_entries_that(|| table.half_expired_at.is_some())?;
+            .for_entries_that(|| table.half_expired_at.is_some())?
+            .pointing_into(Some(&values));
         for entry in remains.entries {
             outputs.entry(&entry.key, entry.trailer, &entry.value)?;
         }

@@ -68,10 +68,12 @@ pub(super) fn install(core: &Core, edit: VersionEdit, flushed: &[(&KeyspaceState
 
 /// Like [`install`], for new tables that replace others.
 pub(super) fn replace_tables(core: &Core, keyspace: &KeyspaceState, edit: KeyspaceEdit) -> Result<()> {
-    let is_moved = |number: &u64| edit.added.iter().any(|file| file.meta.number == *number);
-    let gone: Vec<u64> = edit.removed.iter().map(|&(_, number)| number).filter(|n| !is_moved(n)).collect();
     install(core, VersionEdit::of(edit), &[(keyspace, 0)])?;
-    gone.into_iter().for_each(|number| keyspace.unreadable.remove(number));
+    for (number, _) in keyspace.unreadable.all() {
+        if keyspace.version().all_tables().all(|table| table.number != number) {
+            keyspace.unreadable.remove(number);
+        }
+    }
     Ok(())
 }
 

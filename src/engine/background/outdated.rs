@@ -71,7 +71,8 @@ fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> 
 /// the disk.
 fn has_room_for(core: &Core, table: &FileMeta) -> bool {
     let free = core.store.env.free_space(&core.store.dir);
-    !core.store.health.table_space.is_short() && free.is_none_or(|free| free / ROOM >= table.size)
+    !core.store.health.table_space.is_short()
+        && free.is_none_or(|free| free / ROOM >= table.size_with_values())
 }
 
 fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, table: &FileMeta) -> Result<()> {
@@ -84,7 +85,15 @@ fn rewrite(core: &Core, keyspace: &Arc<KeyspaceState>, table: &FileMeta) -> Resu
         // The keyspace was dropped, or the store is closing.
         Err(Error::Closed) => Ok(()),
         // A damaged table is left out of compactions from now on.
-        Err(_) if keyspace.unreadable.has(table.number) => Ok(()),
+        Err(_)
+            if table
+                .pointers
+                .tables()
+                .chain([table.number])
+                .any(|number| keyspace.unreadable.has(number)) =>
+        {
+            Ok(())
+        }
         done => done,
     }
 }

@@ -4,9 +4,8 @@ use super::flush::flush_pending;
 use super::new_tables::{job_context, replace_tables};
 use super::space::droppable_in;
 use crate::compaction::{self, Choice, Pick, Reason, Report};
-use crate::error::{Error, READ_TABLE, Result};
+use crate::error::{Error, Result};
 use crate::event::Event;
-use crate::fs::filename::FileName;
 use crate::manifest::FileMeta;
 use crate::store::Core;
 use crate::write::keyspace_state::KeyspaceState;
@@ -101,16 +100,12 @@ fn count(core: &Core, choice: &Choice, report: &Report, tables: usize) {
 /// If a merge failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of
 /// further merges. Returns whether it left a table out.
 fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, error: &Error) -> bool {
-    let path = match error {
-        Error::Corruption { path, .. } => path,
-        // A sector that cannot be read.
-        Error::Io { path, action: READ_TABLE, .. } => path,
-        _ => return false,
+    let is_damaged = |&number: &u64| Some(&*core.caches.tables.path(number)) == error.damaged_table();
+    let mut read = choice.tables().flat_map(|table| table.pointers.tables().chain([table.number]));
+    let Some(number) = read.find(is_damaged).filter(|_| keyspace.options().keep_unreadable) else {
+        return false;
     };
-    let is_damaged = |number| FileName::Table(number).path(&core.store.dir) == *path;
-    let damaged = choice.tables().find(|table| is_damaged(table.number));
-    let Some(table) = damaged.filter(|_| keyspace.options().keep_unreadable) else { return false };
-    keyspace.unreadable.add(table.number, error);
+    keyspace.unreadable.add(number, error);
     core.store.events.report(error);
     true
 }

@@ -28,8 +28,16 @@ fn with_pick_context<T>(
     let tombstones = |meta: &Arc<FileMeta>| -> Option<Arc<Fragments>> {
         core.caches.tables.slot(meta).table().ok()?.fragments().ok()?.cloned()
     };
+    let options = keyspace.options();
+    // Other merges pass on the pointers into a damaged value table.
+    let reads_values = keyspace.unreadable.count() > 0
+        && (!options.keeps_values_apart() || options.merge_operator.is_some());
+    let is_unreadable = |table: &FileMeta| {
+        let has = |number| keyspace.unreadable.has(number);
+        has(table.number) || (reads_values && table.pointers.tables().any(has))
+    };
     pick(&PickContext {
-        options: &keyspace.options(),
+        options: &options,
         is_disk_full: core.store.health.table_space.is_short(),
         is_filling: keyspace.is_filling(core.store.env.monotonic()),
         is_quiet: is_quiet(core, keyspace),
@@ -39,7 +47,7 @@ fn with_pick_context<T>(
         shadowed: &|meta| keyspace.droppable.shadowed(meta),
         ended: &|meta| keyspace.droppable.ended(meta),
         seeks: &|meta| core.caches.tables.slot(meta).seeks.load(Ordering::Relaxed),
-        is_unreadable: &|meta| keyspace.unreadable.has(meta.number),
+        is_unreadable: &is_unreadable,
     })
 }
 
@@ -93,10 +101,11 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
         else {
             continue;
         };
+        let damaged = keyspace.unreadable.count();
         match run_pick(core, &keyspace, &pick) {
             Ok(()) => done += pick.choice.tables().map(|table| table.size).sum::<u64>(),
             // A damaged table was found. The next pick avoids it.
-            Err(_) if pick.choice.tables().any(|table| keyspace.unreadable.has(table.number)) => done += 1,
+            Err(_) if keyspace.unreadable.count() > damaged => done += 1,
             // The store is closing, or the keyspace was dropped.
             Err(Error::Closed) => return Ok(false),
             Err(error) => return Err(error),

@@ -13,7 +13,7 @@
 //! None of these steps repeats its work without new writes, so a store without writes becomes idle.
 
 use super::new_tables::panics;
-use crate::manifest::{FileMeta, Version};
+use crate::manifest::{FileMeta, Level, Version};
 use crate::memtable::Memtable;
 use crate::options::CompactionStrategy;
 use crate::store::{Core, ttl};
@@ -68,7 +68,10 @@ pub(super) fn seal_for_space(core: &Core) {
             core.committer.seal(keyspace.id);
         }
     }
-    let tables: u64 = keyspaces.iter().map(|keyspace| keyspace.version().bytes()).sum();
+    // Value tables do not count, because the merges after a flush do not copy them.
+    let in_levels =
+        |keyspace: &Arc<KeyspaceState>| keyspace.version().levels.iter().map(Level::bytes).sum::<u64>();
+    let tables: u64 = keyspaces.iter().map(in_levels).sum();
     if keyspaces.iter().all(|keyspace| keyspace.quiet_for(now) >= LOG_QUIET)
         && core.committer.log_bytes() >= LEAST_LOG.max(tables / WORTH_LOG)
     {
@@ -164,9 +167,9 @@ fn deleted_by_ranges(memtable: &Memtable, version: &Version) -> (u64, u64) {
         for run in version.levels.iter().flat_map(|level| &level.runs) {
             for table in run.overlapping(Some(start), Some(end)) {
                 if start <= &table.smallest[..] && table.ends_before(end) {
-                    whole += table.size;
+                    whole += table.size_with_values();
                 } else {
-                    parts += table.size / 2;
+                    parts += table.size_with_values() / 2;
                 }
             }
         }

@@ -109,6 +109,8 @@ impl ChangeKind {
             }
             Entry::Operand { bytes: operand, .. } => ChangeKind::Merge { key, operand },
             Entry::Delete => ChangeKind::Delete { key },
+            // No batch has one.
+            Entry::Pointer { .. } => return None,
             Entry::RangeDelete { end } => ChangeKind::DeleteRange { start: key, end },
         })
     }

@@ -29,6 +29,7 @@
 //!   the operands and the value are kept. With a time to live, only entries that expire together are applied or combined.
 //! - Operands that are long even when combined would slow down every read. So their result is looked up, and replaces them
 //!   unless it is much longer still, or a part of it may expire before them.
+//! - A pointer counts as its value. The value is read only if a hook or the merge operator needs it.
 //! - If a hook [panics](Panics), the entries that it was asked about are kept.
 //! - An entry of an unknown kind is passed on unchanged, and so are all older versions of its key.
 //!
@@ -36,6 +37,7 @@
 
 use super::JobContext;
 use super::cutoff::Expired;
+use super::long_values::OldValues;
 use super::older::OlderTables;
 use super::panics::Panics;
 use crate::Result;
@@ -153,6 +155,7 @@ pub(crate) struct Collapse<'a> {
     fold: Option<&'a dyn Fold>,
     operator: Option<&'a dyn MergeOperator>,
     lookup: Option<&'a Lookup<'a>>,
+    values: Option<&'a OldValues>,
     /// The bytes that lookups have read in vain, less the weight of the long operands since. There is no lookup while this is
     /// above 0. So lookups of long values cannot take more time than the job itself.
     wasted: usize,
@@ -202,6 +205,12 @@ impl<'a> Collapse<'a> {
         self.with_expired(context.expired.clone())
     }
 
+    /// Adds the values that the entries point to.
+    pub(crate) fn with_values(mut self, values: Option<&'a OldValues>) -> Collapse<'a> {
+        self.values = values;
+        self
+    }
+
     /// Returns how many entries were read so far, and how many had expired.
     pub(crate) fn fate(&self) -> Fate {
         self.fate
@@ -209,6 +218,23 @@ impl<'a> Collapse<'a> {
 
     /// Takes the next entry of the stream.
     pub(crate) fn push(
+        &mut self,
+        user_key: &[u8],
+        trailer: Trailer,
+        value: &[u8],
+        sink: &mut impl Sink,
+    ) -> Result<()> {
+        if let Some(values) = self.values.filter(|_| self.filter.is_some() || self.fold.is_some())
+            && let Some(Entry::Pointer { to, expires_at }) = Entry::decode(trailer, value)
+        {
+            let Some(value) = values.get(user_key, trailer.seqno(), to)? else { return Ok(()) };
+            let (kind, stored) = Entry::Value { bytes: &value[..], expires_at }.encode();
+            return self.push_entry(user_key, Trailer::new(trailer.seqno(), kind), &stored, sink);
+        }
+        self.push_entry(user_key, trailer, value, sink)
+    }
+
+    fn push_entry(
         &mut self,
         user_key: &[u8],
         trailer: Trailer,
@@ -268,6 +294,7 @@ impl<'a> Collapse<'a> {
                 }
                 FilterDecision::Remove => self.pending = Some(PendingEntry { seqno, value: None, newest }),
             },
+            Some(Entry::Pointer { .. }) => sink.entry(&self.key, trailer, stored)?,
             Some(Entry::Operand { .. }) => {
                 self.operands.push(trailer, stored);
                 self.operands_are_newest = newest;
@@ -291,6 +318,7 @@ impl<'a> Collapse<'a> {
         if !is_same_stripe && !is_contained {
             return self.end_operands(Base::Apart, sink);
         }
+        let read;
         let base = match Entry::decode(trailer, stored) {
             _ if is_delete(trailer) || self.expired.has_outlived(seqno) => Base::Known(None),
             _ if !is_contained && !self.expired.expire_together(seqno, self.operands.newest()) => Base::Apart,
@@ -299,7 +327,11 @@ impl<'a> Collapse<'a> {
                 return Ok(true);
             }
             Some(Entry::Value { bytes, expires_at: None }) => Base::Known(Some(bytes)),
-            Some(Entry::Value { expires_at: Some(at), .. }) if self.expired.has_passed(seqno, at) => {
+            Some(Entry::Pointer { to, expires_at: None }) => {
+                read = self.values.map(|values| values.get(&self.key, seqno, to)).transpose()?;
+                read.as_ref().map_or(Base::Apart, |value| Base::Known(value.as_deref()))
+            }
+            Some(put) if put.expires_at().is_some_and(|at| self.expired.has_passed(seqno, at)) => {
                 Base::Known(None)
             }
             _ => Base::Apart,

@@ -3,8 +3,9 @@
 use super::JobContext;
 use super::collapse::{Collapse, Stripes};
 use super::input::InputMerger;
+use super::new_files::UnsyncedTable;
 use super::older::OlderTables;
-use super::output::{Outputs, UnsyncedTable};
+use super::output::Outputs;
 use super::split::Splitter;
 use crate::Result;
 use crate::manifest::AddedFile;
@@ -12,7 +13,7 @@ use crate::memtable::Memtable;
 use esker_table::Fragments;
 use std::sync::Arc;
 
-/// Merges sealed memtables of a keyspace into one table of L0. Makes several tables if there are very many range tombstones, and
+/// Merges sealed memtables of a keyspace into one table of L0, and value tables for long values. Makes several tables if there are very many range tombstones, and
 /// none if the memtables are empty. The run's id is the number of its first table. The memtables may come in any order. Before it
 /// adds the tables to the MANIFEST, the caller must sync the directory and each returned `UnsyncedTable`.
 ///

@@ -2,11 +2,13 @@
 
 use super::collapse::{Collapse, Stripes};
 use super::input::{InputMerger, MergeInput, RunReader};
+use super::long_values::OldValues;
 use super::older::OlderTables;
 use super::output::Outputs;
 use super::picker::{Choice, InputRun, Merge, same_layout};
 use super::split::Splitter;
 use super::{Done, JobContext, Report};
+use crate::entry::is_pointer;
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::{Error, Result};
 use esker_table::{Fragments, Verify};
@@ -52,7 +54,10 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         true => OlderTables::searched(merge.below.iter().map(Vec::as_slice), context.tables),
         false => OlderTables::tables(&merge.below),
     };
+    let has_pointers = merge.tables().any(|table| !table.pointers.is_empty());
+    let values = has_pointers.then(|| OldValues::new(context, merge.moves.clone())).transpose()?;
     let mut collapse = Collapse::new(stripes, tombstones, below)
+        .with_values(values.as_ref())
         .with_hooks(options.filter.as_deref(), options.fold.as_deref())
         .for_job(context);
     let splitter = Splitter::new(merge.grandparents.clone(), merge.table_bytes, merge.max_overlap_bytes);
@@ -60,26 +65,16 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let to = merge.output_level;
     let mut outputs = Outputs::new(context, to, Some(merge.output_run), splitter, kept)?
         .for_entries_that(|| merge.tables().any(|table| table.half_expired_at.is_some()))?
+        .pointing_into(values.as_ref())
         .above(merge.below.iter());
-    // A repeated merge verifies every block again. The first attempt trusted blocks that were verified earlier, and their memory
-    // may have been corrupted since.
-    let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
-    let unhooked = options.filter.is_none()
-        && options.fold.is_none()
-        && options.collector.is_none()
-        && context.record.merge_operator.is_none();
-    let reader = |input: &InputRun| {
-        // Blocks do not record how old their entries are. So a run that may hold expired entries is merged entry by entry.
-        let lives =
-            |t: &Arc<FileMeta>| t.min_seqno > context.expired.horizon() && t.half_expired_at.is_none();
-        let offers = unhooked && same_layout(options, input.level, to) && input.tables.iter().all(lives);
-        RunReader::new(context.tables, &input.tables, offers, verify)
-    };
-    let mut merging = InputMerger::new(merge.inputs.iter().map(reader).collect::<Result<_>>()?);
+    let mut merging = InputMerger::new(readers(context, merge, is_repeated)?);
     let mut blocks_copied = 0;
     let mut steps = 0u32;
     while let Some(top) = merging.top() {
-        if steps.is_multiple_of(64) {
+        if has_pointers && is_pointer(top.trailer()) {
+            // Its value may be moved, and that takes as long as many other steps.
+            check_in(context, 0)?;
+        } else if steps.is_multiple_of(64) {
             check_in(context, steps)?;
         }
         steps = steps.wrapping_add(1);
@@ -99,6 +94,27 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let fate = collapse.fate();
     let report = Report { bytes_read: merge.bytes(), bytes_written, blocks_copied, fate };
     Ok(Done { report, ..replaced(context, &merge.inputs, added) })
+}
+
+/// Opens the input runs of a merge.
+fn readers(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Result<Vec<RunReader>> {
+    let (options, to) = (&context.options, merge.output_level);
+    // A repeated merge verifies every block again. The first attempt trusted blocks that were verified earlier, and their memory
+    // may have been corrupted since.
+    let verify = if is_repeated { Verify::Always } else { Verify::FirstTouch };
+    let unhooked = options.filter.is_none()
+        && options.fold.is_none()
+        && options.collector.is_none()
+        && context.record.merge_operator.is_none();
+    let reader = |input: &InputRun| {
+        // Blocks do not record how old their entries are, or where they point. So a run with such entries is merged entry by entry.
+        let is_plain = |t: &Arc<FileMeta>| {
+            t.min_seqno > context.expired.horizon() && t.half_expired_at.is_none() && t.pointers.is_empty()
+        };
+        let offers = unhooked && same_layout(options, input.level, to) && input.tables.iter().all(is_plain);
+        RunReader::new(context.tables, &input.tables, offers, verify)
+    };
+    merge.inputs.iter().map(reader).collect()
 }
 
 /// Lets the collector's factory compare the collected bytes of the input and output tables. Skipped if an input table

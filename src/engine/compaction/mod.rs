@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`picker`] | pure functions that choose what to merge, move or drop next |
 //! | [`collapse`] | decides which versions survive, and calls the hooks |
+//! | [`long_values`] | keeps long values apart, so that merges copy only pointers |
 //! | [`split`] | decides where one output table ends and the next begins |
 //!
 //! The caller must ensure:
@@ -30,6 +31,8 @@ mod cutoff;
 mod flush_job;
 mod input;
 mod job;
+mod long_values;
+mod new_files;
 mod older;
 mod output;
 mod panics;
@@ -44,7 +47,9 @@ pub(crate) use collapse::{Fate, Lookup, Sink};
 pub(crate) use cutoff::Expired;
 pub(crate) use flush_job::flush;
 pub(crate) use job::run;
-pub(crate) use output::{Outputs, UnsyncedTable};
+pub(crate) use long_values::{Moves, OldValues};
+pub(crate) use new_files::UnsyncedTable;
+pub(crate) use output::Outputs;
 pub(crate) use panics::Panics;
 pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, pick};
 pub(crate) use split::Splitter;

@@ -1,9 +1,5 @@
 //! [`Outputs`]: the tables that a job writes.
 //!
-//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the caller. This
-//! module does not rename the tables: that happens after the MANIFEST lists them. A job that fails or is stopped removes what it
-//! wrote.
-//!
 //! Each output table owns a contiguous key range, its *share*. Together the shares cover the whole key space. Range tombstones
 //! are split at the share boundaries, and each table gets the parts within its share:
 //!
@@ -16,23 +12,17 @@
 
 use super::JobContext;
 use super::collapse::Sink;
+use super::long_values::{LONG, NewValues, OldValues};
+use super::new_files::{NewFiles, NewTable, UnsyncedTable};
 use super::split::Splitter;
-use crate::entry::Entry;
+use crate::entry::{Entry, is_pointer};
 use crate::error::{Error, Result};
 use crate::expiry::{Amount, ExpiryTally};
-use crate::fs::WritableFile;
-use crate::fs::filename::FileName;
 use crate::hooks::Collector;
-use crate::manifest::{AddedFile, FileMeta, Stamp};
-use crate::sync::std_lock;
+use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp};
 use esker_table::range_tombstone::Fragment;
-use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, TableWriter, Trailer, WriteOptions};
-use std::io::{self, Write};
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
-
-/// The size of a table's write buffer.
-const PIECE: usize = 512 << 10;
+use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer, WriteOptions};
+use std::sync::Arc;
 
 /// The table's size estimate is refreshed from the writer each time this many bytes have been added.
 const ASK_SIZE_EVERY: usize = 16 << 10;
@@ -64,36 +54,20 @@ pub(crate) struct Outputs<'a> {
     last_key: Vec<u8>,
     /// Set for ingested tables. Their entries are newer than every write up to this sequence number.
     ingested_after: Option<SeqNo>,
-    done: Vec<AddedFile>,
-    /// The numbers of files that exist under temporary names.
-    written: Vec<u64>,
-    /// The collected properties of the tables in `done`, as pairs of name and bytes.
+    /// The value table for the current table. `None` if long values stay in the tables.
+    new_values: Option<NewValues<'a>>,
+    old_values: Option<&'a OldValues>,
+    files: NewFiles<'a>,
+    /// The collected properties of the finished tables, as pairs of name and bytes.
     collected: Vec<(String, Vec<u8>)>,
-    /// Set if the caller syncs the first table.
-    unsynced: Option<Vec<UnsyncedTable>>,
     /// The sizes of the older runs; see [`above`](Self::above).
     older: Vec<Amount>,
 }
 
-/// A complete table that may not be on the device yet.
-pub(crate) struct UnsyncedTable {
-    path: PathBuf,
-    file: BufferedFile,
-}
-
-impl UnsyncedTable {
-    /// Makes the table durable, except for its name.
-    pub(crate) fn sync(&self) -> Result<()> {
-        std_lock(&self.file.0).file.sync().map_err(|e| Error::io(&self.path, "sync", e))
-    }
-}
-
 /// A table that is being written.
 struct TableInProgress<'a> {
-    number: u64,
-    path: PathBuf,
-    file: BufferedFile,
-    writer: Box<dyn TableWriter + 'a>,
+    table: NewTable<'a>,
+    pointers: Pointers,
     collector: Option<Box<dyn Collector>>,
     expiring: ExpiryTally,
 }
@@ -128,10 +102,10 @@ impl<'a> Outputs<'a> {
             start: None,
             last_key: Vec::new(),
             ingested_after: None,
-            done: Vec::new(),
-            written: Vec::new(),
+            new_values: context.options.keeps_values_apart().then(NewValues::default),
+            old_values: None,
+            files: NewFiles::new(context),
             collected: Vec::new(),
-            unsynced: None,
             older: Vec::new(),
         })
     }
@@ -148,17 +122,24 @@ impl<'a> Outputs<'a> {
 
     /// Names the older runs, in which an entry that expires may hide a long value. FIFO would not free that value.
     pub(crate) fn above<'t>(mut self, runs: impl Iterator<Item = &'t Vec<Arc<FileMeta>>>) -> Outputs<'a> {
-        let add =
-            |[bytes, entries]: Amount, table: &Arc<FileMeta>| [bytes + table.size, entries + table.entries];
+        let add = |[bytes, entries]: Amount, table: &Arc<FileMeta>| {
+            [bytes + table.size_with_values(), entries + table.entries]
+        };
         if !self.context.is_fifo() {
             self.older = runs.map(|tables| tables.iter().fold([0; 2], add)).collect();
         }
         self
     }
 
+    /// Lets the tables take entries that point into these value tables.
+    pub(crate) fn pointing_into(mut self, values: Option<&'a OldValues>) -> Outputs<'a> {
+        self.old_values = values;
+        self
+    }
+
     /// Leaves the sync of the first table to the caller of [`finish_unsynced`](Self::finish_unsynced).
     pub(crate) fn without_syncs(mut self) -> Outputs<'a> {
-        self.unsynced = Some(Vec::new());
+        self.files.unsynced = Some(Vec::new());
         self
     }
 
@@ -179,7 +160,7 @@ impl<'a> Outputs<'a> {
     pub(crate) fn block(&mut self, block: &RawBlock) -> Result<bool> {
         self.before(&block.first_key)?;
         let open = self.open()?;
-        let taken = open.writer.add_raw_block(block).map_err(|e| Error::table(&open.path, e))?;
+        let taken = open.table.writer.add_raw_block(block).map_err(|e| Error::table(&open.table.path, e))?;
         if taken {
             open.expiring.add_lasting(block.stored.len(), block.counts.entries);
             self.last_key.clone_from(&block.last_key);
@@ -201,21 +182,19 @@ impl<'a> Outputs<'a> {
     ) -> Result<(Vec<AddedFile>, u64)> {
         self.cut(None)?;
         check(&self.collected)?;
-        if !self.done.is_empty() {
+        if !self.files.done.is_empty() {
             let dir = self.context.dir;
             self.context.env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
         }
-        self.written.clear();
-        let bytes = self.done.iter().map(|table| table.meta.size).sum();
-        Ok((std::mem::take(&mut self.done), bytes))
+        let bytes = self.files.done.iter().map(|table| table.meta.size).sum();
+        Ok((self.files.hand_over(), bytes))
     }
 
     /// Ends the last table. Returns all tables, and a handle to the one that is not synced yet. The caller syncs that
     /// table and the directory, together with the tables of other keyspaces.
     pub(crate) fn finish_unsynced(mut self) -> Result<(Vec<AddedFile>, Vec<UnsyncedTable>)> {
         self.cut(None)?;
-        self.written.clear();
-        Ok((std::mem::take(&mut self.done), self.unsynced.take().unwrap_or_default()))
+        Ok((self.files.hand_over(), self.files.unsynced.take().unwrap_or_default()))
     }
 
     /// Called before each new user key. Ends the current table if the splitter says so, or if the table's range tombstones have
@@ -240,7 +219,7 @@ impl<'a> Outputs<'a> {
     fn current_size(&mut self) -> u64 {
         let Some(open) = &self.current else { return 0 };
         if self.size == 0 || self.unsized_bytes >= ASK_SIZE_EVERY {
-            self.size = open.writer.estimated_size();
+            self.size = open.table.writer.estimated_size();
             self.unsized_bytes = 0;
         }
         self.size + self.unsized_bytes as u64
@@ -281,51 +260,37 @@ impl<'a> Outputs<'a> {
         self.open()?;
         let Some(mut open) = self.current.take() else { return Ok(()) };
         (self.size, self.unsized_bytes) = (0, 0);
+        // A value table that belongs to one table is freed by one rewrite.
+        self.new_values.as_mut().map_or(Ok(()), |values| values.close(&mut self.files))?;
         let capabilities = self.format.capabilities();
         let mut kept_tombstones = Vec::new();
         for tombstone in share.iter() {
             if capabilities.range_tombstones {
-                open.writer.add_range_tombstone(&tombstone).map_err(|e| Error::table(&open.path, e))?;
+                open.table
+                    .writer
+                    .add_range_tombstone(&tombstone)
+                    .map_err(|e| Error::table(&open.table.path, e))?;
             } else {
                 kept_tombstones.push(tombstone);
             }
         }
         let mut collected = vec![Stamp::encode(self.context.keyspace, &self.context.record)];
         collected.extend(self.ingested_after.map(Stamp::encode_ingested));
-        collected.extend(open.expiring.collected());
+        collected.extend(open.expiring.collected().into_iter().chain(open.pointers.collected()));
         if let (Some(collector), Some(factory)) = (open.collector.take(), &self.context.options.collector) {
             let finish = || (factory.name().to_owned(), collector.finish());
             collected.extend(self.context.panics.call("the collector", None, finish));
         }
         let kept_collected =
             if capabilities.properties { Vec::new() } else { std::mem::take(&mut collected) };
-        let summary = open.writer.finish(collected).map_err(|e| Error::table(&open.path, e))?;
-        let written = open.file.finish().map_err(|e| Error::io(&open.path, "write", e))?;
-        let table = UnsyncedTable { path: open.path.clone(), file: open.file };
-        match &mut self.unsynced {
-            // An unsynced file stays open until the caller has synced it. To keep few files open, only the first table is
-            // left unsynced.
-            Some(unsynced) if unsynced.is_empty() => unsynced.push(table),
-            _ => table.sync()?,
-        }
-        if written != summary.file_size {
-            let what = format!("the format `{}` lost count of the table's bytes", self.format.name());
-            return Err(Error::corruption(&open.path, written, what));
-        }
-        let mut bounds = summary.properties;
-        let in_file = std::mem::take(&mut bounds.collected);
-        self.collected.extend(in_file.into_iter().chain(kept_collected.iter().cloned()));
-        kept_tombstones.iter().for_each(|t| bounds.count_range_tombstone(t));
-        let (format, guard) = (self.format.id(), self.context.set.guard(open.number));
-        let meta = FileMeta::written(open.number, format, written, bounds, self.context.now_millis, guard);
-        let meta = FileMeta {
-            kept_tombstones,
-            kept_collected,
-            half_expired_at: open.expiring.half_expired_at(),
-            ..meta
-        };
-        let run = *self.run.get_or_insert(open.number);
-        self.done.push(AddedFile { level: self.level, run, meta: Arc::new(meta) });
+        let meta = self.files.finish(open.table, collected, |properties| {
+            self.collected.extend(properties.collected.iter().chain(&kept_collected).cloned());
+            kept_tombstones.iter().for_each(|t| properties.count_range_tombstone(t));
+        })?;
+        let (half_expired_at, pointers) = (open.expiring.half_expired_at(), open.pointers);
+        let meta = Arc::new(FileMeta { kept_tombstones, kept_collected, half_expired_at, pointers, ..meta });
+        let run = *self.run.get_or_insert(meta.number);
+        self.files.done.push(AddedFile { level: self.level, run, meta });
         Ok(())
     }
 
@@ -333,39 +298,40 @@ impl<'a> Outputs<'a> {
     fn open(&mut self) -> Result<&mut TableInProgress<'a>> {
         let context = self.context;
         if self.current.is_none() {
-            let number = context.set.new_file_number();
-            let path = FileName::TableTmp(number).path(context.dir);
-            let file = context.env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
-            self.written.push(number);
-            let file = BufferedFile(Arc::new(Mutex::new(Buffer { file, bytes: Vec::new(), len: 0 })));
-            let out: Box<dyn Write + Send> = Box::new(file.clone());
             // If tables are read by pread, most blocks should lie within one page of the page cache.
             self.options.fit_pages = context.tables.read_mode().is_pread();
-            let writer = self.format.writer(out, &self.options).map_err(|e| Error::table(&path, e))?;
+            let table = self.files.create(&*self.format, &self.options)?;
             let factory = context.options.collector.as_ref();
             let collector =
                 factory.and_then(|by| context.panics.call("the collector", None, || by.collector()));
             let expiring = ExpiryTally::new(context.now_millis, self.older.clone());
-            self.current = Some(TableInProgress { number, path, file, writer, collector, expiring });
+            self.current =
+                Some(TableInProgress { table, pointers: Pointers::default(), collector, expiring });
         }
         self.current.as_mut().ok_or(Error::Closed)
     }
-}
 
-impl Sink for Outputs<'_> {
-    fn entry(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
+    /// Prepares for an entry of `user_key`. The current table may end before it.
+    #[inline]
+    fn reach(&mut self, user_key: &[u8]) -> Result<()> {
         if self.current.is_none() || self.last_key != user_key {
             self.before(user_key)?;
             self.last_key.clear();
             self.last_key.extend_from_slice(user_key);
         }
-        self.unsized_bytes += user_key.len() + value.len();
+        Ok(())
+    }
+
+    /// Adds an entry to the current table as it is.
+    #[inline]
+    fn write(&mut self, user_key: &[u8], trailer: Trailer, stored: &[u8]) -> Result<()> {
+        self.unsized_bytes += user_key.len() + stored.len();
         let panics = &self.context.panics;
         let open = self.open()?;
-        open.writer.add(user_key, trailer, value).map_err(|e| Error::table(&open.path, e))?;
-        open.expiring.add(user_key, trailer, value);
+        open.table.add(user_key, trailer, stored)?;
+        open.expiring.add(user_key, trailer, stored);
         if let Some(collector) = &mut open.collector {
-            let value = Entry::decode(trailer, value).map_or(Some(value), Entry::bytes);
+            let value = Entry::decode(trailer, stored).map_or(Some(stored), Entry::bytes);
             let add = || collector.add(user_key, trailer.seqno(), value);
             if panics.call("the collector", Some(user_key), add).is_none() {
                 open.collector = None;
@@ -373,70 +339,44 @@ impl Sink for Outputs<'_> {
         }
         Ok(())
     }
+
+    /// Adds a long entry or a pointer. The value goes to a value table, stays in one, or comes back into the table.
+    #[inline(never)]
+    fn place(&mut self, user_key: &[u8], seqno: SeqNo, entry: Entry<&[u8]>) -> Result<()> {
+        if let (Entry::Pointer { to, expires_at }, Some(old)) = (entry, self.old_values)
+            && (self.new_values.is_none() || old.is_moved(to))
+        {
+            let Some(value) = old.get(user_key, seqno, to)? else { return Ok(()) };
+            return self.place(user_key, seqno, Entry::Value { bytes: &value, expires_at });
+        }
+        self.reach(user_key)?;
+        let entry = match (entry, &mut self.new_values) {
+            (Entry::Value { bytes, expires_at }, Some(values)) if bytes.len() >= LONG => {
+                Entry::Pointer { to: values.add(&mut self.files, user_key, seqno, bytes)?, expires_at }
+            }
+            _ => entry,
+        };
+        if let Entry::Pointer { to, .. } = entry {
+            self.open()?.pointers.add(to);
+        }
+        let (kind, stored) = entry.encode();
+        self.write(user_key, Trailer::new(seqno, kind), &stored)
+    }
 }
 
-impl Drop for Outputs<'_> {
-    fn drop(&mut self) {
-        self.current = None;
-        for &number in &self.written {
-            // A file that cannot be removed now is removed at the next opening.
-            let path = FileName::TableTmp(number).path(self.context.dir);
-            let _ = self.context.env.remove_file(&path);
+impl Sink for Outputs<'_> {
+    fn entry(&mut self, user_key: &[u8], trailer: Trailer, stored: &[u8]) -> Result<()> {
+        if (is_pointer(trailer) || (stored.len() >= LONG && self.new_values.is_some()))
+            && let Some(entry) = Entry::decode(trailer, stored)
+        {
+            return self.place(user_key, trailer.seqno(), entry);
         }
+        self.reach(user_key)?;
+        self.write(user_key, trailer, stored)
     }
 }
 
 /// Estimates the size of a fragment's tombstones. Formats store the keys once.
 fn weight(fragment: &Fragment) -> usize {
     fragment.start.len() + fragment.end.len() + 16 * (1 + fragment.seqnos.len())
-}
-
-/// A file that is written through a buffer. The table's writer has a clone.
-#[derive(Clone)]
-struct BufferedFile(Arc<Mutex<Buffer>>);
-
-struct Buffer {
-    file: Box<dyn WritableFile>,
-    bytes: Vec<u8>,
-    /// The length of the file, including `bytes`.
-    len: u64,
-}
-
-impl Buffer {
-    fn write_out(&mut self) -> io::Result<()> {
-        if !self.bytes.is_empty() {
-            self.file.append(&self.bytes)?;
-            self.bytes.clear();
-        }
-        Ok(())
-    }
-}
-
-impl BufferedFile {
-    /// Writes the buffered bytes and frees the buffer. Returns the length of the file.
-    fn finish(&self) -> io::Result<u64> {
-        let mut buffer = std_lock(&self.0);
-        buffer.write_out()?;
-        buffer.bytes = Vec::new();
-        Ok(buffer.len)
-    }
-}
-
-impl Write for BufferedFile {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut buffer = std_lock(&self.0);
-        if buffer.bytes.len() + bytes.len() > PIECE {
-            buffer.write_out()?;
-        }
-        match bytes.len() >= PIECE {
-            true => buffer.file.append(bytes)?,
-            false => buffer.bytes.extend_from_slice(bytes),
-        }
-        buffer.len += bytes.len() as u64;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

@@ -39,13 +39,19 @@ pub(crate) struct KeyspaceRecord {
     pub(crate) prefers_dict: bool,
 }
 
-/// A table that the edit adds, with its level and run.
+/// A table that the edit adds, with its level and run. A value table is in no level, and both numbers are 0.
 #[derive(Clone, Debug)]
 pub(crate) struct AddedFile {
     pub(crate) level: usize,
     /// The sorted run, see [`super::SortedRun::id`].
     pub(crate) run: u64,
     pub(crate) meta: Arc<FileMeta>,
+}
+
+impl AddedFile {
+    pub(crate) fn value_table(meta: Arc<FileMeta>) -> AddedFile {
+        AddedFile { level: 0, run: 0, meta }
+    }
 }
 
 /// The changes to one keyspace.
@@ -187,12 +193,13 @@ impl std::fmt::Display for AddedFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let m = &self.meta;
         let to = if m.largest_exclusive { ".." } else { "..=" };
+        match m.is_value_table() {
+            true => write!(f, "value table {}", m.number),
+            false => write!(f, "table {} at level {} run {}", m.number, self.level, self.run),
+        }?;
         write!(
             f,
-            "table {} at level {} run {}: format {}, {} bytes, {} entries, keys \"{}\"{to}\"{}\", seqnos {}..={}",
-            m.number,
-            self.level,
-            self.run,
+            ": format {}, {} bytes, {} entries, keys \"{}\"{to}\"{}\", seqnos {}..={}",
             m.format,
             m.size,
             m.entries,
@@ -208,6 +215,9 @@ impl std::fmt::Display for AddedFile {
         }
         if let Some(millis) = m.half_expired_at.filter(|&millis| millis < u64::MAX) {
             write!(f, ", half expired at {millis}")?;
+        }
+        for (table, bytes) in m.pointers.shares() {
+            write!(f, ", {bytes} bytes in value table {table}")?;
         }
         if let Some(seqno) = m.seqno_override {
             write!(f, ", every entry counts as {seqno}")?;

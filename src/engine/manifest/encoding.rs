@@ -8,6 +8,7 @@
 use super::ages::{AgeSample, Ages};
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, FileMeta, Reclaim};
+use super::pointers::Pointers;
 use esker_table::codec::varint::{self, Reader};
 use esker_table::{FormatId, Properties, RangeTombstone};
 use std::sync::Arc;
@@ -70,6 +71,8 @@ mod file_tag {
     pub(super) const KEPT_TOMBSTONE: u64 = 16;
     pub(super) const KEPT_COLLECTED: u64 = 17;
     pub(super) const HALF_EXPIRED: u64 = 18;
+    pub(super) const POINTERS: u64 = 19;
+    pub(super) const VALUE_BYTES: u64 = 20;
 }
 
 /// Why bytes are not a valid edit.
@@ -304,6 +307,10 @@ fn encode_file(meta: &FileMeta, out: &mut Vec<u8>) {
     put_number(out, file_tag::RANGE_TOMBSTONES, Some(meta.range_tombstones).filter(|&count| count > 0));
     put_number(out, file_tag::CREATED, meta.created_millis);
     put_number(out, file_tag::HALF_EXPIRED, meta.half_expired_at);
+    if !meta.pointers.is_empty() {
+        put_bytes(out, file_tag::POINTERS, &meta.pointers.encode());
+    }
+    put_number(out, file_tag::VALUE_BYTES, meta.value_bytes);
     put_flag(out, file_tag::FOREIGN, !meta.own);
     let mut value = Vec::new();
     for tombstone in &meta.kept_tombstones {
@@ -356,6 +363,10 @@ fn decode_file(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<FileMeta, DecodeE
             file_tag::RANGE_TOMBSTONES => fields.once(&mut f.range_tombstones, number(value)?)?,
             file_tag::CREATED => fields.once(&mut f.created_millis, number(value)?)?,
             file_tag::HALF_EXPIRED => fields.once(&mut f.half_expired_at, number(value)?)?,
+            file_tag::POINTERS => {
+                fields.once(&mut f.pointers, Pointers::decode(value).ok_or_else(|| fields.cut_off())?)?
+            }
+            file_tag::VALUE_BYTES => fields.once(&mut f.value_bytes, number(value)?)?,
             file_tag::FOREIGN => fields.flag(&mut f.own, false, value)?,
             file_tag::KEPT_TOMBSTONE => {
                 f.kept_tombstones.push(tombstone(value).ok_or_else(|| fields.cut_off())?);

@@ -1,6 +1,7 @@
 //! [`FileMeta`]: the MANIFEST's record of a table. [`Reclaim`]: collects the numbers of tables that nobody
 //! needs any more.
 
+use super::pointers::{Pointers, ValueTable};
 use crate::expiry::ExpiryTally;
 use esker_table::{FormatId, Properties, RangeTombstone, SeqNo};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,6 +40,10 @@ pub(crate) struct FileMeta {
     pub(crate) created_millis: u64,
     /// When half of what expires in the table will have done so; see [`ExpiryTally`]. `None` if no entry has an expiry.
     pub(crate) half_expired_at: Option<u64>,
+    /// The value tables that this table points into.
+    pub(crate) pointers: Pointers,
+    /// Set for a value table: the sum of the bytes that the pointers to its values name.
+    pub(crate) value_bytes: Option<u64>,
     /// Whether the engine itself wrote the file. Only such files are mapped.
     pub(crate) own: bool,
     /// Range tombstones that the table format could not store.
@@ -65,6 +70,8 @@ impl FileMeta {
             format,
             size,
             half_expired_at: ExpiryTally::stored_in(&properties),
+            pointers: Pointers::stored_in(&properties),
+            value_bytes: ValueTable::stored_in(&properties),
             smallest: properties.smallest,
             largest: properties.largest,
             largest_exclusive: properties.largest_exclusive,
@@ -81,6 +88,20 @@ impl FileMeta {
             kept_collected: Vec::new(),
             guard,
         }
+    }
+
+    pub(crate) fn is_value_table(&self) -> bool {
+        self.value_bytes.is_some()
+    }
+
+    /// The bytes of the table and of the values that it points to.
+    pub(crate) fn size_with_values(&self) -> u64 {
+        self.size.saturating_add(self.pointers.bytes())
+    }
+
+    /// Whether nearly all of the table's data is in value tables.
+    pub(crate) fn points_to_most(&self) -> bool {
+        self.pointers.bytes() / 16 > self.size
     }
 
     /// Whether the file's bounds contain `user_key`.
@@ -185,6 +206,8 @@ pub(super) mod tests {
             range_tombstones: 0,
             created_millis: 1_700_000_000_000,
             half_expired_at: None,
+            pointers: Pointers::default(),
+            value_bytes: None,
             own: true,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),

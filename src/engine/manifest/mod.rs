@@ -7,6 +7,7 @@
 //!    ├─ StoreState   the result of all edits: keyspaces, numbers, obsolete files
 //!    │   ├─ Version  the levels of one keyspace, immutable; readers pin it
 //!    │   │   ├─ DataFile               each file that it needs
+//!    │   │   ├─ ValueTable             a table of long values, which tables in the levels point into
 //!    │   │   └─ FileMeta, FileGuard    a table; its file is removed after the last version that names it is gone
 //!    │   └─ Ages     how old the keyspace's entries are
 //!    └─ Reclaim      the numbers of files that nobody needs any more
@@ -20,6 +21,7 @@ mod encoding;
 mod file_meta;
 mod inventory;
 mod log;
+mod pointers;
 mod set;
 mod stamp;
 mod state;
@@ -33,6 +35,7 @@ pub(crate) use file_meta::{FileGuard, FileMeta};
 #[cfg(test)]
 pub(crate) use log::encode_current;
 pub(crate) use log::{decode_current, exists, read_current, replay};
+pub(crate) use pointers::{Pointers, ValueTable};
 pub(crate) use set::{LoadReport, VersionSet, write_store};
 pub(crate) use stamp::{STAMP, Stamp};
 pub(crate) use state::StoreState;

@@ -8,6 +8,7 @@ use super::ages::Ages;
 use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::FileMeta;
+use super::pointers::ValueTable;
 use super::version::Version;
 use crate::fs::filename::FileName;
 use crate::metrics;
@@ -195,13 +196,18 @@ impl StoreState {
         self.next_keyspace = self.next_keyspace.max(edit.next_keyspace.unwrap_or(0));
         self.obsolete.extend(&edit.obsolete);
         let kept: BTreeSet<u64> = edit.added().map(|a| a.meta.number).collect();
-        for keyspace in &edit.keyspaces {
+        for (keyspace, (_, after)) in edit.keyspaces.iter().zip(&checked) {
             let Some(before) = self.keyspaces.get(&keyspace.id) else { continue };
             let removed: BTreeSet<u64> = keyspace.removed.iter().map(|&(_, number)| number).collect();
-            let goes = |t: &&Arc<FileMeta>| keyspace.dropped || removed.contains(&t.number);
+            let goes = |t: &&Arc<FileMeta>| {
+                after.as_ref().is_none_or(|after| match t.is_value_table() {
+                    true => !after.version.values.contains_key(&t.number),
+                    false => removed.contains(&t.number),
+                })
+            };
             // Mark the tables while this state still holds the version. Otherwise the last `FileMeta` of a table could be
             // dropped before the mark, and the table's file would stay.
-            for table in before.version.tables().filter(goes).filter(|t| !kept.contains(&t.number)) {
+            for table in before.version.all_tables().filter(goes).filter(|t| !kept.contains(&t.number)) {
                 table.guard.mark_obsolete();
                 self.obsolete.insert(table.number);
                 self.live.remove(&table.number);
@@ -235,11 +241,17 @@ impl StoreState {
     pub(crate) fn snapshot(&self) -> VersionEdit {
         let add =
             |(level, run, table): (usize, u64, &Arc<FileMeta>)| AddedFile { level, run, meta: table.clone() };
+        let add_values = |values: &ValueTable| AddedFile::value_table(values.meta.clone());
         let keyspaces = self.keyspaces.iter().map(|(&id, keyspace)| KeyspaceEdit {
             id,
             record: Some(keyspace.record.clone()),
             flushed_seqno: Some(keyspace.flushed_seqno),
-            added: keyspace.version.places().map(add).collect(),
+            added: keyspace
+                .version
+                .places()
+                .map(add)
+                .chain(keyspace.version.values.values().map(add_values))
+                .collect(),
             ages: keyspace.ages.clone(),
             ..KeyspaceEdit::default()
         });

@@ -14,6 +14,7 @@
 use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit};
 use super::file_meta::FileMeta;
+use super::pointers::ValueTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -75,26 +76,40 @@ impl Level {
 pub(crate) struct Version {
     /// Always has [`MAX_LEVELS`] elements.
     pub(crate) levels: Vec<Level>,
+    /// The value tables that the tables in the levels point into, by number.
+    pub(crate) values: BTreeMap<u64, ValueTable>,
 }
 
 impl Default for Version {
     fn default() -> Version {
-        Version { levels: vec![Level::default(); MAX_LEVELS] }
+        Version { levels: vec![Level::default(); MAX_LEVELS], values: BTreeMap::new() }
     }
 }
 
 impl Version {
+    /// The tables in the levels.
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
         self.levels.iter().flat_map(Level::tables)
     }
 
     /// Every file that the version needs.
     pub(crate) fn files(&self) -> impl Iterator<Item = DataFile<'_>> {
-        self.tables().map(DataFile::Table)
+        self.all_tables().map(DataFile::Table)
     }
 
+    /// The tables in the levels, and the value tables.
+    pub(crate) fn all_tables(&self) -> impl Iterator<Item = &Arc<FileMeta>> {
+        self.tables().chain(self.values.values().map(|values| &values.meta))
+    }
+
+    /// The size of all files.
     pub(crate) fn bytes(&self) -> u64 {
-        self.levels.iter().map(Level::bytes).sum()
+        self.all_tables().map(|table| table.size).sum()
+    }
+
+    /// The bytes of the values that nothing points to.
+    pub(crate) fn dead_bytes(&self) -> u64 {
+        self.values.values().map(ValueTable::dead).sum()
     }
 
     /// Every table, with its level and run.
@@ -114,7 +129,8 @@ impl Version {
         self.levels.iter().rposition(|l| !l.is_empty())
     }
 
-    /// The version after an edit. Tables are removed first and then added. Empty runs vanish.
+    /// The version after an edit. Tables are removed first and then added. Empty runs vanish, and so do value tables
+    /// that nothing points into.
     ///
     /// # Errors
     /// A sentence that names the broken invariant. For example, a removed table is not where the edit says, or two
@@ -125,14 +141,42 @@ impl Version {
         let mut by_level: BTreeMap<usize, Vec<&AddedFile>> = BTreeMap::new();
         for added in &edit.added {
             check_table(&added.meta)?;
-            by_level.entry(added.level).or_default().push(added);
+            if added.meta.is_value_table() {
+                next.values
+                    .insert(added.meta.number, ValueTable { meta: added.meta.clone(), live: 0, users: 0 });
+            } else {
+                by_level.entry(added.level).or_default().push(added);
+            }
         }
         for (level, added) in by_level {
             let slot =
                 next.levels.get_mut(level).ok_or_else(|| format!("level {level} is beyond the last one"))?;
             slot.add(level, &added)?;
         }
+        next.count_pointers(edit)?;
         Ok(next)
+    }
+
+    /// Counts the pointers of the tables that `edit` adds, and removes the value tables that are left without any.
+    fn count_pointers(&mut self, edit: &KeyspaceEdit) -> Result<(), String> {
+        for AddedFile { meta, .. } in &edit.added {
+            for (number, bytes) in meta.pointers.shares() {
+                let missing =
+                    || format!("table {} points into {number}, which is no value table", meta.number);
+                let values =
+                    self.values.get_mut(number).filter(|_| !meta.is_value_table()).ok_or_else(missing)?;
+                values.live = values.live.checked_add(*bytes).ok_or_else(missing)?;
+                values.users += 1;
+            }
+        }
+        self.values.retain(|_, values| values.users > 0);
+        let mut added = edit.added.iter().map(|added| &added.meta);
+        match added.find(|meta| meta.is_value_table() && !self.values.contains_key(&meta.number)) {
+            Some(unused) => {
+                Err(format!("value table {} is added, but nothing points into it", unused.number))
+            }
+            None => Ok(()),
+        }
     }
 
     fn remove(&mut self, removed: &[(usize, u64)]) -> Result<(), String> {
@@ -145,7 +189,13 @@ impl Version {
         for (level, mut numbers) in by_level {
             if let Some(slot) = self.levels.get_mut(level) {
                 for run in &mut slot.runs {
-                    run.tables.retain(|table| !numbers.remove(&table.number));
+                    for table in run.tables.extract_if(.., |table| numbers.remove(&table.number)) {
+                        for &(number, bytes) in table.pointers.shares() {
+                            self.values.entry(number).and_modify(|values| {
+                                (values.live, values.users) = (values.live - bytes, values.users - 1);
+                            });
+                        }
+                    }
                 }
                 slot.runs.retain(|run| !run.tables.is_empty());
             }

@@ -6,7 +6,7 @@
 
 use super::point::ReadPoint;
 use super::read_state::ReadState;
-use crate::entry::{Entry, is_delete, is_lasting};
+use crate::entry::{Entry, is_delete, is_lasting, place_of};
 use crate::error::{Error, Result};
 use crate::metrics::add;
 use crate::tables::{LevelView, TableSlot};
@@ -92,6 +92,25 @@ impl ReadState {
         Lookup { state: self, key, point: None, options, lapse: Lapse::Never }.run()
     }
 
+    /// The value of `put`, a value or a pointer with the sequence number `seqno`. `None` if it has expired at `point`.
+    pub(super) fn value_of_put(
+        &self,
+        key: &[u8],
+        seqno: SeqNo,
+        put: Entry<Slice>,
+        point: &ReadPoint,
+        options: &ReadOptions,
+    ) -> Result<Option<Value>> {
+        let mut value = Value::unless_expired(Slice::new(), put.expires_at(), || self.millis_at(point));
+        if let Some(value) = &mut value {
+            value.bytes = match put {
+                Entry::Pointer { to, .. } => self.values().get(key, seqno, to, options)?,
+                put => put.bytes().unwrap_or_default(),
+            };
+        }
+        Ok(value)
+    }
+
     /// For each key, its value at `point`, in the order of `keys`. The lookups run in ascending key
     /// order, so that neighbouring keys share blocks. The device is asked for the blocks of [`AHEAD`] keys together.
     pub(crate) fn multi_get<K: AsRef<[u8]>>(
@@ -127,7 +146,13 @@ impl ReadState {
                 .map_while(|view| table_for(view, key).map(TableSlot::table).transpose().ok())
                 .flatten();
             if let Some(table) = tables.find(|table| table.may_contain(key.hash).unwrap_or(true)) {
-                table.prefetch(key, options);
+                // A table of pointers is small, so it is probably in memory.
+                let is_small = table.meta().points_to_most();
+                let found = is_small.then(|| table.get(key, options).ok()).flatten().flatten();
+                match found.and_then(|found| place_of(found.trailer, &found.value)) {
+                    Some(place) => self.values().prefetch(key, place, options),
+                    None => table.prefetch(key, options),
+                }
             }
         }
     }
@@ -202,16 +227,16 @@ impl Lookup<'_> {
         if is_lasting(found.trailer) { Ok(Some(found.value)) } else { self.resolve(found, path) }
     }
 
-    /// The value of a key whose newest entry is an operand or has an expiry.
+    /// The value of a key whose newest entry is an operand or a pointer, or has an expiry.
     #[cold]
     fn resolve(&mut self, found: Found, path: Option<&Path>) -> Result<Option<Slice>> {
         let (point, trailer) =
             (&self.point.copied().unwrap_or(ReadPoint::timeless(self.key.snapshot)), found.trailer);
         let value = match Entry::shared(found) {
-            Some(Entry::Value { bytes, expires_at }) => {
-                Value::unless_expired(bytes, expires_at, || self.state.millis_at(point))
-            }
             Some(Entry::Operand { .. }) => self.state.merged(self.key.user_key, point, self.options)?,
+            Some(put @ (Entry::Value { .. } | Entry::Pointer { .. })) => {
+                self.state.value_of_put(self.key.user_key, trailer.seqno(), put, point, self.options)?
+            }
             _ => return Err(unknown_kind(path, trailer)),
         };
         Ok(value.inspect(|value| self.lapse = value.lapse).map(|value| value.bytes))

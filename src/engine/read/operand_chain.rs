@@ -22,6 +22,7 @@ struct Descent<'a> {
     state: &'a ReadState,
     key: &'a LookupKey<'a>,
     point: &'a ReadPoint,
+    options: &'a ReadOptions,
     operands: Operands,
     /// A cached result that the snapshot sees. Looked up once the operands weigh [`WORTH_KEEPING`].
     kept: Option<Option<(SeqNo, Slice)>>,
@@ -48,9 +49,9 @@ impl Descent<'_> {
         }
         self.operands.keep_after(trailer.seqno());
         Ok(Break(match Entry::shared(found) {
-            Some(Entry::Value { bytes, expires_at }) => {
-                self.expires = expires_at.is_some();
-                Value::unless_expired(bytes, expires_at, || self.state.millis_at(self.point))
+            Some(put @ (Entry::Value { .. } | Entry::Pointer { .. })) => {
+                self.expires = put.expires_at().is_some();
+                self.state.value_of_put(self.key.user_key, trailer.seqno(), put, self.point, self.options)?
             }
             Some(Entry::Delete) => None,
             _ => return Err(unknown_kind(path, trailer)),
@@ -91,13 +92,13 @@ impl Descent<'_> {
         Ok(Continue(()))
     }
 
-    fn through_tables(&mut self, options: &ReadOptions) -> Result<Option<Value>> {
+    fn through_tables(&mut self) -> Result<Option<Value>> {
         for slot in self.state.runs().iter().filter_map(|view| table_for(view, self.key)) {
             let table = slot.table()?;
             let cover = table.covering_tombstone(self.key.user_key, self.key.snapshot)?;
             let mut older = table.may_contain(self.key.hash)?.then_some(self.key.snapshot);
             while let Some(snapshot) = older
-                && let Some(found) = table.get(&LookupKey { snapshot, ..*self.key }, options)?
+                && let Some(found) = table.get(&LookupKey { snapshot, ..*self.key }, self.options)?
                 && cover.is_none_or(|cover| cover <= found.trailer.seqno())
             {
                 older = found.trailer.seqno().min(snapshot).checked_sub(1);
@@ -126,11 +127,18 @@ impl ReadState {
         options: &ReadOptions,
     ) -> Result<Option<Value>> {
         let key = &LookupKey::new(key, point.seqno);
-        let mut descent =
-            Descent { state: self, key, point, operands: Operands::default(), kept: None, expires: false };
+        let mut descent = Descent {
+            state: self,
+            key,
+            point,
+            options,
+            operands: Operands::default(),
+            kept: None,
+            expires: false,
+        };
         let value = match descent.through_memtables()? {
             Break(value) => value,
-            Continue(()) => descent.through_tables(options)?,
+            Continue(()) => descent.through_tables()?,
         };
         let Descent { operands, expires, .. } = descent;
         if operands.is_empty() {

@@ -15,7 +15,7 @@ use crate::manifest::Version;
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
-use crate::tables::{LevelView, TableCache, TableSlot};
+use crate::tables::{LevelView, TableCache, TableSlot, ValueTables};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{LookupKey, ReadOptions, SeqNo};
 use std::sync::Arc;
@@ -36,6 +36,7 @@ pub(crate) struct ReadState {
     version: Arc<Version>,
     /// The version's sorted runs, newest first.
     runs: Arc<[Arc<LevelView>]>,
+    values: Arc<ValueTables>,
     cache: TableCache,
     pub(super) context: ReadContext,
     merged: MergedValues,
@@ -68,6 +69,7 @@ impl ReadState {
         let is_timed = version.tables().any(|table| table.half_expired_at.is_some());
         ReadState {
             is_timed,
+            values: Arc::new(ValueTables::new(&version, cache)),
             lifetimes: None,
             mem,
             sealed,
@@ -98,6 +100,7 @@ impl ReadState {
             sealed,
             version: self.version.clone(),
             runs: self.runs.clone(),
+            values: self.values.clone(),
             cache: self.cache.clone(),
             context: self.context.clone(),
             lifetimes: self.lifetimes.clone(),
@@ -157,6 +160,10 @@ impl ReadState {
     /// The version's sorted runs, newest first.
     pub(crate) fn runs(&self) -> &[Arc<LevelView>] {
         &self.runs
+    }
+
+    pub(crate) fn values(&self) -> &ValueTables {
+        &self.values
     }
 
     /// All tables with their levels, from the newest run to the oldest.
@@ -264,13 +271,15 @@ impl ReadState {
                 let starts_inside = lower.is_none_or(|l| l <= meta.smallest.as_slice());
                 let ends_inside = upper.is_none_or(|u| meta.ends_before(u));
                 if starts_inside && ends_inside {
-                    total += meta.size;
+                    total += meta.size_with_values();
                     continue;
                 }
                 let table = slot.table()?;
                 let from = if starts_inside { 0 } else { lower.map_or(0, |l| table.estimated_offset(l)) };
                 let to = if ends_inside { meta.size } else { upper.map_or(0, |u| table.estimated_offset(u)) };
-                total += to.saturating_sub(from);
+                let (part, per_byte) =
+                    (to.saturating_sub(from), meta.pointers.bytes() as f64 / meta.size as f64);
+                total += part + (part as f64 * per_byte) as u64;
             }
         }
         if lower.is_none() && upper.is_none() {

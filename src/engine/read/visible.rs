@@ -32,9 +32,9 @@ use super::point::ReadPoint;
 use super::read_state::ReadState;
 use super::skipped_deletes::{SkippedDeletes, put};
 use super::tombstones::ScanTombstones;
-use crate::entry::{Entry, is_delete, is_lasting};
+use crate::entry::{Entry, Place, is_delete, is_lasting};
 use crate::error::{Error, Result};
-use esker_table::{ReadOptions, Slice, Trailer};
+use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use std::sync::Arc;
 
 /// After this many steps over versions of one key, a seek is cheaper.
@@ -55,7 +55,7 @@ enum Position {
     Backward,
     /// On the saved key and value. `merge` is moving backwards and is already on the previous key.
     Copied,
-    /// On the saved key and value, computed from the operand or expiring put that `merge` is on. `merge` is moving forwards.
+    /// On the saved key and value, computed from the operand, pointer or expiring put that `merge` is on. `merge` is moving forwards.
     Resolved,
     BeforeFirst,
     AfterLast,
@@ -89,6 +89,8 @@ pub(crate) struct VisibleCursor {
 enum Saved {
     /// A put, or an operand whose result was looked up.
     Value(Lapse),
+    /// A pointer, with its sequence number. The value must still be read.
+    Pointer(SeqNo, Place, Lapse),
     /// A merge operand. A point lookup must compute the value.
     Operand,
 }
@@ -96,7 +98,7 @@ enum Saved {
 /// What the merge's current entry means for the snapshot.
 enum EntryStatus {
     Value,
-    /// The key has a value, but the stored bytes are not that value: they are an operand, or include an expiry.
+    /// The key has a value, but the stored bytes are not that value: they are an operand or a pointer, or include an expiry.
     Unresolved,
     Deleted,
     /// Covered by a range tombstone. The merge has already moved on.
@@ -456,23 +458,33 @@ impl VisibleCursor {
         self.end(Position::AfterLast)
     }
 
-    /// Stops a forward move at an operand or at an entry with an expiry, and computes the value.
+    /// Stops a forward move at an operand, a pointer or an entry with an expiry, and computes the value.
     #[inline(never)]
     fn stop_unresolved(&mut self) -> Result<bool> {
         self.skipped.end(|| Some(self.merge.key()), true);
         put(&mut self.key, self.merge.key());
         self.put_value_aside();
         self.position = Position::Resolved;
-        self.apply_operands()
+        self.resolve()
     }
 
-    /// Looks up the value of `self.key` if the saved entry is an operand.
-    fn apply_operands(&mut self) -> Result<bool> {
-        if matches!(self.saved, Saved::Operand) {
-            let merged = self.state().merged(&self.key, &self.point, &self.options);
-            let merged = merged.map_err(|e| self.fail(e))?.unwrap_or_else(|| Value::lasting(Slice::new()));
-            (self.shared_value, self.saved) = (Some(merged.bytes), Saved::Value(merged.lapse));
-        }
+    /// Looks up the value of `self.key` if the saved entry is an operand or a pointer.
+    #[inline]
+    fn resolve(&mut self) -> Result<bool> {
+        if matches!(self.saved, Saved::Value(_)) { Ok(true) } else { self.look_up() }
+    }
+
+    #[inline(never)]
+    fn look_up(&mut self) -> Result<bool> {
+        let value = match self.saved {
+            Saved::Pointer(seqno, place, lapse) => {
+                let bytes = self.state().values().get(&self.key, seqno, place, &self.options);
+                bytes.map(|bytes| Some(Value { bytes, lapse }))
+            }
+            _ => self.state().merged(&self.key, &self.point, &self.options),
+        };
+        let value = value.map_err(|e| self.fail(e))?.unwrap_or_else(|| Value::lasting(Slice::new()));
+        (self.shared_value, self.saved) = (Some(value.bytes), Saved::Value(value.lapse));
         Ok(true)
     }
 
@@ -538,7 +550,7 @@ impl VisibleCursor {
         }
         self.skipped.end(|| Some(&self.key), false);
         self.position = Position::Copied;
-        self.apply_operands()
+        self.resolve()
     }
 
     /// Handles a key with many versions during a backward move. Seeks the newest visible version, saves its value if it has one,
@@ -565,10 +577,10 @@ impl VisibleCursor {
     fn put_value_aside(&mut self) {
         let trailer = self.merge.trailer();
         let entry = Entry::decode(trailer, self.merge.value());
+        let lapse = entry.and_then(|entry| entry.expires_at()).map_or(Lapse::Never, Lapse::Expires);
         self.saved = match entry {
-            Some(Entry::Value { expires_at, .. }) => {
-                Saved::Value(expires_at.map_or(Lapse::Never, Lapse::Expires))
-            }
+            Some(Entry::Value { .. }) => Saved::Value(lapse),
+            Some(Entry::Pointer { to, .. }) => Saved::Pointer(trailer.seqno(), to, lapse),
             _ => Saved::Operand,
         };
         let value = entry.and_then(Entry::bytes).unwrap_or_default();
@@ -616,9 +628,11 @@ impl VisibleCursor {
     fn look_closer(&mut self, trailer: Trailer) -> Result<EntryStatus> {
         if trailer.seqno() > self.point.horizon {
             match Entry::decode(trailer, self.merge.value()) {
-                Some(Entry::Value { expires_at: Some(at), .. })
-                    if at <= self.state().millis_at(&self.point) => {}
-                Some(Entry::Value { .. } | Entry::Operand { .. }) => return Ok(EntryStatus::Unresolved),
+                Some(put) if put.expires_at().is_some_and(|at| at <= self.state().millis_at(&self.point)) => {
+                }
+                Some(Entry::Value { .. } | Entry::Pointer { .. } | Entry::Operand { .. }) => {
+                    return Ok(EntryStatus::Unresolved);
+                }
                 _ => return Err(self.fail(unknown_kind(self.merge.path(), trailer))),
             }
         }

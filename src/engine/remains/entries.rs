@@ -1,6 +1,6 @@
 //! Streams of entries: reads tables past their damaged blocks, and merges several streams.
 
-use crate::entry::{is_in_tables, is_operand, oldest_seqno};
+use crate::entry::{is_in_tables, is_operand, is_pointer, oldest_seqno};
 use crate::manifest::FileMeta;
 use esker_table::key::compare;
 use esker_table::{
@@ -195,8 +195,11 @@ pub(crate) enum Stream {
 
 /// Merges several streams, ascending. Yields only one of several entries with the same key, sequence number and kind. Drops an
 /// operand if another entry with the same key and sequence number already includes it, as a combined operand or a value does.
-pub(crate) struct Merge {
+/// A pointer stands for the put with its sequence number.
+pub(crate) struct Merge<'a> {
     pub(crate) streams: Vec<Stream>,
+    /// Gets each entry first, and may drop it or change its kind.
+    mend: &'a dyn Fn(Entry) -> Option<Entry>,
     heads: BinaryHeap<Reverse<Head>>,
     last: Option<(Vec<u8>, Trailer)>,
 }
@@ -213,19 +216,19 @@ struct Head {
     value: Slice,
 }
 
-impl Merge {
-    pub(crate) fn new(streams: Vec<Stream>) -> Merge {
-        let mut merge = Merge { streams, heads: BinaryHeap::new(), last: None };
+impl<'a> Merge<'a> {
+    pub(crate) fn new(streams: Vec<Stream>, mend: &'a dyn Fn(Entry) -> Option<Entry>) -> Merge<'a> {
+        let mut merge = Merge { streams, mend, heads: BinaryHeap::new(), last: None };
         (0..merge.streams.len()).for_each(|stream| merge.advance(stream));
         merge
     }
 
     fn advance(&mut self, stream: usize) {
-        let next = match &mut self.streams[stream] {
+        let next = || match &mut self.streams[stream] {
             Stream::Table(entries) => entries.next(),
             Stream::Sorted(entries) => entries.next(),
         };
-        if let Some(Entry { key, trailer, value }) = next {
+        if let Some(Entry { key, trailer, value }) = std::iter::from_fn(next).find_map(self.mend) {
             let (seqno, oldest) = (Reverse(trailer.seqno()), oldest_seqno(trailer, &value));
             self.heads.push(Reverse(Head { key, seqno, oldest, trailer: Reverse(trailer), stream, value }));
         }
@@ -237,7 +240,8 @@ impl Merge {
             let entry = Entry { key, trailer, value };
             self.advance(stream);
             let again = self.last.as_ref().is_some_and(|(key, last)| {
-                let is_contained = is_operand(entry.trailer) && last.seqno() == entry.trailer.seqno();
+                let is_contained =
+                    (is_operand(entry.trailer) || is_pointer(*last)) && last.seqno() == entry.trailer.seqno();
                 *key == entry.key && (*last == entry.trailer || is_contained)
             });
             if !again {

@@ -51,7 +51,7 @@ impl Remains {
         let candidate = Candidate::examine(env, dir, name, table.number, formats, Some(table.clone()))?;
         let mut rewrite = Rewrite::default();
         rewrite.add(&candidate)?;
-        let mut merge = Merge::new(rewrite.streams);
+        let mut merge = Merge::new(rewrite.streams, &Some);
         let entries =
             std::iter::from_fn(|| merge.next()).filter(|entry| table.contains(&entry.key)).collect();
         Ok(Remains { entries, tombstones: Fragments::new(rewrite.tombstones) })

@@ -205,8 +205,11 @@ impl Core {
         let idle = states.filter(|state| !state.has_readers());
         // A table is not idle if a reader of an earlier read state still uses it.
         let of_state = |state: Arc<ReadState>| {
-            let unused = state.slots().filter(|(_, slot)| Arc::strong_count(slot) == 1);
-            unused.map(|(_, slot)| slot.meta().number).collect::<Vec<_>>()
+            let slots = state.slots().map(|(_, slot)| slot).chain(state.values().slots());
+            slots
+                .filter(|slot| Arc::strong_count(slot) == 1)
+                .map(|slot| slot.meta().number)
+                .collect::<Vec<_>>()
         };
         let idle = idle.flat_map(of_state);
         self.caches.tables.close(&idle.collect());

@@ -36,7 +36,7 @@ fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {
         own: Chosen::of(options),
         inherited: Chosen::default(),
         overruled: Chosen::default(),
-        prefers_dict: true,
+        prefers_dict: false,
     }
 }
 
@@ -99,13 +99,14 @@ fn choose(record: &mut KeyspaceRecord, chosen: Chosen, by_name: &Chosen) {
 
 /// The record of a new store's default keyspace.
 pub(super) fn first(settings: &Settings, registry: &FormatRegistry, name: &str) -> Result<KeyspaceRecord> {
-    Ok(match Given::by(settings, registry, name, None)? {
+    let record = match Given::by(settings, registry, name, None)? {
         Given::Own(options) => record_of(name, &options),
         Given::Defaults(options) => {
             let record = record_of(name, &options);
             KeyspaceRecord { own: Chosen::default(), inherited: record.own, ..record }
         }
-    })
+    };
+    Ok(KeyspaceRecord { prefers_dict: registry.has_own_dict(), ..record })
 }
 
 /// Returns the MANIFEST record and the effective options for a new keyspace that is created with `options`. `settings` fill in
@@ -119,7 +120,7 @@ pub(crate) fn create(
     name: &str,
     options: &KeyspaceOptions,
 ) -> Result<(KeyspaceRecord, KeyspaceOptions)> {
-    let mut record = record_of(name, options);
+    let mut record = KeyspaceRecord { prefers_dict: registry.has_own_dict(), ..record_of(name, options) };
     let mut given = Given::by(settings, registry, name, Some(&record))?;
     let (Given::Own(hooks) | Given::Defaults(hooks)) = &mut given;
     hooks.filter = options.filter.clone().or(hooks.filter.take());
@@ -203,7 +204,9 @@ fn apply(
     };
     check_operator(recorded, &given)?;
     name_hooks(&mut record, &given);
-    let options = in_force(&record, &given);
+    let mut options = in_force(&record, &given);
+    // In memory, dead values would cost more than copying the live ones does.
+    options.may_separate = !settings.is_in_memory && registry.has_own_dict();
     if !settings.read_only {
         check_hooks(recorded, &given)?;
         check_writable(registry, &record.name, &options)?;
@@ -282,6 +285,7 @@ fn in_force(record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions
     options.merge_operator = given.merge_operator.clone().or_else(built_in);
     options.keep_unreadable = given.keep_unreadable;
     options.by_name.clone_from(&given.by_name);
+    options.may_separate = given.may_separate;
     record.own.clone().over(&record.inherited).put_into(&mut options);
     options
 }

@@ -14,12 +14,14 @@ mod read_mode;
 mod registry;
 mod table;
 mod table_cache;
+mod value_tables;
 
 pub(crate) use block_cache::CachedBlocks;
 pub(crate) use level_view::LevelView;
 pub(crate) use registry::FormatRegistry;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{TableCache, TableSlot};
+pub(crate) use value_tables::ValueTables;
 
 #[cfg(test)]
 pub(crate) mod testing;

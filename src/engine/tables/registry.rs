@@ -22,13 +22,15 @@ impl FormatRegistry {
         }
     }
 
-    /// Adds a format.
+    /// Adds a format. It may take the name `dict`, which was free before 0.1.2.
     ///
     /// # Errors
     /// `Invalid` if another format has its number or its name.
     pub(crate) fn register(&mut self, format: Arc<dyn TableFormat>) -> Result<()> {
-        if let Some(other) = self.formats.iter().find(|f| f.id() == format.id() || f.name() == format.name())
-        {
+        let clashes = |f: &&Arc<dyn TableFormat>| {
+            f.id() == format.id() || (f.name() == format.name() && f.id() != FormatId::DICT)
+        };
+        if let Some(other) = self.formats.iter().find(clashes) {
             return Err(Error::invalid(
                 "table_format",
                 format!(
@@ -44,6 +46,11 @@ impl FormatRegistry {
         Ok(())
     }
 
+    /// Whether the name `dict` means the built-in format.
+    pub(crate) fn has_own_dict(&self) -> bool {
+        self.by_name("dict").is_ok_and(|format| format.id() == FormatId::DICT)
+    }
+
     /// The format with this number.
     pub(crate) fn by_id(&self, id: FormatId) -> Option<&Arc<dyn TableFormat>> {
         self.formats.iter().find(|f| f.id() == id)
@@ -54,7 +61,7 @@ impl FormatRegistry {
     /// # Errors
     /// `Invalid` if there is none. The message lists the known names.
     pub(crate) fn by_name(&self, name: &str) -> Result<&Arc<dyn TableFormat>> {
-        self.formats.iter().find(|f| f.name() == name).ok_or_else(|| {
+        self.formats.iter().rfind(|f| f.name() == name).ok_or_else(|| {
             let known: Vec<_> = self.formats.iter().map(|f| f.name()).collect();
             Error::invalid(
                 "table_format",

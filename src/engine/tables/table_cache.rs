@@ -103,8 +103,12 @@ impl TableCache {
     /// # Errors
     /// `Unsupported`.
     pub(crate) fn check_format(&self, meta: &FileMeta) -> Result<()> {
-        let path = FileName::Table(meta.number).path(&self.shared.dir);
-        self.shared.format(&path, meta).map(drop)
+        self.shared.format(&self.path(meta.number), meta).map(drop)
+    }
+
+    /// The path of a table under its final name.
+    pub(crate) fn path(&self, number: u64) -> PathBuf {
+        FileName::Table(number).path(&self.shared.dir)
     }
 
     /// The environment of the store.

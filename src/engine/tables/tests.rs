@@ -206,8 +206,9 @@ fn formats_are_found_by_number_and_name() {
 fn a_slot_gives_way_to_one_with_other_bounds() {
     let t = tables();
     let meta = t.build(&vec![entry("a", 1, "x"), entry("b", 1, "y")], vec![]);
-    let narrow = FileMeta { largest: b"a".to_vec(), clipped: true, kept_tombstones: vec![], ..copy(&meta) };
-    let wide = t.cache.slot(&Arc::new(copy(&meta)));
+    let narrow =
+        FileMeta { largest: b"a".to_vec(), clipped: true, kept_tombstones: vec![], ..FileMeta::clone(&meta) };
+    let wide = t.cache.slot(&Arc::new(FileMeta::clone(&meta)));
     let slot = t.cache.slot(&Arc::new(narrow));
     assert!(!Arc::ptr_eq(&wide, &slot));
     let options = ReadOptions::default();
@@ -218,15 +219,4 @@ fn a_slot_gives_way_to_one_with_other_bounds() {
     assert_eq!(t.cache.open_tables().0, 1);
     drop(slot);
     assert_eq!(t.cache.open_tables().0, 0);
-}
-
-fn copy(meta: &FileMeta) -> FileMeta {
-    FileMeta {
-        smallest: meta.smallest.clone(),
-        largest: meta.largest.clone(),
-        kept_tombstones: meta.kept_tombstones.clone(),
-        kept_collected: meta.kept_collected.clone(),
-        guard: meta.guard.clone(),
-        ..*meta
-    }
 }

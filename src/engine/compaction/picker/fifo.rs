@@ -23,7 +23,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
 /// Picks the oldest tables, as far as they exceed the limit.
 fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
-    let total = version.bytes();
+    let total: u64 = version.tables().map(|table| table.size_with_values()).sum();
     let mut left = total;
     let mut inputs = Vec::new();
     for (level, run) in by_age(version).rev() {
@@ -34,7 +34,7 @@ fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
         tables.sort_by_key(|t| (t.created_millis, t.number));
         tables.retain(|table| {
             let goes = left > max_bytes;
-            left -= if goes { table.size } else { 0 };
+            left -= if goes { table.size_with_values() } else { 0 };
             goes
         });
         tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));

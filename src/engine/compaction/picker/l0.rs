@@ -14,7 +14,8 @@ const PATIENCE: f64 = 4.0;
 /// to search many.
 pub(super) fn pick_in_time(leveled: &Leveled<'_>) -> Option<Choice> {
     let Leveled { version, context, parameters: p, .. } = leveled;
-    let waits = context.is_filling && score(leveled) < PATIENCE && version.levels[0].bytes() < p.base_bytes();
+    let bytes: u64 = version.levels[0].tables().map(|table| table.size_with_values()).sum();
+    let waits = context.is_filling && score(leveled) < PATIENCE && bytes < p.base_bytes();
     match pick(leveled) {
         // The result of a join is not joined again until there are more runs of its size. Otherwise each join would rewrite it.
         Some(Choice::Merge(_)) if waits => join(leveled, p.l0_trigger.saturating_mul(2), p.table_bytes / 2),

@@ -8,9 +8,10 @@
 //!   L0 ──► base level ──► ... ──► last used level ──► remaining old tables of the last level, in place
 //! ```
 
+use super::garbage::Garbage;
 use super::leveled::Leveled;
 use super::{Choice, Pick, PickContext, Reason, l0, tiered};
-use crate::manifest::{FileMeta, Version};
+use crate::manifest::{FileMeta, ValueTable, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
 
@@ -47,7 +48,11 @@ impl ManualPlan {
             }
             CompactionStrategy::Tiered { .. } => None,
             CompactionStrategy::Fifo { .. } => return super::pick(version, context),
-        }?;
+        };
+        // Only now is it known which values are dead. All values are rewritten for the whole keyspace, whose compression may have changed.
+        let is_whole = self.start.is_none() && self.end.is_none();
+        let wanted = |values: &ValueTable| self.is_stale(&values.meta) && (is_whole || values.dead() > 0);
+        let choice = choice.or_else(|| Garbage::of(version, context).empty(wanted))?;
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
     }
 

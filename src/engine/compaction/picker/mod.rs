@@ -15,6 +15,7 @@
 //! inputs.
 
 mod fifo;
+mod garbage;
 mod l0;
 mod lapsed;
 mod leveled;
@@ -29,10 +30,11 @@ mod tiered;
 
 pub(crate) use manual::ManualPlan;
 
-use super::Expired;
+use super::{Expired, Moves};
 use crate::manifest::{FileMeta, Level, SortedRun, Version};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use esker_table::{Fragments, SeqNo};
+use garbage::Garbage;
 use std::sync::Arc;
 
 /// The inputs of a picker, apart from the version.
@@ -58,7 +60,7 @@ pub(crate) struct PickContext<'a> {
     pub(crate) ended: &'a dyn Fn(&FileMeta) -> u64,
     /// Returns how many seeks have read a table although a deeper one also covers their key.
     pub(crate) seeks: &'a dyn Fn(&Arc<FileMeta>) -> u64,
-    /// Whether a table is damaged and must not be merged.
+    /// Whether a table must not be merged, or a value table not be read, because of damage.
     pub(crate) is_unreadable: &'a dyn Fn(&FileMeta) -> bool,
 }
 
@@ -113,6 +115,8 @@ pub(crate) enum Reason {
     Quiet,
     /// Many seeks meet several runs.
     Sought,
+    /// Value tables hold many dead values, or upper runs may hide many.
+    Garbage,
     /// The collector considers a table's collected data outdated.
     Outdated,
     /// A caller asked for the compaction.
@@ -133,6 +137,7 @@ impl Reason {
             Reason::Reshape => "another strategy than before",
             Reason::Quiet => "space to give back while nobody writes",
             Reason::Sought => "many seeks that meet several runs",
+            Reason::Garbage => "long values that were overwritten or deleted",
             Reason::Outdated => "a table without current collected data",
             Reason::Manual => "asked for",
         }
@@ -186,6 +191,7 @@ pub(crate) struct Merge {
     pub(crate) table_bytes: u64,
     /// The most bytes of grandparents that an output table may overlap.
     pub(crate) max_overlap_bytes: u64,
+    pub(crate) moves: Moves,
 }
 
 impl Merge {
@@ -199,6 +205,7 @@ impl Merge {
             grandparents: Vec::new(),
             table_bytes,
             max_overlap_bytes: u64::MAX,
+            moves: Moves::default(),
             inputs,
         })
     }
@@ -233,6 +240,16 @@ impl Choice {
         Merge::new(version, inputs, (level, run), u64::MAX).map(Choice::Merge)
     }
 
+    /// Returns a merge that rewrites a table which points into the value table `number`, with these `moves`.
+    pub(crate) fn moving_out_of(version: &Version, number: u64, moves: Moves) -> Option<Choice> {
+        let table = version.tables().find(|table| table.pointers.has(number))?;
+        Some(Choice::rewrite(version, table.number)?.with_moves(moves))
+    }
+
+    fn with_moves(self, moves: Moves) -> Choice {
+        if let Choice::Merge(merge) = self { Choice::Merge(Merge { moves, ..merge }) } else { self }
+    }
+
     /// The level that tables go to. For a drop, the uppermost level that loses tables.
     pub(crate) fn output_level(&self) -> usize {
         match self {
@@ -242,11 +259,13 @@ impl Choice {
         }
     }
 
-    /// Returns how many bytes of L0 this choice merges into a deeper level.
+    /// Returns how many bytes of L0 this choice merges into a deeper level, with the values that they point to.
     pub(crate) fn bytes_out_of_l0(&self) -> u64 {
         match self {
             Choice::Merge(merge) if merge.output_level > 0 => {
-                merge.inputs.iter().filter(|input| input.level == 0).map(InputRun::bytes).sum()
+                let tables =
+                    merge.inputs.iter().filter(|input| input.level == 0).flat_map(|input| &input.tables);
+                tables.map(|table| table.size_with_values()).sum()
             }
             _ => 0,
         }
@@ -290,10 +309,10 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         CompactionStrategy::Fifo { .. } => return fifo::pick(version, context),
     };
     let can_run = |pick: &Pick| context.can_run(&pick.choice);
-    let urgent = pick.filter(can_run).or_else(|| lapsed::pick(version, context));
-    urgent
+    let pick = (pick.filter(can_run).or_else(|| lapsed::pick(version, context)))
         .or_else(|| sought::pick(version, context))
-        .or_else(|| quiet::pick(version, context).filter(can_run))
+        .or_else(|| quiet::pick(version, context).filter(can_run));
+    if version.values.is_empty() { pick } else { Garbage::of(version, context).pick(pick) }
 }
 
 /// Returns the compaction debt: how many bytes must be rewritten before the levels meet the strategy's targets. A large debt

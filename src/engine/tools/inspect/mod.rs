@@ -69,7 +69,7 @@ pub enum Inspected<'a> {
         keyspace: Option<u32>,
         /// The sequence number.
         seqno: u64,
-        /// `put`, `put-expiring`, `delete`, `delete-range`, `merge`, `merge-combined`, or `unknown` if this version does not know the kind.
+        /// `put`, `put-expiring`, `put-pointer`, `delete`, `delete-range`, `merge`, `merge-combined`, or `unknown` if this version does not know the kind.
         kind: &'static str,
         /// The user key. For a range delete, the start of the range.
         key: &'a [u8],
@@ -87,6 +87,7 @@ impl Inspected<'_> {
             Some(Kind::Merge) => "merge",
             Some(Kind::Combined) => "merge-combined",
             Some(Kind::PutExpiry) => "put-expiring",
+            Some(Kind::ValuePointer) => "put-pointer",
             _ => "unknown",
         };
         Inspected::Entry { keyspace, seqno: trailer.seqno(), kind, key, value }
@@ -106,17 +107,20 @@ impl fmt::Display for Inspected<'_> {
         if let Some(keyspace) = keyspace {
             write!(f, "keyspace {keyspace}: ")?;
         }
-        match kind {
-            "delete" => write!(f, "delete \"{key}\""),
-            "delete-range" => write!(f, "delete \"{key}\"..\"{value}\""),
-            "put-expiring" => {
-                let entry =
-                    Entry::decode(Trailer::new(0, Kind::PutExpiry), stored).unwrap_or(Entry::lasting(stored));
-                let (value, millis) = (entry.bytes().unwrap_or_default(), entry.expires_at().unwrap_or(0));
-                write!(f, "put \"{key}\" = \"{}\" until {millis}", value.escape_ascii())
-            }
+        let decoded = |kind| Entry::decode(Trailer::new(0, kind), stored);
+        let entry = match kind {
+            "delete" => return write!(f, "delete \"{key}\""),
+            "delete-range" => return write!(f, "delete \"{key}\"..\"{value}\""),
+            "put-expiring" => decoded(Kind::PutExpiry),
+            "put-pointer" => decoded(Kind::ValuePointer),
+            _ => None,
+        };
+        match entry {
+            Some(Entry::Value { bytes, .. }) => write!(f, "put \"{key}\" = \"{}\"", bytes.escape_ascii()),
+            Some(Entry::Pointer { to, .. }) => write!(f, "put \"{key}\" in {}", FileName::Table(to.table)),
             _ => write!(f, "{kind} \"{key}\" = \"{value}\""),
-        }
+        }?;
+        entry.and_then(|entry| entry.expires_at()).map_or(Ok(()), |millis| write!(f, " until {millis}"))
     }
 }
 
@@ -315,13 +319,16 @@ fn describe_state(state: &StoreState, out: &mut dyn FnMut(Inspected<'_>)) {
     );
     for (id, keyspace) in &state.keyspaces {
         let (name, version, flushed) = (&keyspace.record.name, &keyspace.version, keyspace.flushed_seqno);
-        let (tables, bytes) = (version.tables().count(), version.bytes());
+        let (tables, bytes) = (version.all_tables().count(), version.bytes());
         line!(out, "keyspace {id} {name:?}: {tables} tables, {bytes} bytes, flushed up to {flushed}");
         for (level, runs) in version.levels.iter().enumerate() {
             for run in &runs.runs {
                 let numbers: Vec<String> = run.tables.iter().map(|t| t.number.to_string()).collect();
                 line!(out, "  level {level} run {}: tables {}", run.id, numbers.join(" "));
             }
+        }
+        for (number, values) in &version.values {
+            line!(out, "  value table {number}: {} live bytes, {} dead", values.live, values.dead());
         }
     }
 }

@@ -16,6 +16,7 @@ mod knowledge;
 mod log;
 mod rebuild;
 mod report;
+mod values;
 mod writer;
 
 pub use report::{DamagedLog, RepairReport};
@@ -34,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use values::Values;
 use writer::Output;
 
 /// The options of a repair.
@@ -141,7 +143,9 @@ struct Repair<'a> {
     known: Knowledge,
     /// The state in the MANIFEST, if it correctly says where each table belongs.
     trusted: Option<StoreState>,
+    /// The tables, except value tables.
     candidates: BTreeMap<u64, Candidate>,
+    values: Values,
     log: OldLog<'a>,
     /// Files that are not part of the repaired store.
     replaced: BTreeSet<FileName>,
@@ -178,6 +182,9 @@ impl<'a> Repair<'a> {
                 candidates.insert(number, Candidate::examine(env, dir, name, number, formats, meta)?);
             }
         }
+        let listed = known.tables.values().map(|(_, meta)| meta);
+        let mut values = Values::take_from(&mut candidates, listed, dir, env.now_millis())?;
+        report.damaged_tables.append(&mut values.damaged);
         let oldest = trusted.as_ref().map_or(0, |state| state.oldest_wal);
         let segments =
             names.iter().filter_map(|name| name.segment()).filter(|&number| number >= oldest).collect();
@@ -188,7 +195,8 @@ impl<'a> Repair<'a> {
         let output = Output { env, dir, next_file: AtomicU64::new(next_file) };
         let replaced = BTreeSet::new();
         let env = Arc::clone(shared);
-        let mut repair = Repair { env, output, names, known, trusted, candidates, log, replaced, report };
+        let mut repair =
+            Repair { env, output, names, known, trusted, candidates, values, log, replaced, report };
         repair.report_log();
         Ok(repair)
     }
@@ -214,9 +222,9 @@ impl<'a> Repair<'a> {
 
     /// Whether anything is wrong.
     fn needed(&mut self) -> bool {
-        self.report.tables_kept = self.candidates.len();
+        self.report.tables_kept = self.candidates.len() + self.values.names.len();
         let Some(state) = &self.trusted else { return true };
-        let missing = state.files().any(|file| !self.candidates.contains_key(&file.number()));
+        let missing = state.tables().any(|table| !self.candidates.contains_key(&table.number));
         let damaged = self.candidates.values().any(|candidate| !candidate.is_intact());
         let intact = self.report.is_intact() && self.log.is_sound && !missing && !damaged;
         if intact {
@@ -232,6 +240,7 @@ impl<'a> Repair<'a> {
             None => self.rebuild()?,
         };
         self.finish_log(&mut edit)?;
+        self.finish_values(&mut edit);
         for KeyspaceRecord { name, collector, .. } in edit.keyspaces.iter().filter_map(|k| k.record.as_ref())
         {
             self.report.keyspaces.push(name.clone());
@@ -242,6 +251,20 @@ impl<'a> Repair<'a> {
             }
         }
         self.commit(edit)
+    }
+
+    /// Adds the value tables that the repaired store needs. The others are set aside.
+    fn finish_values(&mut self, edit: &mut VersionEdit) {
+        edit.keyspaces.iter_mut().for_each(|keyspace| self.values.add_to(keyspace));
+        let kept: BTreeSet<u64> = edit.added().map(|added| added.meta.number).collect();
+        for (number, name) in &self.values.names {
+            if kept.contains(number) {
+                self.report.tables_kept += 1;
+                self.replaced.remove(name);
+            } else {
+                self.replaced.insert(*name);
+            }
+        }
     }
 
     /// Records the log segments of the repaired store. If recovery could not read them, their intact records are copied

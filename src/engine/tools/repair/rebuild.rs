@@ -25,7 +25,8 @@ impl Repair<'_> {
         let mut edit = state.snapshot();
         for keyspace in &mut edit.keyspaces {
             let record = keyspace.record.clone().unwrap_or_default();
-            let files = std::mem::take(&mut keyspace.added);
+            let mut files = std::mem::take(&mut keyspace.added);
+            files.retain(|file| !file.meta.is_value_table());
             for file in &files {
                 if self.is_intact(file) {
                     self.report.tables_kept += 1;
@@ -40,6 +41,7 @@ impl Repair<'_> {
 
     fn is_intact(&self, file: &AddedFile) -> bool {
         self.candidates.get(&file.meta.number).is_some_and(Candidate::is_intact)
+            && self.values.are_intact_for(&file.meta)
     }
 
     /// Returns the log entries that belong in the damaged table `file`, for a keyspace with a merge operator. Each operand must
@@ -99,8 +101,9 @@ impl Repair<'_> {
         }
         rewrite.tombstones.extend(clip(&newest(&tombstones), meta).iter());
         rewrite.streams.push(Stream::Sorted(entries.into_iter()));
+        let is_damaged = !rewrite.damaged.is_empty();
         let (written, kept) = self.write(id, record, rewrite, u64::MAX)?;
-        if let Some(damaged) = self.report.damaged_tables.last_mut() {
+        if let Some(damaged) = self.report.damaged_tables.last_mut().filter(|_| is_damaged) {
             damaged.kept = kept;
         }
         self.report.tables_rewritten += 1;
@@ -118,7 +121,8 @@ impl Repair<'_> {
         table_bytes: u64,
     ) -> Result<(Vec<FileMeta>, u64)> {
         let tombstones = newest(&rewrite.tombstones);
-        let mut merge = Merge::new(rewrite.streams);
+        let mend = |entry| self.values.mend(entry);
+        let mut merge = Merge::new(rewrite.streams, &mend);
         let mut kept = 0;
         let mut next = || merge.next().inspect(|_| kept += 1);
         let tables = self.output.write_tables((id, record), &mut next, &tombstones, table_bytes)?;
@@ -272,7 +276,7 @@ impl Repair<'_> {
             self.report.damaged_tables.push(DamagedTable { path, what: vec![what], kept: 0, entries });
         };
         for (&number, (_, meta)) in &self.known.tables {
-            if !self.candidates.contains_key(&number) {
+            if !self.candidates.contains_key(&number) && !meta.is_value_table() {
                 report(number, "it is missing".to_owned(), Some(meta.entries));
             }
         }
@@ -317,6 +321,7 @@ impl Repair<'_> {
             let described = || candidate.describe(now, self.output.guard(*number)).map(Arc::new);
             metas.extend(known.or_else(described));
         }
+        damaged |= !metas.iter().all(|meta| self.values.are_intact_for(meta));
         let mut edit = KeyspaceEdit {
             id,
             record: Some(record.clone()),

@@ -1,9 +1,10 @@
 //! [`Output`]: writes the tables of a repaired store, under temporary names.
 
+use crate::entry::place_of;
 use crate::expiry::ExpiryTally;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
-use crate::manifest::{FileGuard, FileMeta, KeyspaceId, KeyspaceRecord, Stamp};
+use crate::manifest::{FileGuard, FileMeta, KeyspaceId, KeyspaceRecord, Pointers, Stamp};
 use crate::remains::Entry;
 use crate::{Error, Result};
 use esker_format_block::BlockFormat;
@@ -59,11 +60,13 @@ impl Output<'_> {
                 .map_err(failed)?;
             let mut last: Option<Vec<u8>> = None;
             let mut expiring = ExpiryTally::new(self.env.now_millis(), Vec::new());
+            let mut pointers = Pointers::default();
             while let Some(e) =
                 entry.take_if(|e| last.as_ref() == Some(&e.key) || writer.estimated_size() < table_bytes)
             {
                 writer.add(&e.key, e.trailer, &e.value).map_err(failed)?;
                 expiring.add(&e.key, e.trailer, &e.value);
+                place_of(e.trailer, &e.value).into_iter().for_each(|place| pointers.add(place));
                 (last, entry) = (Some(e.key), next());
             }
             let upper = entry.as_ref().map(|e| e.key.clone());
@@ -71,7 +74,7 @@ impl Output<'_> {
                 writer.add_range_tombstone(&tombstone).map_err(failed)?;
             }
             let mut collected = vec![Stamp::encode(keyspace.0, keyspace.1)];
-            collected.extend(expiring.collected());
+            collected.extend(expiring.collected().into_iter().chain(pointers.collected()));
             let summary = writer.finish(collected).map_err(failed)?;
             if summary.properties.is_empty() {
                 drop(file);

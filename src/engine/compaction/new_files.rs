@@ -1,0 +1,172 @@
+//! [`NewFiles`]: the files of the tables that a job writes.
+//!
+//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the caller. Nothing here
+//! renames a table: that happens after the MANIFEST lists it. A job that fails or is stopped removes what it wrote.
+
+use super::JobContext;
+use crate::error::{Error, Result};
+use crate::fs::WritableFile;
+use crate::fs::filename::FileName;
+use crate::manifest::{AddedFile, FileMeta};
+use crate::sync::std_lock;
+use esker_table::{FormatId, Properties, TableFormat, TableWriter, Trailer, WriteOptions};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+/// The size of a table's write buffer.
+const PIECE: usize = 512 << 10;
+
+/// The files that a job has created. Dropping this removes them, unless they were [handed over](NewFiles::hand_over).
+pub(super) struct NewFiles<'a> {
+    pub(super) context: &'a JobContext<'a>,
+    /// The finished tables.
+    pub(super) done: Vec<AddedFile>,
+    /// The numbers of files that exist under temporary names.
+    written: Vec<u64>,
+    /// Set if the caller syncs the first table.
+    pub(super) unsynced: Option<Vec<UnsyncedTable>>,
+}
+
+/// A table that is being written.
+pub(super) struct NewTable<'a> {
+    pub(super) number: u64,
+    pub(super) path: PathBuf,
+    format: FormatId,
+    file: BufferedFile,
+    pub(super) writer: Box<dyn TableWriter + 'a>,
+}
+
+impl NewTable<'_> {
+    #[inline]
+    pub(super) fn add(&mut self, user_key: &[u8], trailer: Trailer, stored: &[u8]) -> Result<()> {
+        self.writer.add(user_key, trailer, stored).map_err(|e| Error::table(&self.path, e))
+    }
+}
+
+/// A complete table that may not be on the device yet.
+pub(crate) struct UnsyncedTable {
+    path: PathBuf,
+    file: BufferedFile,
+}
+
+impl UnsyncedTable {
+    /// Makes the table durable, except for its name.
+    pub(crate) fn sync(&self) -> Result<()> {
+        std_lock(&self.file.0).file.sync().map_err(|e| Error::io(&self.path, "sync", e))
+    }
+}
+
+impl<'a> NewFiles<'a> {
+    pub(super) fn new(context: &'a JobContext<'a>) -> NewFiles<'a> {
+        NewFiles { context, done: Vec::new(), written: Vec::new(), unsynced: None }
+    }
+
+    pub(super) fn create(
+        &mut self,
+        format: &dyn TableFormat,
+        options: &WriteOptions,
+    ) -> Result<NewTable<'a>> {
+        let number = self.context.set.new_file_number();
+        let path = FileName::TableTmp(number).path(self.context.dir);
+        let file = self.context.env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
+        self.written.push(number);
+        let file = BufferedFile(Arc::new(Mutex::new(Buffer { file, bytes: Vec::new(), len: 0 })));
+        let writer = format.writer(Box::new(file.clone()), options).map_err(|e| Error::table(&path, e))?;
+        Ok(NewTable { number, path, format: format.id(), file, writer })
+    }
+
+    /// Completes a table with these `collected` properties. `amend` gets its properties. Returns its record.
+    pub(super) fn finish(
+        &mut self,
+        table: NewTable<'_>,
+        collected: Vec<(String, Vec<u8>)>,
+        amend: impl FnOnce(&mut Properties),
+    ) -> Result<FileMeta> {
+        let NewTable { number, path, format, file, writer } = table;
+        let mut summary = writer.finish(collected).map_err(|e| Error::table(&path, e))?;
+        let len = file.finish().map_err(|e| Error::io(&path, "write", e))?;
+        if len != summary.file_size {
+            return Err(Error::corruption(
+                &path,
+                len,
+                format!("the format {format} lost count of the table's bytes"),
+            ));
+        }
+        let table = UnsyncedTable { path, file };
+        match &mut self.unsynced {
+            // An unsynced file stays open until the caller has synced it. To keep few files open, only the first table is
+            // left unsynced.
+            Some(unsynced) if unsynced.is_empty() => unsynced.push(table),
+            _ => table.sync()?,
+        }
+        amend(&mut summary.properties);
+        let (now, guard) = (self.context.now_millis, self.context.set.guard(number));
+        Ok(FileMeta::written(number, format, len, summary.properties, now, guard))
+    }
+
+    /// Returns the finished tables. From now on the caller must remove them if they are not needed.
+    pub(super) fn hand_over(&mut self) -> Vec<AddedFile> {
+        self.written.clear();
+        std::mem::take(&mut self.done)
+    }
+}
+
+impl Drop for NewFiles<'_> {
+    fn drop(&mut self) {
+        for &number in &self.written {
+            // A file that cannot be removed now is removed at the next opening.
+            let _ = self.context.env.remove_file(&FileName::TableTmp(number).path(self.context.dir));
+        }
+    }
+}
+
+/// A file that is written through a buffer. The table's writer has a clone.
+#[derive(Clone)]
+struct BufferedFile(Arc<Mutex<Buffer>>);
+
+struct Buffer {
+    file: Box<dyn WritableFile>,
+    bytes: Vec<u8>,
+    /// The length of the file, including `bytes`.
+    len: u64,
+}
+
+impl Buffer {
+    fn write_out(&mut self) -> io::Result<()> {
+        if !self.bytes.is_empty() {
+            self.file.append(&self.bytes)?;
+            self.bytes.clear();
+        }
+        Ok(())
+    }
+}
+
+impl BufferedFile {
+    /// Writes the buffered bytes and frees the buffer. Returns the length of the file.
+    fn finish(&self) -> io::Result<u64> {
+        let mut buffer = std_lock(&self.0);
+        buffer.write_out()?;
+        buffer.bytes = Vec::new();
+        Ok(buffer.len)
+    }
+}
+
+impl Write for BufferedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut buffer = std_lock(&self.0);
+        if buffer.bytes.len() + bytes.len() > PIECE {
+            buffer.write_out()?;
+        }
+        match bytes.len() >= PIECE {
+            true => buffer.file.append(bytes)?,
+            false => buffer.bytes.extend_from_slice(bytes),
+        }
+        buffer.len += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,315 @@
+//! Long values lie in value tables. They are written once, their space comes back, and every feature sees them whole.
+
+use esker::operator::Append;
+use esker::testing::SimEnv;
+use esker::{
+    Backups, ByLevel, CompactionFilter, CompactionStrategy, Compression, Db, Env, Error, FilterDecision,
+    KeyspaceOptions, RepairOptions,
+};
+use esker_tests::bytes::Random;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LEN: usize = 10_000;
+const KEYS: u32 = 400;
+const LIVE: u64 = LEN as u64 * KEYS as u64;
+
+type Content = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Tables so small that no value table counts as thin.
+const LEVELED: CompactionStrategy =
+    CompactionStrategy::Leveled { l0_trigger: 2, ratio: 4, table_bytes: 4 << 10 };
+
+struct Store {
+    env: SimEnv,
+    db: Db,
+    content: Content,
+    random: Random,
+}
+
+fn open(env: &SimEnv, path: &str, options: KeyspaceOptions) -> Db {
+    let builder = Db::builder().env(Arc::new(env.clone())).memory_budget(2 << 20);
+    builder.keyspace_options("default", options).open(path).unwrap()
+}
+
+fn content(db: &Db) -> Content {
+    let pair = |pair: esker::Result<(esker::Slice, esker::Slice)>| {
+        pair.map(|(k, v)| (k.to_vec(), v.to_vec())).unwrap()
+    };
+    let content: Content = db.range(..).map(pair).collect();
+    assert!(db.range(..).rev().map(pair).eq(content.clone().into_iter().rev()));
+    assert!(content.iter().all(|(key, value)| db.get(key).unwrap().as_deref() == Some(value)));
+    content
+}
+
+impl Store {
+    fn new(options: KeyspaceOptions) -> Store {
+        let env = SimEnv::new();
+        Store { db: open(&env, "store", options), env, content: Content::new(), random: Random::new(1) }
+    }
+
+    /// Has every key once, in an order that makes all flushed tables overlap.
+    fn filled(options: KeyspaceOptions) -> Store {
+        let mut store = Store::new(options);
+        (0..KEYS).for_each(|i| store.put(i * 151 % KEYS));
+        store.db.flush().unwrap();
+        store.work();
+        store
+    }
+
+    fn put(&mut self, number: u32) {
+        let value = self.random.bytes(LEN);
+        self.db.put(number.to_be_bytes(), &value).unwrap();
+        self.content.insert(number.to_be_bytes().into(), value);
+        self.work();
+    }
+
+    fn work(&self) {
+        while self.db.step_background().unwrap() {}
+    }
+
+    fn rest(&self) {
+        for _ in 0..60 {
+            self.env.advance(Duration::from_secs(1));
+            self.work();
+        }
+    }
+
+    fn tables(&self) -> Vec<(String, u64)> {
+        self.env
+            .files()
+            .into_iter()
+            .filter(|(path, _)| path.ends_with(".sst") && !path.contains("lost"))
+            .collect()
+    }
+
+    fn table_bytes(&self) -> u64 {
+        self.tables().iter().map(|(_, len)| len).sum()
+    }
+
+    fn value_tables(&self) -> u64 {
+        self.db.stats().keyspaces[0].value_tables
+    }
+
+    fn reopen(&mut self, options: KeyspaceOptions) {
+        self.db.close().unwrap();
+        self.db = open(&self.env, "store", options);
+    }
+
+    /// Damages one value of the largest value table. Returns the table's path, and the key.
+    fn damage(&mut self, options: KeyspaceOptions) -> (String, Vec<u8>) {
+        let (path, len) = self.tables().into_iter().max_by_key(|(_, len)| *len).unwrap();
+        self.db.close().unwrap();
+        self.env.flip(&path, len / 2, 1).unwrap();
+        self.db = open(&self.env, "store", options);
+        let is_damaged = |key: &&Vec<u8>| matches!(self.db.get(key), Err(Error::Corruption { path: at, .. }) if at.ends_with(&path));
+        let [key] = self.content.keys().filter(is_damaged).collect::<Vec<_>>()[..] else {
+            panic!("one value is damaged")
+        };
+        (path, key.clone())
+    }
+
+    fn repair(&mut self) -> esker::RepairReport {
+        self.db.close().unwrap();
+        let report = esker::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
+        self.db = open(&self.env, "store", KeyspaceOptions::new());
+        assert!(self.db.verify().unwrap().is_intact());
+        report
+    }
+}
+
+fn leveled() -> KeyspaceOptions {
+    KeyspaceOptions::new().compaction(LEVELED)
+}
+
+#[test]
+fn merges_copy_pointers_and_sizes_count_the_values() {
+    let store = Store::filled(leveled());
+    let stats = store.db.stats();
+    assert!(stats.compactions > 3 && stats.compaction_bytes < LIVE / 20, "{stats}");
+    let in_levels: u64 = stats.keyspaces[0].levels.iter().map(|level| level.bytes).sum();
+    let half = store.db.approximate_size(..(KEYS / 2).to_be_bytes()).unwrap();
+    for size in [store.table_bytes(), in_levels, store.db.approximate_size(..).unwrap()] {
+        assert!((LIVE..LIVE * 11 / 10).contains(&size), "{size}");
+    }
+    assert!((LIVE / 3..LIVE * 2 / 3).contains(&half), "{half}");
+    assert!(content(&store.db) == store.content);
+}
+
+#[test]
+fn space_stays_within_its_bounds_while_written_and_at_rest() {
+    for strategy in [LEVELED, CompactionStrategy::default(), CompactionStrategy::tiered()] {
+        let mut store = Store::filled(KeyspaceOptions::new().compaction(strategy));
+        for _ in 0..3 * KEYS {
+            let number = store.random.below(KEYS as usize) as u32;
+            store.put(number);
+            let dead = store.db.stats().keyspaces[0].dead_value_bytes;
+            assert!(dead * 4 <= (store.table_bytes() - dead) * 3, "{strategy}: {dead} dead bytes");
+        }
+        store.rest();
+        let all: u64 = store.env.files().iter().map(|(_, len)| len).sum();
+        assert!(all < LIVE * 125 / 100, "{strategy}: {all} bytes");
+        let compactions = store.db.stats().compactions;
+        store.rest();
+        assert_eq!(store.db.stats().compactions, compactions, "{strategy}");
+        assert!(content(&store.db) == store.content);
+    }
+}
+
+#[test]
+fn a_compacted_range_leaves_no_deleted_value_on_the_disk() {
+    let mut store = Store::filled(leveled());
+    let key = 7u32.to_be_bytes();
+    let secret = store.content.remove(&key[..]).unwrap();
+    let is_on_disk = |store: &Store| {
+        let holds = |bytes: Vec<u8>| bytes.windows(32).any(|bytes| bytes == &secret[..32]);
+        store.tables().iter().any(|(path, _)| holds(store.env.read_file(path).unwrap()))
+    };
+    assert!(is_on_disk(&store));
+    store.db.delete(key).unwrap();
+    let before = store.db.stats().compaction_bytes;
+    store.db.compact(key..=key).unwrap();
+    assert!(!is_on_disk(&store));
+    assert!(store.db.stats().compaction_bytes - before < LIVE / 4, "only one value table is rewritten");
+    assert!(content(&store.db) == store.content);
+}
+
+#[test]
+fn readers_keep_the_value_tables_that_they_need() {
+    let mut store = Store::filled(leveled());
+    let (old, snapshot, range) = (store.content.clone(), store.db.snapshot(), store.db.range(..));
+    (0..KEYS).for_each(|number| store.put(number));
+    store.db.compact(..).unwrap();
+    assert!(old.iter().all(|(key, value)| snapshot.get(key).unwrap().as_deref() == Some(value)));
+    drop(snapshot);
+    store.db.compact(..).unwrap();
+    store.reopen(leveled());
+    assert!(store.table_bytes() < LIVE * 11 / 10);
+    assert!(range.map(|pair| pair.unwrap().1.to_vec()).eq(old.into_values()));
+}
+
+#[test]
+fn a_trickle_of_long_values_makes_few_files() {
+    let mut store = Store::new(KeyspaceOptions::new());
+    for number in 0..60 {
+        store.put(number * 37 % 60);
+        store.db.put("always", "overlaps").and_then(|()| store.db.put("", "")).unwrap();
+        store.db.flush().unwrap();
+    }
+    store.rest();
+    assert!((1..4).contains(&store.value_tables()), "{}", store.db.stats());
+}
+
+#[test]
+fn long_values_expire_and_take_operands() {
+    let store = Store::new(leveled().merge_operator(Arc::new(Append)));
+    let (db, value) = (&store.db, Random::new(2).bytes(LEN));
+    db.put("lasting", &value).unwrap();
+    (0..100u8).for_each(|i| db.put_expiring([i], &value, Duration::from_secs(10)).unwrap());
+    db.flush().unwrap();
+    db.merge("lasting", "!").and_then(|()| db.merge([0], "?")).and_then(|()| db.flush()).unwrap();
+    for _ in 0..2 {
+        let found = content(db);
+        assert!(found[&b"lasting"[..]] == [&value, &b"!"[..]].concat() && found[&vec![1]] == value);
+        assert!(found[&vec![0]] == [&value, &b"?"[..]].concat() && found.len() == 101);
+        db.compact(..).unwrap();
+    }
+    store.rest();
+    assert_eq!(content(db).into_values().map(|value| value.len()).collect::<Vec<_>>(), [1, LEN + 1]);
+    assert!(store.table_bytes() < 3 * LEN as u64, "{}", db.stats());
+}
+
+#[test]
+fn a_filter_or_another_format_gets_the_values_back() {
+    struct Odd;
+    impl CompactionFilter for Odd {
+        fn name(&self) -> &str {
+            "odd"
+        }
+
+        fn filter(&self, _: &[u8], value: &[u8]) -> FilterDecision {
+            if value[LEN - 1] % 2 == 1 { FilterDecision::Keep } else { FilterDecision::Remove }
+        }
+    }
+    let format = |name: &str| KeyspaceOptions::new().format(ByLevel::all(name.to_owned()));
+    for options in [KeyspaceOptions::new().filter(Arc::new(Odd)), format("block"), format("plain")] {
+        let mut store = Store::filled(leveled());
+        store.content.retain(|_, value| options.filter.is_none() || value[LEN - 1] % 2 == 1);
+        store.db.set_options(options).and_then(|()| store.db.compact(..)).unwrap();
+        assert_eq!(store.value_tables(), 0);
+        assert!(content(&store.db) == store.content);
+    }
+}
+
+#[test]
+fn a_whole_compaction_applies_a_new_compression() {
+    let store = Store::new(leveled().compression(ByLevel::all(Compression::None)));
+    (0..100u8).for_each(|i| store.db.put([i], [i; LEN]).unwrap());
+    store.db.flush().unwrap();
+    store.db.set_options(KeyspaceOptions::new().compression(ByLevel::all(Compression::Lz4))).unwrap();
+    store.db.compact(..).unwrap();
+    assert!(store.value_tables() > 0 && store.table_bytes() < 10 * LEN as u64, "{}", store.db.stats());
+}
+
+#[test]
+fn ingested_values_survive_copies_and_the_loss_of_the_manifest() {
+    let mut store = Store::filled(leveled());
+    let ingested: Content =
+        (100..300u32).map(|i| (i.to_be_bytes().into(), store.random.bytes(LEN))).collect();
+    store.db.ingest(|writer| ingested.iter().try_for_each(|(key, value)| writer.put(key, value))).unwrap();
+    store.content.extend(ingested);
+    store.db.checkpoint("checkpoint").unwrap();
+    let backups = Backups::open_in(Arc::new(store.env.clone()), "backups").unwrap();
+    backups.create(&store.db).and_then(|_| backups.restore(None, "restored")).unwrap();
+    store.db.close().unwrap();
+    for (path, _) in store.env.files().iter().filter(|(path, _)| path.contains("store/MANIFEST")) {
+        store.env.remove_file(path.as_ref()).unwrap();
+    }
+    let report = store.repair();
+    assert!(report.damaged_tables.is_empty() && store.value_tables() > 0, "{report}");
+    for db in [open(&store.env, "checkpoint", leveled()), open(&store.env, "restored", leveled()), store.db] {
+        assert!(content(&db) == store.content);
+        db.compact(..).unwrap();
+        assert!(content(&db) == store.content && db.verify().unwrap().is_intact());
+    }
+}
+
+#[test]
+fn a_repair_loses_only_the_damaged_value() {
+    let mut store = Store::filled(leveled());
+    store.rest();
+    let (path, key) = store.damage(leveled());
+    assert_eq!(store.db.verify().unwrap().problems.len(), 1);
+    let before = store.tables();
+    let report = store.repair();
+    let [table] = &report.damaged_tables[..] else { panic!("{report}") };
+    assert!(table.path.ends_with(&path) && Some(table.kept + 1) == table.entries, "{report}");
+    let new: u64 = store.tables().iter().filter(|table| !before.contains(table)).map(|(_, len)| len).sum();
+    assert!(new < LIVE / 4, "the other values stay where they are");
+    store.content.remove(&key);
+    assert!(content(&store.db) == store.content);
+}
+
+#[test]
+fn merges_go_on_around_a_damaged_value_table_until_it_is_given_up() {
+    let mut store = Store::filled(leveled());
+    let (path, key) = store.damage(leveled().keep_unreadable(true));
+    assert!(matches!(store.db.compact(..), Err(Error::Corruption { .. })));
+    for number in (0..2 * KEYS).map(|i| i * 7 % KEYS).filter(|n| n % 4 != 0 && n.to_be_bytes()[..] != key) {
+        store.put(number);
+    }
+    store.rest();
+    let [table] = &store.db.unreadable_tables()[..] else { panic!("one table is damaged") };
+    assert!(
+        path.ends_with(&format!("{:06}.sst", table.number))
+            && table.first_key <= key
+            && key <= table.last_key
+    );
+    assert!(store.db.get(&key).is_err() && store.table_bytes() < LIVE * 13 / 10);
+    store.db.give_up_unreadable(table.number);
+    store.work();
+    assert!(store.db.unreadable_tables().is_empty() && store.db.verify().unwrap().is_intact());
+    store.content.remove(&key);
+    assert!(content(&store.db) == store.content);
+}
