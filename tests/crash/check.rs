@@ -129,9 +129,12 @@ fn check_files(env: &SimEnv, db: &Db) -> Result<(), Finding> {
     if manifests != 1 {
         return Err(format!("there are {manifests} MANIFESTs"));
     }
-    match tables == live {
+    let value_tables: u64 = db.stats().keyspaces.iter().map(|keyspace| keyspace.value_tables).sum();
+    match tables.is_superset(&live) && (tables.len() - live.len()) as u64 == value_tables {
         true => Ok(()),
-        false => Err(format!("the tables on disk are {tables:?}, those in use {live:?}")),
+        false => Err(format!(
+            "the tables on disk are {tables:?}, those in use {live:?} and {value_tables} value tables"
+        )),
     }
 }
 

@@ -125,14 +125,19 @@ fn long_values_leave_the_disk_when_the_short_ones_that_replaced_them_expire() {
 
 #[test]
 fn long_values_leave_the_disk_also_if_what_replaced_them_is_a_small_part_of_its_table() {
-    let (env, mut random) = (SimEnv::new(), Random::new(1));
-    let db = Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
-    db.ingest(|writer| (0..100u8).try_for_each(|n| writer.put([n], random.bytes(20_000)))).unwrap();
-    (0..100u8).for_each(|n| db.put_expiring([n], "gone", MINUTE / 2).unwrap());
-    (0..5000).for_each(|n| db.put(format!("user{n}"), "x").unwrap());
-    db.flush().unwrap();
-    idle(&env, &db);
-    assert_eq!(entries(&db), 5000);
+    // The longer values are in a value table.
+    for len in [8000, 20_000] {
+        let (env, mut random) = (SimEnv::new(), Random::new(1));
+        let db = Db::builder().env(Arc::new(env.clone())).open("store").unwrap();
+        db.ingest(|writer| (0..100u8).try_for_each(|n| writer.put([n], random.bytes(len)))).unwrap();
+        (0..100u8).for_each(|n| db.put_expiring([n], "gone", MINUTE / 2).unwrap());
+        (0..5000).for_each(|n| db.put(format!("user{n}"), "x").unwrap());
+        db.flush().unwrap();
+        idle(&env, &db);
+        let bytes: u64 =
+            env.files().iter().filter(|(path, _)| path.ends_with(".sst")).map(|(_, len)| len).sum();
+        assert!(bytes < 100_000 && db.range(..).count() == 5000, "{len}: {bytes} bytes");
+    }
 }
 
 #[test]

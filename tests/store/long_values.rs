@@ -93,17 +93,17 @@ impl Store {
     }
 
     fn reopen(&mut self, options: KeyspaceOptions) {
-        self.db.close().unwrap();
+        self.db.clone().close().unwrap();
         self.db = open(&self.env, "store", options);
     }
 
     /// Damages one value of the largest value table. Returns the table's path, and the key.
     fn damage(&mut self, options: KeyspaceOptions) -> (String, Vec<u8>) {
         let (path, len) = self.tables().into_iter().max_by_key(|(_, len)| *len).unwrap();
-        self.db.close().unwrap();
+        self.db.clone().close().unwrap();
         self.env.flip(&path, len / 2, 1).unwrap();
         self.db = open(&self.env, "store", options);
-        let is_damaged = |key: &&Vec<u8>| matches!(self.db.get(key), Err(Error::Corruption { path: at, .. }) if at.ends_with(&path));
+        let is_damaged = |key: &&Vec<u8>| matches!(self.db.get(key), Err(Error::Corruption { path: at, .. }) if path.ends_with(at.to_str().unwrap()));
         let [key] = self.content.keys().filter(is_damaged).collect::<Vec<_>>()[..] else {
             panic!("one value is damaged")
         };
@@ -111,7 +111,7 @@ impl Store {
     }
 
     fn repair(&mut self) -> esker::RepairReport {
-        self.db.close().unwrap();
+        self.db.clone().close().unwrap();
         let report = esker::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
         self.db = open(&self.env, "store", KeyspaceOptions::new());
         assert!(self.db.verify().unwrap().is_intact());
@@ -160,6 +160,8 @@ fn space_stays_within_its_bounds_while_written_and_at_rest() {
 #[test]
 fn a_compacted_range_leaves_no_deleted_value_on_the_disk() {
     let mut store = Store::filled(leveled());
+    // Every value table gets dead values.
+    (0..KEYS).step_by(5).for_each(|number| store.put(number));
     let key = 7u32.to_be_bytes();
     let secret = store.content.remove(&key[..]).unwrap();
     let is_on_disk = |store: &Store| {
@@ -202,22 +204,29 @@ fn a_trickle_of_long_values_makes_few_files() {
 }
 
 #[test]
-fn long_values_expire_and_take_operands() {
-    let store = Store::new(leveled().merge_operator(Arc::new(Append)));
-    let (db, value) = (&store.db, Random::new(2).bytes(LEN));
-    db.put("lasting", &value).unwrap();
-    (0..100u8).for_each(|i| db.put_expiring([i], &value, Duration::from_secs(10)).unwrap());
-    db.flush().unwrap();
-    db.merge("lasting", "!").and_then(|()| db.merge([0], "?")).and_then(|()| db.flush()).unwrap();
-    for _ in 0..2 {
-        let found = content(db);
-        assert!(found[&b"lasting"[..]] == [&value, &b"!"[..]].concat() && found[&vec![1]] == value);
-        assert!(found[&vec![0]] == [&value, &b"?"[..]].concat() && found.len() == 101);
-        db.compact(..).unwrap();
-    }
+fn long_values_expire() {
+    let (store, value) = (Store::new(leveled()), Random::new(2).bytes(LEN));
+    store.db.put("lasting", &value).unwrap();
+    (0..100u8).for_each(|i| store.db.put_expiring([i], &value, Duration::from_secs(10)).unwrap());
+    store.db.compact(..).unwrap();
+    assert!(content(&store.db).into_values().eq(vec![value; 101]));
+    store.env.advance(Duration::from_secs(10));
+    assert!(content(&store.db).len() == 1 && store.db.get([7]).unwrap().is_none());
     store.rest();
-    assert_eq!(content(db).into_values().map(|value| value.len()).collect::<Vec<_>>(), [1, LEN + 1]);
-    assert!(store.table_bytes() < 3 * LEN as u64, "{}", db.stats());
+    assert!(content(&store.db).len() == 1 && store.table_bytes() < 2 * LEN as u64, "{}", store.db.stats());
+}
+
+#[test]
+fn operands_apply_to_long_values() {
+    let mut store = Store::filled(leveled().merge_operator(Arc::new(Append)));
+    for (key, value) in store.content.iter_mut().step_by(3) {
+        store.db.merge(key, "!").unwrap();
+        value.push(b'!');
+    }
+    assert!(content(&store.db) == store.content);
+    store.db.compact(..).unwrap();
+    assert!(content(&store.db) == store.content);
+    assert_eq!(store.db.stats().keyspaces[0].entries, u64::from(KEYS));
 }
 
 #[test]
@@ -260,9 +269,12 @@ fn ingested_values_survive_copies_and_the_loss_of_the_manifest() {
     store.db.ingest(|writer| ingested.iter().try_for_each(|(key, value)| writer.put(key, value))).unwrap();
     store.content.extend(ingested);
     store.db.checkpoint("checkpoint").unwrap();
-    let backups = Backups::open_in(Arc::new(store.env.clone()), "backups").unwrap();
-    backups.create(&store.db).and_then(|_| backups.restore(None, "restored")).unwrap();
-    store.db.close().unwrap();
+    store
+        .db
+        .backup("backups")
+        .and_then(|_| Backups::open_in(Arc::new(store.env.clone()), "backups")?.restore(None, "restored"))
+        .unwrap();
+    store.db.clone().close().unwrap();
     for (path, _) in store.env.files().iter().filter(|(path, _)| path.contains("store/MANIFEST")) {
         store.env.remove_file(path.as_ref()).unwrap();
     }
@@ -284,7 +296,10 @@ fn a_repair_loses_only_the_damaged_value() {
     let before = store.tables();
     let report = store.repair();
     let [table] = &report.damaged_tables[..] else { panic!("{report}") };
-    assert!(table.path.ends_with(&path) && Some(table.kept + 1) == table.entries, "{report}");
+    assert!(
+        path.ends_with(table.path.to_str().unwrap()) && Some(table.kept + 1) == table.entries,
+        "{report}"
+    );
     let new: u64 = store.tables().iter().filter(|table| !before.contains(table)).map(|(_, len)| len).sum();
     assert!(new < LIVE / 4, "the other values stay where they are");
     store.content.remove(&key);
@@ -307,9 +322,52 @@ fn merges_go_on_around_a_damaged_value_table_until_it_is_given_up() {
             && key <= table.last_key
     );
     assert!(store.db.get(&key).is_err() && store.table_bytes() < LIVE * 13 / 10);
+    let readable = store.db.snapshot().readable_in(&store.db, ..).map(|pair| pair.unwrap().0.to_vec());
+    assert!(readable.eq(store.content.keys().filter(|other| **other != key).cloned()));
     store.db.give_up_unreadable(table.number);
     store.work();
     assert!(store.db.unreadable_tables().is_empty() && store.db.verify().unwrap().is_intact());
     store.content.remove(&key);
+    assert!(content(&store.db) == store.content);
+}
+
+#[test]
+fn a_value_table_that_cannot_be_opened_keeps_its_values_when_it_is_given_up() {
+    let mut store = Store::filled(leveled());
+    let (path, len) = store.tables().into_iter().max_by_key(|(_, len)| *len).unwrap();
+    store.env.flip(&path, len - 20, 1).unwrap();
+    store.reopen(leveled().keep_unreadable(true));
+    assert!(store.content.keys().filter(|key| store.db.get(key).is_err()).count() > 10);
+    assert!(store.db.compact(..).is_err());
+    store.db.give_up_unreadable(store.db.unreadable_tables()[0].number);
+    store.work();
+    assert!(content(&store.db) == store.content);
+}
+
+#[test]
+fn values_come_back_by_themselves_in_small_steps() {
+    let store = Store::filled(leveled());
+    store.db.set_options(KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()))).unwrap();
+    let mut written = store.db.stats().compaction_bytes;
+    while store.db.step_background().unwrap() {
+        let before = std::mem::replace(&mut written, store.db.stats().compaction_bytes);
+        assert!(written - before < LIVE / 10, "{} bytes in one step", written - before);
+    }
+    assert!(store.value_tables() == 0 && content(&store.db) == store.content);
+}
+
+#[test]
+fn a_repair_takes_lost_values_from_the_log_and_no_deleted_key() {
+    let mut store = Store::new(leveled());
+    // An unflushed keyspace keeps the log.
+    store.db.create_keyspace("other", KeyspaceOptions::new()).unwrap().put("k", "v").unwrap();
+    store.put(1);
+    store.db.put(2u32.to_be_bytes(), "deleted").unwrap();
+    store.put(3);
+    store.db.delete(2u32.to_be_bytes()).and_then(|()| store.db.compact(..)).unwrap();
+    store.db.clone().close().unwrap();
+    let (path, _) = store.tables().into_iter().max_by_key(|(_, len)| *len).unwrap();
+    store.env.remove_file(path.as_ref()).unwrap();
+    assert_eq!(store.repair().damaged_tables.len(), 1);
     assert!(content(&store.db) == store.content);
 }

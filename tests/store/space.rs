@@ -200,6 +200,8 @@ fn compact_returns_when_the_replaced_tables_are_gone() {
 fn seeks_that_meet_several_runs_get_them_merged() {
     let env = SimEnv::new();
     let db = open(&env, CompactionStrategy::default());
+    // Tables of pointers would be merged without any seek.
+    db.set_options(KeyspaceOptions::new().format(esker::ByLevel::all("block".to_owned()))).unwrap();
     fill(&db, 1);
     db.compact(..).unwrap();
     for key in [0u32, KEYS - 1] {

@@ -30,8 +30,8 @@ fn with_pick_context<T>(
     };
     let options = keyspace.options();
     // Other merges pass on the pointers into a damaged value table.
-    let reads_values = keyspace.unreadable.count() > 0
-        && (!options.keeps_values_apart() || options.merge_operator.is_some());
+    let reads_values =
+        keyspace.unreadable.count() > 0 && (options.fold.is_some() || options.merge_operator.is_some());
     let is_unreadable = |table: &FileMeta| {
         let has = |number| keyspace.unreadable.has(number);
         has(table.number) || (reads_values && table.pointers.tables().any(has))
@@ -123,6 +123,7 @@ pub(crate) fn compact_range(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: 
     let owned = |key: Option<&[u8]>| key.map(<[u8]>::to_vec);
     let mut plan =
         ManualPlan::new(owned(bounds.lower()), owned(bounds.upper()), core.store.versions.new_file_number());
+    plan.values = keyspace.read_state().values().with_keys_in(bounds.lower(), bounds.upper());
     loop {
         core.store.health.check_writable()?;
         let version = keyspace.version();

@@ -13,7 +13,7 @@
 //! None of these steps repeats its work without new writes, so a store without writes becomes idle.
 
 use super::new_tables::panics;
-use crate::manifest::{FileMeta, Level, Version};
+use crate::manifest::{FileMeta, Version};
 use crate::memtable::Memtable;
 use crate::options::CompactionStrategy;
 use crate::store::{Core, ttl};
@@ -42,6 +42,10 @@ const WORTH: u64 = 10;
 /// entries then costs only a few times their size, even if somebody writes a little every minute.
 const WORTH_LOG: u64 = 8;
 
+/// Value tables count this many times less there, because merges do not copy them. They still count, or a large store would get a small
+/// value table for every few writes.
+const CHEAPER: u64 = 4;
+
 /// In a keyspace that is not quiet, range deletes trigger an early flush only if the tables that they fully cover total at
 /// least `HURRY` times the memtable's size. That size counts as at least [`LEAST_LOG`]. FIFO keyspaces follow this rule even
 /// when they are quiet.
@@ -68,10 +72,14 @@ pub(super) fn seal_for_space(core: &Core) {
             core.committer.seal(keyspace.id);
         }
     }
-    // Value tables do not count, because the merges after a flush do not copy them.
-    let in_levels =
-        |keyspace: &Arc<KeyspaceState>| keyspace.version().levels.iter().map(Level::bytes).sum::<u64>();
-    let tables: u64 = keyspaces.iter().map(in_levels).sum();
+    let weight = |keyspace: &Arc<KeyspaceState>| {
+        let version = keyspace.version();
+        version
+            .all_tables()
+            .map(|table| table.size / if table.is_value_table() { CHEAPER } else { 1 })
+            .sum::<u64>()
+    };
+    let tables: u64 = keyspaces.iter().map(weight).sum();
     if keyspaces.iter().all(|keyspace| keyspace.quiet_for(now) >= LOG_QUIET)
         && core.committer.log_bytes() >= LEAST_LOG.max(tables / WORTH_LOG)
     {

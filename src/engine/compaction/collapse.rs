@@ -29,7 +29,7 @@
 //!   the operands and the value are kept. With a time to live, only entries that expire together are applied or combined.
 //! - Operands that are long even when combined would slow down every read. So their result is looked up, and replaces them
 //!   unless it is much longer still, or a part of it may expire before them.
-//! - A pointer counts as its value. The value is read only if a hook or the merge operator needs it.
+//! - A pointer counts as its value. The value is read if the fold or the merge operator needs it. The filter sees it once it is moved.
 //! - If a hook [panics](Panics), the entries that it was asked about are kept.
 //! - An entry of an unknown kind is passed on unchanged, and so are all older versions of its key.
 //!
@@ -226,6 +226,7 @@ impl<'a> Collapse<'a> {
     ) -> Result<()> {
         if let Some(values) = self.values.filter(|_| self.filter.is_some() || self.fold.is_some())
             && let Some(Entry::Pointer { to, expires_at }) = Entry::decode(trailer, value)
+            && (self.fold.is_some() || values.takes(to))
         {
             let Some(value) = values.get(user_key, trailer.seqno(), to)? else { return Ok(()) };
             let (kind, stored) = Entry::Value { bytes: &value[..], expires_at }.encode();

@@ -65,7 +65,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
     let to = merge.output_level;
     let mut outputs = Outputs::new(context, to, Some(merge.output_run), splitter, kept)?
         .for_entries_that(|| merge.tables().any(|table| table.half_expired_at.is_some()))?
-        .pointing_into(values.as_ref())
+        .for_pointers_of(merge.tables(), values.as_ref())?
         .above(merge.below.iter());
     let mut merging = InputMerger::new(readers(context, merge, is_repeated)?);
     let mut blocks_copied = 0;

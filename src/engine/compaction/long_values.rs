@@ -4,11 +4,13 @@ use super::JobContext;
 use super::new_files::{NewFiles, NewTable};
 use crate::entry::{Entry, Place};
 use crate::error::Result;
-use crate::manifest::{AddedFile, MAX_LEVELS, Stamp, ValueTable};
+use crate::manifest::{AddedFile, FileMeta, MAX_LEVELS, Stamp, ValueTable};
+use crate::remains;
 use crate::tables::ValueTables;
 use esker_format_block::BlockFormat;
 use esker_table::{ReadOptions, SeqNo, Slice, Trailer, WriteOptions};
-use std::collections::BTreeSet;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A value of at least this many bytes is kept apart. Shorter ones would save little in merges, and would turn a scan into many small
@@ -69,37 +71,53 @@ impl<'a> NewValues<'a> {
 /// What a merge does with the values that its inputs point to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Moves {
-    /// The value tables whose values are written anew. The values of all others stay where they are.
+    /// The value tables whose values are written anew, until the merge has moved [enough](MOST_TABLES). All other values stay.
     pub(crate) out_of: BTreeSet<u64>,
-    /// A damaged value table. An entry goes if its value cannot be read from there.
-    pub(crate) given_up: Option<u64>,
+    /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among them.
+    pub(crate) given_up: Arc<BTreeMap<u64, Vec<remains::Entry>>>,
 }
+
+/// A merge moves at most as many bytes as this many tables have. A table of pointers can stand for hundreds of gigabytes, and writers
+/// would wait for a merge that moved them all.
+const MOST_TABLES: u64 = 16;
 
 /// The values that the inputs of a merge point to.
 pub(crate) struct OldValues {
     tables: ValueTables,
     moves: Moves,
+    /// How many more bytes may be moved.
+    left: Cell<u64>,
 }
 
 impl OldValues {
-    pub(crate) fn new(context: &JobContext<'_>, moves: Moves) -> Result<OldValues> {
-        Ok(OldValues {
-            tables: ValueTables::new(&*context.set.version(context.keyspace)?, context.tables),
-            moves,
-        })
+    pub(super) fn new(context: &JobContext<'_>, moves: Moves) -> Result<OldValues> {
+        let tables = ValueTables::new(&*context.set.version(context.keyspace)?, context.tables);
+        let left = context.options.compaction.table_bytes().saturating_mul(MOST_TABLES).max(1);
+        Ok(OldValues { tables, moves, left: Cell::new(left) })
     }
 
-    pub(super) fn is_moved(&self, place: Place) -> bool {
-        self.moves.out_of.contains(&place.table)
+    /// Whether no pointer of these tables will be left.
+    pub(super) fn moves_all_of<'t>(&self, tables: impl Iterator<Item = &'t Arc<FileMeta>>) -> bool {
+        let is_moved =
+            |table: &FileMeta| table.pointers.tables().all(|number| self.moves.out_of.contains(&number));
+        let bytes = tables.map(|table| is_moved(table).then(|| table.pointers.bytes())).sum::<Option<u64>>();
+        bytes.is_some_and(|bytes| bytes <= self.left.get())
+    }
+
+    /// Decides whether to move a value, and counts it if so.
+    pub(super) fn takes(&self, place: Place) -> bool {
+        let takes = self.left.get() > 0 && self.moves.out_of.contains(&place.table);
+        self.left.set(self.left.get().saturating_sub(if takes { place.bytes.into() } else { 0 }));
+        takes
     }
 
     /// Reads the value of a pointer. `None` if it is damaged and was given up.
     pub(super) fn get(&self, key: &[u8], seqno: SeqNo, place: Place) -> Result<Option<Slice>> {
-        match self.tables.get(key, seqno, place, &ReadOptions::default().with_fill_cache(false)) {
-            Err(error) if self.moves.given_up == Some(place.table) && error.damaged_table().is_some() => {
-                Ok(None)
+        match self.moves.given_up.get(&place.table) {
+            Some(entries) => Ok(remains::value_among(entries, key, seqno).cloned()),
+            None => {
+                self.tables.get(key, seqno, place, &ReadOptions::default().with_fill_cache(false)).map(Some)
             }
-            value => value.map(Some),
         }
     }
 }

@@ -47,7 +47,7 @@ pub(crate) use collapse::{Fate, Lookup, Sink};
 pub(crate) use cutoff::Expired;
 pub(crate) use flush_job::flush;
 pub(crate) use job::run;
-pub(crate) use long_values::{Moves, OldValues};
+pub(crate) use long_values::Moves;
 pub(crate) use new_files::UnsyncedTable;
 pub(crate) use output::Outputs;
 pub(crate) use panics::Panics;

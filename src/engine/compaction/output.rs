@@ -131,10 +131,22 @@ impl<'a> Outputs<'a> {
         self
     }
 
-    /// Lets the tables take entries that point into these value tables.
-    pub(crate) fn pointing_into(mut self, values: Option<&'a OldValues>) -> Outputs<'a> {
+    /// Lets the tables take the entries of `tables`, and moves their `values`. Falls back to the `block` format if pointers may be left,
+    /// and the configured format is a program's own.
+    pub(crate) fn for_pointers_of<'t>(
+        mut self,
+        mut tables: impl Iterator<Item = &'t Arc<FileMeta>>,
+        values: Option<&'a OldValues>,
+    ) -> Result<Outputs<'a>> {
+        let are_left = match values {
+            Some(values) => !values.moves_all_of(tables),
+            None => tables.any(|table| !table.pointers.is_empty()),
+        };
+        if are_left && ![FormatId::DICT, FormatId::BLOCK, FormatId::PLAIN].contains(&self.format.id()) {
+            self.format = self.context.registry.by_name("block")?.clone();
+        }
         self.old_values = values;
-        self
+        Ok(self)
     }
 
     /// Leaves the sync of the first table to the caller of [`finish_unsynced`](Self::finish_unsynced).
@@ -344,7 +356,7 @@ impl<'a> Outputs<'a> {
     #[inline(never)]
     fn place(&mut self, user_key: &[u8], seqno: SeqNo, entry: Entry<&[u8]>) -> Result<()> {
         if let (Entry::Pointer { to, expires_at }, Some(old)) = (entry, self.old_values)
-            && (self.new_values.is_none() || old.is_moved(to))
+            && old.takes(to)
         {
             let Some(value) = old.get(user_key, seqno, to)? else { return Ok(()) };
             return self.place(user_key, seqno, Entry::Value { bytes: &value, expires_at });
@@ -357,7 +369,10 @@ impl<'a> Outputs<'a> {
             _ => entry,
         };
         if let Entry::Pointer { to, .. } = entry {
-            self.open()?.pointers.add(to);
+            let open = self.open()?;
+            open.pointers.add(to);
+            // A collector must see all values of a table, or none.
+            open.collector = None;
         }
         let (kind, stored) = entry.encode();
         self.write(user_key, Trailer::new(seqno, kind), &stored)

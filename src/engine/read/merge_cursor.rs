@@ -2,7 +2,8 @@
 //!
 //! It uses a loser tree over key *heads* (the first eight bytes of a key, as a number). Each inner node stores the source that
 //! lost there, so a step compares along one path only. Most comparisons need only the heads, which are machine words. One source
-//! needs no comparison, and two sources need one.
+//! needs no comparison, and two sources need one. Usually one run has most of the entries. While it leads, it is compared only with
+//! the nearest other source, the *rival*, and the tree stays as it is.
 //!
 //! ```text
 //!              top: 2                      Going forwards, each source stands on its first entry at or after the top entry.
@@ -12,7 +13,7 @@
 //!          0     2
 //! ```
 
-use super::level_cursor::LevelCursor;
+use super::level_cursor::{LevelCursor, is_same_key};
 use super::source::Source;
 use crate::error::{Error, Result};
 use esker_table::{SeqNo, Slice, Trailer, key};
@@ -36,6 +37,8 @@ pub(crate) struct MergeCursor {
     /// `losers[n]` belongs to the inner node `n`, from 1 on. The leaf of source `i` is node `len + i`.
     losers: Vec<usize>,
     top: usize,
+    /// With more than two sources: the rival, if `top` has led for two entries in a row.
+    rival: Option<usize>,
     forward: bool,
     placed: bool,
     error: Option<Error>,
@@ -50,6 +53,7 @@ impl MergeCursor {
             heads: vec![SourceHead::default(); n],
             losers: vec![0; n],
             top: 0,
+            rival: None,
             forward: true,
             placed: false,
             error: None,
@@ -135,36 +139,51 @@ impl MergeCursor {
         self.place(false, |s| s.seek_before(user_key, trailer))
     }
 
-    /// The merge's only source, if it has just one and that is a sorted run.
-    #[inline]
-    fn only_run(&mut self) -> Option<&mut LevelCursor> {
-        match &mut self.sources[..] {
-            [Source::Level(run)] => Some(run),
+    /// Returns the source of the current entry if it is a sorted run, and the nearest key of all other sources. Before that key, the
+    /// run can step as if it were alone. Returns `None` if that is unlikely to happen.
+    #[inline(always)]
+    fn leading_run(&mut self) -> Option<(&mut LevelCursor, Option<&[u8]>)> {
+        let rival = match self.sources.len() {
+            1 => return if let Source::Level(run) = &mut self.sources[0] { Some((run, None)) } else { None },
+            2 => 1 - self.top,
+            _ => self.rival?,
+        };
+        match self.sources.get_disjoint_mut([self.top, rival]) {
+            Ok([Source::Level(run), other]) => Some((run, self.heads[rival].live.then(|| other.key()))),
             _ => None,
         }
     }
 
-    /// Tries the fast path [`LevelCursor::next_value`] if the only source is a sorted run. Otherwise returns `false` without
-    /// moving. The cursor must be valid and go forwards.
+    /// Tries the fast path [`LevelCursor::next_value`]. Returns `false` if the cursor has not moved. The cursor must be valid and go
+    /// forwards.
     #[inline]
     pub(crate) fn next_in_run(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
         debug_assert!(self.forward && self.valid());
-        self.only_run().is_some_and(|run| run.next_value(snapshot, upper))
+        self.leading_run().is_some_and(|(run, rival)| {
+            run.next_value(snapshot, |key| {
+                rival.is_none_or(|rival| key < rival) && upper.is_none_or(|upper| key < upper)
+            })
+        })
     }
 
-    /// Tries the fast path [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise returns `false` without
-    /// moving. The cursor must be valid and go backwards.
+    /// Tries the fast path [`LevelCursor::prev_value`]. Returns `false` if the cursor has not moved. The cursor must be valid and go
+    /// backwards.
     #[inline]
     pub(crate) fn prev_in_run(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         debug_assert!(!self.forward && self.valid());
-        self.only_run().is_some_and(|run| run.prev_value(snapshot, lower))
+        self.leading_run().is_some_and(|(run, rival)| {
+            run.prev_value(snapshot, |key| {
+                rival.is_none_or(|rival| key > rival) && lower.is_none_or(|lower| key >= lower)
+            })
+        })
     }
 
-    /// Whether the only source is a sorted run and [knows](LevelCursor::is_first_of_key) that the current entry
-    /// is the first of its key.
+    /// Whether the current entry is known to be the newest of its key. The cursor must be valid and go backwards.
     #[inline]
     pub(crate) fn is_first_of_key(&mut self) -> bool {
-        self.only_run().is_some_and(|run| run.is_first_of_key())
+        self.leading_run().is_some_and(|(run, rival)| {
+            run.is_first_of_key() && rival.is_none_or(|rival| !is_same_key(rival, run.key()))
+        })
     }
 
     /// Moves to the next entry. From before the first entry it moves to the first entry. After the last entry it does
@@ -223,7 +242,7 @@ impl MergeCursor {
     /// Moves every source with `how` and rebuilds the tree.
     fn place(&mut self, forward: bool, mut how: impl FnMut(&mut Source) -> Result<()>) -> Result<()> {
         self.error = None;
-        self.placed = true;
+        (self.placed, self.rival) = (true, None);
         self.forward = forward;
         for i in 0..self.sources.len() {
             if let Err(error) = how(&mut self.sources[i]) {
@@ -316,6 +335,15 @@ impl MergeCursor {
             }
             node /= 2;
         }
+        self.rival = (self.top == winner).then(|| self.rival.unwrap_or_else(|| self.find_rival()));
         self.top = winner;
+    }
+
+    /// The best of the sources that have lost to `top`.
+    fn find_rival(&self) -> usize {
+        let path = std::iter::successors(Some((self.sources.len() + self.top) / 2), |&node| {
+            (node > 1).then_some(node / 2)
+        });
+        path.map(|node| self.losers[node]).reduce(|a, b| if self.before(b, a) { b } else { a }).unwrap_or(0)
     }
 }

@@ -23,6 +23,7 @@ mod options;
 mod point;
 mod range;
 mod read_state;
+mod saved_value;
 mod skipped_deletes;
 mod snapshot_list;
 mod source;

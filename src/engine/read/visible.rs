@@ -2,9 +2,9 @@
 //!
 //! Going forwards, versions of a key come newest first. The first visible one counts, and the merge cursor stays on it. Going
 //! backwards, they come oldest first, and the last visible one counts. To be sure that a version is the last one, the merge
-//! cursor usually has to step on to the previous key. So `VisibleCursor` saves the key and value first. A scan of a single sorted
-//! run can often avoid this, because the previous entry is already in memory. If that entry has a different key, the merge cursor
-//! stays where it is.
+//! cursor usually has to step on to the previous key. So `VisibleCursor` saves the key and value first. Within a sorted
+//! run that is often not needed, because the previous entry is already in memory. If that entry and the nearest other source have
+//! different keys, the merge cursor stays where it is.
 //!
 //! ```text
 //!     The current key is c, with the value of c7. The merge stands on the entry in brackets.
@@ -14,8 +14,8 @@
 //!     backwards, c7 saved          … a9 [a4] c7 c2 d5 …
 //! ```
 //!
-//! A scan of a single sorted run without range tombstones or entries below the horizon has a fast path: it steps within the run's
-//! current batch of entries, as long as each entry is a visible put with a new key.
+//! A scan without range tombstones or entries below the horizon has a fast path: it steps within a run's current batch of entries,
+//! as long as each entry is a visible put with a new key, and comes before the entries of all other sources.
 //!
 //! An entry that has expired at the cursor's [`ReadPoint`] counts as a delete. For a key with merge operands, a point lookup
 //! computes the value.
@@ -25,24 +25,21 @@
 //! anything else is decided, so that they cannot split the versions of a key into two groups.
 
 use super::bounds::Bounds;
-use super::get::{Lapse, Value, unknown_kind};
+use super::get::{Lapse, unknown_kind};
 use super::level_cursor::is_same_key;
 use super::merge_cursor::MergeCursor;
 use super::point::ReadPoint;
 use super::read_state::ReadState;
+use super::saved_value::SavedValue;
 use super::skipped_deletes::{SkippedDeletes, put};
 use super::tombstones::ScanTombstones;
-use crate::entry::{Entry, Place, is_delete, is_lasting};
+use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
-use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
+use esker_table::{ReadOptions, Slice, Trailer};
 use std::sync::Arc;
 
 /// After this many steps over versions of one key, a seek is cheaper.
 const PATIENCE: usize = 8;
-
-/// Saved values up to this length are copied. A longer value is saved as a slice, which keeps its block in memory. If the reader
-/// wants slices, no value is copied.
-const COPIED_VALUE: usize = 4096;
 
 /// The position of the cursor.
 #[derive(Debug)]
@@ -74,25 +71,9 @@ pub(crate) struct VisibleCursor {
     position: Position,
     /// The saved key. During a move, the key whose other versions are skipped or read.
     key: Vec<u8>,
-    value: Vec<u8>,
-    /// The saved value, if it was not copied.
-    shared_value: Option<Slice>,
-    longest_copy: Option<usize>,
+    value: SavedValue,
     scratch: Vec<u8>,
-    /// Whether the saved value is final, expires, or must still be looked up.
-    saved: Saved,
     options: ReadOptions,
-}
-
-/// What kind of entry the saved value comes from.
-#[derive(Clone, Copy, Debug)]
-enum Saved {
-    /// A put, or an operand whose result was looked up.
-    Value(Lapse),
-    /// A pointer, with its sequence number. The value must still be read.
-    Pointer(SeqNo, Place, Lapse),
-    /// A merge operand. A point lookup must compute the value.
-    Operand,
 }
 
 /// What the merge's current entry means for the snapshot.
@@ -132,11 +113,8 @@ impl VisibleCursor {
             bounds,
             position: Position::Unplaced,
             key: Vec::new(),
-            value: Vec::new(),
-            shared_value: None,
-            longest_copy: Some(COPIED_VALUE),
+            value: SavedValue::new(),
             scratch: Vec::new(),
-            saved: Saved::Value(Lapse::Never),
             options,
         }
     }
@@ -148,7 +126,7 @@ impl VisibleCursor {
 
     /// Stops the cursor from copying values. For callers that read them with [`value_slice`](VisibleCursor::value_slice).
     pub(crate) fn share_values(&mut self) {
-        self.longest_copy = None;
+        self.value.share();
     }
 
     #[inline]
@@ -181,9 +159,7 @@ impl VisibleCursor {
     #[inline(never)]
     fn saved_pair(&self) -> (&[u8], &[u8]) {
         match self.position {
-            Position::Copied | Position::Resolved => {
-                (&self.key, self.shared_value.as_deref().unwrap_or(&self.value))
-            }
+            Position::Copied | Position::Resolved => (&self.key, self.value.bytes()),
             _ => (&[], &[]),
         }
     }
@@ -192,18 +168,17 @@ impl VisibleCursor {
     pub(crate) fn value_slice(&self) -> Slice {
         match self.position {
             Position::Forward | Position::Backward => self.merge.value_slice(),
-            Position::Copied | Position::Resolved => {
-                self.shared_value.clone().unwrap_or_else(|| Slice::copy_from(&self.value))
-            }
+            Position::Copied | Position::Resolved => self.value.slice(),
             _ => Slice::new(),
         }
     }
 
     /// What expiry does to the current value.
     pub(crate) fn lapse(&self) -> Lapse {
-        match (&self.position, self.saved) {
-            (Position::Copied | Position::Resolved, Saved::Value(lapse)) => lapse,
-            _ => Lapse::Never,
+        if matches!(self.position, Position::Copied | Position::Resolved) {
+            self.value.lapse()
+        } else {
+            Lapse::Never
         }
     }
 
@@ -342,7 +317,7 @@ impl VisibleCursor {
 
     fn end(&mut self, position: Position) -> Result<bool> {
         self.skipped.end(|| None, matches!(position, Position::AfterLast));
-        self.shared_value = None;
+        self.value.release();
         self.position = position;
         Ok(false)
     }
@@ -446,7 +421,11 @@ impl VisibleCursor {
                     self.position = Position::Forward;
                     return Ok(true);
                 }
-                EntryStatus::Unresolved => return self.stop_unresolved(),
+                EntryStatus::Unresolved if self.stop_unresolved()? => return Ok(true),
+                EntryStatus::Unresolved => {
+                    (skip, older) = (true, 0);
+                    self.step(true)?;
+                }
                 EntryStatus::Deleted => {
                     put(&mut self.key, self.merge.key());
                     (skip, older) = (true, 0);
@@ -458,33 +437,30 @@ impl VisibleCursor {
         self.end(Position::AfterLast)
     }
 
-    /// Stops a forward move at an operand, a pointer or an entry with an expiry, and computes the value.
+    /// Stops a forward move at an operand, a pointer or an entry with an expiry, and computes the value. Returns `false` if the value
+    /// is damaged and is to be skipped.
     #[inline(never)]
     fn stop_unresolved(&mut self) -> Result<bool> {
         self.skipped.end(|| Some(self.merge.key()), true);
         put(&mut self.key, self.merge.key());
-        self.put_value_aside();
+        self.value.save(&self.merge);
         self.position = Position::Resolved;
-        self.resolve()
+        match self.resolve() {
+            Err(error) if self.options.skip_damaged && error.is_corruption() && self.value.is_pointer() => {
+                Ok(false)
+            }
+            resolved => resolved,
+        }
     }
 
     /// Looks up the value of `self.key` if the saved entry is an operand or a pointer.
     #[inline]
     fn resolve(&mut self) -> Result<bool> {
-        if matches!(self.saved, Saved::Value(_)) { Ok(true) } else { self.look_up() }
-    }
-
-    #[inline(never)]
-    fn look_up(&mut self) -> Result<bool> {
-        let value = match self.saved {
-            Saved::Pointer(seqno, place, lapse) => {
-                let bytes = self.state().values().get(&self.key, seqno, place, &self.options);
-                bytes.map(|bytes| Some(Value { bytes, lapse }))
-            }
-            _ => self.state().merged(&self.key, &self.point, &self.options),
-        };
-        let value = value.map_err(|e| self.fail(e))?.unwrap_or_else(|| Value::lasting(Slice::new()));
-        (self.shared_value, self.saved) = (Some(value.bytes), Saved::Value(value.lapse));
+        if self.value.is_missing() {
+            self.value
+                .look_up(self.skipped.state(), &self.key, &self.point, &self.options)
+                .map_err(|e| self.fail(e))?;
+        }
         Ok(true)
     }
 
@@ -539,7 +515,7 @@ impl VisibleCursor {
             }
             live = matches!(seen, EntryStatus::Value | EntryStatus::Unresolved);
             if live {
-                self.put_value_aside();
+                self.value.save(&self.merge);
                 self.step(false)?;
             } else {
                 self.pass(false)?;
@@ -566,30 +542,12 @@ impl VisibleCursor {
             && self.merge.key() == self.key
             && matches!(self.look(true, false)?, EntryStatus::Value | EntryStatus::Unresolved)
         {
-            self.put_value_aside();
+            self.value.save(&self.merge);
             live = true;
         }
         self.merge.seek_before(&self.key, Trailer::FIRST).map_err(|e| self.fail(e))?;
         self.skipped.forget();
         Ok(live)
-    }
-
-    fn put_value_aside(&mut self) {
-        let trailer = self.merge.trailer();
-        let entry = Entry::decode(trailer, self.merge.value());
-        let lapse = entry.and_then(|entry| entry.expires_at()).map_or(Lapse::Never, Lapse::Expires);
-        self.saved = match entry {
-            Some(Entry::Value { .. }) => Saved::Value(lapse),
-            Some(Entry::Pointer { to, .. }) => Saved::Pointer(trailer.seqno(), to, lapse),
-            _ => Saved::Operand,
-        };
-        let value = entry.and_then(Entry::bytes).unwrap_or_default();
-        if self.longest_copy.is_some_and(|longest| value.len() <= longest) {
-            put(&mut self.value, value);
-            self.shared_value = None;
-        } else {
-            self.shared_value = Some(self.merge.value_slice().into_part(0..value.len()));
-        }
     }
 
     /// Classifies the merge's current entry, which the snapshot sees. If the entry is covered, the merge moves on in the

@@ -1,7 +1,7 @@
 //! [`Candidate`]: a table file in a store under repair, after a complete check.
 
 use super::entries::{Entry, TableEntries};
-use crate::entry::oldest_seqno;
+use crate::entry::{is_pointer, oldest_seqno};
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp};
@@ -223,6 +223,15 @@ impl Candidate {
         }
         let deleted = reader.range_tombstones().map_err(failed)?.covering(key, MAX_SEQNO);
         Ok(deleted.is_some_and(|own| counts_as(own) >= seqno))
+    }
+
+    /// Whether the entry of `key` with the sequence number `seqno` can be read, and is a pointer.
+    pub(crate) fn has_pointer(&self, key: &[u8], seqno: SeqNo) -> bool {
+        let get = |reader: &Arc<dyn TableReader>| {
+            reader.get(&LookupKey::new(key, seqno), &ReadOptions::default()).ok()?
+        };
+        let found = self.reader.as_ref().and_then(get);
+        found.is_some_and(|found| is_pointer(found.trailer) && found.trailer.seqno() == seqno)
     }
 
     /// Returns whether this table has a range delete that covers the start of `tombstone` and is at least as new.

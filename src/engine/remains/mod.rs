@@ -4,7 +4,7 @@ mod candidate;
 mod entries;
 
 pub(crate) use candidate::{Candidate, HIGHEST_ID};
-pub(crate) use entries::{Entry, Merge, Stream, TableEntries, clip};
+pub(crate) use entries::{Entry, Merge, Stream, TableEntries, clip, value_among};
 
 use crate::error::Result;
 use crate::fs::Env;

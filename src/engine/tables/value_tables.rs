@@ -4,7 +4,8 @@ use super::table_cache::{TableCache, TableSlot};
 use crate::entry::{Place, is_lasting};
 use crate::error::{Error, Result};
 use crate::manifest::Version;
-use esker_table::{LookupKey, ReadOptions, SeqNo, Slice};
+use esker_table::{LookupKey, ReadOptions, Run, SeqNo, Slice, Trailer};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The value tables of a version. Each is opened at its first use.
@@ -48,6 +49,24 @@ impl ValueTables {
         if let Some(Ok(table)) = self.slot(at).map(TableSlot::table) {
             table.prefetch(key, options);
         }
+    }
+
+    /// The numbers of the tables that have a key from `start` (inclusive) to `end` (exclusive), or cannot be read there.
+    pub(crate) fn with_keys_in(&self, start: Option<&[u8]>, end: Option<&[u8]>) -> BTreeSet<u64> {
+        let has_key = |slot: &TableSlot| -> Result<bool> {
+            // A table whose first key is in the range need not be read.
+            let Some(start) = start.filter(|&start| start > &slot.meta().smallest[..]) else {
+                return Ok(true);
+            };
+            let (mut run, options) = (Run::new(), ReadOptions::default().with_fill_cache(false));
+            slot.table()?.runs(&options).seek(start, Trailer::FIRST, &mut run, 1)?;
+            Ok(!run.is_empty() && end.is_none_or(|end| run.key(0) < end))
+        };
+        let slots = self
+            .slots
+            .iter()
+            .filter(|slot| slot.meta().overlaps(start, end) && has_key(slot).unwrap_or(true));
+        slots.map(|slot| slot.meta().number).collect()
     }
 
     fn slot(&self, at: Place) -> Option<&TableSlot> {

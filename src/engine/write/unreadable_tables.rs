@@ -76,6 +76,10 @@ impl UnreadableTables {
         tables.iter().find(|(_, table)| is_due(table)).map(|(number, _)| *number)
     }
 
+    pub(crate) fn is_given_up(&self, number: u64) -> bool {
+        std_lock(&self.by_number).get(&number).is_some_and(|table| table.is_given_up)
+    }
+
     /// Records a failed attempt to copy the intact entries of a table. Returns whether to try again.
     pub(crate) fn may_try_again(&self, number: u64, now: Duration) -> bool {
         std_lock(&self.by_number).get_mut(&number).is_some_and(|table| {

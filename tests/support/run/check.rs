@@ -98,6 +98,7 @@ impl World {
         }
         let stats = self.db()?.stats();
         let live: u64 = stats.keyspaces.iter().flat_map(|k| &k.levels).map(|level| level.tables).sum();
+        let live = live + stats.keyspaces.iter().map(|k| k.value_tables).sum::<u64>();
         let prefix = format!("/{DIR}/");
         let files: Vec<String> =
             self.env.files().into_iter().map(|(path, _)| path).filter(|p| p.starts_with(&prefix)).collect();

@@ -5,6 +5,7 @@
 //!
 //! - If the dead bytes exceed their limit, the value tables with the highest share of them are the *victims*. Every merge empties them
 //!   as far as its inputs point into them. If no merge is due, a table is rewritten for that alone.
+//! - If the keyspace no longer keeps values apart, all value tables become victims, pass by pass.
 //! - Every merge also takes the values out of *thin* value tables, of which each table needs only little. That bounds the number of
 //!   files, and of the records that say which table points into which.
 //!
@@ -34,6 +35,9 @@ const PASS: u64 = 8;
 /// A value table is thin if the tables that point into it need, on average, less than 1/`THIN` of the size of a table.
 const THIN: u64 = 32;
 
+/// Among more value tables than this, all that are smaller than a table are thin too. A process can map only so many files.
+const MANY: usize = 4096;
+
 /// The value tables of a version.
 pub(super) struct Garbage<'a> {
     version: &'a Version,
@@ -51,9 +55,12 @@ impl<'a> Garbage<'a> {
         let live = (self.version.bytes() as f64 - dead).max(1.0);
         let is_sparing = self.context.is_quiet || self.context.is_disk_full;
         let limit = live * if is_sparing { AT_REST } else { WHILE_WRITTEN };
-        let victims = match dead > limit {
-            true => self.worst(|values| values.dead() > 0, (dead - limit * GOAL) as u64),
-            false => Vec::new(),
+        let victims = if dead > limit {
+            self.worst(|values| values.dead() > 0, (dead - limit * GOAL) as u64)
+        } else if self.context.options.keeps_values_apart() || self.context.is_disk_full {
+            Vec::new()
+        } else {
+            self.worst(|_| true, u64::MAX)
         };
         let score = if victims.is_empty() { 0.3 } else { (dead / (live * WHILE_WRITTEN)).max(0.3) };
         let own = || {
@@ -65,7 +72,7 @@ impl<'a> Garbage<'a> {
         // Moving a thin table's values frees nothing, and needs room.
         let thin = self.readable().filter(|values| !self.context.is_disk_full && self.is_thin(values));
         let out_of = thin.map(|values| values.meta.number).chain(victims).collect();
-        Some(Pick { choice: pick.choice.with_moves(Moves { out_of, given_up: None }), ..pick })
+        Some(Pick { choice: pick.choice.with_moves(Moves { out_of, ..Moves::default() }), ..pick })
     }
 
     /// Returns the next rewrite that it takes to empty all value tables that are `wanted`.
@@ -78,7 +85,9 @@ impl<'a> Garbage<'a> {
     }
 
     fn is_thin(&self, values: &ValueTable) -> bool {
-        values.live / values.users < self.context.options.compaction.table_bytes() / THIN
+        let table_bytes = self.context.options.compaction.table_bytes();
+        values.live / values.users < table_bytes / THIN
+            || (self.version.values.len() > MANY && values.live < table_bytes)
     }
 
     /// Returns the victims of a pass among the value tables that are `wanted`, worst first. They need not free more than `enough` bytes.
@@ -104,8 +113,8 @@ impl<'a> Garbage<'a> {
     }
 
     fn rewrite(&self, victims: &[u64]) -> Option<Choice> {
-        let moves = Moves { out_of: victims.iter().copied().collect(), given_up: None };
-        Choice::moving_out_of(self.version, *victims.first()?, moves)
+        let moves = Moves { out_of: victims.iter().copied().collect(), ..Moves::default() };
+        Choice::moving_out_of(self.version, *victims.first()?, moves, &self.context.options.compaction)
     }
 
     /// Returns a merge that may find many dead values for what it costs, or a move on the way to one.
@@ -141,13 +150,7 @@ impl<'a> Garbage<'a> {
             return false;
         };
         let share = (sum(newer, |t| t.entries) / sum(older, |t| t.entries).max(1.0)).min(1.0);
-        // Without value tables, the merge rewrites the values too.
-        let whole = if self.context.options.keeps_values_apart() {
-            0.0
-        } else {
-            sum(&merge.inputs, |t| t.pointers.bytes())
-        };
-        let cost = merge.bytes() as f64 + whole;
+        let cost = merge.bytes() as f64;
         sum(older, |t| t.pointers.bytes()) * share >= cost * if self.context.is_quiet { 0.125 } else { 4.0 }
     }
 }

@@ -13,6 +13,7 @@ use super::leveled::Leveled;
 use super::{Choice, Pick, PickContext, Reason, l0, tiered};
 use crate::manifest::{FileMeta, ValueTable, Version};
 use crate::options::CompactionStrategy;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How many tables a step takes from a level below L0.
@@ -28,12 +29,14 @@ pub(crate) struct ManualPlan {
     level: usize,
     /// Tables with this number or a higher one were written after the plan began and need not be rewritten.
     fresh: u64,
+    /// The value tables that had values of the range when the plan began.
+    pub(crate) values: BTreeSet<u64>,
 }
 
 impl ManualPlan {
     /// Creates a plan to compact the range from `start` to `end`. `next_file` is the number of the next new table.
     pub(crate) fn new(start: Option<Vec<u8>>, end: Option<Vec<u8>>, next_file: u64) -> ManualPlan {
-        ManualPlan { start, end, level: 0, fresh: next_file }
+        ManualPlan { start, end, level: 0, fresh: next_file, values: BTreeSet::new() }
     }
 
     /// Returns the next step, or `None` when the range is done. The previous step must have ended or failed.
@@ -51,7 +54,10 @@ impl ManualPlan {
         };
         // Only now is it known which values are dead. All values are rewritten for the whole keyspace, whose compression may have changed.
         let is_whole = self.start.is_none() && self.end.is_none();
-        let wanted = |values: &ValueTable| self.is_stale(&values.meta) && (is_whole || values.dead() > 0);
+        let takes_all = is_whole || !context.options.keeps_values_apart();
+        let wanted = |values: &ValueTable| {
+            self.values.contains(&values.meta.number) && (takes_all || values.dead() > 0)
+        };
         let choice = choice.or_else(|| Garbage::of(version, context).empty(wanted))?;
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
     }

@@ -240,10 +240,17 @@ impl Choice {
         Merge::new(version, inputs, (level, run), u64::MAX).map(Choice::Merge)
     }
 
-    /// Returns a merge that rewrites a table which points into the value table `number`, with these `moves`.
-    pub(crate) fn moving_out_of(version: &Version, number: u64, moves: Moves) -> Option<Choice> {
+    /// Returns a merge that rewrites a table which points into the value table `number`, with these `moves`. Values may come back into
+    /// the table, so it is split at the size that `strategy` wants.
+    pub(crate) fn moving_out_of(
+        version: &Version,
+        number: u64,
+        moves: Moves,
+        strategy: &CompactionStrategy,
+    ) -> Option<Choice> {
         let table = version.tables().find(|table| table.pointers.has(number))?;
-        Some(Choice::rewrite(version, table.number)?.with_moves(moves))
+        let Choice::Merge(merge) = Choice::rewrite(version, table.number)? else { return None };
+        Some(Choice::Merge(Merge { moves, table_bytes: strategy.table_bytes(), ..merge }))
     }
 
     fn with_moves(self, moves: Moves) -> Choice {

@@ -2,6 +2,7 @@
 
 use super::writer::TABLE_BYTES;
 use super::{Error, Repair, Result};
+use crate::entry::is_operand;
 use crate::fs::filename::FileName;
 use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
@@ -93,8 +94,15 @@ impl Repair<'_> {
             }
         }
         // The log may still have entries that the table has lost.
-        let (mut entries, tombstones) = self.log.entries(id, meta.min_seqno..=meta.max_seqno, Some(meta))?;
-        if record.merge_operator.is_some() {
+        let (mut entries, mut tombstones) =
+            self.log.entries(id, meta.min_seqno..=meta.max_seqno, Some(meta))?;
+        if let Some(table) = self.candidates.get(&meta.number).filter(|table| table.is_intact()) {
+            // Only values are lost. The log's other entries were dropped for a reason.
+            entries.retain(|entry| {
+                !is_operand(entry.trailer) && table.has_pointer(&entry.key, entry.trailer.seqno())
+            });
+            tombstones.clear();
+        } else if record.merge_operator.is_some() {
             entries = self.lost_operands(id, file, files)?;
             let what = "its keyspace has a merge operator, so values in its range may lack older operands";
             rewrite.damaged.iter_mut().for_each(|damaged| damaged.what.push(what.to_owned()));

@@ -7,7 +7,7 @@ use crate::Result;
 use crate::entry::Entry as Decoded;
 use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Pointers, ValueTable};
-use crate::remains::{Candidate, DamagedTable, Entry};
+use crate::remains::{Candidate, DamagedTable, Entry, value_among};
 use esker_table::{Slice, Trailer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -82,11 +82,9 @@ impl Values {
             }
             _ => return Some(entry),
         };
-        let (remains, seqno) = (self.remains.get(&to.table)?, entry.trailer.seqno());
-        let of_key = remains[remains.partition_point(|other| other.key < entry.key)..].iter();
-        let mut of_key = of_key.take_while(|other| other.key == entry.key);
-        let found = of_key.find(|other| [seqno, 0].contains(&other.trailer.seqno()))?;
-        let (kind, stored) = Decoded::Value { bytes: &found.value[..], expires_at }.encode();
+        let seqno = entry.trailer.seqno();
+        let value = value_among(self.remains.get(&to.table)?, &entry.key, seqno)?;
+        let (kind, stored) = Decoded::Value { bytes: &value[..], expires_at }.encode();
         Some(Entry { trailer: Trailer::new(seqno, kind), value: Slice::copy_from(&stored), ..entry })
     }
 
