@@ -14,11 +14,12 @@ use crate::{expected, sections};
 use esker_table::footer::Footer;
 use esker_table::key;
 use esker_table::layout::cuts::Cuts;
-use esker_table::layout::lines::Lines;
+use esker_table::layout::lines::{LINE, Lines};
 use esker_table::layout::sections::{Section, Sections};
 use esker_table::layout::tail::Tail;
 use esker_table::layout::tombstones::Loaded;
 use esker_table::layout::verified::Verified;
+use esker_table::slice::prefetch;
 use esker_table::{
     Advice, BlockSource, Found, Fragments, LookupKey, Properties, ReadOptions, Result, Slice, TableCursor,
     TableError, TableReader, Trailer,
@@ -121,6 +122,12 @@ impl PlainTable {
         }
         while low < high {
             let middle = low.midpoint(high);
+            // One of these is compared next. Loading both beside this comparison halves the waits for memory.
+            for next in
+                [low.midpoint(middle), (middle + 1).midpoint(high)].into_iter().filter(|&next| next < high)
+            {
+                self.source.view(self.group(body, next)?.1, 2 * LINE).map(prefetch);
+            }
             if self.compare_at(body, self.group(body, middle)?.1, user_key, trailer, reads)?.is_gt() {
                 high = middle;
             } else {
