@@ -206,7 +206,8 @@ pub struct KeyspaceOptions {
     /// The name of the table format, by level. Existing tables keep their format until a compaction rewrites them.
     ///
     /// - `dict`, the default, compresses each value by itself. A lookup decodes only its value. With zstd, a larger block size,
-    ///   long values or a store that is larger than memory, it compresses as `block` does.
+    ///   values above that size or a store that is larger than memory, it compresses as `block` does. If all levels have `dict`,
+    ///   values of 8 KiB or more are [kept apart](crate#long-values), with the compression of the last level.
     /// - `block` compresses whole blocks. It is slower to read, unless the block cache has the block. It is the default of
     ///   keyspaces that 0.1.0 or 0.1.1 created.
     /// - `plain` is uncompressed. It has the fastest reads from memory, and takes two or three times the space.

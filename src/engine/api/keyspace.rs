@@ -357,6 +357,8 @@ impl Keyspace {
     /// replaced tables are removed. A range, a cursor or a copy of the store that still reads them keeps them. Tables of a
     /// keyspace with [`CompactionStrategy::Fifo`](crate::CompactionStrategy::Fifo) are never merged.
     ///
+    /// [Long values](crate#long-values) of the range may lie in many value tables. Each of them that has a dead value is rewritten whole.
+    ///
     /// # Errors
     /// `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Corruption`, `MissingFile` or `Unsupported` if a table cannot be read.
     ///
