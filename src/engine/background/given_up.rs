@@ -10,6 +10,7 @@ use crate::store::Core;
 use crate::sync::std_try_lock;
 use crate::write::keyspace_state::KeyspaceState;
 use esker_table::Fragments;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// If the program gave up a damaged table, replaces it by a new table with the intact entries. Returns whether a table was
@@ -44,12 +45,21 @@ fn remains_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> O
 /// Rewrites the tables that point into the value table `number`, without the entries whose values are damaged. Returns `false` if that
 /// must be tried again later.
 fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
-    // A merge may read values of the other damaged tables too.
-    let given_up =
-        (keyspace.version().values.iter().filter(|(number, _)| keyspace.unreadable.is_given_up(**number)))
-            .map(|(&number, values)| Some((number, remains_of(core, keyspace, &values.meta)?.entries)))
-            .collect::<Option<_>>();
-    let Some(given_up) = given_up else { return Ok(false) };
+    let (mut given_up, version) = (BTreeMap::new(), keyspace.version());
+    let Some(values) = version.values.get(&number) else { return Ok(true) };
+    let Some(remains) = remains_of(core, keyspace, &values.meta) else { return Ok(false) };
+    given_up.insert(number, remains.entries);
+    // A merge may read values of the other damaged tables too. Their own attempts are not spent here.
+    for (&other, values) in &version.values {
+        if other != number
+            && keyspace.unreadable.is_given_up(other)
+            && let Ok(remains) = Remains::of(&*core.store.env, &core.store.dir, &values.meta, &core.formats)
+        {
+            given_up.insert(other, remains.entries);
+        }
+    }
+    // It would keep replaced tables on disk.
+    drop(version);
     let (moves, strategy) =
         (Moves { out_of: [number].into(), given_up: Arc::new(given_up) }, keyspace.options().compaction);
     while let Some(choice) = Choice::moving_out_of(&keyspace.version(), number, moves.clone(), &strategy) {
@@ -57,7 +67,7 @@ fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Resul
             Err(Error::Closed) => return Ok(false),
             // Another table is damaged too, and must be given up first.
             Err(error) if error.damaged_table().is_some() => {
-                keyspace.unreadable.may_try_again(number, core.store.env.monotonic());
+                keyspace.unreadable.pause(number, core.store.env.monotonic());
                 return Ok(false);
             }
             done => done?,

@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub(super) const LONG: usize = 8 << 10;
 
 /// A value table ends at this size. Space is freed one value table at a time.
-const TABLE_BYTES: u64 = 64 << 20;
+pub(super) const VALUE_TABLE_BYTES: u64 = 64 << 20;
 
 /// The value table that a job is writing.
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl<'a> NewValues<'a> {
         seqno: SeqNo,
         value: &[u8],
     ) -> Result<Place> {
-        if self.bytes >= TABLE_BYTES {
+        if self.bytes >= VALUE_TABLE_BYTES {
             self.close(files)?;
         }
         let table = match &mut self.table {

@@ -1,6 +1,6 @@
 //! [`Pointers`]: the value tables that a table points into. [`ValueTable`]: such a table as a version sees it.
 //!
-//! A long value is written once, to a *value table*: a table in the format `block` that is in no level. The table in the level gets a
+//! A long value is written to a *value table*: a table in the format `block` that is in no level. The table in the level gets a
 //! [pointer](crate::entry::Place), so merges copy only that. A version needs a value table as long as one of its tables points into it.
 //!
 //! ```text

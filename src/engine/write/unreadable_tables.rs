@@ -80,6 +80,11 @@ impl UnreadableTables {
         std_lock(&self.by_number).get(&number).is_some_and(|table| table.is_given_up)
     }
 
+    /// Puts off the replacement of a table, without counting an attempt.
+    pub(crate) fn pause(&self, number: u64, now: Duration) {
+        std_lock(&self.by_number).entry(number).and_modify(|table| table.resume_at = now + PAUSE);
+    }
+
     /// Records a failed attempt to copy the intact entries of a table. Returns whether to try again.
     pub(crate) fn may_try_again(&self, number: u64, now: Duration) -> bool {
         std_lock(&self.by_number).get_mut(&number).is_some_and(|table| {

@@ -6,7 +6,7 @@
 //! - If the dead bytes exceed their limit, the value tables with the highest share of them are the *victims*. Every merge empties them
 //!   as far as its inputs point into them. If no merge is due, a table is rewritten for that alone.
 //! - If the keyspace no longer keeps values apart, all value tables become victims, pass by pass.
-//! - Every merge also takes the values out of *thin* value tables, of which each table needs only little. That bounds the number of
+//! - Without victims, every merge takes the values out of *thin* value tables, of which each table needs only little. That bounds the number of
 //!   files, and of the records that say which table points into which.
 //!
 //! Tables of pointers are small, so their merges cost little, and their sizes say nothing about what they hide. So runs are also merged
@@ -14,7 +14,7 @@
 
 use super::leveled::Leveled;
 use super::{Choice, Merge, Pick, PickContext, Reason, l0, tiered};
-use crate::compaction::Moves;
+use crate::compaction::long_values::{Moves, VALUE_TABLE_BYTES};
 use crate::manifest::{FileMeta, ValueTable, Version};
 use crate::options::CompactionStrategy;
 use std::sync::Arc;
@@ -69,8 +69,9 @@ impl<'a> Garbage<'a> {
             Some(Pick { choice, reason: Reason::Garbage, score })
         };
         let pick = if due.as_ref().is_some_and(|due| due.score >= score) { due } else { own().or(due) }?;
-        // Moving a thin table's values frees nothing, and needs room.
-        let thin = self.readable().filter(|values| !self.context.is_disk_full && self.is_thin(values));
+        // Moving a thin table's values frees nothing, needs room, and would use up what a merge may move of the victims.
+        let takes_thin = victims.is_empty() && !self.context.is_disk_full;
+        let thin = self.readable().filter(|values| takes_thin && self.is_thin(values));
         let out_of = thin.map(|values| values.meta.number).chain(victims).collect();
         Some(Pick { choice: pick.choice.with_moves(Moves { out_of, ..Moves::default() }), ..pick })
     }
@@ -85,7 +86,8 @@ impl<'a> Garbage<'a> {
     }
 
     fn is_thin(&self, values: &ValueTable) -> bool {
-        let table_bytes = self.context.options.compaction.table_bytes();
+        // A full value table must not be thin, or its values would be moved for ever.
+        let table_bytes = self.context.options.compaction.table_bytes().min(VALUE_TABLE_BYTES / 2);
         values.live / values.users < table_bytes / THIN
             || (self.version.values.len() > MANY && values.live < table_bytes)
     }
@@ -124,8 +126,12 @@ impl<'a> Garbage<'a> {
             Choice::Merge(merge) => context.can_run(choice) && self.pays(merge),
             _ => true,
         };
-        if !matches!(context.options.compaction, CompactionStrategy::Leveled { .. }) {
-            return context.is_quiet.then(|| tiered::everything(version))?.filter(pays);
+        match context.options.compaction {
+            CompactionStrategy::Leveled { .. } => {}
+            CompactionStrategy::Tiered { .. } => {
+                return context.is_quiet.then(|| tiered::everything(version))?.filter(pays);
+            }
+            CompactionStrategy::Fifo { .. } => return None,
         }
         let leveled = Leveled::new(version, context);
         if leveled.reshape().is_some() {

@@ -307,6 +307,11 @@ impl Pick {
 
 /// The next compaction of a keyspace, if it needs one.
 pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    let pick = pick_for_levels(version, context);
+    if version.values.is_empty() { pick } else { Garbage::of(version, context).pick(pick) }
+}
+
+fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if let Some(drop) = obsolete::pick(version, context).or_else(|| outlived::pick(version, context)) {
         return Some(drop);
     }
@@ -316,10 +321,9 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         CompactionStrategy::Fifo { .. } => return fifo::pick(version, context),
     };
     let can_run = |pick: &Pick| context.can_run(&pick.choice);
-    let pick = (pick.filter(can_run).or_else(|| lapsed::pick(version, context)))
+    (pick.filter(can_run).or_else(|| lapsed::pick(version, context)))
         .or_else(|| sought::pick(version, context))
-        .or_else(|| quiet::pick(version, context).filter(can_run));
-    if version.values.is_empty() { pick } else { Garbage::of(version, context).pick(pick) }
+        .or_else(|| quiet::pick(version, context).filter(can_run))
 }
 
 /// Returns the compaction debt: how many bytes must be rewritten before the levels meet the strategy's targets. A large debt
