@@ -94,6 +94,8 @@ impl Campaign {
     fn measure(&self, peer: PeerName, workload: Workload) -> Result<Measured> {
         let own = self.dir.join(peer.name()).join("run");
         let dir = match workload.start_in(self.case.tree) {
+            // Esker merges tables that seeks meet, and that must not help a later measurement.
+            Start::Loaded if peer.name().starts_with("esker") => link_tables(&self.loaded(peer), own)?,
             Start::Loaded => self.loaded(peer),
             Start::Empty => empty(own)?,
             Start::Copied => {
@@ -170,6 +172,19 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
             to,
         ],
     )
+}
+
+/// Copies a store of Esker. Tables never change, so the copy shares them.
+fn link_tables(from: &Path, to: PathBuf) -> Result<PathBuf> {
+    let to = empty(to)?;
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        match Path::new(&name).extension().is_some_and(|kind| kind == "sst") {
+            true => fs::hard_link(from.join(&name), to.join(&name))?,
+            false => drop(fs::copy(from.join(&name), to.join(&name))?),
+        }
+    }
+    Ok(to)
 }
 
 fn run(program: &str, arguments: &[&OsStr]) -> Result<()> {

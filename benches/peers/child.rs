@@ -5,7 +5,7 @@ use crate::files;
 use crate::latency::Quantiles;
 use crate::measured::Measured;
 use crate::pace::longfill;
-use crate::peer::{Peer, PeerName, Result, Setup};
+use crate::peer::{Order, Peer, PeerName, Result, Setup};
 use crate::spent::Spent;
 use crate::work::{Scale, work};
 use crate::workload::{Start, Tree, Workload};
@@ -37,6 +37,10 @@ pub(crate) fn measure(
     let records = scale.dataset()?;
     let before_opening = Spent::now();
     let (store, opened) = open(peer, dir, setup)?;
+    // A scan fills the store's cache and touches its pages, as a long run would have done.
+    if memory_limit_mib.is_none() && workload.start() == Start::Loaded && !workload.is_one_pass() {
+        store.scan(&[], Order::Forwards, &mut |_, _| true)?;
+    }
     let before = if workload == Workload::Reopen { before_opening } else { Spent::now() };
     let syncs_before = store.syncs();
     let watch = MemoryWatch::start();

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Workload {
     /// Writes every record, in order.
     Fillseq,
-    /// Writes every record once, in random order, and waits for background work.
+    /// Writes every record once, in random order. The rate leaves out the background work that follows.
     Fillrandom,
     /// Writes every record once, in random order, with two threads.
     Fillrandom2,
@@ -18,7 +18,7 @@ pub(crate) enum Workload {
     Fillbatch100,
     /// Writes random records again.
     Overwrite,
-    /// Writes every record three times, in batches of 100, and waits for background work.
+    /// Writes every record three times, in batches of 100. The rate leaves out the background work that follows.
     Overwrite3,
     /// Deletes every record once, in random order.
     Deleterandom,

@@ -71,10 +71,10 @@ impl Peer for Esker {
 
     fn settle(&self) -> Result<()> {
         self.db.flush()?;
-        // A compaction that follows from another starts at once. One that waited for the end of the writes may start up to three
+        // A compaction that follows from another starts at once. One that waited for the end of the writes may start up to six
         // seconds later.
         let mut quiet = 0;
-        while quiet < 4 * QUIET_LOOKS {
+        while quiet < 13 * QUIET_LOOKS / 2 {
             std::thread::sleep(LOOK);
             quiet = if self.compactions.load(Ordering::Acquire) == 0 { quiet + 1 } else { 0 };
         }

@@ -20,7 +20,8 @@ enum Opened {
 impl Rocks {
     pub(super) fn open(dir: &Path, setup: Setup) -> Result<Rocks> {
         let mut tables = BlockBasedOptions::default();
-        tables.set_block_cache(&Cache::new_lru_cache(setup.cache));
+        let cache = Cache::new_lru_cache(setup.cache);
+        tables.set_block_cache(&cache);
         tables.set_block_size(4 << 10);
         tables.set_bloom_filter(10.0, false);
         let mut options = Options::default();
@@ -30,6 +31,7 @@ impl Rocks {
         options.set_compression_type(DBCompressionType::Lz4);
         options.set_max_background_jobs(2);
         options.set_enable_blob_files(setup.large_values);
+        options.set_blob_cache(&cache);
         options.set_enable_blob_gc(setup.large_values);
         options.set_blob_compression_type(DBCompressionType::Lz4);
         if setup.extra == Some(Extra::Counters) {
