@@ -347,15 +347,15 @@ fn a_value_table_that_cannot_be_opened_keeps_its_values_when_it_is_given_up() {
 #[test]
 fn values_come_back_by_themselves_in_small_steps() {
     let plain = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
-    for options in
-        [plain, KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 2 * LIVE })]
-    {
+    // The steps follow the size of tables, and FIFO's are larger than this store.
+    let fifo = KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 2 * LIVE });
+    for (options, most) in [(plain, LIVE / 10), (fifo, LIVE)] {
         let store = Store::filled(leveled());
         store.db.set_options(options).unwrap();
         let mut written = store.db.stats().compaction_bytes;
         while store.db.step_background().unwrap() {
             let before = std::mem::replace(&mut written, store.db.stats().compaction_bytes);
-            assert!(written - before < LIVE / 2, "{} bytes in one step", written - before);
+            assert!(written - before < most, "{} bytes in one step", written - before);
         }
         assert!(store.value_tables() == 0 && content(&store.db) == store.content);
     }
