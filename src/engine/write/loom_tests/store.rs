@@ -212,6 +212,8 @@ impl Store {
             range_tombstones: 0,
             created_millis: 0,
             half_expired_at: None,
+            pointers: Default::default(),
+            value_bytes: None,
             own: true,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
