@@ -180,15 +180,15 @@ impl LevelCursor {
     }
 
     /// The fast path of a forward scan. Moves to the next entry if it is in the current batch, is a put that `snapshot` sees, has
-    /// a different key, and that key `is_near`. Otherwise returns `false` without moving.
-    #[inline]
-    pub(crate) fn next_value(&mut self, snapshot: SeqNo, is_near: impl Fn(&[u8]) -> bool) -> bool {
+    /// a different key, and is below `upper`. Otherwise returns `false` without moving.
+    #[inline(always)]
+    pub(crate) fn next_value(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
         let next = self.at + 1;
         if next >= self.run.len() || !is_visible_value(self.run.trailer(next), snapshot) {
             return false;
         }
         let key = self.run.key(next);
-        if is_same_key(self.run.key(self.at), key) || !is_near(key) {
+        if is_same_key(self.run.key(self.at), key) || upper.is_some_and(|upper| key >= upper) {
             return false;
         }
         self.at = next;
@@ -198,7 +198,7 @@ impl LevelCursor {
     /// The fast path of a backward scan. Moves to the previous entry if the current batch shows that it is the newest version of
     /// its key, is a put that `snapshot` sees, and its key `is_near`. Otherwise returns `false` without moving. The current
     /// entry must be the newest version of its key.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn prev_value(&mut self, snapshot: SeqNo, is_near: impl Fn(&[u8]) -> bool) -> bool {
         if self.at < 2 || !is_visible_value(self.run.trailer(self.at - 1), snapshot) {
             return false;

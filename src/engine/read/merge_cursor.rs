@@ -139,38 +139,51 @@ impl MergeCursor {
         self.place(false, |s| s.seek_before(user_key, trailer))
     }
 
-    /// Returns the source of the current entry if it is a sorted run, and the nearest key of all other sources. Before that key, the
-    /// run can step as if it were alone. Returns `None` if that is unlikely to happen.
-    #[inline(always)]
+    /// The merge's only source, if it has just one and that is a sorted run.
+    #[inline]
+    fn only_run(&mut self) -> Option<&mut LevelCursor> {
+        match &mut self.sources[..] {
+            [Source::Level(run)] => Some(run),
+            _ => None,
+        }
+    }
+
+    /// The source of the current entry if it is a sorted run among others, and the key of its rival. Before that key, the run can step
+    /// as if it were alone. `None` if it is unlikely to.
+    #[inline]
     fn leading_run(&mut self) -> Option<(&mut LevelCursor, Option<&[u8]>)> {
-        let rival = match self.sources.len() {
-            1 => return if let Source::Level(run) = &mut self.sources[0] { Some((run, None)) } else { None },
-            2 => 1 - self.top,
-            _ => self.rival?,
-        };
+        let rival = if self.sources.len() == 2 { 1 - self.top } else { self.rival? };
         match self.sources.get_disjoint_mut([self.top, rival]) {
             Ok([Source::Level(run), other]) => Some((run, self.heads[rival].live.then(|| other.key()))),
             _ => None,
         }
     }
 
-    /// Tries the fast path [`LevelCursor::next_value`]. Returns `false` if the cursor has not moved. The cursor must be valid and go
-    /// forwards.
+    /// Tries the fast path [`LevelCursor::next_value`] if the only source is a sorted run. Otherwise returns `false` without
+    /// moving. The cursor must be valid and go forwards.
     #[inline]
     pub(crate) fn next_in_run(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
         debug_assert!(self.forward && self.valid());
-        self.leading_run().is_some_and(|(run, rival)| {
-            run.next_value(snapshot, |key| {
-                rival.is_none_or(|rival| key < rival) && upper.is_none_or(|upper| key < upper)
-            })
-        })
+        self.only_run().is_some_and(|run| run.next_value(snapshot, upper))
     }
 
-    /// Tries the fast path [`LevelCursor::prev_value`]. Returns `false` if the cursor has not moved. The cursor must be valid and go
-    /// backwards.
+    /// The same for a run among other sources. It is a method of its own, so that the loop of a scan of one run stays short.
+    pub(crate) fn next_before_rival(&mut self, snapshot: SeqNo, upper: Option<&[u8]>) -> bool {
+        self.leading_run()
+            .is_some_and(|(run, rival)| run.next_value(snapshot, rival.into_iter().chain(upper).min()))
+    }
+
+    /// Tries the fast path [`LevelCursor::prev_value`] if the only source is a sorted run. Otherwise returns `false` without
+    /// moving. The cursor must be valid and go backwards.
     #[inline]
     pub(crate) fn prev_in_run(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         debug_assert!(!self.forward && self.valid());
+        self.only_run()
+            .is_some_and(|run| run.prev_value(snapshot, |key| lower.is_none_or(|lower| key >= lower)))
+    }
+
+    /// The same for a run among other sources.
+    pub(crate) fn prev_after_rival(&mut self, snapshot: SeqNo, lower: Option<&[u8]>) -> bool {
         self.leading_run().is_some_and(|(run, rival)| {
             run.prev_value(snapshot, |key| {
                 rival.is_none_or(|rival| key > rival) && lower.is_none_or(|lower| key >= lower)
@@ -181,9 +194,10 @@ impl MergeCursor {
     /// Whether the current entry is known to be the newest of its key. The cursor must be valid and go backwards.
     #[inline]
     pub(crate) fn is_first_of_key(&mut self) -> bool {
-        self.leading_run().is_some_and(|(run, rival)| {
-            run.is_first_of_key() && rival.is_none_or(|rival| !is_same_key(rival, run.key()))
-        })
+        self.only_run().is_some_and(|run| run.is_first_of_key())
+            || self.leading_run().is_some_and(|(run, rival)| {
+                run.is_first_of_key() && rival.is_none_or(|rival| !is_same_key(rival, run.key()))
+            })
     }
 
     /// Moves to the next entry. From before the first entry it moves to the first entry. After the last entry it does

@@ -247,6 +247,11 @@ impl VisibleCursor {
 
     fn next_in_merge(&mut self) -> Result<bool> {
         match &self.position {
+            Position::Forward
+                if self.is_plain && self.merge.next_before_rival(self.point.seqno, self.bounds.upper()) =>
+            {
+                return Ok(true);
+            }
             Position::Forward | Position::Resolved => return self.next_forward(),
             Position::Backward => put(&mut self.key, self.merge.key()),
             Position::Copied => {}
@@ -295,6 +300,11 @@ impl VisibleCursor {
             Position::Forward | Position::Resolved => {
                 put(&mut self.key, self.merge.key());
                 self.turn(false)?;
+            }
+            Position::Backward
+                if self.is_plain && self.merge.prev_after_rival(self.point.seqno, self.bounds.lower()) =>
+            {
+                return Ok(true);
             }
             Position::Backward => {
                 self.step(false)?;
