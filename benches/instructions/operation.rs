@@ -3,7 +3,7 @@
 use crate::Result;
 use crate::record::{Record, VALUE_LEN, record};
 use crate::store::{self, Layout, RECORDS};
-use esker::Keyspace;
+use esker::{Keyspace, Slice, Typed};
 use std::fmt;
 use std::hint::black_box;
 use std::path::Path;
@@ -25,6 +25,8 @@ enum Action {
     Seek,
     /// Moves a cursor to the next record, in a scan of all records.
     Next,
+    /// Takes the next pair of a range over all records.
+    Range,
 }
 
 /// An operation on a keyspace. `Display` gives its name.
@@ -32,6 +34,8 @@ enum Action {
 pub(crate) struct Operation {
     layout: Layout,
     action: Action,
+    /// Whether the keys are pairs of numbers, instead of bytes.
+    is_typed: bool,
 }
 
 /// Whether a pass is counted.
@@ -47,10 +51,10 @@ impl Operation {
     /// All operations. Writes do not reach tables, so they are counted in one keyspace only.
     pub(crate) fn all() -> impl Iterator<Item = Operation> {
         let reads = [Action::GetHit, Action::GetMiss, Action::Seek, Action::Next];
-        let put = Operation { layout: Layout::Default, action: Action::Put };
-        let reads =
-            Layout::ALL.into_iter().flat_map(move |layout| reads.map(|action| Operation { layout, action }));
-        std::iter::once(put).chain(reads)
+        let of = |layout, is_typed| move |action| Operation { layout, action, is_typed };
+        let reads = Layout::ALL.into_iter().flat_map(move |layout| reads.map(of(layout, false)));
+        let typed = [Action::Put, Action::GetHit, Action::Range].map(of(Layout::Default, true));
+        [Action::Put, Action::Range].map(of(Layout::Default, false)).into_iter().chain(reads).chain(typed)
     }
 
     /// Opens what the operation needs. `dir` has the store that is read.
@@ -59,7 +63,7 @@ impl Operation {
             Action::Put => store::empty().map(|(own, keyspace)| (Some(own), keyspace))?,
             _ => (None, store::open(dir, self.layout)?),
         };
-        Ok(Stage { keyspace, action: self.action, _own: own })
+        Ok(Stage { keyspace, action: self.action, is_typed: self.is_typed, _own: own })
     }
 }
 
@@ -71,8 +75,9 @@ impl fmt::Display for Operation {
             Action::Put => "put",
             Action::Seek => "seek",
             Action::Next => "next",
+            Action::Range => "range",
         };
-        write!(f, "{}/{action}", self.layout.name())
+        write!(f, "{}/{action}", if self.is_typed { "typed" } else { self.layout.name() })
     }
 }
 
@@ -81,6 +86,7 @@ pub(crate) struct Stage {
     // Must be dropped before its directory.
     keyspace: Keyspace,
     action: Action,
+    is_typed: bool,
     _own: Option<TempDir>,
 }
 
@@ -99,12 +105,32 @@ impl Stage {
     /// Runs the operation with each record. Returns how often it ran.
     pub(crate) fn run(&self, records: &[Record]) -> Result<u64> {
         match self.action {
+            _ if self.is_typed => self.run_typed(records),
+            Action::Range => iterate(self.keyspace.range(..)),
             Action::GetHit => self.get(records, records.len()),
             Action::GetMiss => self.get(records, 0),
             Action::Put => self.put(records),
             Action::Seek => self.seek(records),
             Action::Next => self.scan(),
         }
+    }
+
+    /// Does what a put, a get or a range does with bytes.
+    fn run_typed(&self, records: &[Record]) -> Result<u64> {
+        let keyspace = Typed::<(u64, u64), [u8]>::assume(self.keyspace.clone());
+        if self.action == Action::Range {
+            return iterate(keyspace.range(..));
+        }
+        let mut bytes = 0;
+        for (key, value) in records {
+            let key = u128::from_be_bytes(*key);
+            let key = black_box(((key >> 64) as u64, key as u64));
+            bytes += match self.action {
+                Action::Put => keyspace.put(key, value).map(|()| value.len())?,
+                _ => keyspace.get(key)?.map_or(0, |value| black_box(&value).len()),
+            };
+        }
+        check(bytes, records.len()).map(|()| records.len() as u64)
     }
 
     /// Looks up every key. `expected` of them must exist.
@@ -152,6 +178,15 @@ impl Stage {
         check(bytes, RECORDS as usize)?;
         Ok(records)
     }
+}
+
+/// Takes all pairs of a range over the whole keyspace.
+fn iterate<K>(pairs: impl Iterator<Item = esker::Result<(K, Slice)>>) -> Result<u64> {
+    let mut bytes = 0;
+    for pair in pairs {
+        bytes += black_box(&pair?).1.len();
+    }
+    check(bytes, RECORDS as usize).map(|()| RECORDS)
 }
 
 /// Fails unless `bytes` is the total length of this many values. Otherwise the wrong thing was counted.

@@ -116,7 +116,7 @@ pub enum Error {
         /// Its length in bytes.
         len: usize,
     },
-    /// A batch with several operations is larger than [`Db::max_batch_bytes`]: half of the memory budget, at most 2 GiB.
+    /// A batch with several operations is larger than [`Db::max_batch_bytes`], and cannot be written as a large commit.
     ///
     /// [`Db::max_batch_bytes`]: crate::Db::max_batch_bytes
     BatchTooLarge {
@@ -149,6 +149,22 @@ pub enum Error {
         /// The key.
         key: Vec<u8>,
         /// What is wrong, and what to do.
+        what: String,
+    },
+    /// A keyspace was opened with other [types](crate::Typed) than it was made with.
+    WrongTypes {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The types that it was made with, as in `u64 -> text`, or `no types`.
+        recorded: String,
+        /// The types that the program gave.
+        given: String,
+    },
+    /// A key or a value of a [typed keyspace](crate::Typed) is not of its type.
+    Undecodable {
+        /// The bytes of the key.
+        key: Vec<u8>,
+        /// What is wrong.
         what: String,
     },
     /// Another write, or an expiry, changed what a transaction had read. The transaction wrote nothing. Run it again.
@@ -206,6 +222,14 @@ impl Error {
         Error::Invalid { option, what: what.into() }
     }
 
+    /// The error for a reader whose store is no longer the one that it has opened.
+    pub(crate) fn replaced(dir: &Path) -> Error {
+        Error::invalid(
+            "catch_up",
+            format!("the store in {} was repaired or replaced; open it again", dir.display()),
+        )
+    }
+
     /// The error for a caught panic.
     pub(crate) fn panicked(who: &'static str, panic: &(dyn Any + Send)) -> Error {
         let text = panic.downcast_ref::<&str>().copied();
@@ -228,6 +252,12 @@ impl Error {
     pub fn is_out_of_space(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, Error::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
+    }
+
+    /// Whether a removal may have failed only because a reader in another process has the file mapped. Windows refuses it then.
+    pub(crate) fn may_be_held_by_reader(&self) -> bool {
+        cfg!(windows)
+            && matches!(self, Error::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
     }
 
     /// Whether a file is damaged or missing.
@@ -295,7 +325,7 @@ impl fmt::Display for Error {
             }
             Error::BatchTooLarge { len, max } => write!(
                 f,
-                "a batch of {len} bytes is too large; with this memory budget the limit is {max} bytes: split the batch or raise the budget"
+                "a batch of {len} bytes is too large: a write that must not wait, or one to a store with a size limit, may have {max} bytes with this memory budget; split the batch"
             ),
             Error::Full { needed, max } => write!(
                 f,
@@ -308,6 +338,11 @@ impl fmt::Display for Error {
             Error::Unmergeable { key, what } => {
                 write!(f, "the operands of the key `{}` cannot be applied: {what}", shown(key))
             }
+            Error::WrongTypes { keyspace, recorded, given } => write!(
+                f,
+                "keyspace `{keyspace}` was made with `{recorded}`, not `{given}`; give those types, or use `Typed::assume`"
+            ),
+            Error::Undecodable { key, what } => write!(f, "the key `{}` cannot be read: {what}", shown(key)),
             Error::Conflict { keyspace, key } => write!(
                 f,
                 "`{}` in keyspace `{keyspace}` has changed since the transaction read it; run the transaction again",

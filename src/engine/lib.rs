@@ -5,83 +5,117 @@
 //! | task | see |
 //! |---|---|
 //! | open a store and set its options | [`Db::open`], [`Builder`] |
+//! | read a store that another process writes | [`Db::open_reader`], [`Db::catch_up`] |
 //! | keep a store or a cache in memory | [`Db::in_memory`], [`Builder::in_memory_limited`] |
 //! | use several keyspaces in a store | [`Db::keyspace_or_create`], [`Keyspace`] |
-//! | write, one by one or atomically | [`Keyspace::put`], [`Keyspace::delete`], [`Keyspace::delete_range`], [`WriteBatch`] |
-//! | read and write without losing another thread's write | [`Db::transaction`], [`Transaction`], [`Keyspace::update`], [`Keyspace::merge`] |
-//! | let an entry expire | [`Keyspace::put_expiring`] |
-//! | choose the durability of a write, and wait for it | [`Durability`], [`Db::submit`], [`Db::barrier`], [`Commit`] |
-//! | read | [`Keyspace::get`], [`Keyspace::range`], [`Range::after`], [`Cursor`], [`Snapshot`] |
-//! | load sorted data in bulk | [`Keyspace::ingest`] |
-//! | choose how data is stored and when it expires | [`KeyspaceOptions`], [`Keyspace::set_options`] |
-//! | choose when tables are merged, and add table formats | [`CompactionStrategy`], [`Builder::table_format`] |
-//! | add code to flushes and compactions | [`Fold`], [`CompactionFilter`], [`Collector`], [`View`] |
-//! | copy and observe a store | [`Db::checkpoint`], [`Db::stats`], [`EventListener`] |
+//! | use keys and values with types | [`Db::typed_keyspace`], [`Typed`] |
+//! | read | [`Readable`], [`Range::after`], [`Cursor`], [`Snapshot`] |
+//! | write, one by one or atomically | [`Writable`], [`WriteBatch`] |
+//! | read and write without losing another thread's write | [`Db::transaction`], [`Transaction`], [`Atomic`], [`Keyspace::merge`] |
+//! | name a keyspace in a snapshot, a transaction or a batch | [`scope`] |
+//! | let an entry expire | [`Keyspace::put_expiring`], [`Atomic::set_expiry`], [`Atomic::increment`] |
+//! | choose the durability of a write, and wait for it | [`Durability`], [`Keyspace::with`], [`Db::submit`], [`Db::barrier`] |
+//! | load data in bulk | [`Keyspace::ingest`], [`Db::pause_compaction`], [`WriteOptions::unlogged`] |
+//! | choose how data is stored and when it expires | [`KeyspaceOptions`], [`Keyspace::set_options`], [`options`] |
+//! | add table formats, or code to flushes and compactions | [`Builder::table_format`], [`hooks`] |
+//! | share memory and threads among stores | [`memory::Pool`] |
+//! | observe a store | [`Db::stats`], [`stats`] |
 //! | follow the writes to a store | [`Db::changes`], [`Db::keep_changes`], [`Keyspace::watch`] |
-//! | back up and restore a store | [`Db::backup`], [`Backups`] |
-//! | check, repair and inspect a store | [`Db::verify`], [`repair`], [`inspect`] |
+//! | copy, back up, check and repair a store | [`Db::checkpoint`], [`Db::backup`], [`Db::verify`], [`tools`] |
 
 #![deny(unsafe_code)]
 
 mod api;
 mod background;
-mod changes;
+pub mod changes;
 mod compaction;
 mod entry;
 mod error;
 mod event;
 mod expiry;
 mod fs;
-mod hooks;
+mod hook;
+mod image;
 mod in_memory;
 mod manifest;
 mod memtable;
 mod metrics;
 pub mod operator;
-mod options;
+pub mod options;
 mod pin;
 mod read;
 mod record;
 mod remains;
 mod retention;
+pub mod scope;
 mod store;
 mod sync;
 mod tables;
-mod tools;
+#[cfg(feature = "testing")]
+pub mod testing;
+pub mod tools;
 mod transaction;
+pub mod typed;
 mod wal;
 mod write;
 
+pub use api::{Builder, Db, IngestWriter, Keyspace, Snapshot};
 pub use error::{Error, Result};
 pub use esker_table::Slice;
-pub use esker_table::codec::Compression;
 pub use esker_table::key::{MAX_KEY_LEN, MAX_VALUE_LEN};
-pub use fs::{Background, DirLock, Env, LocalEnv, LockMode, LockState, SpareTime, WritableFile};
-pub use hooks::{
-    Collector, CollectorFactory, CompactionFilter, EntryCount, FilterDecision, Fold, Folded, Shadow,
-};
-#[cfg(feature = "testing")]
-pub mod testing;
-
-pub use api::{
-    Builder, Db, IngestWriter, Keyspace, KeyspaceStats, LevelStats, Snapshot, Stats, TableInfo, Unflushed,
-    UnflushedEntry, UnreadableTable, View,
-};
-pub use changes::{Change, ChangeBatch, ChangeKind, Changes, Subscription};
-pub use event::{Event, EventListener};
 pub use expiry::Expiry;
-pub use in_memory::{Eviction, MemoryUsage};
-pub use options::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, Recovery, TableIo};
+#[doc(inline)]
+pub use options::{Durability, KeyspaceOptions};
 pub use read::{Cursor, KeyRange, Range, ReadOptions};
-pub use remains::DamagedTable;
-pub use store::{DEFAULT_KEYSPACE_NAME, MIN_MEMORY_BUDGET, RecoveryReport};
-pub use tools::{
-    BackupCheck, BackupReport, BackupSource, Backups, ClusterBackup, DamagedLog, Generation, InspectOptions,
-    Inspected, RepairOptions, RepairReport, VerifyReport, inspect, repair,
+pub use scope::atomic::Atomic;
+pub use scope::readable::Readable;
+pub use scope::writable::Writable;
+pub use store::{DEFAULT_KEYSPACE_NAME, MIN_MEMORY_BUDGET};
+pub use transaction::{Isolation, Transaction, TransactionOptions};
+pub use typed::keyspace::Typed;
+pub use write::{Commit, WriteBatch, WriteOptions};
+
+/// The environment of a store: its files, its clock and its threads. Implement [`Env`] to replace them.
+pub mod env {
+    pub use crate::fs::{Background, DirLock, Env, LocalEnv, LockMode, LockState, WritableFile};
+}
+
+/// Code that runs in flushes and compactions, and the views of a keyspace that such code needs.
+///
+/// The engine usually calls hooks on its background threads, which run at a low priority. So a hook should not hold a lock that other
+/// threads wait for.
+pub mod hooks {
+    pub use crate::api::{TableInfo, Unflushed, UnflushedEntry, View};
+    pub use crate::hook::*;
+}
+
+/// Limits of memory: for a store in memory, and for many stores together.
+pub mod memory {
+    pub use crate::background::Pool;
+    pub use crate::in_memory::{Eviction, MemoryUsage};
+}
+
+/// What a store tells about itself: statistics, events and reports.
+pub mod stats {
+    pub use crate::api::{KeyspaceStats, LevelStats, Stats, UnreadableTable};
+    pub use crate::event::{Event, EventListener};
+    pub use crate::store::RecoveryReport;
+    pub use crate::wal::TornLog;
+}
+
+// Released programs find these names here.
+#[doc(hidden)]
+pub use {
+    changes::{Change, ChangeBatch, ChangeKind, Changes, Subscription},
+    env::*,
+    fs::SpareTime,
+    hooks::*,
+    memory::{Eviction, MemoryUsage},
+    options::{ByLevel, CompactionStrategy, Compression, Recovery, TableIo},
+    scope::{CommitFuture, TransactionRange},
+    stats::*,
+    tools::*,
 };
-pub use transaction::{Transaction, TransactionOptions, TransactionRange};
-pub use wal::TornLog;
-pub use write::{Commit, CommitFuture, WriteBatch, WriteOptions};
 
 /// Makes the example in the repository's README a test.
 #[cfg(doctest)]

@@ -7,10 +7,10 @@ pub(crate) use chosen::Chosen;
 pub(crate) use lent::Lent;
 
 use crate::error::{Error, Result};
-use crate::hooks::{CollectorFactory, CompactionFilter, Fold};
+use crate::hook::{CollectorFactory, CompactionFilter, Fold};
 use crate::operator::{MergeOperator, has_reserved_name};
 use chosen::SetOptions;
-use esker_table::codec::Compression;
+pub use esker_table::codec::Compression;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub enum Recovery {
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
-/// use esker::{CompactionStrategy, KeyspaceOptions};
+/// use esker::{KeyspaceOptions, options::CompactionStrategy};
 /// let events = KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: 1 << 30 });
 /// db.create_keyspace("events", events)?;
 /// let writes = KeyspaceOptions::new().compaction(CompactionStrategy::tiered());
@@ -142,7 +142,7 @@ impl fmt::Display for CompactionStrategy {
 /// An option with one value for each LSM level. The last value applies to all deeper levels.
 ///
 /// ```
-/// use esker::{ByLevel, Compression};
+/// use esker::options::{ByLevel, Compression};
 /// let choice = ByLevel::levels([Compression::None, Compression::Lz4]);
 /// assert_eq!((choice.at(0), choice.at(6)), (&Compression::None, &Compression::Lz4));
 /// ```
@@ -191,7 +191,7 @@ impl<T> ByLevel<T> {
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
-/// use esker::{ByLevel, Compression, KeyspaceOptions};
+/// use esker::{KeyspaceOptions, options::{ByLevel, Compression}};
 /// use std::time::Duration;
 /// let sessions = KeyspaceOptions::new()
 ///     .compression(ByLevel::all(Compression::Lz4))
@@ -479,7 +479,7 @@ impl KeyspaceOptions {
 /// `kind` and `keep_unreadable`.
 ///
 /// ```
-/// use esker::{CompactionStrategy, KeyspaceOptions};
+/// use esker::{KeyspaceOptions, options::CompactionStrategy};
 /// let options = KeyspaceOptions::new().block_bytes(8192).compaction(CompactionStrategy::Fifo { max_bytes: 1 << 30 });
 /// assert_eq!(options.to_string(), "block_bytes 8192, compaction fifo max_bytes=1073741824");
 /// ```

@@ -7,23 +7,26 @@ use crate::{imports, is_test_file, production, sources};
 const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine",
-        "entry hooks metrics sync < error expiry operator pin < event fs memtable options < record < \
-         manifest wal < tables < read remains < compaction < write < retention < store < background < \
-         in_memory < api < changes tools transaction",
+        "entry hook metrics sync < error expiry operator pin < event fs memtable options < record < \
+         manifest wal < image tables < read remains < compaction < write < retention < store < background < \
+         in_memory < api < changes tools transaction < scope < typed",
     ),
-    ("src/engine/store", "directory settings < recorded < recovery < core < ttl < open"),
+    ("src/engine/store", "directory settings < recorded < recovery < reader < core < ttl < catch_up < open"),
     (
         "src/engine/background",
-        "new_tables < flush space < run < given_up < outdated scheduler < purge < steps < threads",
+        "new_tables < flush space < run < given_up < outdated scheduler < purge < steps < threads < pool",
     ),
     ("src/engine/in_memory", "usage < sizes < limit"),
     (
         "src/engine/api",
-        "handle stats view < ingest < keyspace < damaged snapshot writes < db < builder definitions < \
-         in_memory",
+        "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < db < builder \
+         compactions definitions < in_memory reader",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
-    ("src/engine/transaction", "own_range_deletes < own_writes retry writes < range single_key < reads"),
+    ("src/engine/transaction", "options own_range_deletes < own_writes retry writes < range < cursor reads"),
+    ("src/engine/scope", "moves scoped < readable writable < atomic"),
+    ("src/engine/typed", "value < json key < pairs prefix < keyspace < changes"),
+    ("src/engine/image", "frozen < capture"),
     ("src/engine/tools", "checkpoint inspect repair < verify < backup"),
     (
         "src/engine/tools/backup",

@@ -25,6 +25,7 @@ mod closing;
 mod flushing;
 mod full_disk;
 mod hanging_sync;
+mod large_commits;
 mod rotation;
 mod script;
 mod torn_tail;

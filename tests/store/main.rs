@@ -8,6 +8,7 @@ mod backup;
 #[path = "../changes/mod.rs"]
 mod changes;
 mod checkpoints;
+mod controls;
 mod drops;
 mod features;
 mod going_back;
@@ -15,14 +16,17 @@ mod in_memory;
 mod instants;
 mod keyspaces;
 mod kinds;
+mod long_commits;
 mod long_values;
 mod old_tables;
 mod operators;
 mod panics;
 mod queue;
+mod readers;
 mod room;
 mod space;
 mod transactions;
+mod typed;
 
 use esker::{
     ByLevel, Commit, CompactionStrategy, Compression, Cursor, Db, Durability, Error, Event, Keyspace,
@@ -30,6 +34,10 @@ use esker::{
 };
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
+
+fn ordered_key(i: u64) -> [u8; 8] {
+    i.to_be_bytes()
+}
 
 fn key(i: u64) -> [u8; 8] {
     i.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes()

@@ -117,7 +117,6 @@ fn a_refused_write_leaves_the_rest_of_the_transaction() {
     let tx = db.begin();
     tx.put("kept", "").unwrap();
     assert!(matches!(tx.put(vec![0; 70_000], ""), Err(Error::KeyTooLong { .. })));
-    assert!(matches!(tx.put("large", vec![0; db.max_batch_bytes()]), Err(Error::BatchTooLarge { .. })));
     assert!(matches!(tx.merge("k", ""), Err(Error::Invalid { option: "merge", .. })));
     assert!(matches!(tx.put_in(&other, "k", ""), Err(Error::Invalid { option: "keyspace", .. })));
     assert!(matches!(tx.range_in(&other, ..).next(), Some(Err(Error::Invalid { option: "keyspace", .. }))));

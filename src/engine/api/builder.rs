@@ -1,6 +1,7 @@
 //! [`Builder`]: the options for opening a store.
 
 use super::Db;
+use crate::background::Pool;
 use crate::error::Result;
 use crate::event::EventListener;
 use crate::fs::Env;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 #[must_use = "a builder does nothing until `open`"]
 pub struct Builder {
     pub(crate) settings: Settings,
+    pub(super) pool: Option<Pool>,
 }
 
 impl Db {
@@ -73,8 +75,8 @@ impl Builder {
         self
     }
 
-    /// Opens the store for reading only. The log is replayed in memory, and nothing on disk changes. Several readers may
-    /// have a store open at once, but not while a writer has it open. Default false.
+    /// Opens the store for reading only, and locks writers out. The log is replayed in memory, and nothing on disk changes. Several
+    /// programs may do so at once. To read beside a writer, use [`open_reader`](Builder::open_reader). Default false.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -91,7 +93,7 @@ impl Builder {
 
     /// The memory budget in bytes. Memtables get at most half of it. The block cache gets a quarter, plus the unused part of
     /// the memtables' half. Compaction and open tables get the rest. Memory maps of files belong to the operating system and do
-    /// not count. A batch may take up to half of the budget, and at most 2 GiB. Default 256 MiB, at least
+    /// not count. A commit above half of the budget is [a large one](crate#large-commits). Default 256 MiB, at least
     /// [`MIN_MEMORY_BUDGET`](crate::MIN_MEMORY_BUDGET).
     pub fn memory_budget(mut self, bytes: usize) -> Self {
         self.settings.memory_budget = bytes;
@@ -136,7 +138,7 @@ impl Builder {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, Event};
+    /// use esker::{Db, stats::Event};
     /// use std::sync::Arc;
     /// let listener = |event: &Event| {
     ///     if let Event::ReadOnly { reason } = event {
@@ -166,6 +168,13 @@ impl Builder {
         self
     }
 
+    /// Lets the store use the memory and the threads of a pool, instead of its own [budget](Builder::memory_budget) and
+    /// [threads](Builder::background_threads).
+    pub fn pool(mut self, pool: &Pool) -> Self {
+        self.pool = Some(pool.clone());
+        self
+    }
+
     /// Sets the default options for all keyspaces, including those that are created while the store is open.
     /// The defaults do not apply to a keyspace that gets [its own options](Builder::keyspace_options) from this builder. An
     /// option that was ever set explicitly for a keyspace overrides its default. The store records the defaults. They stay in
@@ -178,7 +187,7 @@ impl Builder {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// use esker::{ByLevel, Db, KeyspaceOptions};
+    /// use esker::{Db, KeyspaceOptions, options::ByLevel};
     /// let plain = KeyspaceOptions::new().format(ByLevel::all("plain".to_owned()));
     /// Db::builder().keyspace_defaults(plain).open(dir.path())?.close()?;
     /// assert_eq!(Db::open(dir.path())?.options().to_string(), "format plain");
@@ -200,7 +209,7 @@ impl Builder {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// use esker::{ByLevel, Compression, Db, KeyspaceOptions};
+    /// use esker::{Db, KeyspaceOptions, options::{ByLevel, Compression}};
     /// let options = || KeyspaceOptions::new().compression(ByLevel::all(Compression::None));
     /// let db = Db::open(dir.path())?;
     /// db.create_keyspace("plain", options())?;
@@ -224,7 +233,7 @@ impl Builder {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, Fold, Folded, KeyspaceOptions, Shadow};
+    /// use esker::{Db, KeyspaceOptions, hooks::{Fold, Folded, Shadow}};
     /// use std::sync::Arc;
     ///
     /// /// Keeps the value that a key had first.
@@ -283,7 +292,7 @@ impl Builder {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn open(self, path: impl AsRef<Path>) -> Result<Db> {
-        Db::open_with(self.settings, path.as_ref(), None)
+        Db::open_with(self.settings, self.pool, path.as_ref(), None)
     }
 }
 

@@ -1,13 +1,14 @@
 //! [`Db`]: the handle of a whole store.
 
 use super::handle::Handle;
-use super::{Keyspace, Snapshot, Stats, stats};
-use crate::background;
+use super::{Keyspace, Snapshot, Spilled, Stats, large, stats};
+use crate::background::{self, Pool};
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::options::Durability;
 use crate::store::{DEFAULT_KEYSPACE_NAME, RecoveryReport, Settings, directory};
 use crate::write::committer::Until;
+use crate::write::read_set::ReadSet;
 use crate::write::{Commit, WriteBatch, WriteOptions};
 use std::ops::Deref;
 use std::path::Path;
@@ -20,7 +21,8 @@ use std::sync::Arc;
 /// thread. A forked child process must not use the store, which belongs to its parent.
 ///
 /// A store has one or more keyspaces. The methods of [`Keyspace`] can also be called on a `Db`, and then use the keyspace
-/// [`DEFAULT_KEYSPACE_NAME`], which always exists. The exception is [`Db::flush`], which flushes all keyspaces.
+/// [`DEFAULT_KEYSPACE_NAME`], which always exists. The exceptions are [`Db::flush`], [`Db::pause_compaction`] and
+/// [`Db::resume_compaction`], which apply to all keyspaces.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -74,8 +76,13 @@ impl Db {
         directory::destroy(&(Arc::new(crate::LocalEnv) as _), path.as_ref())
     }
 
-    pub(super) fn open_with(settings: Settings, dir: &Path, limit: Option<Box<Limit>>) -> Result<Db> {
-        let handle = Handle::open(settings, dir, limit)?;
+    pub(super) fn open_with(
+        settings: Settings,
+        pool: Option<Pool>,
+        dir: &Path,
+        limit: Option<Box<Limit>>,
+    ) -> Result<Db> {
+        let handle = Handle::open(settings, pool, dir, limit)?;
         let default = handle.core.keyspace(DEFAULT_KEYSPACE_NAME)?;
         Ok(Db { default: Keyspace::new(handle, default) })
     }
@@ -98,7 +105,7 @@ impl Db {
     }
 
     /// Writes a batch atomically: after a crash, either all of it or none of it exists. Returns when the batch is visible and
-    /// has the requested durability.
+    /// has the requested durability. Above [`max_batch_bytes`](Db::max_batch_bytes), it is a [large commit](crate#large-commits).
     ///
     /// # Errors
     /// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Invalid`: nothing was written. `Corruption`: the
@@ -129,24 +136,22 @@ impl Db {
         if batch.is_empty() && batch.checked(core.id).is_ok() {
             return core.store.health.check_writable();
         }
-        self.run_write(None, &batch.checked(core.id)?, options, Until::Durable).map(|_| ())
+        let ops = batch.checked(core.id)?;
+        if batch.byte_len() > self.max_batch_bytes()
+            && batch.len() > 1
+            && !options.no_stall
+            && !self.handle.has_limit()
+        {
+            let mut spilled = Spilled::default();
+            spilled.add(core, batch)?;
+            return large::commit(core, &mut spilled, ops.count(), &mut ReadSet::default(), false).map(drop);
+        }
+        self.run_write(None, &ops, options, Until::Durable).map(drop)
     }
 
-    /// The largest [`byte_len`](WriteBatch::byte_len) of a batch with several operations: half the memory budget, at most
-    /// 2 GiB. A single operation only has to respect the limits of keys and values.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, Durability, Error, WriteBatch};
-    /// let db = Db::builder().memory_budget(1 << 20).open(dir.path())?;
-    /// let mut batch = WriteBatch::new();
-    /// batch.put("large", vec![0; db.max_batch_bytes()]);
-    /// db.write_with(&batch, Default::default())?;
-    /// batch.put("and", "more");
-    /// let refused = db.write(batch, Durability::Buffered);
-    /// assert!(matches!(refused, Err(Error::BatchTooLarge { .. })));
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// The largest [`byte_len`](WriteBatch::byte_len) of a batch with several operations that goes through the log: half the memory
+    /// budget, at most 2 GiB. A larger one is a [large commit](crate#large-commits). [`submit`](Db::submit), writes with `no_stall` and
+    /// stores with a size limit refuse it with `BatchTooLarge`.
     pub fn max_batch_bytes(&self) -> usize {
         self.core().committer.limits.batch_bytes
     }
@@ -209,7 +214,8 @@ impl Db {
     /// if db.is_stalled() {
     ///     db.keep_step(100)?;
     /// }
-    /// db.put_with("k", "v", esker::WriteOptions::new(esker::Durability::Buffered).no_stall(true))?;
+    /// use esker::{Writable, WriteOptions};
+    /// db.with(WriteOptions::default().no_stall(true)).put("k", "v")?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn keep_step(&self, bytes: usize) -> Result<()> {

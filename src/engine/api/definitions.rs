@@ -56,13 +56,11 @@ impl Db {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// use esker::{Db, KeyspaceOptions, WriteBatch, Durability};
+    /// use esker::{Db, KeyspaceOptions};
     /// let db = Db::open(dir.path())?;
     /// let users = db.create_keyspace("users", KeyspaceOptions::new())?;
-    /// let mut batch = WriteBatch::new();
-    /// users.put_to(&mut batch, "1", "ada").put("audit/1", "created");
-    /// db.write(batch, Durability::Buffered)?;
-    /// assert!(users.contains_key("1")? && db.contains_key("audit/1")?);
+    /// users.put("1", "ada")?;
+    /// assert!(users.contains_key("1")? && !db.contains_key("1")?);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn create_keyspace(&self, name: &str, options: KeyspaceOptions) -> Result<Keyspace> {
@@ -105,7 +103,7 @@ impl Db {
     ///
     /// # Errors
     /// Those of [`create_keyspace`](Db::create_keyspace), apart from `KeyspaceExists`, and of
-    /// [`set_options`](Keyspace::set_options).
+    /// [`set_options`](Keyspace::set_options). In a [reader](Db::open_reader), `NoSuchKeyspace` until it has caught up with the creation.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -122,7 +120,7 @@ impl Db {
     pub fn keyspace_or_create(&self, name: &str, options: KeyspaceOptions) -> Result<Keyspace> {
         loop {
             match self.keyspace(name) {
-                Err(Error::NoSuchKeyspace { .. }) => {}
+                Err(Error::NoSuchKeyspace { .. }) if self.core().reader.is_none() => {}
                 Err(error) => return Err(error),
                 Ok(keyspace) => match keyspace.set_options(options.clone()) {
                     // Another thread dropped it in the meantime.
@@ -181,11 +179,11 @@ impl Db {
         // the drop.
         let (_compacting, _flushing) = (std_lock(&keyspace.compacting), std_lock(&keyspace.flushing));
         let pause = core.committer.pause();
-        let edit = |_| KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() };
+        let edit = |_, _| KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() };
         // Earlier writes may have copied this keyspace's data to another keyspace, so they must become durable before the drop
         // does.
         core.sync_log()
-            .and_then(|()| core.change_without_log(Marked::Drop, &keyspace, edit, |_, _| ()))
+            .and_then(|()| core.change_without_log(Marked::Drop, std::slice::from_ref(&keyspace), 0, edit))
             // The keyspace is unchanged. If only the disk was full, writing to it can continue later.
             .inspect_err(|_| end(false))?;
         // Remove it from the committer first. After that, none of its memtables can be sealed any more.
@@ -215,7 +213,8 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn options(&self) -> &KeyspaceOptions {
-        self.lent_options.lend(self.state.options())
+        let newest = self.core().reader.as_ref().and_then(|_| self.newest().ok());
+        self.lent_options.lend(newest.as_ref().unwrap_or(&self.state).options())
     }
 
     /// Changes the given options and keeps all others. The new options are recorded, and every later flush and compaction
@@ -231,7 +230,7 @@ impl Keyspace {
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let db = esker::Db::open(dir.path())?;
-    /// use esker::{ByLevel, KeyspaceOptions};
+    /// use esker::{KeyspaceOptions, options::ByLevel};
     /// use std::time::Duration;
     /// let cache = db.create_keyspace("cache", KeyspaceOptions::new().ttl(Duration::from_secs(60)))?;
     /// cache.set_options(KeyspaceOptions::new().format(ByLevel::all("plain".to_owned())))?;
@@ -243,8 +242,8 @@ impl Keyspace {
         options.check()?;
         let core = self.core();
         let _ddl = std_lock(&core.locks.ddl);
-        self.check_open()?;
-        let (before, current) = self.state.record_and_options();
+        let (_still, state) = (core.hold_still(), self.newest()?);
+        let (before, current) = state.record_and_options();
         let (record, in_force) = recorded::change(&core.formats, &before, &current, &options)?;
         if record != *before {
             core.store.health.check_writable()?;
@@ -258,7 +257,8 @@ impl Keyspace {
         } else if in_force.has_same_unrecorded(&current) {
             return Ok(());
         }
-        self.state.change_options(record, in_force);
+        state.change_options(record, in_force);
+        core.reader.iter().for_each(|reader| reader.show(&core.keyspaces, core.committer.visible()));
         core.committer.workers.wake();
         Ok(())
     }

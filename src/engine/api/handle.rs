@@ -1,6 +1,6 @@
 //! [`Handle`]: owns an open store, its threads and its size limit, from the opening to the close.
 
-use crate::background::{self, Threads};
+use crate::background::{self, Pool, Threads};
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::manifest::VersionEdit;
@@ -24,12 +24,21 @@ const REPLAYED_SEGMENTS: usize = 8;
 pub(crate) struct Handle {
     pub(super) core: Arc<Core>,
     threads: Threads,
+    pool: Option<Pool>,
     /// Set if the store is in memory and has a size limit.
     pub(super) limit: Option<Box<Limit>>,
 }
 
 impl Handle {
-    pub(super) fn open(settings: Settings, dir: &Path, limit: Option<Box<Limit>>) -> Result<Arc<Handle>> {
+    pub(super) fn open(
+        mut settings: Settings,
+        pool: Option<Pool>,
+        dir: &Path,
+        limit: Option<Box<Limit>>,
+    ) -> Result<Arc<Handle>> {
+        settings.shared = pool.as_ref().map(|pool| pool.shared().clone());
+        settings.memory_budget =
+            settings.shared.as_ref().map_or(settings.memory_budget, |shared| shared.memory_budget);
         let (core, replayed) = store::open(settings, dir)?;
         let core = Arc::new(core);
         if !core.read_only {
@@ -37,12 +46,20 @@ impl Handle {
         }
         let threads = Threads::start(&core)?;
         if !core.read_only {
+            pool.iter().for_each(|pool| pool.join(&core));
             core.committer.workers.wake();
         }
-        let handle = Arc::new(Handle { core, threads, limit });
+        let handle = Arc::new(Handle { core, threads, pool, limit });
         let Core { store, snapshots, .. } = &*handle.core;
-        directory::remember(&*store.env, dir, Arc::<Handle>::downgrade(&handle), snapshots);
+        if handle.core.reader.is_none() {
+            directory::remember(&*store.env, dir, Arc::<Handle>::downgrade(&handle), snapshots);
+        }
         Ok(handle)
+    }
+
+    /// Whether the store is in memory and has a size limit.
+    pub(crate) fn has_limit(&self) -> bool {
+        self.limit.is_some()
     }
 
     /// Sends operations through the [write path](crate::write::committer::Committer::write), within the limit if there is one.
@@ -56,6 +73,10 @@ impl Handle {
         until: Until,
     ) -> Result<Committed> {
         let core = &*self.core;
+        core.committer.claims.wait(ops, options.no_stall)?;
+        if let Some(pool) = &self.pool {
+            pool.admit(ops, options.no_stall)?;
+        }
         match &self.limit {
             None => core.committer.write(keyspace, ops, reads, options, until, &|| background::step(core)),
             Some(limit) => limit.write(core, keyspace, ops, reads, options, until),
@@ -86,12 +107,15 @@ impl Handle {
             // The disk is still full, or an earlier write or sync failed. Data that is only in memory is lost.
             Err(error) => Err(error),
         };
-        committer.workers.stop();
+        if !committer.workers.are_shared {
+            committer.workers.stop();
+        }
         for keyspace in core.all_keyspaces() {
             keyspace.stop.store(true, Ordering::Release);
         }
         committer.requests.stop();
         self.threads.join();
+        self.pool.iter().for_each(|pool| pool.leave(core));
         let _one = std_lock(&core.locks.closing);
         if health.check_open().is_err() {
             return Ok(());

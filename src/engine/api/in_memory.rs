@@ -53,9 +53,15 @@ impl Builder {
             let option = if self.settings.read_only { "read_only" } else { "create_if_missing" };
             return Err(Error::invalid(option, "a store in memory is always new; leave this option out"));
         }
-        let mut settings = self.env(Arc::new(MemoryEnv::default())).settings;
+        if limit.is_some() && self.pool.is_some() {
+            return Err(Error::invalid(
+                "pool",
+                "a store with a size limit has a budget of its own; leave this option out",
+            ));
+        }
+        let Builder { mut settings, pool } = self.env(Arc::new(MemoryEnv::default()));
         settings.is_in_memory = true;
-        Db::open_with(settings, DIRECTORY.as_ref(), limit)
+        Db::open_with(settings, pool, DIRECTORY.as_ref(), limit)
     }
 
     /// Like [`in_memory`](Builder::in_memory), for a store whose keyspaces together hold at most `max_bytes`. Each key-value

@@ -1,30 +1,29 @@
 //! [`IngestWriter`]: writes sorted entries directly to tables, without the log and the memtable, and adds them atomically.
 //!
-//! Reads and writes continue while the tables are built. Then writers pause while the keyspace's memtable is flushed and
-//! the tables are recorded in the MANIFEST. The new tables become the newest run of level 0, so that their entries hide all
-//! older ones. All their entries count as written with one sequence number, which the MANIFEST records.
+//! Reads and writes continue while the tables are built. All their entries count as written with one sequence number, which the
+//! MANIFEST records when the tables are [added](super::new_runs).
 
-use super::handle::Handle;
+use super::Keyspace;
+use super::new_runs::{NewRun, NewRuns};
 use crate::background;
 use crate::compaction::{Outputs, Sink, Splitter};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
+use crate::expiry::Expiry;
 use crate::fs::filename::FileName;
-use crate::in_memory::{self, Limit};
-use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
-use crate::retention::Marked;
-use crate::store::{Core, ttl};
-use crate::sync::std_lock;
-use crate::write::context::StoreContext;
-use crate::write::keyspace_state::KeyspaceState;
-use crate::{MAX_KEY_LEN, MAX_VALUE_LEN};
-use esker_table::{Fragments, SeqNo};
-use std::sync::Arc;
+use crate::in_memory;
+use crate::write::batch::Op;
+use esker_table::{Fragments, Kind};
 
-/// Takes the entries of one [`crate::Keyspace::ingest`], in ascending order of their keys.
+/// Takes the entries of one [`Keyspace::ingest`], in ascending order of their keys, and one for each key.
+///
+/// # Errors
+/// `Invalid` if the key is not greater than the one before or the keyspace refuses this kind of entry, `KeyTooLong`, `ValueTooLong`,
+/// `Full`: this entry was not added, and more can be added. `Io`, `Closed`: the ingest cannot continue. Return the error from the
+/// closure, so that nothing is added.
 pub struct IngestWriter<'a> {
-    core: &'a Core,
-    limit: Option<&'a Limit>,
+    keyspace: &'a Keyspace,
+    run: NewRun,
     outputs: Outputs<'a>,
     last_key: Vec<u8>,
     entries: u64,
@@ -36,21 +35,44 @@ pub struct IngestWriter<'a> {
     failed: Option<Error>,
 }
 
+#[allow(clippy::missing_errors_doc)]
 impl IngestWriter<'_> {
-    /// Adds an entry.
-    ///
-    /// # Errors
-    /// `Invalid` if the key is not greater than the one before, `KeyTooLong`, `ValueTooLong`, `Full`: this entry was not added,
-    /// and more can be added. `Io`, `Closed`: the ingest cannot continue. Return the error from the closure, so that
-    /// nothing is added.
+    /// Sets a key to a value.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        let (key, value) = (key.as_ref(), value.as_ref());
-        if key.len() > MAX_KEY_LEN {
-            return Err(Error::KeyTooLong { len: key.len() });
+        self.add(key.as_ref(), Entry::lasting(value.as_ref()))
+    }
+
+    /// Sets a key to a value that expires. A duration counts from this call. The table format must be able to hold it, as the built-in
+    /// ones are.
+    pub fn put_expiring(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        expiry: impl Into<Expiry>,
+    ) -> Result<()> {
+        if !self.outputs.takes_all_kinds() {
+            return Err(Error::invalid(
+                "expiry",
+                "the keyspace's table format cannot hold it; write it in a batch",
+            ));
         }
-        if value.len() > MAX_VALUE_LEN {
-            return Err(Error::ValueTooLong { len: value.len() });
-        }
+        self.add(key.as_ref(), self.keyspace.expiring_value(value.as_ref(), expiry.into())?)
+    }
+
+    /// Merges an operand into the value that the key has when the ingest ends.
+    pub fn merge(&mut self, key: impl AsRef<[u8]>, operand: impl AsRef<[u8]>) -> Result<()> {
+        self.add(key.as_ref(), self.keyspace.operand(operand.as_ref())?)
+    }
+
+    /// Deletes a key.
+    pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<()> {
+        self.add(key.as_ref(), Entry::Delete)
+    }
+
+    fn add(&mut self, key: &[u8], entry: Entry<&[u8]>) -> Result<()> {
+        let (kind, stored) = entry.encode();
+        let op = Op { kind, keyspace: self.keyspace.state.id, key, value: &stored };
+        op.check()?;
         if self.entries > 0 && key <= self.last_key.as_slice() {
             let what = format!(
                 "keys must ascend, but `{}` comes after `{}`",
@@ -60,20 +82,27 @@ impl IngestWriter<'_> {
             return Err(Error::invalid("ingest", what));
         }
         // After the store was closed, another process may use the directory.
-        self.core.store.health.check_open()?;
+        self.keyspace.core().store.health.check_open()?;
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        if let Some(limit) = self.limit {
-            let bytes = in_memory::charge(key, value.len());
+        if let Some(limit) = &self.keyspace.handle.limit {
+            if kind != Kind::Put {
+                return Err(Error::invalid(
+                    "ingest",
+                    "a store with a size limit ingests only puts; use a batch",
+                ));
+            }
+            let bytes = in_memory::charge(key, stored.len());
             limit.check_fits(self.charged + bytes)?;
             self.charged += bytes;
             self.keys.push((key.into(), bytes));
         }
-        if let Err(error) = self.outputs.add(key, 0, Entry::lasting(value)) {
+        if let Err(error) = self.outputs.entry(key, op.trailer(0), &stored) {
             self.failed = Some(error.clone());
             return Err(error);
         }
+        self.run.note(&op);
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
         self.entries += 1;
@@ -97,129 +126,72 @@ impl std::fmt::Debug for IngestWriter<'_> {
     }
 }
 
-/// See [`crate::Keyspace::ingest`].
-pub(super) fn ingest(
-    handle: &Handle,
-    keyspace: &Arc<KeyspaceState>,
-    fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>,
-) -> Result<u64> {
-    let (core, limit) = (&*handle.core, handle.limit.as_deref());
-    core.store.health.check_writable()?;
-    if keyspace.options.fold.is_some() {
-        let what = format!("keyspace `{}` has a fold, which ingested tables would pass by", keyspace.name());
-        return Err(Error::invalid("ingest", what));
+impl Keyspace {
+    /// Builds tables from the sorted entries that `fill` writes, without the log and the memtable, and adds them
+    /// atomically. When this returns, all of them are visible and durable, or none exist. Returns the number of entries.
+    ///
+    /// # Errors
+    /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a [`crate::Fold`],
+    /// because the fold would not see these entries. After an error nothing was added. There is one exception: if the
+    /// MANIFEST could not be written, only the next opening shows whether the entries were added.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.ingest(|writer| (0..1000u32).try_for_each(|i| writer.put(i.to_be_bytes(), "value")))?;
+    /// assert_eq!(db.range(..).count(), 1000);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn ingest(&self, fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>) -> Result<u64> {
+        self.try_ingest(fill)
     }
-    let context = background::job_context(core, keyspace, None);
-    let splitter = Splitter::new(Vec::new(), context.options.compaction.table_bytes(), u64::MAX);
-    let mut outputs = Outputs::new(&context, 0, None, splitter, Fragments::default())?;
-    outputs.mark_ingested();
-    let mut writer = IngestWriter {
-        core,
-        limit,
-        outputs,
-        last_key: Vec::new(),
-        entries: 0,
-        charged: 0,
-        keys: Vec::new(),
-        failed: None,
-    };
-    fill(&mut writer)?;
-    let IngestWriter { outputs, entries, keys, failed, .. } = writer;
-    // `fill` may have ignored this error.
-    failed.map_or(Ok(()), Err)?;
-    let finish = || {
-        let (added, bytes) = outputs.finish()?;
-        if !added.is_empty() {
-            add(core, keyspace, added)?;
-            core.store.metrics.write.user_bytes.add(bytes);
-            core.store.metrics.write.flush_bytes.add(bytes);
-            core.committer.workers.wake();
+
+    /// Like [`ingest`](Keyspace::ingest), but `fill` may fail with an error of the program's own.
+    ///
+    /// # Errors
+    /// Those of [`ingest`](Keyspace::ingest).
+    pub fn try_ingest<E: From<Error>>(
+        &self,
+        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
+    ) -> Result<u64, E> {
+        let core = &**self.core();
+        self.check_open().and_then(|()| core.store.health.check_writable())?;
+        if self.state.options.fold.is_some() {
+            let what = format!("keyspace `{}` has a fold, which ingested tables would pass by", self.name());
+            return Err(Error::invalid("ingest", what).into());
         }
-        Ok(entries)
-    };
-    match limit {
-        None => finish(),
-        Some(limit) => limit.ingest(core, keyspace, &keys, finish),
+        let context = background::job_context(core, &self.state, None);
+        let splitter = Splitter::new(Vec::new(), context.options.compaction.table_bytes(), u64::MAX);
+        let mut outputs =
+            Outputs::new(&context, 0, None, splitter, Fragments::default())?.for_entries_that(|| false)?;
+        outputs.mark_ingested();
+        let (run, (last_key, entries, charged, keys, failed)) =
+            (NewRun::new(&self.state), Default::default());
+        let mut writer =
+            IngestWriter { keyspace: self, run, outputs, last_key, entries, charged, keys, failed };
+        fill(&mut writer)?;
+        Ok(writer.finish()?)
     }
 }
 
-/// Adds tables as the newest run of level 0.
-fn add(core: &Core, keyspace: &Arc<KeyspaceState>, added: Vec<AddedFile>) -> Result<()> {
-    let mut built = Built { core, files: added };
-    // Most of the memtable is flushed now, before writers have to wait.
-    background::flush_keyspace(core, keyspace)?;
-    // This lock keeps the keyspace from being dropped. It also orders ingests, so that their sequence numbers, runs and
-    // file numbers ascend together.
-    let _ddl = std_lock(&core.locks.ddl);
-    core.store.health.check_writable()?;
-    if keyspace.is_dropped() {
-        return Err(Error::NoSuchKeyspace { name: keyspace.name().to_owned() });
-    }
-    let _pause = core.committer.pause();
-    background::flush_keyspace(core, keyspace)?;
-    // The tables must not become durable before earlier writes are.
-    core.sync_log()?;
-    built.renumber()?;
-    let edit = |seqno| {
-        keyspace.lifetimes.note_write(seqno, false, || core.store.env.now_millis());
-        KeyspaceEdit {
-            id: keyspace.id,
-            flushed_seqno: Some(seqno),
-            added: built.as_of(seqno, core.store.versions.new_file_number()),
-            ages: ttl::ages_up_to(core, keyspace, seqno),
-            ..KeyspaceEdit::default()
-        }
-    };
-    let install = |version, seqno| keyspace.install_ingested(version, seqno);
-    let installed = core.change_without_log(Marked::Ingest, keyspace, edit, install);
-    core.choose_read_mode();
-    let was_begun = !matches!(installed, Err(Error::ReadOnly { .. }));
-    if installed.is_ok() || (was_begun && core.store.versions.has_failed()) {
-        // Keep the files. After a success they belong to the store. After a failed edit, only the next opening shows
-        // whether they do.
-        built.files.clear();
-    }
-    installed
-}
-
-/// Tables that no MANIFEST names yet. Dropping this removes their files.
-struct Built<'a> {
-    core: &'a Core,
-    files: Vec<AddedFile>,
-}
-
-impl Built<'_> {
-    /// Gives the tables higher numbers than all tables with older entries of the keyspace. If the MANIFEST is lost, a repair
-    /// concludes from these numbers that the ingested entries are newer.
-    fn renumber(&mut self) -> Result<()> {
-        let StoreContext { env, dir, versions, .. } = &*self.core.store;
-        for file in self.files.iter_mut().filter(|file| !file.meta.is_value_table()) {
-            let number = versions.new_file_number();
-            let to = FileName::TableTmp(number).path(dir);
-            env.rename(&FileName::TableTmp(file.meta.number).path(dir), &to)
-                .map_err(|error| Error::io(&to, "name", error))?;
-            let meta = FileMeta { number, guard: versions.guard(number), ..file.meta.as_ref().clone() };
-            file.meta = Arc::new(meta);
-        }
-        env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))
-    }
-
-    /// Returns the tables as the sorted run `run`, with `seqno` as the sequence number of all their entries.
-    fn as_of(&self, seqno: SeqNo, run: u64) -> Vec<AddedFile> {
-        let counted = |file: &AddedFile| {
-            if file.meta.is_value_table() {
-                return file.clone();
+impl IngestWriter<'_> {
+    fn finish(self) -> Result<u64> {
+        let IngestWriter { keyspace, run, outputs, entries, keys, failed, .. } = self;
+        // `fill` may have ignored this error.
+        failed.map_or(Ok(()), Err)?;
+        let core = &**keyspace.core();
+        core.committer.claims.wait_for_keyspaces(|id| id == keyspace.state.id)?;
+        let finish = || {
+            let (files, _) = outputs.finish()?;
+            if !files.is_empty() {
+                NewRuns { core, runs: vec![NewRun { files, ..run }], name: FileName::TableTmp }
+                    .add(|last| Ok(Some(last)))?;
             }
-            let (meta, seqno_override) = (FileMeta::clone(&file.meta), Some(seqno));
-            let meta = FileMeta { seqno_override, min_seqno: seqno, max_seqno: seqno, ..meta };
-            AddedFile { level: file.level, run, meta: Arc::new(meta) }
+            Ok(entries)
         };
-        self.files.iter().map(counted).collect()
-    }
-}
-
-impl Drop for Built<'_> {
-    fn drop(&mut self) {
-        background::discard(self.core, self.files.iter());
+        match &keyspace.handle.limit {
+            None => finish(),
+            Some(limit) => limit.ingest(core, &keyspace.state, &keys, finish),
+        }
     }
 }

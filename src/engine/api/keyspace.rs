@@ -1,7 +1,7 @@
 //! [`Keyspace`]: a named, ordered map of keys to values, with its own options.
 
+use super::View;
 use super::handle::Handle;
-use super::{IngestWriter, View};
 use crate::background;
 use crate::error::Result;
 use crate::expiry;
@@ -16,6 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// A named, ordered map of keys to values, with its own options. Handles are cheap to clone and keep the store open.
+///
+/// The traits [`Readable`](crate::Readable), [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic) add more methods, such as `len`,
+/// `delete_prefix` and `pop_first`. [`Typed`](crate::Typed) has the same for keys and values with types.
 ///
 /// Keys are byte strings of up to [`crate::MAX_KEY_LEN`] bytes, ordered bytewise. Values have up to [`crate::MAX_VALUE_LEN`] bytes.
 ///
@@ -87,7 +90,24 @@ impl Keyspace {
 
     /// Returns the memtables and tables for a read with these options, and the point at which it sees them.
     pub(crate) fn cursor_parts(&self, options: &ReadOptions) -> Result<(Arc<ReadState>, ReadPoint)> {
-        Ok(self.state.begin_read(self.snapshot_in(options)?, || self.core().committer.visible()))
+        let (core, snapshot) = (self.core(), self.snapshot_in(options)?);
+        match &core.reader {
+            None => Ok(self.state.begin_read(snapshot, || core.committer.visible())),
+            Some(reader) => reader.begin_read(&self.state, snapshot),
+        }
+    }
+
+    /// The state of the keyspace as it is now. A reader replaces the states when it catches up.
+    pub(crate) fn newest(&self) -> Result<Arc<KeyspaceState>> {
+        self.check_open()?;
+        let newest = self.core().keyspaces.read().by_id.get(&self.state.id).cloned();
+        newest.ok_or_else(|| Error::NoSuchKeyspace { name: self.name().to_owned() })
+    }
+
+    /// The exact number of keys.
+    pub(crate) fn count(&self, options: &ReadOptions) -> Result<u64> {
+        let (state, point) = self.cursor_parts(options)?;
+        state.count(point, options)
     }
 
     /// The value of a key.
@@ -108,21 +128,8 @@ impl Keyspace {
         self.get_with(key, &ReadOptions::default())
     }
 
-    /// Like [`get`](Keyspace::get), with options.
-    ///
-    /// # Errors
-    /// Those of [`get`](Keyspace::get); `Invalid` if the snapshot belongs to another store.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// use esker::ReadOptions;
-    /// db.put("k", "then")?;
-    /// let snapshot = db.snapshot();
-    /// db.put("k", "now")?;
-    /// assert_eq!(db.get_with("k", &ReadOptions::new().snapshot(&snapshot))?.unwrap(), "then");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// The released form of `get` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn get_with(&self, key: impl AsRef<[u8]>, options: &ReadOptions) -> Result<Option<Slice>> {
         let key = key.as_ref();
         if self.state.may_expire() {
@@ -146,10 +153,8 @@ impl Keyspace {
         self.get_expiring_with(key, &ReadOptions::default())
     }
 
-    /// Like [`get_expiring`](Keyspace::get_expiring), with options.
-    ///
-    /// # Errors
-    /// Those of [`get_with`](Keyspace::get_with).
+    /// The released form of `get_expiring` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn get_expiring_with(
         &self,
         key: impl AsRef<[u8]>,
@@ -182,7 +187,8 @@ impl Keyspace {
         self.multi_get_with(keys, &ReadOptions::default())
     }
 
-    /// Like [`multi_get`](Keyspace::multi_get), with options.
+    /// The released form of `multi_get` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn multi_get_with<K: AsRef<[u8]>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -270,7 +276,8 @@ impl Keyspace {
         self.range_with(range, &ReadOptions::default())
     }
 
-    /// Like [`range`](Keyspace::range), with options.
+    /// The released form of `range` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn range_with(&self, range: impl KeyRange, options: &ReadOptions) -> Range {
         self.range_within(range.bounds(), options)
     }
@@ -299,7 +306,8 @@ impl Keyspace {
         self.prefix_with(prefix, &ReadOptions::default())
     }
 
-    /// Like [`prefix`](Keyspace::prefix), with options.
+    /// The released form of `prefix` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn prefix_with(&self, prefix: impl AsRef<[u8]>, options: &ReadOptions) -> Range {
         self.range_within(Bounds::prefix(prefix.as_ref()), options)
     }
@@ -325,10 +333,8 @@ impl Keyspace {
         self.cursor_with(&ReadOptions::default())
     }
 
-    /// Like [`cursor`](Keyspace::cursor), with options.
-    ///
-    /// # Errors
-    /// Those of [`get_with`](Keyspace::get_with).
+    /// The released form of `cursor` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn cursor_with(&self, options: &ReadOptions) -> Result<Cursor> {
         let (state, point) = self.cursor_parts(options)?;
         Ok(Cursor::at(state, point, Bounds::all(), options))
@@ -406,8 +412,7 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn approximate_size(&self, range: impl KeyRange) -> Result<u64> {
-        self.check_open()?;
-        self.state.read_state().approximate_size(&range.bounds())
+        self.newest()?.read_state().approximate_size(&range.bounds())
     }
 
     /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put and delete that is
@@ -416,34 +421,15 @@ impl Keyspace {
     /// # Errors
     /// Those of [`get`](Keyspace::get).
     pub fn view(&self) -> Result<View> {
-        self.check_open()?;
+        let _still = self.core().hold_still();
+        let keyspace = self.newest()?;
         loop {
-            let state = self.state.read_state();
+            let state = keyspace.read_state();
             let seqno = self.core().committer.visible();
             // If the memtable was replaced in between, writes up to `seqno` may be only in the new one.
-            if Arc::ptr_eq(&state, &self.state.read_state()) {
-                return View::new(state, seqno, self.state.record_and_options().0.collector.as_deref());
+            if Arc::ptr_eq(&state, &keyspace.read_state()) {
+                return View::new(state, seqno, keyspace.record_and_options().0.collector.as_deref());
             }
         }
-    }
-
-    /// Builds tables from the sorted entries that `fill` writes, without the log and the memtable, and adds them
-    /// atomically. When this returns, all of them are visible and durable, or none exist. Returns the number of entries.
-    ///
-    /// # Errors
-    /// The error of `fill`. `ReadOnly`, `Closed`, `NoSuchKeyspace`, `Io`. `Invalid` on a keyspace with a [`crate::Fold`],
-    /// because the fold would not see these entries. After an error nothing was added. There is one exception: if the
-    /// MANIFEST could not be written, only the next opening shows whether the entries were added.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// db.ingest(|writer| (0..1000u32).try_for_each(|i| writer.put(i.to_be_bytes(), "value")))?;
-    /// assert_eq!(db.range(..).count(), 1000);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    pub fn ingest(&self, fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<()>) -> Result<u64> {
-        self.check_open()?;
-        super::ingest::ingest(&self.handle, &self.state, fill)
     }
 }

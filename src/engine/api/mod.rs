@@ -1,8 +1,9 @@
 //! The public handles [`Db`], [`Keyspace`] and [`Snapshot`], and the [`Builder`] that opens a store.
 //!
-//! The modules above this one add their own methods to the handles: `transaction`, `changes` and `tools`.
+//! The modules above this one add their own methods to the handles: `transaction`, `changes`, `tools`, `scope` and `typed`.
 
 mod builder;
+mod compactions;
 mod damaged;
 mod db;
 mod definitions;
@@ -10,7 +11,11 @@ mod handle;
 mod in_memory;
 mod ingest;
 mod keyspace;
+pub(crate) mod large;
+mod new_runs;
+mod reader;
 mod snapshot;
+mod spilled;
 mod stats;
 mod view;
 mod writes;
@@ -21,5 +26,6 @@ pub use db::Db;
 pub use ingest::IngestWriter;
 pub use keyspace::Keyspace;
 pub use snapshot::Snapshot;
+pub(crate) use spilled::Spilled;
 pub use stats::{KeyspaceStats, LevelStats, Stats};
 pub use view::{TableInfo, Unflushed, UnflushedEntry, View};

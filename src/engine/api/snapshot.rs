@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 /// A consistent view of the whole store at one moment. Compactions keep what it sees until it is dropped. Cloning is cheap.
 ///
+/// It is [`Readable`](crate::Readable) in the default keyspace, and [`keyspace`](Snapshot::keyspace) gives the same methods for another one.
+///
 /// Time stands still for a snapshot: it sees the entries that had not expired when it was taken, however long it is held.
 ///
 /// Entries that are overwritten, deleted or expired still take disk space while a snapshot sees them, so drop snapshots that are
@@ -26,15 +28,13 @@ use std::sync::Arc;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    default: Keyspace,
+    pub(crate) default: Keyspace,
     guard: Arc<SnapshotGuard>,
 }
 
 impl Snapshot {
     pub(crate) fn new(default: &Keyspace) -> Snapshot {
-        let core = default.core();
-        let guard = core.snapshots.acquire(|| core.committer.visible());
-        Snapshot { default: default.clone(), guard }
+        Snapshot { default: default.clone(), guard: default.core().snapshot(None) }
     }
 
     /// The sequence number of the newest write that the snapshot sees.
@@ -42,7 +42,7 @@ impl Snapshot {
         self.guard.seqno()
     }
 
-    fn options(&self) -> ReadOptions {
+    pub(crate) fn options(&self) -> ReadOptions {
         ReadOptions::new().at(self.guard.clone())
     }
 
@@ -54,15 +54,14 @@ impl Snapshot {
         self.get_in(&self.default, key)
     }
 
-    /// The value of a key in a keyspace.
-    ///
-    /// # Errors
-    /// Those of [`Keyspace::get_with`].
+    /// The released form of `get` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn get_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
         keyspace.get_with(key, &self.options())
     }
 
-    /// The values of several keys in a keyspace, in the order of the keys.
+    /// The released form of `multi_get` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn multi_get_in<K: AsRef<[u8]>>(
         &self,
         keyspace: &Keyspace,
@@ -76,18 +75,16 @@ impl Snapshot {
         self.range_in(&self.default, range)
     }
 
-    /// The entries of a range in a keyspace.
+    /// The released form of `range` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
         keyspace.range_with(range, &self.options())
     }
 
-    /// The intact entries of a range in a keyspace. Damaged blocks of tables are skipped. So a key for which
-    /// [`get_in`](Snapshot::get_in) returns an error may be absent here, or have an older value. Iterate the range only
-    /// forwards.
-    ///
-    /// Damage to the index of a table is still an error, and so is any damage to tables whose format is not `dict` or `block`.
+    /// The released form of a range with [`ReadOptions::skip_damaged`].
+    #[doc(hidden)]
     pub fn readable_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Range {
-        keyspace.range_with(range, &self.options().skip_damaged())
+        keyspace.range_with(range, &self.options().skip_damaged(true))
     }
 
     /// The entries of the default keyspace whose keys begin with these bytes.
@@ -95,7 +92,8 @@ impl Snapshot {
         self.default.prefix_with(prefix, &self.options())
     }
 
-    /// The entries of a keyspace whose keys begin with these bytes.
+    /// The released form of `prefix` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn prefix_in(&self, keyspace: &Keyspace, prefix: impl AsRef<[u8]>) -> Range {
         keyspace.prefix_with(prefix, &self.options())
     }
@@ -108,10 +106,8 @@ impl Snapshot {
         self.cursor_in(&self.default)
     }
 
-    /// A cursor over a keyspace.
-    ///
-    /// # Errors
-    /// Those of [`Keyspace::cursor_with`].
+    /// The released form of `cursor` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn cursor_in(&self, keyspace: &Keyspace) -> Result<Cursor> {
         keyspace.cursor_with(&self.options())
     }

@@ -18,7 +18,7 @@ impl Keyspace {
     /// # Errors
     /// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Full`: nothing was written. `Corruption`: the write had to wait for a
     /// compaction that a damaged table blocks, and nothing was written. `Io`, `ReadOnly`: the write may or may not exist
-    /// after the store is opened again. `Closed`.
+    /// after the store is opened again. `Closed`. [With options](Keyspace::with), also `Busy`, and `Invalid` for a `Synced` write without a log.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -32,20 +32,8 @@ impl Keyspace {
         self.put_with(key, value, self.default_write())
     }
 
-    /// Like [`put`](Keyspace::put), with options.
-    ///
-    /// # Errors
-    /// Those of [`put`](Keyspace::put). `Busy` if the write would have to wait and `no_stall` is set. `Invalid` for a
-    /// `Synced` write to a keyspace without a log.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// use esker::{Durability, WriteOptions};
-    /// // Returns once the pair is on the device.
-    /// db.put_with("key", "value", WriteOptions::new(Durability::Synced))?;
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// The released form of `put` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn put_with(
         &self,
         key: impl AsRef<[u8]>,
@@ -72,10 +60,8 @@ impl Keyspace {
         self.delete_with(key, self.default_write())
     }
 
-    /// Like [`delete`](Keyspace::delete), with options.
-    ///
-    /// # Errors
-    /// Those of [`put_with`](Keyspace::put_with).
+    /// The released form of `delete` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn delete_with(&self, key: impl AsRef<[u8]>, options: WriteOptions) -> Result<()> {
         self.write_one(key.as_ref(), Entry::Delete, options)
     }
@@ -108,10 +94,8 @@ impl Keyspace {
         self.delete_range_with(range, self.default_write())
     }
 
-    /// Like [`delete_range`](Keyspace::delete_range), with options.
-    ///
-    /// # Errors
-    /// Those of [`delete_range`](Keyspace::delete_range) and of [`put_with`](Keyspace::put_with).
+    /// The released form of `delete_range` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn delete_range_with(&self, range: impl KeyRange, options: WriteOptions) -> Result<()> {
         self.check_range_deletes()?;
         let mut batch = WriteBatch::new();
@@ -125,27 +109,11 @@ impl Keyspace {
     }
 
     pub(crate) fn check_range_deletes(&self) -> Result<()> {
-        if self.state.options.fold.is_some() {
-            let what = format!("keyspace `{}` has a fold, which a range delete would pass by", self.name());
-            return Err(Error::invalid("delete_range", what));
-        }
-        Ok(())
+        if self.state.options.fold.is_some() { Err(self.state.refuse_range_delete()) } else { Ok(()) }
     }
 
-    /// Adds a put to a batch.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// use esker::{Durability, WriteBatch};
-    /// let index = db.create_keyspace("by-name", Default::default())?;
-    /// let mut batch = WriteBatch::new();
-    /// batch.put("user/1", "Ada");
-    /// index.put_to(&mut batch, "Ada", "user/1");
-    /// db.write(batch, Durability::Buffered)?;
-    /// assert_eq!(index.get("Ada")?.unwrap(), "user/1");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// The released form of `put` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn put_to<'b>(
         &self,
         batch: &'b mut WriteBatch,
@@ -155,41 +123,14 @@ impl Keyspace {
         self.add_to(batch, key.as_ref(), Entry::lasting(value.as_ref()))
     }
 
-    /// Adds a delete to a batch.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// use esker::{Durability, WriteBatch};
-    /// let queue = db.create_keyspace("queue", Default::default())?;
-    /// queue.put("job", "work")?;
-    /// let mut batch = WriteBatch::new();
-    /// queue.delete_to(&mut batch, "job");
-    /// batch.put("done/job", "");
-    /// db.write(batch, Durability::Buffered)?;
-    /// assert!(!queue.contains_key("job")?);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// The released form of `delete` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn delete_to<'b>(&self, batch: &'b mut WriteBatch, key: impl AsRef<[u8]>) -> &'b mut WriteBatch {
         self.add_to(batch, key.as_ref(), Entry::Delete)
     }
 
-    /// Adds a range delete to a batch.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// use esker::{Durability, WriteBatch};
-    /// let log = db.create_keyspace("log", Default::default())?;
-    /// log.put("1", "")?;
-    /// log.put("2", "")?;
-    /// let mut batch = WriteBatch::new();
-    /// log.delete_range_to(&mut batch, .."2");
-    /// batch.put("purged", "1");
-    /// db.write(batch, Durability::Buffered)?;
-    /// assert_eq!(log.range(..).count(), 1);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// The released form of `delete_range` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn delete_range_to<'b>(&self, batch: &'b mut WriteBatch, range: impl KeyRange) -> &'b mut WriteBatch {
         let bounds = range.bounds();
         let start = bounds.lower().unwrap_or_default();
@@ -253,10 +194,8 @@ impl Keyspace {
         self.merge_with(key, operand, self.default_write())
     }
 
-    /// Like [`merge`](Keyspace::merge), with options.
-    ///
-    /// # Errors
-    /// Those of [`merge`](Keyspace::merge) and of [`put_with`](Keyspace::put_with).
+    /// The released form of `merge` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn merge_with(
         &self,
         key: impl AsRef<[u8]>,
@@ -266,7 +205,8 @@ impl Keyspace {
         self.write_one(key.as_ref(), self.operand(operand.as_ref())?, options)
     }
 
-    /// Adds a [`merge`](Keyspace::merge) to a batch. If the operand is refused, the write of the batch fails.
+    /// The released form of `merge` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn merge_to<'b>(
         &self,
         batch: &'b mut WriteBatch,
@@ -279,7 +219,7 @@ impl Keyspace {
         }
     }
 
-    fn operand<'a>(&self, bytes: &'a [u8]) -> Result<Entry<&'a [u8]>> {
+    pub(super) fn operand<'a>(&self, bytes: &'a [u8]) -> Result<Entry<&'a [u8]>> {
         if let Some(operator) = self.state.operator.get() {
             operator.check(bytes).map_err(|what| Error::invalid("operand", what))?;
             return Ok(Entry::Operand { bytes, oldest: None });
@@ -324,10 +264,8 @@ impl Keyspace {
         self.put_expiring_with(key, value, expiry, self.default_write())
     }
 
-    /// Like [`put_expiring`](Keyspace::put_expiring), with options.
-    ///
-    /// # Errors
-    /// Those of [`put_expiring`](Keyspace::put_expiring) and of [`put_with`](Keyspace::put_with).
+    /// The released form of `put_expiring` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn put_expiring_with(
         &self,
         key: impl AsRef<[u8]>,
@@ -338,8 +276,8 @@ impl Keyspace {
         self.write_one(key.as_ref(), self.expiring_value(value.as_ref(), expiry.into())?, options)
     }
 
-    /// Adds a [`put_expiring`](Keyspace::put_expiring) to a batch. A duration counts from now, not from the write of the batch. If
-    /// the entry is refused, the write of the batch fails.
+    /// The released form of `put_expiring` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn put_expiring_to<'b>(
         &self,
         batch: &'b mut WriteBatch,
@@ -354,7 +292,7 @@ impl Keyspace {
     }
 
     /// Encodes the value with its expiry. Fails if the keyspace rejects such a value.
-    fn expiring_value<'a>(&self, bytes: &'a [u8], expiry: Expiry) -> Result<Entry<&'a [u8]>> {
+    pub(super) fn expiring_value<'a>(&self, bytes: &'a [u8], expiry: Expiry) -> Result<Entry<&'a [u8]>> {
         let refused = |why: &str| {
             Err(Error::invalid("expiry", format!("keyspace `{}` {why}; use another keyspace", self.name())))
         };

@@ -116,10 +116,13 @@ pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Resu
     Ok(())
 }
 
-/// Flushes the keyspaces without a log.
+/// Flushes the keyspaces whose entries may be missing from the log.
 pub(crate) fn flush_unlogged(core: &Core) -> Result<()> {
     let keyspaces = core.all_keyspaces();
-    keyspaces.iter().filter(|one| !one.options.log).try_for_each(|one| flush_keyspace(core, one))
+    keyspaces
+        .iter()
+        .filter(|one| !one.options.log || one.has_unlogged())
+        .try_for_each(|one| flush_keyspace(core, one))
 }
 
 /// Flushes the sealed memtables of these keyspaces. If another thread is flushing a keyspace, skips it, or waits for

@@ -6,6 +6,7 @@ mod flush;
 mod given_up;
 mod new_tables;
 mod outdated;
+mod pool;
 mod purge;
 mod run;
 mod scheduler;
@@ -14,7 +15,8 @@ mod steps;
 mod threads;
 
 pub(crate) use flush::{flush_keyspace, flush_unlogged};
-pub(crate) use new_tables::{discard, job_context};
+pub(crate) use new_tables::job_context;
+pub use pool::Pool;
 pub(crate) use scheduler::{compact_once, compact_range, is_compaction_due};
 pub(crate) use space::{deletes_much, is_fifo};
 pub(crate) use steps::step;

@@ -79,7 +79,7 @@ pub(super) fn replace_tables(core: &Core, keyspace: &KeyspaceState, edit: Keyspa
 
 /// Removes the files of tables that the MANIFEST will not name. Recovery would remove them too, but the disk may be full
 /// now.
-pub(crate) fn discard<'a>(core: &Core, added: impl Iterator<Item = &'a AddedFile>) {
+pub(super) fn discard<'a>(core: &Core, added: impl Iterator<Item = &'a AddedFile>) {
     for file in added {
         // A file that cannot be removed now is removed at the next opening.
         let _ = core.store.env.remove_file(&FileName::TableTmp(file.meta.number).path(&core.store.dir));

@@ -1,5 +1,5 @@
-//! Rewrites *old* tables, which existed when the store was opened, if the keyspace's collector asks for it. Rewrites one
-//! table at a time, and only if no other compaction is needed.
+//! Rewrites *old* tables, which existed when the store was opened, if the keyspace's collector asks for it. Also rewrites
+//! tables that have reached the age that its filter names. Rewrites one table at a time, and only if no other compaction is needed.
 
 use super::new_tables::panics;
 use super::run::run_pick;
@@ -32,8 +32,11 @@ pub(super) fn rewrite_outdated(core: &Core) -> Result<bool> {
     let mut without_room = None;
     for keyspace in keyspaces.iter().filter(|keyspace| !is_fifo(keyspace)) {
         let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
-        if keyspace.is_dropped() {
+        if keyspace.is_dropped() || keyspace.is_paused() {
             continue;
+        }
+        if let Some(table) = too_old(core, keyspace).filter(|table| has_room_for(core, table)) {
+            return rewrite(core, keyspace, &table).map(|()| true);
         }
         for table in keyspace.old_tables.unchecked(&keyspace.version()) {
             let is_outdated = is_outdated(core, keyspace, &table);
@@ -52,6 +55,25 @@ pub(super) fn rewrite_outdated(core: &Core) -> Result<bool> {
         keyspace.old_tables.pause_until(now + NO_ROOM_PAUSE);
     }
     Ok(false)
+}
+
+/// The oldest table, if it has reached the [age](crate::CompactionFilter::max_table_age) at which the filter wants to see it again.
+fn too_old(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>> {
+    let filter = keyspace.options().filter.clone()?;
+    let age = panics(core, keyspace).call("the compaction filter", None, || filter.max_table_age())??;
+    let age = u64::try_from(age.max(Duration::from_secs(1)).as_millis()).ok()?;
+    let (version, before) = (keyspace.version(), core.store.env.now_millis().checked_sub(age)?);
+    let is_readable = |table: &&Arc<FileMeta>| {
+        !table.pointers.tables().chain([table.number]).any(|number| keyspace.unreadable.has(number))
+    };
+    let old = version.tables().filter(|table| table.created_millis <= before).filter(is_readable);
+    let mut old: Vec<_> = old.collect();
+    old.sort_unstable_by_key(|table| table.created_millis);
+    // Only a newer version of the engine can rewrite a table that is read-only.
+    let is_rewritable = |table: &&Arc<FileMeta>| {
+        core.caches.tables.slot(table).table().is_ok_and(|table| !table.properties().read_only)
+    };
+    old.into_iter().find(is_rewritable).cloned()
 }
 
 fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> bool {

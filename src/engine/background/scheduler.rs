@@ -69,7 +69,7 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
     }
     let mut done = 0;
     let mut wanted: Vec<(f64, Arc<KeyspaceState>)> = Vec::new();
-    for keyspace in core.all_keyspaces() {
+    for keyspace in core.all_keyspaces().into_iter().filter(|keyspace| !keyspace.is_paused()) {
         let _survey = core.survey();
         let version = keyspace.version();
         let (pick, is_blocked) = with_pick_context(core, &keyspace, |context| {
@@ -93,7 +93,7 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
     for (_, keyspace) in wanted {
         // Skip the keyspace if another thread is compacting it.
         let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
-        if keyspace.is_dropped() {
+        if keyspace.is_dropped() || keyspace.is_paused() {
             continue;
         }
         let version = keyspace.version();

@@ -3,11 +3,12 @@
 use super::purge::is_purged;
 use super::steps::{compact_step, flush_step, step};
 use crate::error::{Error, Result};
+use crate::fs::Env;
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::write::committer::Committer;
 use crate::write::keyspace_state::KeyspaceState;
-use crate::write::workers::Duty;
+use crate::write::workers::{Duty, Workers};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
@@ -29,11 +30,11 @@ const MERGES: u8 = 6;
 pub(crate) struct Threads(Mutex<Vec<JoinHandle<()>>>);
 
 impl Threads {
-    /// Starts the background threads. There are none if the store is read-only, or if the environment leaves background
+    /// Starts the background threads. There are none if the store is read-only or in a pool, or if the environment leaves background
     /// work to the caller ([`crate::Background::Stepped`]).
     pub(crate) fn start(core: &Arc<Core>) -> Result<Threads> {
         let duties = &core.committer.workers.duties;
-        if duties.is_empty() {
+        if duties.is_empty() || core.committer.workers.are_shared {
             return Ok(Threads::default());
         }
         let spawn = |name: &str, work: Box<dyn FnOnce() + Send>| {
@@ -73,42 +74,57 @@ fn supervise(committer: &Committer, body: impl FnOnce()) {
     committer.notify_done();
 }
 
-/// The body of a background thread.
+/// The body of a background thread of one store.
 fn run(core: &Arc<Core>, duty: Duty) {
+    serve(
+        &core.committer.workers,
+        &*core.store.env,
+        duty,
+        || vec![core.clone()],
+        |core| step_for(core, duty),
+    );
+}
+
+/// Does one piece of the work of this duty. Returns whether there was any.
+pub(super) fn step_for(core: &Core, duty: Duty) -> bool {
+    let done = match duty {
+        Duty::All => step(core),
+        Duty::Flush => flush_step(core),
+        Duty::Compaction => compact_step(core),
+        Duty::Sync => core.committer.serve_requests(),
+    };
+    // A failure was reported. The work is repeated later, for example when a full disk has space again.
+    done.unwrap_or(false)
+}
+
+/// Calls `step` for each of the `stores` in turn whenever there may be work, until the workers are stopped.
+pub(super) fn serve(
+    workers: &Workers,
+    env: &dyn Env,
+    duty: Duty,
+    stores: impl Fn() -> Vec<Arc<Core>>,
+    step: impl Fn(&Core) -> bool,
+) {
     // A single thread keeps its normal priority, because writers wait for its flushes, and its flushes wait for its merges.
     match duty {
-        Duty::All => {}
-        Duty::Flush => core.store.env.lower_priority(FLUSHES),
-        Duty::Compaction => core.store.env.lower_priority(MERGES),
+        Duty::All | Duty::Sync => {}
+        Duty::Flush => env.lower_priority(FLUSHES),
+        Duty::Compaction => env.lower_priority(MERGES),
     }
     let mut look = LOOK_EVERY;
-    while let Some(was_woken) = core.committer.workers.wait_for_work(duty, look) {
-        look = if was_woken { LOOK_EVERY } else { rest_after(core, duty, look) };
-        loop {
-            if core.committer.workers.are_stopped() {
-                return;
-            }
-            let done = match duty {
-                Duty::All => step(core),
-                Duty::Flush => flush_step(core),
-                Duty::Compaction => compact_step(core),
-            };
-            match done {
-                Ok(true) => look = LOOK_EVERY,
-                Ok(false) => break,
-                // The failure was reported. The thread ends if the store will never accept writes again. Otherwise the
-                // work is repeated later, for example when a full disk has space again.
-                Err(_) if !core.store.health.has_ended() => break,
-                Err(_) => return,
-            }
+    while let Some(was_woken) = workers.wait_for_work(duty, look) {
+        let must_look = was_woken || stores().iter().any(|core| is_timed(core, duty));
+        look = if must_look { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) };
+        while !workers.are_stopped() && stores().iter().filter(|core| step(core)).count() > 0 {
+            look = LOOK_EVERY;
         }
     }
 }
 
-/// Returns the next polling interval, given the previous interval `look`. Nothing wakes a thread when entries expire, so
-/// the interval stays short if any keyspace has a time to live, or is purged by this thread.
-fn rest_after(core: &Core, duty: Duty, look: Duration) -> Duration {
+/// Whether work of this duty may become due without a write. Nothing wakes a thread when entries expire, or when a full disk has
+/// space again.
+fn is_timed(core: &Core, duty: Duty) -> bool {
     let expires =
         |one: &Arc<KeyspaceState>| one.lifetimes.has_ttl() || (duty != Duty::Flush && is_purged(one));
-    if core.all_keyspaces().iter().any(expires) { LOOK_EVERY } else { (look * 2).min(LOOK_AT_REST) }
+    duty == Duty::Sync || core.all_keyspaces().iter().any(expires)
 }

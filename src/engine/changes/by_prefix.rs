@@ -19,7 +19,8 @@ impl Keyspace {
     /// does not outlive the process, such as caches. So the feed returns [`Buffered`](Durability::Buffered) writes without a
     /// sync. To continue after a restart, use [`Db::changes`](crate::Db::changes) and [`Changes::only`].
     ///
-    /// To fill a cache, watch first and then read. The read sees every write that the feed does not return.
+    /// To fill a cache, watch first and then read. The read sees every write that the feed does not return, apart from
+    /// later ones that are [unlogged](crate::WriteOptions::unlogged).
     ///
     /// A watch costs each write one lookup, and wakes only when its own keys change. It holds about 256 KiB of unread changes in
     /// memory. Beyond that, the store keeps the log for it.
@@ -89,7 +90,8 @@ impl Changes {
 
     fn set_watch(&mut self, retention: &mut Retention, keyspace: &Keyspace, watch: Arc<Watch>) {
         self.names.insert(watch.keyspace, keyspace.name().into());
-        self.log_until = watch.since;
+        // The writer of a reader is elsewhere, and tells no watch.
+        self.log_until = if self.core.reader.is_some() { u64::MAX } else { watch.since };
         if let Some(earlier) = self.watch.replace(watch) {
             self.core.committer.unwatch(&earlier);
         }

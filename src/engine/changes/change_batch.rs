@@ -68,13 +68,13 @@ pub enum ChangeKind {
         /// Its end, exclusive.
         end: Slice,
     },
-    /// Entries were [ingested](crate::Keyspace::ingest). The log does not have them, so read the whole keyspace again. After
+    /// Entries were [ingested](crate::Keyspace::ingest), or changed by a [large commit](crate#large-commits). The log does not have them, so read the whole keyspace again. After
     /// failures of the disk, an ingest that returned an error may be reported too.
     Ingested,
     /// The keyspace was dropped. A later one may have the same name.
     KeyspaceDropped,
-    /// The log has nothing for some sequence numbers. These numbers belong to writes in keyspaces without a log, or to a failed
-    /// ingest or drop. No keyspace with a log has changed.
+    /// The log has nothing for some sequence numbers. These numbers belong to writes in keyspaces without a log, to
+    /// [unlogged](crate::WriteOptions::unlogged) writes, to a large commit that is reported next, or to a failed ingest or drop.
     Unlogged {
         /// How many sequence numbers have no record, starting with that of this change.
         count: u64,

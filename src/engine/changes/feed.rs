@@ -12,11 +12,13 @@ use crate::retention::{Anchor, FeedHold, Frontier, Marked, Retention};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::wal::Follower;
+use crate::write::Commit;
 use crate::write::batch::{Ops, decode_payload};
 use crate::write::watches::Watch;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::future::poll_fn;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -30,6 +32,9 @@ use std::time::{Duration, Instant};
 /// A feed does not keep the store open. But the store keeps the log on disk until the feed has read it, so drop a feed that you do
 /// not read. A store with a [size limit](crate::Builder::in_memory_limited) keeps only so much log, and then ends the feed with
 /// [`Error::ChangesGone`].
+///
+/// On a [reader](Db::open_reader), a feed ends where the reader is, and goes on after it has caught up. The writer does not know of
+/// such a feed, so it needs a [subscription](Db::keep_changes) that the writer confirms.
 pub struct Changes {
     pub(super) core: Arc<Core>,
     /// The id under which the store keeps the log for this feed.
@@ -71,7 +76,7 @@ impl Db {
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
-    /// use esker::{ChangeKind, Db, Durability, WriteBatch};
+    /// use esker::{Db, Durability, WriteBatch, changes::ChangeKind};
     /// let db = Db::open(dir.path())?;
     /// let mut feed = db.changes(db.keep_changes("audit")?)?;
     /// let mut batch = WriteBatch::new();
@@ -144,7 +149,7 @@ impl Changes {
     /// `Io` if the log cannot be read. The feed stays where it is, so the call can be repeated. `ChangesGone` if the feed has fallen
     /// too far behind a store with a size limit.
     pub fn try_next(&mut self) -> Result<Option<ChangeBatch>> {
-        self.read(self.core.committer.visible())
+        self.read(self.core.committer.visible(), true)
     }
 
     /// Like [`try_next`](Changes::try_next), but waits up to `timeout` for a write. A store that was opened read-only gets no
@@ -154,6 +159,55 @@ impl Changes {
     /// Those of [`try_next`](Changes::try_next).
     pub fn next_timeout(&mut self, timeout: Duration) -> Result<Option<ChangeBatch>> {
         self.wait(Instant::now().checked_add(timeout))
+    }
+
+    /// Awaits the next batch, with any runtime. The result is that of [`next`](Iterator::next). The store's sync thread waits for the
+    /// device, but the task itself reads the log, usually from the page cache. Dropping the future loses no batch.
+    ///
+    /// ```
+    /// async fn print(mut feed: esker::changes::Changes) -> esker::Result<()> {
+    ///     while let Some(batch) = feed.next_async().await {
+    ///         println!("{:?}", batch?.changes);
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn next_async(&mut self) -> Option<Result<ChangeBatch>> {
+        if self.has_failed || self.core.read_only {
+            return self.next();
+        }
+        let read = self.wait_async().await;
+        self.item(read)
+    }
+
+    async fn wait_async(&mut self) -> Result<Option<ChangeBatch>> {
+        let (core, id) = (self.core.clone(), self.id);
+        let (committer, is_closed) = (&core.committer, || core.store.health.check_open().is_err());
+        loop {
+            let visible = committer.visible();
+            if let Some(batch) = self.read(visible, false)? {
+                return Ok(Some(batch));
+            }
+            if !self.has_unread() {
+                poll_fn(|task| committer.publish.poll_for(visible + 1, (id, task.waker()), is_closed)).await;
+                continue;
+            }
+            let (_, end, seqno, logged) = committer.log_end_and_seqnos();
+            if Commit::barrier(committer, self.durability).await.is_err() {
+                // The store has failed, so this does not wait. It returns what has reached the log, and then the error.
+                return self.try_next();
+            }
+            poll_fn(|task| committer.publish.poll_for(seqno, (id, task.waker()), is_closed)).await;
+            self.frontier = Frontier { end, seqno, logged };
+        }
+    }
+
+    /// Makes an item of the iterator from the result of a wait.
+    fn item(&mut self, read: Result<Option<ChangeBatch>>) -> Option<Result<ChangeBatch>> {
+        match read {
+            Err(Error::Closed) if !self.has_unread() => None,
+            read => read.inspect_err(|_| self.has_failed = true).transpose(),
+        }
     }
 
     fn wait(&mut self, deadline: Option<Instant>) -> Result<Option<ChangeBatch>> {
@@ -190,8 +244,9 @@ impl Changes {
         first.is_some_and(|first| first <= committer.visible())
     }
 
-    /// Returns the next batch, or `None` once the feed has passed all sequence numbers up to `last`.
-    fn read(&mut self, last: SeqNo) -> Result<Option<ChangeBatch>> {
+    /// Returns the next batch, or `None` once the feed has passed all sequence numbers up to `last`. Unless `may_sync` is set,
+    /// it ends at the frontier.
+    fn read(&mut self, last: SeqNo, may_sync: bool) -> Result<Option<ChangeBatch>> {
         loop {
             self.core.store.health.check_open()?;
             if self.next > last {
@@ -205,6 +260,7 @@ impl Changes {
             match progress {
                 Progress::Batch(batch) => return Ok(Some(batch)),
                 Progress::Skipped => {}
+                Progress::AtFrontier if !may_sync => return Ok(None),
                 Progress::AtFrontier => {
                     let frontier = advance(&self.core, self.durability, self.frontier.end)?;
                     if std::mem::replace(&mut self.frontier, frontier) == frontier {
@@ -223,6 +279,17 @@ impl Changes {
             Ok(Some(record)) => self.take(&record).inspect_err(|_| self.log.put_back(&record))?,
             Ok(None) if self.next <= self.frontier.seqno => self.pass_gap(self.frontier.seqno, false)?,
             Ok(None) => return Ok(Progress::AtFrontier),
+            Err(Error::MissingFile { path, .. }) if self.core.reader.is_some() => {
+                let what = format!(
+                    "the writer has removed {}; it keeps the log only for a subscription",
+                    path.display()
+                );
+                return Err(Error::ChangesGone {
+                    path: self.core.store.dir.clone(),
+                    since: self.position,
+                    what,
+                });
+            }
             Err(error) => return self.lock_kept(&self.core).and(Err(error)),
         };
         Ok(batch.map_or(Progress::Skipped, Progress::Batch))
@@ -373,10 +440,8 @@ impl Iterator for Changes {
         if self.has_failed {
             return None;
         }
-        match self.wait(None) {
-            Err(Error::Closed) if !self.has_unread() => None,
-            read => read.inspect_err(|_| self.has_failed = true).transpose(),
-        }
+        let read = self.wait(None);
+        self.item(read)
     }
 }
 
@@ -387,6 +452,7 @@ impl Drop for Changes {
             if self.has_begun {
                 self.core.committer.leave_signpost(self.next, self.log.place());
             }
+            self.core.committer.publish.forget(self.id);
             self.watch.iter().for_each(|watch| self.core.committer.unwatch(watch));
             let mut retention = std_lock(&self.core.retention);
             retention.feeds.remove(&self.id);

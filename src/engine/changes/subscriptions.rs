@@ -22,6 +22,8 @@ pub struct Subscription {
     pub bytes: u64,
     /// Why the subscription has lost its changes, or `None` if it has not. A subscription that has lost them retains no log.
     pub lost: Option<&'static str>,
+    /// Its [limit](Db::limit_changes) in bytes.
+    pub limit: Option<u64>,
 }
 
 impl Db {
@@ -30,7 +32,7 @@ impl Db {
     /// If the subscription was released, a new one begins now. To detect that gap, a reader should store its own position and
     /// pass it to [`changes`](Db::changes).
     ///
-    /// The subscription is durable, and holds for every program that opens the store. The log grows without a limit until the
+    /// The subscription is durable, and holds for every program that opens the store. The log grows, up to a [limit](Db::limit_changes), until the
     /// reader [confirms](Db::confirm_changes) changes or somebody [releases](Db::release_changes) them. Each flush also syncs
     /// the log. Versions of Esker without subscriptions can read the store, but refuse to write to it.
     ///
@@ -78,11 +80,7 @@ impl Db {
     pub fn confirm_changes(&self, name: &str, position: u64) -> Result<()> {
         let core = self.core();
         let mut retention = lock_open(core)?;
-        let Some(found) = retention.ledger.subscriptions.get(name) else {
-            let what = format!("there is no `{name}`, or it was released; subscribe with `keep_changes`");
-            return Err(Error::invalid("subscription", what));
-        };
-        let before = intact(core, name, *found)?;
+        let before = anchor_of(core, &retention, name)?;
         if core.read_only {
             core.store.health.check_writable()?;
         }
@@ -101,6 +99,26 @@ impl Db {
         retention.shrink(&core.store, |ledger| ledger.keep(name, anchor)).and(settled)
     }
 
+    /// Limits the log that is kept for a subscription to `max_bytes`, or ends the limit. The limit is durable. Only log that the store
+    /// does not need itself counts. Beyond the limit, the subscription loses its changes, listeners get an event, and its reader gets
+    /// `ChangesGone` when it next starts or confirms. A feed that is open still keeps the log that it has not read.
+    ///
+    /// # Errors
+    /// `Invalid` if there is no such subscription. `ChangesGone` if it has lost its changes. `ReadOnly`, `Closed`, `Io`.
+    pub fn limit_changes(&self, name: &str, max_bytes: Option<u64>) -> Result<()> {
+        let core = self.core();
+        let mut retention = lock_open(core)?;
+        anchor_of(core, &retention, name)?;
+        if core.read_only {
+            core.store.health.check_writable()?;
+        }
+        retention.amend(&core.store, |ledger| {
+            ledger.limits.remove(name);
+            ledger.limits.extend(max_bytes.map(|bytes| (name.to_owned(), bytes)));
+        })?;
+        retention.apply_limits(&core.store)
+    }
+
     /// Ends a subscription, and removes the changes that no other reader needs. Returns whether the subscription existed. This
     /// also works if the disk is full.
     ///
@@ -113,7 +131,10 @@ impl Db {
             core.store.health.check_writable()?;
         }
         let existed = retention.ledger.subscriptions.contains_key(name);
-        retention.shrink(&core.store, |ledger| ledger.subscriptions.retain(|other, _| other != name))?;
+        retention.shrink(&core.store, |ledger| {
+            ledger.subscriptions.remove(name);
+            ledger.limits.remove(name);
+        })?;
         core.committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
         Ok(existed)
     }
@@ -132,7 +153,13 @@ impl Db {
             let needed =
                 lens.iter().filter(|(number, _)| *standing == Standing::Kept && *number >= anchor.segment);
             let bytes = needed.map(|(_, len)| len).sum();
-            Subscription { name: name.clone(), since: anchor.since, bytes, lost: standing.loss() }
+            Subscription {
+                name: name.clone(),
+                since: anchor.since,
+                bytes,
+                lost: standing.loss(),
+                limit: retention.ledger.limits.get(name).copied(),
+            }
         });
         Ok(described.collect())
     }
@@ -142,6 +169,14 @@ impl Db {
 pub(super) fn lock_open(core: &Core) -> Result<MutexGuard<'_, Retention>> {
     let retention = std_lock(&core.retention);
     core.store.health.check_open().map(|()| retention)
+}
+
+fn anchor_of(core: &Core, retention: &Retention, name: &str) -> Result<Anchor> {
+    let Some(found) = retention.ledger.subscriptions.get(name) else {
+        let what = format!("there is no `{name}`, or it was released; subscribe with `keep_changes`");
+        return Err(Error::invalid("subscription", what));
+    };
+    intact(core, name, *found)
 }
 
 /// Returns the position of a subscription, or `ChangesGone` if it has lost its changes.

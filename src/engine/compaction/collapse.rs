@@ -42,7 +42,7 @@ use super::older::OlderTables;
 use super::panics::Panics;
 use crate::Result;
 use crate::entry::{Entry, MAX_EXPIRING_LEN, is_delete, is_lasting};
-use crate::hooks::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
+use crate::hook::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use crate::operator::{MergeOperator, Operands};
 use crate::read::{ReadPoint, Value};
 use esker_table::key::MAX_VALUE_LEN;
@@ -152,6 +152,8 @@ pub(crate) struct Collapse<'a> {
     tombstones: Arc<Fragments>,
     below: OlderTables,
     filter: Option<&'a dyn CompactionFilter>,
+    /// The level that the entries go to, for the filter.
+    pub(crate) level: usize,
     fold: Option<&'a dyn Fold>,
     operator: Option<&'a dyn MergeOperator>,
     lookup: Option<&'a Lookup<'a>>,
@@ -503,7 +505,7 @@ impl<'a> Collapse<'a> {
             return FilterDecision::Keep;
         };
         let who = "the compaction filter";
-        match self.panics.call(who, Some(&self.key), || filter.filter(&self.key, value)) {
+        match self.panics.call(who, Some(&self.key), || filter.filter_at(self.level, &self.key, value)) {
             Some(FilterDecision::Replace(new)) if !self.fits(who, &new, expires_at) => FilterDecision::Keep,
             decision => decision.unwrap_or(FilterDecision::Keep),
         }

@@ -60,6 +60,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         .with_values(values.as_ref())
         .with_hooks(options.filter.as_deref(), options.fold.as_deref())
         .for_job(context);
+    collapse.level = merge.output_level;
     let splitter = Splitter::new(merge.grandparents.clone(), merge.table_bytes, merge.max_overlap_bytes);
     let kept = collapse.surviving_tombstones();
     let to = merge.output_level;

@@ -37,6 +37,7 @@ mod older;
 mod output;
 mod panics;
 pub(crate) mod picker;
+mod spill;
 pub(crate) mod split;
 
 #[cfg(not(loom))]
@@ -52,6 +53,7 @@ pub(crate) use new_files::UnsyncedTable;
 pub(crate) use output::Outputs;
 pub(crate) use panics::Panics;
 pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, pick};
+pub(crate) use spill::{Spill, merge_spills};
 pub(crate) use split::Splitter;
 
 use crate::Result;

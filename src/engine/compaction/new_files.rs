@@ -24,6 +24,8 @@ pub(super) struct NewFiles<'a> {
     pub(super) done: Vec<AddedFile>,
     /// The numbers of files that exist under temporary names.
     written: Vec<u64>,
+    /// Gives a file its temporary name.
+    pub(super) name: fn(u64) -> FileName,
     /// Set if the caller syncs the first table.
     pub(super) unsynced: Option<Vec<UnsyncedTable>>,
 }
@@ -59,7 +61,7 @@ impl UnsyncedTable {
 
 impl<'a> NewFiles<'a> {
     pub(super) fn new(context: &'a JobContext<'a>) -> NewFiles<'a> {
-        NewFiles { context, done: Vec::new(), written: Vec::new(), unsynced: None }
+        NewFiles { context, done: Vec::new(), written: Vec::new(), name: FileName::TableTmp, unsynced: None }
     }
 
     pub(super) fn create(
@@ -68,7 +70,7 @@ impl<'a> NewFiles<'a> {
         options: &WriteOptions,
     ) -> Result<NewTable<'a>> {
         let number = self.context.set.new_file_number();
-        let path = FileName::TableTmp(number).path(self.context.dir);
+        let path = (self.name)(number).path(self.context.dir);
         let file = self.context.env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
         self.written.push(number);
         let file = BufferedFile(Arc::new(Mutex::new(Buffer { file, bytes: Vec::new(), len: 0 })));
@@ -116,7 +118,7 @@ impl Drop for NewFiles<'_> {
     fn drop(&mut self) {
         for &number in &self.written {
             // A file that cannot be removed now is removed at the next opening.
-            let _ = self.context.env.remove_file(&FileName::TableTmp(number).path(self.context.dir));
+            let _ = self.context.env.remove_file(&(self.name)(number).path(self.context.dir));
         }
     }
 }

@@ -18,7 +18,8 @@ use super::split::Splitter;
 use crate::entry::{Entry, is_pointer};
 use crate::error::{Error, Result};
 use crate::expiry::{Amount, ExpiryTally};
-use crate::hooks::Collector;
+use crate::fs::filename::FileName;
+use crate::hook::Collector;
 use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp};
 use esker_table::range_tombstone::Fragment;
 use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer, WriteOptions};
@@ -155,9 +156,19 @@ impl<'a> Outputs<'a> {
         self
     }
 
+    /// Gives the files the names of spills, instead of the temporary names of tables.
+    pub(super) fn name_like_spills(&mut self) {
+        self.files.name = FileName::Spill;
+    }
+
     /// Marks the tables as ingested: their entries are newer than everything that is visible now.
     pub(crate) fn mark_ingested(&mut self) {
         self.ingested_after = Some(self.context.visible);
+    }
+
+    /// Whether the tables can take operands and expiries.
+    pub(crate) fn takes_all_kinds(&self) -> bool {
+        self.format.capabilities().all_kinds
     }
 
     /// Whether the tables can take copied blocks of this format.

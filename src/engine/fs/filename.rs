@@ -9,6 +9,7 @@
 //!   000012.wal.tmp    a copy of a segment, before it is renamed over the original
 //!   000017.sst        a table that a synced MANIFEST names or has named
 //!   000018.sst.tmp    a table that no MANIFEST names yet, or whose renaming was interrupted
+//!   000021.spill      a part of a large commit that is being prepared
 //!   CHANGES           the subscriptions to changes, if there are any
 //!   kept-log/         segments that only readers of changes need
 //!   CHECKSUMS         the checksums of tables that a backup has read
@@ -50,6 +51,7 @@ pub(crate) enum FileName {
     WalTmp(u64),
     Table(u64),
     TableTmp(u64),
+    Spill(u64),
 }
 
 impl FileName {
@@ -69,7 +71,8 @@ impl FileName {
                 .or_else(|| number("", ".wal").map(FileName::Wal))
                 .or_else(|| number("", ".wal.tmp").map(FileName::WalTmp))
                 .or_else(|| number("", ".sst").map(FileName::Table))
-                .or_else(|| number("", ".sst.tmp").map(FileName::TableTmp)),
+                .or_else(|| number("", ".sst.tmp").map(FileName::TableTmp))
+                .or_else(|| number("", ".spill").map(FileName::Spill)),
         }
     }
 
@@ -81,7 +84,8 @@ impl FileName {
             | FileName::Wal(n)
             | FileName::WalTmp(n)
             | FileName::Table(n)
-            | FileName::TableTmp(n) => Some(n),
+            | FileName::TableTmp(n)
+            | FileName::Spill(n) => Some(n),
         }
     }
 
@@ -107,6 +111,7 @@ impl std::fmt::Display for FileName {
             FileName::WalTmp(n) => write!(f, "{n:06}.wal.tmp"),
             FileName::Table(n) => write!(f, "{n:06}.sst"),
             FileName::TableTmp(n) => write!(f, "{n:06}.sst.tmp"),
+            FileName::Spill(n) => write!(f, "{n:06}.spill"),
         }
     }
 }

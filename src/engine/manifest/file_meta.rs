@@ -224,9 +224,9 @@ pub(super) mod tests {
         drop(kept);
         gone.guard.mark_obsolete();
         drop(gone);
-        assert_eq!(reclaim.take(), []);
+        assert_eq!(reclaim.take(), [0u64; 0]);
         drop(reader);
         assert_eq!(reclaim.take(), [2]);
-        assert_eq!(reclaim.take(), []);
+        assert_eq!(reclaim.take(), [0u64; 0]);
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct VersionSet {
     next_keyspace: AtomicU32,
     reclaim: Arc<Reclaim>,
     /// Tables that a read-only store leaves under their temporary names.
-    left_tmp: BTreeSet<u64>,
+    left_tmp: Mutex<BTreeSet<u64>>,
     rotate_after: u64,
 }
 
@@ -123,7 +123,7 @@ impl VersionSet {
             next_keyspace: AtomicU32::new(state.next_keyspace),
             state: Mutex::new(state),
             reclaim: Arc::default(),
-            left_tmp: BTreeSet::new(),
+            left_tmp: Mutex::default(),
             rotate_after: ROTATE_AFTER,
         }
     }
@@ -169,7 +169,13 @@ impl VersionSet {
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
         set.next_file.fetch_max(highest + 1, Ordering::AcqRel);
         let report = LoadReport { manifest: loaded.path, end: loaded.end, rolled_forward, debris };
-        Ok((VersionSet { reclaim, left_tmp, ..set }, report))
+        Ok((VersionSet { reclaim, left_tmp: Mutex::new(left_tmp), ..set }, report))
+    }
+
+    /// Takes the state of `newer`, which was loaded later from the same store. Both must be read-only.
+    pub(crate) fn take_over(&self, newer: VersionSet) {
+        *std_lock(&self.state) = newer.state();
+        *std_lock(&self.left_tmp) = std::mem::take(&mut std_lock(&newer.left_tmp));
     }
 
     /// Replaces the record of a keyspace after loading. [`start_writing`](VersionSet::start_writing) writes it
@@ -403,7 +409,7 @@ impl VersionSet {
 
     /// Where a file lies.
     pub(crate) fn path(&self, file: DataFile<'_>) -> PathBuf {
-        if self.left_tmp.contains(&file.number()) { file.temporary_name() } else { file.name() }
+        if std_lock(&self.left_tmp).contains(&file.number()) { file.temporary_name() } else { file.name() }
             .path(&self.dir)
     }
 
@@ -418,6 +424,11 @@ impl VersionSet {
         self.reclaim.take()
     }
 
+    /// Hands back the number of a table that could not be removed, so that the next [`reclaim`](VersionSet::reclaim) has it again.
+    pub(crate) fn reclaim_later(&self, number: u64) {
+        self.guard(number).mark_obsolete();
+    }
+
     /// Notes that the file of an obsolete table is gone, so that the next MANIFEST need not list it.
     pub(crate) fn removed(&self, number: u64) {
         std_lock(&self.state).obsolete.remove(&number);
@@ -430,9 +441,13 @@ impl VersionSet {
     /// `Io`.
     pub(crate) fn remove_debris(&self, debris: &[FileName]) -> Result<()> {
         for &name in debris {
-            fs::remove_if_there(&*self.env, &name.path(&self.dir))?;
-            if let FileName::Table(number) = name {
-                self.removed(number);
+            match (fs::remove_if_there(&*self.env, &name.path(&self.dir)), name) {
+                (Err(error), FileName::Table(number)) if error.may_be_held_by_reader() => {
+                    self.reclaim_later(number)
+                }
+                (Err(error), _) => return Err(error),
+                (Ok(_), FileName::Table(number)) => self.removed(number),
+                (Ok(_), _) => {}
             }
         }
         Ok(())

@@ -327,7 +327,7 @@ mod tests {
             ..KeyspaceEdit::default()
         };
         state.apply(&keyspace(edit)).unwrap();
-        assert_eq!(reclaim.take(), []);
+        assert_eq!(reclaim.take(), [0u64; 0]);
         drop(pinned);
         assert_eq!(reclaim.take(), [5]);
         state.apply(&keyspace(KeyspaceEdit { dropped: true, ..KeyspaceEdit::default() })).unwrap();

@@ -82,6 +82,8 @@ struct WriteCounters {
     max_seqno: AtomicU64,
     /// The number of deletes of single keys, and of puts with an expiry.
     deletes: AtomicU64,
+    /// The number of puts with an expiry.
+    expiring: AtomicU64,
 }
 
 impl Memtable {
@@ -98,6 +100,7 @@ impl Memtable {
             promised: AtomicUsize::new(0),
             max_seqno: AtomicU64::new(0),
             deletes: AtomicU64::new(0),
+            expiring: AtomicU64::new(0),
         });
         Memtable {
             arena,
@@ -168,6 +171,7 @@ impl Memtable {
             Some(Entry::RangeDelete { .. }) => {}
             Some(Entry::Value { expires_at: Some(_), .. }) => {
                 self.written.0.deletes.fetch_add(1, Ordering::Relaxed);
+                self.written.0.expiring.fetch_add(1, Ordering::Relaxed);
                 if !self.has_expiring() {
                     self.has_expiring.store(true, Ordering::Relaxed);
                 }
@@ -241,6 +245,11 @@ impl Memtable {
     /// The number of deletes of single keys. A put with an expiry counts too, because it turns into one.
     pub(crate) fn deletes(&self) -> u64 {
         self.written.0.deletes.load(Ordering::Relaxed)
+    }
+
+    /// The number of puts with an expiry.
+    pub(crate) fn expiring(&self) -> u64 {
+        self.written.0.expiring.load(Ordering::Relaxed)
     }
 
     /// Whether nothing was inserted.

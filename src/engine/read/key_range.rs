@@ -39,6 +39,14 @@ impl Sealed for RangeFull {
 
 impl KeyRange for RangeFull {}
 
+impl Sealed for Bounds {
+    fn bounds(&self) -> Bounds {
+        self.clone()
+    }
+}
+
+impl KeyRange for Bounds {}
+
 macro_rules! key_ranges {
     ($($range:ty),* $(,)?) => {$(
         impl<K: AsRef<[u8]>> Sealed for $range {

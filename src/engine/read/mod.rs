@@ -11,6 +11,7 @@
 
 mod bounds;
 mod chain_cache;
+mod count;
 mod cursor;
 mod get;
 mod key_range;
@@ -43,7 +44,7 @@ pub(crate) use merge_cursor::MergeCursor;
 pub(crate) use operand_chain::apply;
 pub(crate) use point::ReadPoint;
 pub(crate) use read_state::{ReadContext, ReadState};
-pub(crate) use snapshot_list::{SnapshotGuard, SnapshotList};
+pub(crate) use snapshot_list::{Shown, SnapshotGuard, SnapshotList};
 #[cfg(test)]
 pub(crate) use source::Source;
 

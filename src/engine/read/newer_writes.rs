@@ -48,24 +48,24 @@ impl ReadState {
     pub(crate) fn range_deleted(
         &self,
         since: SeqNo,
-        was_read: impl Fn(&[u8], &[u8]) -> bool,
+        mut was_read: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<Option<Vec<u8>>> {
-        let reaches_in = |(start, end, seqno): (&[u8], &[u8], SeqNo)| {
+        let mut reaches_in = |(start, end, seqno): (&[u8], &[u8], SeqNo)| {
             step();
             (seqno > since && was_read(start, end)).then(|| start.to_vec())
         };
         for memtable in self.memtables().filter(|memtable| memtable.max_seqno() > since) {
-            if let Some(start) = memtable.range_deletes().find_map(reaches_in) {
+            if let Some(start) = memtable.range_deletes().find_map(&mut reaches_in) {
                 return Ok(Some(start));
             }
         }
         for (_, slot) in self.slots() {
             // No range delete of a table ends after its `largest`.
             let meta = slot.meta();
-            if meta.max_seqno > since
-                && was_read(&meta.smallest, &meta.largest)
+            if meta.range_tombstones > 0
+                && reaches_in((&meta.smallest, &meta.largest, meta.max_seqno)).is_some()
                 && let Some(start) =
-                    slot.table()?.fragments()?.and_then(|all| all.ranges().find_map(reaches_in))
+                    slot.table()?.fragments()?.and_then(|all| all.ranges().find_map(&mut reaches_in))
             {
                 return Ok(Some(start));
             }
@@ -73,25 +73,37 @@ impl ReadState {
         Ok(None)
     }
 
-    /// Finds a key within `bounds` that has an entry after `since`. Scans the bounds in all memtables and runs with such entries.
+    /// Finds a key within `bounds` that has an entry after `since`, and for which `counts` is true. Scans the bounds in all
+    /// memtables and tables with such entries.
     ///
     /// # Errors
     /// Those of [`get`](ReadState::get).
-    pub(crate) fn written_within(&self, bounds: &Bounds, since: SeqNo) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn written_within(
+        &self,
+        bounds: &Bounds,
+        since: SeqNo,
+        counts: impl Fn(&[u8]) -> Result<bool>,
+    ) -> Result<Option<Vec<u8>>> {
         let memtables = self.memtables().filter(|memtable| memtable.max_seqno() > since);
-        let mut sources: Vec<Source> = memtables.map(Source::memtable).collect();
-        for view in self.runs() {
+        let options = ReadOptions::default().with_fill_cache(false);
+        let in_tables = self.runs().iter().flat_map(|view| {
             let slots = view.slots()[bounds.lower().map_or(0, |lower| view.first_not_before(lower))..].iter();
-            let mut slots = slots.take_while(|slot| slot.meta().overlaps(bounds.lower(), bounds.upper()));
-            if slots.any(|slot| slot.meta().max_seqno > since) {
-                let options = ReadOptions::default().with_fill_cache(false);
-                sources.push(Source::level(view.clone(), bounds.clone(), &options, view.entries()));
-            }
-        }
-        for mut source in sources {
+            let tables = slots
+                .map(|slot| slot.meta())
+                .take_while(|meta| meta.overlaps(bounds.lower(), bounds.upper()));
+            tables.filter(|meta| meta.max_seqno > since).map(|meta| {
+                let lower = bounds.lower.clone().max(Some(meta.smallest[..].into()));
+                let bounds = Bounds { lower, ..bounds.clone() }.before(&meta.end());
+                (Source::level(view.clone(), bounds.clone(), &options, view.entries()), bounds)
+            })
+        });
+        for (mut source, bounds) in
+            memtables.map(|memtable| (Source::memtable(memtable), bounds.clone())).chain(in_tables)
+        {
             source.seek(bounds.lower().unwrap_or_default(), Trailer::FIRST)?;
             while source.valid() && !bounds.is_above(source.key()) {
-                if source.trailer().seqno() > since && !bounds.is_below(source.key()) {
+                if source.trailer().seqno() > since && !bounds.is_below(source.key()) && counts(source.key())?
+                {
                     return Ok(Some(source.key().to_vec()));
                 }
                 source.next()?;

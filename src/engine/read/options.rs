@@ -36,11 +36,11 @@ impl ReadOptions {
         self
     }
 
-    /// Skips damaged blocks. Scans forwards also skip tables that are missing or cannot be opened because of damage. By
-    /// default all of this is an error.
+    /// Whether reads skip the damaged blocks of tables. A key may then be absent, or have an older value. Scan only forwards: that also
+    /// skips tables that are missing or cannot be opened. Damage in formats other than `dict` and `block` is still an error. Default false.
     #[must_use]
-    pub(crate) fn skip_damaged(mut self) -> ReadOptions {
-        self.tables.skip_damaged = true;
+    pub fn skip_damaged(mut self, yes: bool) -> ReadOptions {
+        self.tables.skip_damaged = yes;
         self
     }
 

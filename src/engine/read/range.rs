@@ -24,7 +24,7 @@ const BATCH_BYTES: usize = 16 << 10;
 /// Keys and values in order, as they were when the range was made.
 ///
 /// If a table cannot be read, the range returns the error once, and nothing after it from either end. So an
-/// error never looks like the end of the range.
+/// error never looks like the end of the range. `Iterator::count` counts that error like a pair; `try_fold` returns it.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;

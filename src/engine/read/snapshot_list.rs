@@ -8,6 +8,8 @@
 //! is safe: any entry that compaction dropped from that state is hidden by a newer entry that the read can see.
 
 use super::point::simultaneous;
+use super::read_state::ReadState;
+use crate::manifest::KeyspaceId;
 use crate::memtable::Gaps;
 use crate::sync::std_lock;
 use esker_table::SeqNo;
@@ -28,7 +30,7 @@ pub(crate) struct SnapshotList {
 struct Held {
     millis: u64,
     seqno: SeqNo,
-    /// Whether later writes must not expire past `millis` either; see [`SnapshotList::acquire_until`].
+    /// Whether later writes must not expire past `millis` either; see [`SnapshotList::add`].
     holds_later: bool,
 }
 
@@ -40,27 +42,32 @@ impl SnapshotList {
 
     /// Adds a snapshot of the present, at the sequence number that `visible` returns. `visible` runs under the list's lock and
     /// must be quick.
+    #[cfg(test)]
     pub(crate) fn acquire(self: &Arc<Self>, visible: impl Fn() -> SeqNo) -> Arc<SnapshotGuard> {
-        self.add(&visible, None)
+        self.add(&visible, None, None)
     }
 
-    /// Adds a snapshot for a transaction. Its time is the present, but at most `latest`. Compaction keeps all that has not expired
-    /// at this time, even from later writes. So while the snapshot is held, another one may be added at a later sequence number
+    /// Adds a snapshot at the sequence number that `visible` returns. `visible` runs under the list's lock and must be quick.
+    ///
+    /// A transaction passes `latest`. The snapshot's time is then the present, but at most `latest`. Compaction keeps all that has not
+    /// expired at this time, even from later writes. So while the snapshot is held, another one may be added at a later sequence number
     /// with any time from then on. That is the only way to use a `latest` in the past.
-    pub(crate) fn acquire_until(
+    pub(crate) fn add(
         self: &Arc<Self>,
-        visible: impl Fn() -> SeqNo,
-        latest: u64,
+        visible: &dyn Fn() -> SeqNo,
+        latest: Option<u64>,
+        shown: Option<Arc<Shown>>,
     ) -> Arc<SnapshotGuard> {
-        self.add(&visible, Some(latest))
-    }
-
-    fn add(self: &Arc<Self>, visible: &dyn Fn() -> SeqNo, latest: Option<u64>) -> Arc<SnapshotGuard> {
         let mut live = std_lock(&self.live);
         let (seqno, now) = simultaneous(visible, &self.clock.0);
         let held = Held { millis: now.min(latest.unwrap_or(now)), seqno, holds_later: latest.is_some() };
         *live.entry(held).or_insert(0) += 1;
-        Arc::new(SnapshotGuard { held, list: self.clone(), gaps: Mutex::default() })
+        Arc::new(SnapshotGuard {
+            held,
+            shown: AssertUnwindSafe(shown),
+            list: self.clone(),
+            gaps: Mutex::default(),
+        })
     }
 
     /// The sequence numbers of all live snapshots, ascending and without duplicates.
@@ -90,9 +97,19 @@ impl SnapshotList {
     }
 }
 
+/// All keyspaces of a reader in another process, at one moment. The writer knows nothing of that reader's snapshots, and its compactions
+/// drop what they see. So each of them keeps its own memtables and tables.
+#[derive(Default)]
+pub(crate) struct Shown {
+    pub(crate) states: BTreeMap<KeyspaceId, Arc<ReadState>>,
+    pub(crate) seqno: SeqNo,
+}
+
 /// A live snapshot. Dropping it removes it from the list.
 pub(crate) struct SnapshotGuard {
     held: Held,
+    /// Set in a reader. It only reads, like the clock.
+    pub(crate) shown: AssertUnwindSafe<Option<Arc<Shown>>>,
     list: Arc<SnapshotList>,
     /// The gaps that the snapshot's readers found, by keyspace. A gap is a key range with only deleted entries. Each pair holds
     /// the keyspace's own [`Gaps`], used only to identify the keyspace, and the snapshot's gaps for that keyspace.

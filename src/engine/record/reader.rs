@@ -225,6 +225,12 @@ impl LogReader {
         Ok(record)
     }
 
+    /// The next record, if it is intact. Does not judge what is there otherwise.
+    pub(crate) fn next_intact(&mut self) -> Result<Option<Record>> {
+        let record = if self.at < self.len { self.record_at(self.at, &mut { u64::MAX })? } else { None };
+        Ok(record.inspect(|record| self.at = record.end))
+    }
+
     /// Reads the header and compares it with what the caller expects. Continues without one if it is damaged.
     pub(super) fn with_header(mut self) -> Result<LogReader> {
         let bytes = if self.len < HEADER_LEN as u64 { Slice::new() } else { self.bytes(0, HEADER_LEN)? };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 const FORMAT: TextFormat = TextFormat {
     name: "esker-changes",
-    version: 1,
+    version: 2,
     advice: "`esker repair` does not mend this file: remove it, which ends all subscriptions to changes and loses no data",
 };
 
@@ -29,6 +29,7 @@ pub(crate) enum Standing {
     Kept,
     Interrupted,
     Copied,
+    Overrun,
 }
 
 impl Standing {
@@ -37,6 +38,7 @@ impl Standing {
             Standing::Kept => "keep",
             Standing::Interrupted => "interrupted",
             Standing::Copied => "copied",
+            Standing::Overrun => "overrun",
         }
     }
 
@@ -46,6 +48,7 @@ impl Standing {
             Standing::Kept => None,
             Standing::Interrupted => Some("the store was repaired, or its files were replaced"),
             Standing::Copied => Some("the store comes from a checkpoint or a backup"),
+            Standing::Overrun => Some("its reader was too slow, and the log exceeded its limit"),
         }
     }
 }
@@ -72,6 +75,8 @@ pub(crate) struct Mark {
 pub(crate) struct Ledger {
     repaired: u64,
     pub(crate) subscriptions: BTreeMap<String, (Anchor, Standing)>,
+    /// The most bytes of log that are kept only for a subscription, by its name.
+    pub(crate) limits: BTreeMap<String, u64>,
     pub(crate) marks: BTreeMap<SeqNo, Mark>,
 }
 
@@ -86,6 +91,10 @@ impl Ledger {
     fn take_line(&mut self, word: &str, rest: &str) -> Option<()> {
         match word {
             "repaired" => self.repaired = rest.parse().ok()?,
+            "limit" => {
+                let ([bytes], name) = numbers(rest)?;
+                self.limits.insert(name.to_owned(), bytes);
+            }
             "ingest" | "drop" => {
                 let ([seqno, segment, keyspace], name) = numbers(rest)?;
                 let kind = if word == "drop" { Marked::Drop } else { Marked::Ingest };
@@ -93,7 +102,7 @@ impl Ledger {
                 self.marks.insert(seqno, mark);
             }
             _ => {
-                let all = [Standing::Kept, Standing::Interrupted, Standing::Copied];
+                let all = [Standing::Kept, Standing::Interrupted, Standing::Copied, Standing::Overrun];
                 let standing = all.into_iter().find(|standing| standing.word() == word)?;
                 let ([since, segment], name) = numbers(rest)?;
                 self.subscriptions.insert(name.to_owned(), (Anchor { since, segment }, standing));
@@ -110,17 +119,33 @@ impl Ledger {
             let word = if *kind == Marked::Drop { "drop" } else { "ingest" };
             format!("{word} {seqno} {segment} {keyspace} {name}")
         });
-        [format!("repaired {}", self.repaired)].into_iter().chain(subscriptions).chain(marks).collect()
+        let limits = self.limits.iter().map(|(name, bytes)| format!("limit {bytes} {name}"));
+        [format!("repaired {}", self.repaired)]
+            .into_iter()
+            .chain(subscriptions)
+            .chain(limits)
+            .chain(marks)
+            .collect()
+    }
+
+    /// The oldest version of the file that can hold this ledger.
+    fn format(&self) -> TextFormat {
+        let is_overrun = self.subscriptions.values().any(|(_, standing)| *standing == Standing::Overrun);
+        TextFormat { version: if self.limits.is_empty() && !is_overrun { 1 } else { 2 }, ..FORMAT }
     }
 
     /// Encodes the file's contents. Returns `None` if there are no subscriptions, because the store then has no such file.
     pub(crate) fn encode(&self) -> Option<String> {
-        (!self.subscriptions.is_empty()).then(|| FORMAT.encode(self.lines()))
+        (!self.subscriptions.is_empty()).then(|| self.format().encode(self.lines()))
     }
 
     /// Writes the file into `dir`, if there are subscriptions.
     pub(crate) fn write(&self, env: &dyn Env, dir: &Path) -> Result<()> {
-        if self.subscriptions.is_empty() { Ok(()) } else { FORMAT.write(env, dir, CHANGES, self.lines()) }
+        if self.subscriptions.is_empty() {
+            Ok(())
+        } else {
+            self.format().write(env, dir, CHANGES, self.lines())
+        }
     }
 
     /// Replaces the file in `dir`. Removes it if there are no subscriptions.

@@ -170,7 +170,44 @@ impl Retention {
             Err(error) => store.events.report(&Error::io(&name.path(&kept), "create", error)),
         }
         self.end_slow_feeds(store);
+        self.apply_limits(store).unwrap_or_else(|error| store.events.report(&error));
         true
+    }
+
+    /// Gives up the subscriptions that need more of the segments in [`KEPT_LOG`] than their limits.
+    pub(crate) fn apply_limits(&mut self, store: &StoreContext) -> Result<()> {
+        let kept = store.dir.join(KEPT_LOG);
+        let len = |&number: &u64| store.env.file_len(&FileName::Wal(number).path(&kept)).unwrap_or(0);
+        let mut overrun = self.ledger.limits.clone();
+        overrun.retain(|name, &mut most| match self.ledger.subscriptions.get(name) {
+            Some((anchor, Standing::Kept)) => {
+                self.set_aside.range(anchor.segment..).map(len).sum::<u64>() > most
+            }
+            _ => false,
+        });
+        for (name, most) in overrun {
+            store.events.report(&format_args!(
+                "the subscription `{name}` has lost its changes: they exceed {most} bytes"
+            ));
+            self.shrink(store, |ledger| {
+                ledger
+                    .subscriptions
+                    .entry(name.clone())
+                    .and_modify(|(_, standing)| *standing = Standing::Overrun);
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Notes that a reader has replayed the log further, up to `end` and the write `seqno`.
+    pub(crate) fn grow(&mut self, end: wal::Place, seqno: SeqNo) {
+        (self.recovered, self.opening) =
+            (Frontier { end, seqno, logged: 0 }, Anchor { since: seqno + 1, segment: end.0 });
+    }
+
+    /// Takes what a reader has found by catching up, and keeps the open feeds.
+    pub(crate) fn catch_up(&mut self, found: Retention) {
+        *self = Retention { feeds: std::mem::take(&mut self.feeds), next_feed: self.next_feed, ..found };
     }
 
     /// Stops keeping the log for the feeds that need more of it than `feed_bytes`.
@@ -313,27 +350,30 @@ impl Retention {
         }
     }
 
-    /// Runs `apply`, which makes a change that bypasses the log, and marks the change for feeds. Writers must be paused, the
-    /// log must be synced, and `seqno` must not be visible yet.
+    /// Runs `apply`, which makes a change that bypasses the log, and marks the change for feeds. Each keyspace gets one mark, the
+    /// first at `first`. Writers must be paused, the log must be synced, and `first` must not be visible yet.
     pub(crate) fn mark_change(
         &mut self,
         committer: &Committer,
         kind: Marked,
-        keyspace: &KeyspaceState,
-        seqno: SeqNo,
+        keyspaces: &[Arc<KeyspaceState>],
+        first: SeqNo,
         apply: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
         let store = &committer.store;
         store.health.check_open()?;
-        let segment = self.now(committer).segment;
-        let mark = Mark { kind, segment, keyspace: keyspace.id, name: keyspace.name().into() };
+        let (segment, marked) = (self.now(committer).segment, || (first..).zip(keyspaces));
+        let marks = marked()
+            .map(|(seqno, one)| (seqno, Mark { kind, segment, keyspace: one.id, name: one.name().into() }));
         match self.keeps_changes() {
-            true => self.add(store, |ledger| drop(ledger.marks.insert(seqno, mark)))?,
-            false => drop(self.ledger.marks.insert(seqno, mark)),
+            true => self.add(store, |ledger| ledger.marks.extend(marks))?,
+            false => self.ledger.marks.extend(marks),
         }
-        let tell = |()| committer.tell_watches_of(keyspace.id, seqno, kind == Marked::Drop);
+        let tell = |()| {
+            marked().for_each(|(seqno, one)| committer.tell_watches_of(one.id, seqno, kind == Marked::Drop))
+        };
         apply().map(tell).inspect_err(|_| {
-            self.in_doubt.insert(seqno);
+            self.in_doubt.extend(marked().map(|(seqno, _)| seqno));
             // If this fails too, a feed may later report an ingest that did not happen. That only makes its reader reread the
             // keyspace needlessly.
             let _ = self.amend(store, |_| ());

@@ -1,7 +1,8 @@
 //! [`Core`]: the shared state of an open store, and work that concerns more than one keyspace.
 
 use super::directory::Directory;
-use super::recovery::RecoveryReport;
+use super::reader::Reader;
+use super::recovery::{Recovered, RecoveryReport};
 use super::settings::{Settings, cache_bytes};
 use crate::error::{Error, Result};
 use crate::event::Event;
@@ -9,7 +10,7 @@ use crate::fs;
 use crate::fs::filename::FileName;
 use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
 use crate::options::Durability;
-use crate::read::{ReadState, SnapshotList};
+use crate::read::{ReadState, SnapshotGuard, SnapshotList};
 use crate::retention::{Marked, Retention};
 use crate::sync::std_lock;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
@@ -18,7 +19,8 @@ use crate::write::context::StoreContext;
 use crate::write::keyspace_state::{KeyspaceState, Keyspaces};
 use esker_table::SeqNo;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 /// An open store. Shared by every handle and by the background threads.
 pub(crate) struct Core {
@@ -38,6 +40,8 @@ pub(crate) struct Core {
     /// the log.
     pub(crate) retention: Mutex<Retention>,
     pub(crate) directory: Directory,
+    /// Set if the store is read beside its writer.
+    pub(crate) reader: Option<Box<Reader>>,
     /// What the store was opened with. New keyspaces take options from it.
     pub(crate) settings: Settings,
 }
@@ -55,6 +59,8 @@ pub(crate) struct Caches {
 pub(crate) struct Locks {
     /// Held while a keyspace is created or dropped, gets ingested tables, or changes its options.
     pub(crate) ddl: Mutex<()>,
+    /// Held during a large commit. Locked before all others of this struct.
+    pub(crate) large_commit: Mutex<()>,
     /// Held during a checkpoint.
     pub(crate) copying: Mutex<()>,
     /// Held while the store is being closed.
@@ -65,6 +71,9 @@ pub(crate) struct Locks {
     /// Shared while background work looks at the tables of keyspaces that it is not compacting, and while it removes files.
     /// Meanwhile it may keep a replaced table on disk. Whoever holds it neither takes it again nor waits for a compaction.
     surveying: RwLock<()>,
+    /// Shared by the threads of a pool while they work on the store. They do not begin once it has left the pool.
+    pub(crate) serving: RwLock<()>,
+    pub(crate) has_left: AtomicBool,
 }
 
 /// The assumed limit of open files if the environment does not know it.
@@ -80,9 +89,25 @@ impl Core {
         self.keyspaces.read().iter().cloned().collect()
     }
 
+    /// Takes a snapshot of the present. For `latest`, see [`SnapshotList::add`].
+    pub(crate) fn snapshot(&self, latest: Option<u64>) -> Arc<SnapshotGuard> {
+        let shown = self.reader.as_ref().map(|reader| reader.shown.load());
+        let fixed = shown.as_ref().map(|shown| shown.seqno);
+        self.snapshots.add(&|| fixed.unwrap_or_else(|| self.committer.visible()), latest, shown)
+    }
+
+    /// Keeps a reader from catching up until the guard is dropped.
+    pub(crate) fn hold_still(&self) -> Option<MutexGuard<'_, Option<Recovered>>> {
+        self.reader.as_ref().map(|reader| std_lock(&reader.replayed))
+    }
+
     /// Shrinks the block cache by the memory of sealed memtables. Grows it again only if `is_idle`, because a cache that
     /// shrinks and grows with every flush would lose its history of evicted blocks.
     pub(crate) fn share_memory(&self, is_idle: bool) {
+        // The cache of a pool keeps its size.
+        if self.settings.shared.is_some() {
+            return;
+        }
         let mut share = std_lock(&self.caches.block_bytes);
         let bytes = cache_bytes(self.settings.memory_budget, self.committer.backpressure.sealed_bytes());
         if bytes < *share || (is_idle && bytes > *share) {
@@ -123,24 +148,31 @@ impl Core {
         if self.store.versions.has_failed() { self.note_failure(installed) } else { installed }
     }
 
-    /// Makes a change of `keyspace` that has no record in the log. The change gets a sequence number, which is its position in
-    /// the change feed. `install` gets the keyspace's new version, unless `edit` drops it. Writers must be paused, and the log
-    /// must be synced.
+    /// Makes a change of `keyspaces` that has no record in the log. Each of them gets a sequence number above `skipped`, which is its
+    /// position in the change feed. `edit` gets the index of a keyspace and the last of these numbers, which is also returned. Writers
+    /// must be paused, and the log must be synced.
     pub(crate) fn change_without_log(
         &self,
         kind: Marked,
-        keyspace: &KeyspaceState,
-        edit: impl FnOnce(SeqNo) -> KeyspaceEdit,
-        install: impl Fn(Arc<Version>, SeqNo),
-    ) -> Result<()> {
-        let (seqno, ticket) = self.committer.allocate_seqno();
-        let edit = VersionEdit { last_seqno: Some(seqno), ..VersionEdit::of(edit(seqno)) };
-        let apply =
-            || self.log_and_apply(edit, |new| new.iter().for_each(|(_, new)| install(new.clone(), seqno)));
-        let applied = std_lock(&self.retention).mark_change(&self.committer, kind, keyspace, seqno, apply);
+        keyspaces: &[Arc<KeyspaceState>],
+        skipped: SeqNo,
+        edit: impl Fn(usize, SeqNo) -> KeyspaceEdit,
+    ) -> Result<SeqNo> {
+        let (last, ticket) = self.committer.allocate_seqnos(skipped, keyspaces.len() as u64);
+        let edits = (0..keyspaces.len()).map(|index| edit(index, last)).collect();
+        let edit = VersionEdit { last_seqno: Some(last), keyspaces: edits, ..VersionEdit::default() };
+        // A drop has no new version.
+        let install = |new: &[(KeyspaceId, Arc<Version>)]| {
+            keyspaces
+                .iter()
+                .zip(new)
+                .for_each(|(keyspace, (_, new))| keyspace.install_ingested(new.clone(), last));
+        };
+        let (first, apply) = (last + 1 - keyspaces.len() as u64, || self.log_and_apply(edit, install));
+        let applied = std_lock(&self.retention).mark_change(&self.committer, kind, keyspaces, first, apply);
         // Publish the sequence number even after a failure, because later writes wait for it.
         self.committer.publish.publish(ticket);
-        applied
+        applied.map(|()| last)
     }
 
     /// Must be held by background work while it looks at tables that another thread may replace; see [`Locks::surveying`].
@@ -161,12 +193,19 @@ impl Core {
     pub(crate) fn remove_obsolete(&self) {
         let _survey = self.survey();
         for number in self.store.versions.reclaim() {
-            // A table that cannot be removed stays listed as obsolete. The next opening removes it.
-            if let Some(was_there) = self.remove_file(FileName::Table(number)) {
-                self.store.versions.removed(number);
-                if was_there {
-                    self.store.events.emit(&Event::TableRemoved { number });
+            let path = FileName::Table(number).path(&self.store.dir);
+            match fs::remove_if_there(&*self.store.env, &path) {
+                Ok(was_there) => {
+                    self.store.versions.removed(number);
+                    if was_there {
+                        self.store.events.emit(&Event::TableRemoved { number });
+                    }
                 }
+                Err(error) if error.may_be_held_by_reader() => {
+                    self.store.versions.reclaim_later(number);
+                }
+                // It stays listed as obsolete, and the next opening removes it.
+                Err(error) => self.store.events.report(&error),
             }
         }
     }
@@ -213,6 +252,9 @@ impl Core {
         };
         let idle = idle.flat_map(of_state);
         self.caches.tables.close(&idle.collect());
+        if let Some(reader) = &self.reader {
+            reader.image.keep_only(&Default::default(), |_| false);
+        }
     }
 }
 

@@ -164,9 +164,10 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(lock: Box<dyn DirLock>) -> Directory {
+    /// A reader has no lock.
+    pub(crate) fn new(lock: Option<Box<dyn DirLock>>) -> Directory {
         Directory {
-            lock: Mutex::new(Some(lock)),
+            lock: Mutex::new(lock),
             process: AtomicU32::new(std::process::id()),
             last: Mutex::new((Duration::ZERO, LockState::Held)),
         }

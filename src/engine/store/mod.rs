@@ -1,19 +1,22 @@
 //! An open store, below its handles and its background work: the state that they share, and how it comes from the directory.
 
+mod catch_up;
 mod core;
 pub(crate) mod directory;
 mod open;
+mod reader;
 pub(crate) mod recorded;
 mod recovery;
 mod settings;
 pub(crate) mod ttl;
 
 pub(crate) use self::core::Core;
+pub(crate) use catch_up::catch_up;
 pub(crate) use open::open;
 pub use recovery::RecoveryReport;
 pub(crate) use recovery::known_log;
 pub use settings::MIN_MEMORY_BUDGET;
-pub(crate) use settings::{Settings, check_formats};
+pub(crate) use settings::{Settings, Shared, check_formats};
 
 /// The name of the keyspace that every store has.
 pub const DEFAULT_KEYSPACE_NAME: &str = "default";

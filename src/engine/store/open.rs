@@ -7,16 +7,20 @@
 //! 3. Replay the log into memtables, except for entries that tables already have.
 //! 4. Unless the store is opened read-only: cut the torn tail, write a new MANIFEST, begin a new log segment, and remove
 //!    files that are not needed.
+//!
+//! A reader takes no lock. It does steps 2 and 3 on an [image](Image) of the directory.
 
 use super::core::{Caches, Core, Locks};
 use super::directory::{self, Directory, create_dir};
+use super::reader::Reader;
 use super::recovery::{Recovered, recovery_report};
 use super::settings::{Settings, cache_bytes};
-use super::{DEFAULT_KEYSPACE_NAME, recorded, ttl};
+use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::filename::FileName;
-use crate::fs::{Env, LockMode, foreign};
+use crate::fs::{DirLock, Env, LockMode, foreign};
+use crate::image::Image;
 use crate::manifest::{self, KeyspaceEdit, LoadReport, VersionEdit, VersionSet};
 use crate::metrics::Metrics;
 use crate::read::SnapshotList;
@@ -44,17 +48,33 @@ pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> 
     let exists = prepare_dir(&settings, dir)?;
     let env = directory::hold(&settings.env, dir)?;
     settings.env = env.clone();
+    if settings.is_reader {
+        let image = Arc::new(Image::new(env, dir, settings.table_io));
+        settings.env = image.clone();
+        return image.advance(|| load(settings.clone(), dir, true, Access::Image(image.clone())));
+    }
     let mode = if settings.read_only { LockMode::Shared } else { LockMode::Exclusive };
     let lock = directory::lock(env.as_ref(), dir, mode)?;
     // Another process may have created the store between the first check and the lock.
     let exists = exists || manifest::exists(env.as_ref(), dir)?;
+    load(settings, dir, exists, Access::Locked(lock))
+}
+
+/// What keeps other processes from changing the files under a store.
+enum Access {
+    Locked(Box<dyn DirLock>),
+    Image(Arc<Image>),
+}
+
+fn load(settings: Settings, dir: &Path, exists: bool, access: Access) -> Result<(Core, usize)> {
     if exists && settings.error_if_exists {
         let what = "there already is a store; open it, or choose another directory".to_owned();
         return Err(Error::NotEmpty { path: dir.to_owned(), what });
     }
     let registry = Arc::new(settings.registry()?);
     let (set, report) = if exists {
-        let (set, report) = VersionSet::load(env.clone(), dir, settings.recovery, settings.read_only)?;
+        let (set, report) =
+            VersionSet::load(settings.env.clone(), dir, settings.recovery, settings.read_only)?;
         if set.with_state(|state| state.keyspaces.values().all(|k| k.record.name != DEFAULT_KEYSPACE_NAME)) {
             let what = format!("it knows no keyspace `{DEFAULT_KEYSPACE_NAME}`, which every store has");
             return Err(Error::corruption(&report.manifest, 0, what));
@@ -63,7 +83,7 @@ pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> 
     } else {
         (create(&settings, &registry, dir)?, None)
     };
-    assemble(settings, dir, Arc::new(set), report, registry, lock)
+    assemble(settings, dir, Arc::new(set), report, registry, access)
 }
 
 /// Checks the directory. Creates it if it is missing and the builder allows creating a store. Returns whether there is a store.
@@ -118,11 +138,11 @@ fn assemble(
     set: Arc<VersionSet>,
     loaded: Option<LoadReport>,
     registry: Arc<FormatRegistry>,
-    lock: Box<dyn crate::fs::DirLock>,
+    access: Access,
 ) -> Result<(Core, usize)> {
     let env = settings.env.as_ref();
-    let metrics = Arc::new(Metrics::default());
-    let caches = caches(&settings, dir, &registry, &metrics);
+    let (id, metrics) = (NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed), Arc::new(Metrics::default()));
+    let caches = caches(&settings, dir, id, &registry, &metrics);
     let mut recovered = Recovered::new(&settings, &registry, &set, &caches.tables, settings.limits())?;
     let replay = recovered.replay(env, dir, &settings, &set)?;
     let mut report = recovery_report(loaded.as_ref(), &replay);
@@ -145,9 +165,13 @@ fn assemble(
         Arc::new(committer(&settings, dir, set, metrics, segment, &keyspaces, recovered.last_seqno)?);
     committer.log.keeps_changes.store(retention.keeps_changes(), Ordering::SeqCst);
     recovered.hand_over(&committer, &keyspaces);
+    let (lock, reader) = match access {
+        Access::Locked(lock) => (Some(lock), None),
+        Access::Image(image) => (None, Some(Box::new(Reader::new(image, recovered)))),
+    };
     let clock = settings.env.clone();
     let core = Core {
-        id: NEXT_STORE_ID.fetch_add(1, Ordering::Relaxed),
+        id,
         read_only: settings.read_only,
         durability: settings.durability,
         recovery: report,
@@ -160,10 +184,15 @@ fn assemble(
         locks: Locks::default(),
         retention: Mutex::new(retention),
         directory: Directory::new(lock),
+        reader,
         settings,
     };
     core.choose_read_mode();
     ttl::date_recovered(&core)?;
+    if let Some(reader) = &core.reader {
+        reader.show(&core.keyspaces, core.committer.visible());
+        catch_up::release_files(&core, reader);
+    }
     Ok((core, replay.segments))
 }
 
@@ -183,7 +212,9 @@ fn committer(
         true => (Health::read_only("it was opened read-only"), 0),
         false => (Health::writable(), settings.background_threads),
     };
-    let workers = Workers::new(env.background(), threads);
+    let shared =
+        settings.shared.as_ref().filter(|_| !settings.read_only).map(|shared| shared.workers.clone());
+    let workers = shared.unwrap_or_else(|| Arc::new(Workers::new(env.background(), threads)));
     let (events, health) = (Events::new(settings.listeners.clone()), Arc::new(health));
     let store = Arc::new(StoreContext { env, dir: dir.to_owned(), versions, metrics, events, health });
     let log = Log::new(segment, older_segments, settings.table_io);
@@ -191,10 +222,19 @@ fn committer(
 }
 
 /// The caches through which tables are read.
-fn caches(settings: &Settings, dir: &Path, registry: &Arc<FormatRegistry>, metrics: &Arc<Metrics>) -> Caches {
+fn caches(
+    settings: &Settings,
+    dir: &Path,
+    id: u64,
+    registry: &Arc<FormatRegistry>,
+    metrics: &Arc<Metrics>,
+) -> Caches {
     let bytes = cache_bytes(settings.memory_budget, 0);
     let block_bytes = settings.keyspace_defaults.block_bytes;
-    let blocks = Arc::new(CachedBlocks::new(bytes, block_bytes, metrics.clone()));
+    let blocks = Arc::new(match &settings.shared {
+        Some(shared) => shared.blocks.shared_with(id, metrics.clone()),
+        None => CachedBlocks::new(bytes, block_bytes, metrics.clone()),
+    });
     let (env, registry) = (settings.env.clone(), registry.clone());
     let tables = TableCache::new(env, dir, settings.table_io, registry, blocks.clone(), metrics.clone());
     tables.read_mode().set_polling(settings.poll_reads);

@@ -7,9 +7,9 @@ use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{KeyspaceId, KeyspaceRecord, LoadReport, StoreState, VersionSet};
 use crate::memtable::{Memtable, entry_bound};
-use crate::record::LogEnd;
+use crate::record::{HEADER_LEN, LogEnd};
 use crate::tables::{FormatRegistry, TableCache};
-use crate::wal::{self, TornLog};
+use crate::wal::{self, Follower, Place, TornLog};
 use crate::write::batch::{Op, decode_payload, split_time};
 use crate::write::committer::{Committer, WriteLimits};
 use crate::write::keyspace_state::{KeyspaceState, Keyspaces, Sealed};
@@ -64,7 +64,7 @@ pub(crate) fn known_log(state: &StoreState) -> wal::Known {
 }
 
 /// The keyspaces during the replay of the log.
-pub(super) struct Recovered {
+pub(crate) struct Recovered {
     keyspaces: BTreeMap<KeyspaceId, RecoveredKeyspace>,
     /// Ids below this were assigned. Those that are not in `keyspaces` were dropped.
     next_keyspace: KeyspaceId,
@@ -76,6 +76,8 @@ pub(super) struct Recovered {
     /// Whether a replayed commit carried its time. More are likely to follow, so the new segment is ready for them.
     pub(super) has_times: bool,
     limits: WriteLimits,
+    /// Where the last commit begins. Before the first one, the start of the log.
+    last_commit: Place,
 }
 
 struct RecoveredKeyspace {
@@ -113,8 +115,16 @@ impl Recovered {
         }
         let needs_mark = state.keyspaces.values().any(|keyspace| keyspace.record.merge_operator.is_some())
             || state.tables().any(|table| table.half_expired_at.is_some());
-        let StoreState { next_keyspace, last_seqno, .. } = state;
-        Ok(Recovered { keyspaces, next_keyspace, last_seqno, needs_mark, has_times: false, limits })
+        let StoreState { next_keyspace, last_seqno, oldest_wal, .. } = state;
+        Ok(Recovered {
+            keyspaces,
+            next_keyspace,
+            last_seqno,
+            needs_mark,
+            has_times: false,
+            limits,
+            last_commit: (oldest_wal, 0),
+        })
     }
 
     pub(super) fn replay(
@@ -130,9 +140,26 @@ impl Recovered {
         let segments: Vec<u64> =
             wal::list(env, dir)?.into_iter().filter(|&number| number >= known.oldest).collect();
         wal::replay(env, dir, &segments, settings.recovery, &known, &mut |segment, offset, payload| {
-            self.apply(segment, payload)
-                .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))
+            self.take(dir, (segment, offset), payload)
         })
+    }
+
+    /// Continues the replay up to `end`, the end of a record. The MANIFEST must not have changed.
+    pub(super) fn replay_more(&mut self, env: &Arc<dyn Env>, dir: &Path, end: Place) -> Result<()> {
+        let mut log = Follower::new(env.clone(), dir, self.last_commit.0);
+        log.skip_to(self.last_commit.1.max(HEADER_LEN as u64));
+        while let Some(record) = log.next(end)? {
+            if (log.segment(), record.offset) > self.last_commit {
+                self.take(dir, (log.segment(), record.offset), &record.payload)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, dir: &Path, (segment, offset): Place, payload: &[u8]) -> Result<()> {
+        self.last_commit = (segment, offset);
+        self.apply(segment, payload)
+            .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))
     }
 
     /// Lets entries count from now if their keyspace gets a time to live. The MANIFEST and the log may hold ages from an earlier one.
@@ -178,11 +205,11 @@ impl Recovered {
     }
 
     /// Registers the keyspaces with the committer and with the store.
-    pub(super) fn hand_over(self, committer: &Committer, keyspaces: &Keyspaces) {
+    pub(super) fn hand_over(&self, committer: &Committer, keyspaces: &Keyspaces) {
         if self.needs_mark {
             committer.keep_mark(self.has_times);
         }
-        for keyspace in self.keyspaces.into_values() {
+        for keyspace in self.keyspaces.values() {
             for sealed in keyspace.state.sealed() {
                 committer.backpressure.add_sealed_bytes(sealed.bytes);
             }
@@ -190,7 +217,7 @@ impl Recovered {
                 keyspace.state.note_expiring();
             }
             committer.add_keyspace(keyspace.state.clone(), keyspace.first_segment);
-            keyspaces.insert(keyspace.state);
+            keyspaces.insert(keyspace.state.clone());
         }
     }
 }

@@ -7,9 +7,10 @@ use crate::fs::{Env, LocalEnv};
 use crate::memtable::Memtable;
 use crate::options::{Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::record::MAX_PAYLOAD_LEN;
-use crate::tables::FormatRegistry;
+use crate::tables::{CachedBlocks, FormatRegistry};
 use crate::write::batch::MAX_TIME_HEADER_LEN;
 use crate::write::committer::WriteLimits;
+use crate::write::workers::Workers;
 use esker_table::TableFormat;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +25,10 @@ pub(crate) struct Settings {
     pub(crate) create_if_missing: bool,
     pub(crate) error_if_exists: bool,
     pub(crate) read_only: bool,
+    /// Whether a store that is read-only takes no lock.
+    pub(crate) is_reader: bool,
     pub(crate) is_in_memory: bool,
+    pub(crate) shared: Option<Shared>,
     pub(crate) memory_budget: usize,
     pub(crate) durability: Durability,
     pub(crate) table_io: TableIo,
@@ -39,6 +43,14 @@ pub(crate) struct Settings {
     pub(crate) keyspace_options_by: Option<OptionsBy>,
 }
 
+/// What the stores of a pool share.
+#[derive(Clone)]
+pub(crate) struct Shared {
+    pub(crate) memory_budget: usize,
+    pub(crate) workers: Arc<Workers>,
+    pub(crate) blocks: Arc<CachedBlocks>,
+}
+
 /// Returns the options of a keyspace, given its name.
 type OptionsBy = Arc<dyn Fn(&str) -> Option<KeyspaceOptions> + Send + Sync>;
 
@@ -49,7 +61,9 @@ impl Default for Settings {
             create_if_missing: true,
             error_if_exists: false,
             read_only: false,
+            is_reader: false,
             is_in_memory: false,
+            shared: None,
             memory_budget: 256 << 20,
             durability: Durability::Buffered,
             table_io: TableIo::Mmap,
@@ -98,7 +112,7 @@ impl Settings {
     }
 
     /// The limits of the write path for a memory budget.
-    pub(super) fn limits(&self) -> WriteLimits {
+    pub(crate) fn limits(&self) -> WriteLimits {
         let budget = self.memory_budget;
         let segment = (budget as u64 / 4).clamp(1 << 20, 64 << 20);
         WriteLimits {

@@ -1,4 +1,4 @@
-//! [`CachedBlocks`]: the block cache. All tables of a store share it, and its size is counted in bytes.
+//! [`CachedBlocks`]: the block cache. All tables of a store or of a pool share it, and its size is counted in bytes.
 
 use super::offers::RecentOffers;
 use crate::metrics::{Metrics, add};
@@ -9,8 +9,8 @@ use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// A table's number and the offset of a block in it.
-type BlockId = (u64, u64);
+/// The id of a store, a table's number, and the offset of a block in it.
+type BlockId = (u64, u64, u64);
 
 /// The memory of a cache entry besides the block's bytes.
 const OVERHEAD: u64 = 128;
@@ -69,11 +69,12 @@ const LOOK: u64 = 64;
 
 /// A cache of blocks, decoded or as they are stored.
 pub(crate) struct CachedBlocks {
-    cache: Cache<BlockId, CachedBlock, ByBytes, Mix>,
+    cache: Arc<Cache<BlockId, CachedBlock, ByBytes, Mix>>,
+    store: u64,
     offers: AtomicU64,
     is_full: AtomicBool,
     /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its second offer.
-    seen: RecentOffers,
+    seen: Arc<RecentOffers>,
     metrics: Arc<Metrics>,
 }
 
@@ -92,12 +93,19 @@ impl CachedBlocks {
             }
         };
         CachedBlocks {
-            cache,
+            cache: Arc::new(cache),
+            store: 0,
             offers: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
-            seen: RecentOffers::new(bytes),
+            seen: Arc::new(RecentOffers::new(bytes)),
             metrics,
         }
+    }
+
+    /// The same cache for another store, which has its own counters.
+    pub(crate) fn shared_with(&self, store: u64, metrics: Arc<Metrics>) -> CachedBlocks {
+        let (offers, is_full) = Default::default();
+        CachedBlocks { cache: self.cache.clone(), store, offers, is_full, seen: self.seen.clone(), metrics }
     }
 
     /// Sets the capacity in bytes. Evicts blocks at once if it shrinks.
@@ -129,18 +137,18 @@ impl BlockCache for CachedBlocks {
     }
 
     fn get_block(&self, table: u64, offset: u64) -> Option<CachedBlock> {
-        let found = self.cache.get(&(table, offset));
+        let found = self.cache.get(&(self.store, table, offset));
         let read = self.metrics.read.mine();
         add(if found.is_some() { &read.cache_hits } else { &read.cache_misses }, 1);
         found
     }
 
     fn contains(&self, table: u64, offset: u64) -> bool {
-        self.cache.contains_key(&(table, offset))
+        self.cache.contains_key(&(self.store, table, offset))
     }
 
     fn insert_block(&self, table: u64, offset: u64, block: CachedBlock) {
-        self.cache.insert((table, offset), block);
+        self.cache.insert((self.store, table, offset), block);
     }
 
     fn wants(&self) -> bool {
@@ -156,7 +164,7 @@ impl BlockCache for CachedBlocks {
     }
 
     fn wants_too(&self, table: u64, offset: u64) -> bool {
-        self.seen.again(Mix::default().hash_one((table, offset)))
+        self.seen.again(Mix::default().hash_one((self.store, table, offset)))
     }
 }
 

@@ -71,10 +71,28 @@ impl TableCache {
     /// may remove the files, and then only open tables can be read. `idle` lists tables without readers.
     pub(crate) fn close(&self, idle: &BTreeSet<u64>) {
         self.shared.closed.store(true, Ordering::Release);
+        self.open_all_but(idle);
+    }
+
+    /// Opens the tables that readers still use, apart from `listed`, because their files are about to go.
+    pub(crate) fn open_all_but(&self, listed: &BTreeSet<u64>) {
         let slots: Vec<_> = std_lock(&self.shared.slots).values().filter_map(Weak::upgrade).collect();
-        for slot in slots.iter().filter(|slot| !idle.contains(&slot.meta.number)) {
+        for slot in slots.iter().filter(|slot| !listed.contains(&slot.meta.number)) {
             // An error is reported when the table is read.
             let _ = slot.table();
+        }
+    }
+
+    /// The bytes of a table that is in no version.
+    pub(crate) fn open_unlisted(
+        &self,
+        path: &Path,
+        len: u64,
+    ) -> io::Result<Arc<dyn esker_table::ByteSource>> {
+        if self.shared.io == TableIo::Mmap {
+            self.shared.env.map(path, len)
+        } else {
+            self.shared.env.open(path)
         }
     }
 

@@ -45,6 +45,8 @@ impl Drop for KeepLog<'_> {
 impl Db {
     /// Copies the current state of the store into a new directory, which can be opened as a store. Tables are hard links
     /// if the file system supports them, so this takes little time and space. Reads continue, and writers pause only briefly.
+    /// A [reader](Db::open_reader) copies the moment that it sees, as a crash would have left it: without unlogged writes that
+    /// were not flushed, and without proof of where its log ends.
     ///
     /// The copy is made next to `to`, under the same name with `.tmp` at the end, and renamed when it is complete. An
     /// interrupted checkpoint leaves the temporary directory behind. The next checkpoint to `to` replaces it.
@@ -68,7 +70,8 @@ impl Db {
 }
 
 fn checkpoint(core: &Core, to: &Path) -> Result<()> {
-    core.store.health.check_writable()?;
+    let health = &core.store.health;
+    if core.read_only { health.check_open() } else { health.check_writable() }?;
     // One checkpoint at a time. A concurrent checkpoint to the same path would mistake our temporary files for leftovers of a
     // crash.
     let _one = std_lock(&core.locks.copying);
@@ -94,7 +97,8 @@ fn checkpoint(core: &Core, to: &Path) -> Result<()> {
     create_dir(env, &tmp)?;
     let mark = tmp.join(UNFINISHED_CHECKPOINT);
     env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
-    let filled = fill(core, &tmp).and_then(|()| put_in_place(env, &tmp, to));
+    let filled = if core.read_only { fill_from_resting(core, &tmp) } else { fill(core, &tmp) }
+        .and_then(|()| put_in_place(env, &tmp, to));
     if filled.is_err() {
         // The error already says what went wrong. The next attempt removes anything that remains.
         let _ = env.remove_dir_all(&tmp);
@@ -129,6 +133,27 @@ fn fill(core: &Core, tmp: &Path) -> Result<()> {
     }
     std_lock(&core.retention).for_a_copy().write(env, tmp)?;
     manifest::write_store(env, tmp, &moment.state)
+}
+
+/// Copies a store that is opened read-only. Its MANIFEST may have fields that this version does not know, so it is copied as it is.
+fn fill_from_resting(core: &Core, tmp: &Path) -> Result<()> {
+    let (_still, env, dir) = (core.hold_still(), core.store.env.as_ref(), &core.store.dir);
+    let state = core.store.versions.state();
+    for file in state.files() {
+        link(env, &core.store.versions.path(file), &file.name().path(tmp), file.len())?;
+    }
+    std_lock(&core.retention).for_a_copy().write(env, tmp)?;
+    let current = manifest::read_current(env, dir)?.ok_or_else(|| Error::NoStore { path: dir.clone() })?;
+    let segments = crate::wal::list(env, dir)?.into_iter().filter(|&number| number >= state.oldest_wal);
+    segments.map(FileName::Wal).chain([FileName::Manifest(current), FileName::Current]).try_for_each(|name| {
+        let from = name.path(dir);
+        copy(
+            env,
+            &from,
+            &name.path(tmp),
+            env.file_len(&from).map_err(|error| Error::io(&from, "look at", error))?,
+        )
+    })
 }
 
 /// The state of an open store at one moment, which a copy of the store must reproduce.

@@ -94,6 +94,7 @@ impl Db {
 /// part, so that records still being written are not mistaken for damage.
 fn verify(core: &Core) -> Result<VerifyReport> {
     core.store.health.check_open()?;
+    let _still = core.hold_still();
     let mut report = VerifyReport { torn: core.recovery.torn.clone(), ..VerifyReport::default() };
     for keyspace in core.all_keyspaces() {
         // A store that is closed meanwhile keeps the tables of a read state that has readers.

@@ -1,94 +1,61 @@
-//! [`Transaction`]: serializable reads and writes over any keyspaces.
+//! [`Transaction`]: reads and writes over any keyspaces that take effect together.
 //!
 //! | part | what it is |
 //! |---|---|
 //! | this file | the handle: its snapshot, locks and savepoints, and the commit |
-//! | [`reads`], [`range`], [`writes`] | its methods for keys |
+//! | [`reads`], [`range`], [`cursor`], [`writes`] | its methods for keys |
 //! | [`own_writes`], [`own_range_deletes`] | its batch, and the indexes by which it reads that batch |
 //! | [`retry`] | the form that takes a closure and runs it again after a conflict |
-//! | [`single_key`] | `compare_and_swap`, `update` and `insert_if_absent` |
 //!
 //! `write::conflicts` checks the reads, and [`crate::write::locks`] has the locks.
 
+mod cursor;
+mod options;
 mod own_range_deletes;
 mod own_writes;
 mod range;
 mod reads;
-mod retry;
-mod single_key;
+pub(crate) mod retry;
 mod writes;
 
+pub use cursor::TransactionCursor;
+pub use options::{Isolation, TransactionOptions};
 pub use range::TransactionRange;
 
-use crate::api::{Db, Keyspace};
+use crate::api::{Db, Keyspace, large};
 use crate::error::{Error, Result};
+use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::read::ReadOptions;
+use crate::sync::std_lock;
 use crate::write::batch::BatchPosition;
-use crate::write::committer::{Committed, Until};
-use crate::write::locks::LockOwner;
+use crate::write::committer::{Committed, Committer, Until};
+use crate::write::locks::{LockOwner, LockedKey};
 use crate::write::read_set::ReadSet;
 use crate::write::{Commit, WriteOptions};
 use own_writes::OwnWrites;
-use std::cell::RefCell;
 use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-
-/// The options of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TransactionOptions {
-    /// The durability of the commit. `None`, the default, means that of the store.
-    pub durability: Option<Durability>,
-    /// How long the transaction waits for one lock, and how long [`Db::transaction`] keeps retrying its closure after the first
-    /// conflict. Default 10 seconds.
-    pub timeout: Duration,
-}
-
-impl Default for TransactionOptions {
-    fn default() -> TransactionOptions {
-        TransactionOptions { durability: None, timeout: Duration::from_secs(10) }
-    }
-}
-
-impl TransactionOptions {
-    /// The defaults.
-    pub fn new() -> TransactionOptions {
-        TransactionOptions::default()
-    }
-
-    /// Sets the durability of the commit.
-    #[must_use]
-    pub fn durability(mut self, durability: Durability) -> Self {
-        self.durability = Some(durability);
-        self
-    }
-
-    /// Sets the time limit.
-    #[must_use]
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
-        self
-    }
-}
 
 /// Reads and writes that take effect together, as if no other thread used the store meanwhile. Get one from [`Db::transaction`],
 /// which runs a closure until it commits, or from [`Db::begin`].
 ///
 /// - Reads see the store as it was at the first read, and the transaction's own writes. They judge all expiry by that instant, so
 ///   no value vanishes between two reads.
-/// - Writes stay in memory until the commit, which writes them as one batch. Dropping the transaction discards them.
+/// - The commit makes all writes at once. Dropping the transaction discards them. Beyond [`Db::max_batch_bytes`], they move from
+///   memory to temporary files, so they may be [larger than memory](crate#large-commits).
 /// - The commit fails with [`Error::Conflict`] if anybody has written a key that the transaction read, or a key in a range that it
-///   read. Writes outside of transactions count too.
+///   read. Writes outside of transactions count too. [`Isolation::Snapshot`] checks its writes instead.
 /// - A value that has [expired](Keyspace::put_expiring) since it was read causes a conflict only if another transaction may have
 ///   found it gone, and has committed writes. So other readers can see a lease expire before its holder commits. To shut the
 ///   holder out, write the lease's key, or act on its absence in a transaction.
-/// - A transaction without reads never conflicts. Nor does one without writes and locks.
+/// - A serializable transaction without reads never conflicts. Nor does one without writes and locks.
 /// - Entries that are removed by a compaction filter or `Fifo` cause no conflict.
 ///
-/// Methods that end in `_in` take a keyspace, and the others use the default one. A transaction holds a
-/// [snapshot](crate::Snapshot) and remembers every key that it read, so keep it short. The total size of its writes is limited to
-/// [`Db::max_batch_bytes`].
+/// It is [`Readable`](crate::Readable), [`Writable`](crate::Writable) and [`Atomic`](crate::Atomic) in the default keyspace, and
+/// [`keyspace`](Transaction::keyspace) gives the same methods for another one. A transaction holds a [snapshot](crate::Snapshot), and
+/// a serializable one keeps every key that it has looked up in memory.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -106,16 +73,17 @@ impl TransactionOptions {
 #[must_use = "a transaction that is dropped writes nothing"]
 pub struct Transaction {
     /// The keyspace for methods without a keyspace argument.
-    default: Keyspace,
+    pub(crate) default: Keyspace,
     options: TransactionOptions,
-    /// In a cell, so that a program can write while it iterates over a range.
-    state: RefCell<TransactionState>,
+    /// Behind a lock, so that a program can write while it iterates over a range, and hold a reference across an `await`.
+    state: Mutex<TransactionState>,
 }
 
 #[derive(Default)]
 struct TransactionState {
     /// The options of all reads. They have a snapshot from the first read on.
     view: ReadOptions,
+    /// What the commit checks.
     reads: ReadSet,
     writes: OwnWrites,
     /// The position in the batch of the first write to a logged keyspace.
@@ -155,7 +123,15 @@ impl Db {
 
 impl Transaction {
     fn new(default: &Keyspace, options: TransactionOptions) -> Transaction {
-        Transaction { default: default.clone(), options, state: RefCell::default() }
+        Transaction { default: default.clone(), options, state: Mutex::default() }
+    }
+
+    fn state(&self) -> MutexGuard<'_, TransactionState> {
+        std_lock(&self.state)
+    }
+
+    fn is_serializable(&self) -> bool {
+        self.options.isolation == Isolation::Serializable
     }
 
     /// Refuses a keyspace of another store.
@@ -169,17 +145,24 @@ impl Transaction {
     /// Takes the snapshot if this is the first read.
     fn begin_reading(&self, state: &mut TransactionState) {
         if state.view.snapshot.is_none() {
-            let core = self.default.core();
-            let snapshot = core.snapshots.acquire_until(|| core.committer.visible(), u64::MAX);
+            let snapshot = self.default.core().snapshot(Some(u64::MAX));
             (state.reads.since, state.reads.instant) = (snapshot.seqno(), snapshot.millis());
             state.view.snapshot = Some(snapshot);
         }
     }
 
-    /// Locks a key of the default keyspace until the transaction ends. See [`lock_in`](Transaction::lock_in).
+    /// Locks a key, which need not exist, until the transaction ends. Waits while another transaction holds the lock. Later reads
+    /// see all that was committed before the lock was granted. The transaction's instant moves to the present too, but not past the
+    /// expiry of a value that it has read, and not at all once it has read a value of a keyspace with a time to live.
+    ///
+    /// Transactions that lock each key before they read it take turns instead of conflicting. A lock blocks only other attempts to
+    /// lock the key. A write without the lock proceeds, and causes a conflict for the holder if the holder has read the key.
+    ///
+    /// With [`Isolation::Snapshot`], the snapshot stays where it is, so lock before the first read or write.
     ///
     /// # Errors
-    /// Those of [`lock_in`](Transaction::lock_in).
+    /// `Deadlock`. `LockTimeout`. `Conflict` if something that the transaction read earlier has changed. `Invalid` if the keyspace
+    /// belongs to another store. Those of [`Keyspace::get`].
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -187,7 +170,7 @@ impl Transaction {
     /// let book = || {
     ///     let tx = db.begin();
     ///     tx.lock("seats")?; // one lock stands for all seats
-    ///     let taken = tx.prefix("seat/").count();
+    ///     let taken = tx.prefix("seat/").try_fold(0, |count, pair| pair.map(|_| count + 1))?;
     ///     tx.put(format!("seat/{taken}"), "booked")?;
     ///     tx.commit() // no conflict: the threads take turns
     /// };
@@ -199,24 +182,32 @@ impl Transaction {
         self.lock_in(&self.default, key)
     }
 
-    /// Locks a key, which need not exist, until the transaction ends. Waits while another transaction holds the lock. Later reads
-    /// see all that was committed before the lock was granted. The transaction's instant moves to the present too, but not past the
-    /// expiry of a value that it has read, and not at all once it has read a value of a keyspace with a time to live.
-    ///
-    /// Transactions that lock each key before they read it take turns instead of conflicting. A lock blocks only other attempts to
-    /// lock the key. A write without the lock proceeds, and causes a conflict for the holder if the holder has read the key.
-    ///
-    /// # Errors
-    /// `Deadlock`. `LockTimeout`. `Conflict` if something that the transaction read earlier has changed. `Invalid` if the keyspace
-    /// belongs to another store. Those of [`Keyspace::get`].
+    /// The released form of `lock` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn lock_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<()> {
         self.check(keyspace)?;
-        let (core, key, state) = (self.default.core(), key.as_ref(), &mut *self.state.borrow_mut());
-        let locked =
-            core.committer.locks.acquire(&mut state.locks, keyspace.state.id, key, self.options.timeout);
-        let renewed = locked.and_then(|()| self.renew_snapshot(state));
+        let (core, state) = (self.default.core(), &mut *self.state());
+        let locked = self.acquire(&mut state.locks, keyspace.state.id, key.as_ref());
+        // A store that is not written here has nothing to wait for.
+        let moves_on = self.is_serializable() && !core.read_only;
+        let renewed = locked.and_then(|()| if moves_on { self.renew_snapshot(state) } else { Ok(()) });
         state.has_collided |= matches!(renewed, Err(Error::Conflict { .. } | Error::Deadlock { .. }));
         renewed
+    }
+
+    fn acquire(&self, owner: &mut LockOwner, keyspace: KeyspaceId, key: &[u8]) -> Result<()> {
+        let Committer { locks, claims, .. } = &*self.default.core().committer;
+        let mut acquire = |timeout| locks.acquire(owner, keyspace, key, timeout);
+        match claims.are_in_use() {
+            true => acquire(Duration::ZERO).or_else(|_| claims.suspended(|| acquire(self.options.timeout))),
+            false => acquire(self.options.timeout),
+        }
+    }
+
+    /// Takes the locks of an earlier attempt, as far as it can. The attempt itself meets any error.
+    fn lock_again(&self, keys: &[LockedKey]) {
+        let locks = &mut self.state().locks;
+        let _ = keys.iter().try_for_each(|(keyspace, key)| self.acquire(locks, *keyspace, key));
     }
 
     /// Takes a new snapshot if all earlier reads are still valid at it. So all reads stay consistent. Its instant stays before the
@@ -226,7 +217,7 @@ impl Transaction {
         let (since, latest) = (reads.since, reads.first_expiry.map_or(u64::MAX, |first| first - 1));
         // The first check may be long. A snapshot from before it would be so old that the next check is long too.
         let renewed = core.committer.check_reads(reads, false).and_then(|()| {
-            let snapshot = core.snapshots.acquire_until(|| core.committer.visible(), latest);
+            let snapshot = core.snapshot(Some(latest));
             core.committer.check_reads(reads, false).map(|()| snapshot)
         });
         reads.since = renewed.as_ref().map_or(since, |snapshot| snapshot.seqno());
@@ -251,7 +242,7 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn set_savepoint(&mut self) {
-        let state = self.state.get_mut();
+        let state = exclusive(&mut self.state);
         state.savepoints.push(state.writes.batch.end());
     }
 
@@ -262,7 +253,7 @@ impl Transaction {
     /// `Invalid` if there is no savepoint.
     pub fn rollback_to_savepoint(&mut self) -> Result<()> {
         let end = self.pop_savepoint()?;
-        let state = self.state.get_mut();
+        let state = exclusive(&mut self.state);
         state.writes.truncate(end);
         state.first_logged = state.first_logged.filter(|&first| first < end);
         Ok(())
@@ -290,7 +281,7 @@ impl Transaction {
     }
 
     fn pop_savepoint(&mut self) -> Result<BatchPosition> {
-        let newest = self.state.get_mut().savepoints.pop();
+        let newest = exclusive(&mut self.state).savepoints.pop();
         newest.ok_or_else(|| Error::invalid("savepoint", "there is none; call `set_savepoint` first"))
     }
 
@@ -300,10 +291,16 @@ impl Transaction {
     /// `Conflict`: nothing was written. Those of [`Db::write`]. Those of [`Keyspace::get`], if tables had to be searched for
     /// conflicts; nothing was written then.
     pub fn commit(mut self) -> Result<()> {
-        let is_logged = self.state.get_mut().first_logged.is_some();
+        self.finish(None)
+    }
+
+    /// Commits with these options, or with those of the transaction, and waits for the durability.
+    fn finish(&mut self, options: Option<WriteOptions>) -> Result<()> {
+        let is_logged = exclusive(&mut self.state).first_logged.is_some();
         let default = if is_logged { self.default.core().durability } else { Durability::Buffered };
-        let durability = self.options.durability.unwrap_or(default);
-        self.commit_with(WriteOptions::new(durability))
+        let options = options.unwrap_or(WriteOptions::new(self.options.durability.unwrap_or(default)));
+        let Some(committed) = self.make_visible(options)? else { return Ok(()) };
+        self.default.core().committer.persist(committed.lsn, options.durability)
     }
 
     /// Like [`commit`](Transaction::commit), with these options.
@@ -322,11 +319,11 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn commit_with(mut self, options: WriteOptions) -> Result<()> {
-        let Some(committed) = self.make_visible(options)? else { return Ok(()) };
-        self.default.core().committer.persist(committed.lsn, options.durability)
+        self.finish(Some(options))
     }
 
-    /// Commits without waiting for the durability, like [`Db::submit`]. The handle can be awaited.
+    /// Commits without waiting for the durability, like [`Db::submit`]. The handle can be awaited. A
+    /// [large commit](crate#large-commits) does wait, or fails with `BatchTooLarge` if `no_stall` is set.
     ///
     /// # Errors
     /// Those of [`commit_with`](Transaction::commit_with), except for errors of making the writes durable.
@@ -350,33 +347,58 @@ impl Transaction {
     /// Writes the batch if there is one, and releases the locks. The locks can be released before the sync, because the next
     /// holder's writes come later in the log.
     fn make_visible(&mut self, options: WriteOptions) -> Result<Option<Committed>> {
-        let (core, state) = (self.default.core(), self.state.get_mut());
+        let (core, state) = (self.default.core(), exclusive(&mut self.state));
         if state.writes.batch.is_empty() {
             // A write that it has seen may follow from the expiry of a value that it has seen too.
             return if state.is_held_back { core.committer.check_expiries(&mut state.reads) } else { Ok(()) }
                 .map(|()| None);
         }
-        if !state.reads.is_empty() {
-            state.reads.earliest_instant = core.snapshots.earliest_millis().unwrap_or(u64::MAX);
-        }
-        let ops = state.writes.batch.checked(core.id)?;
-        let reads = Some(&mut state.reads).filter(|reads| !reads.is_empty());
-        let committed = self.default.handle.write(None, &ops, reads, options, Until::Visible);
+        let TransactionState { reads, writes, .. } = state;
+        let checks_writes = self.options.isolation == Isolation::Snapshot;
+        let committed = if writes.spilled.is_empty() {
+            if checks_writes {
+                reads.add_writes(&core.keyspaces.read(), writes.batch.ops_from(writes.batch.start()));
+            }
+            if !reads.is_empty() {
+                reads.earliest_instant = core.snapshots.earliest_millis().unwrap_or(u64::MAX);
+            }
+            let (ops, reads) =
+                (writes.batch.checked(core.id)?, Some(reads).filter(|reads| !reads.is_empty()));
+            self.default.handle.write(None, &ops, reads, options, Until::Visible)
+        } else if options.no_stall {
+            let max = core.committer.limits.batch_bytes;
+            Err(Error::BatchTooLarge {
+                len: writes.batch.byte_len().max(writes.spilled.bytes() as usize).max(max + 1),
+                max,
+            })
+        } else {
+            writes.spill(core)?;
+            if checks_writes {
+                // After a conflict, the transaction claims these keyspaces.
+                writes.spilled.keyspaces().for_each(|keyspace| reads.name_keyspace(keyspace));
+            }
+            large::commit(core, &mut writes.spilled, writes.batch.end().count, reads, checks_writes)
+        }?;
         core.committer.locks.release(&mut state.locks);
         state.view.snapshot = None;
-        committed.map(Some)
+        Ok(Some(committed))
     }
+}
+
+/// The state of a transaction that nobody else can reach.
+fn exclusive(state: &mut Mutex<TransactionState>) -> &mut TransactionState {
+    state.get_mut().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        self.default.core().committer.locks.release(&mut self.state.get_mut().locks);
+        self.default.core().committer.locks.release(&mut exclusive(&mut self.state).locks);
     }
 }
 
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let writes = self.state.try_borrow().map(|state| state.writes.batch.len()).ok();
+        let writes = self.state.try_lock().map(|state| state.writes.batch.len()).ok();
         f.debug_struct("Transaction").field("writes", &writes.unwrap_or(0)).finish_non_exhaustive()
     }
 }

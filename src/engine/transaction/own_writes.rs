@@ -3,21 +3,25 @@
 //! Operations are indexed only when a read follows them. So a transaction that reads first and then writes costs no more than
 //! its batch.
 //!
+//! Operations that do not fit into memory are [spilled](Spilled). Their spills are their index.
+//!
 //! A range steps over the keys that the transaction has deleted. It notes such a stretch as *empty*, and later ranges jump over
 //! it. So taking the first entry of a queue again and again takes linear time.
 
 use super::own_range_deletes::OwnRangeDeletes;
-use crate::api::Keyspace;
+use crate::api::{Keyspace, Spilled};
 use crate::entry::{Entry, is_operand};
 use crate::error::Result;
 use crate::manifest::KeyspaceId;
 use crate::operator::Operands;
 use crate::read::{self, Bounds, Value};
+use crate::store::Core;
 use crate::write::WriteBatch;
 use crate::write::batch::{BatchPosition, Op};
 use crate::write::range_map::RangeMap;
 use crate::write::read_set::ReadRange;
-use esker_table::Slice;
+use esker_table::{Slice, Trailer};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
 
@@ -38,6 +42,8 @@ pub(super) struct OwnView {
 #[derive(Debug, Default)]
 pub(super) struct OwnWrites {
     pub(super) batch: WriteBatch,
+    /// The operations before the start of `batch`.
+    pub(super) spilled: Spilled,
     /// The operations before this position are indexed.
     indexed: BatchPosition,
     /// The positions of the operations on each key, ascending.
@@ -56,10 +62,25 @@ pub(super) struct OwnWrites {
 impl OwnWrites {
     /// Indexes all operations. Returns the end of the batch.
     pub(super) fn index(&mut self) -> BatchPosition {
+        self.index_with(true)
+    }
+
+    /// Moves the operations of the batch out of memory. After an error, nothing has changed.
+    pub(super) fn spill(&mut self, core: &Core) -> Result<()> {
+        self.spilled.add(core, &self.batch)?;
+        self.index_with(false);
+        self.batch.forget();
+        (self.by_key, self.merged) = Default::default();
+        Ok(())
+    }
+
+    #[inline]
+    fn index_with(&mut self, has_keys: bool) -> BatchPosition {
         while let Some((op, next)) = self.batch.op_at(self.indexed) {
             let at = std::mem::replace(&mut self.indexed, next);
             match op.range_end() {
                 Some(_) => self.range_deletes.push(&op, at),
+                None if !has_keys => {}
                 None => {
                     self.by_key.entry(op.keyspace).or_default().entry(op.key.into()).or_default().push(at)
                 }
@@ -79,6 +100,13 @@ impl OwnWrites {
 
     /// Removes the operations from `end` on.
     pub(super) fn truncate(&mut self, end: BatchPosition) {
+        if end < self.batch.start() {
+            self.truncate(self.batch.start());
+            self.spilled.range_deletes_from(end).iter().for_each(|op| self.range_deletes.pop(op));
+            self.spilled.truncate(end);
+            self.empty.clear();
+            self.indexed = end;
+        }
         let undone: Vec<Op<'_>> =
             self.batch.ops_from(end).take(self.indexed.count.saturating_sub(end.count) as usize).collect();
         for op in undone.iter().rev() {
@@ -106,7 +134,8 @@ impl OwnWrites {
     pub(super) fn note_empty(&mut self, keyspace: KeyspaceId, bounds: Bounds, view: OwnView, passed: u32) {
         let fills = |op: Op<'_>| op.keyspace == keyspace && gives_value(&op) && bounds.contains(op.key);
         let later = self.batch.end().count - view.end.count;
-        if later <= passed.saturating_add(LATER_OPS) && !self.batch.ops_from(view.end).any(fills) {
+        let are_at_hand = later <= passed.saturating_add(LATER_OPS) && view.end >= self.batch.start();
+        if are_at_hand && !self.batch.ops_from(view.end).any(fills) {
             self.empty.entry(keyspace).or_default().insert(bounds, view.number);
         }
     }
@@ -130,24 +159,48 @@ impl OwnWrites {
     }
 
     /// Returns the first key in `range` that has an indexed operation, or the last such key if `forward` is false.
-    pub(super) fn next_key(&self, keyspace: KeyspaceId, range: &ReadRange, forward: bool) -> Option<Slice> {
-        let (keys, (lower, upper)) = (self.by_key.get(&keyspace)?, range.as_bytes());
+    pub(super) fn next_key(
+        &mut self,
+        keyspace: KeyspaceId,
+        range: &ReadRange,
+        forward: bool,
+    ) -> Result<Option<Slice>> {
+        let (lower, upper) = range.as_bytes();
         // One bound at a time, because a map panics at an inverted range.
-        let next = match forward {
+        let next = self.by_key.get(&keyspace).and_then(|keys| match forward {
             true => keys.range::<[u8], _>((lower, Unbounded)).next(),
             false => keys.range::<[u8], _>((Unbounded, upper)).next_back(),
-        };
-        next.map(|(key, _)| key).filter(|key| range.contains(key)).cloned()
+        });
+        let next = next.map(|(key, _)| key).filter(|key| range.contains(key)).cloned();
+        if self.spilled.is_empty() {
+            return Ok(next);
+        }
+        let keys = self.spilled.next_key(keyspace, &range.bounds(), forward)?.into_iter().chain(next);
+        Ok(if forward { keys.min() } else { keys.max() })
     }
 
-    /// The operations at `positions` that come before `end`, newest first.
+    /// The operations on a key that come before `end`, newest first: each with its position, its trailer and its stored bytes.
     fn before<'a>(
         &'a self,
-        positions: &'a [BatchPosition],
+        keyspace: KeyspaceId,
+        key: &'a [u8],
         end: BatchPosition,
-    ) -> impl Iterator<Item = (BatchPosition, Op<'a>)> {
-        let earlier = &positions[..positions.partition_point(|&at| at < end)];
-        earlier.iter().rev().filter_map(|&at| Some((at, self.batch.op_at(at)?.0)))
+    ) -> impl Iterator<Item = Result<(BatchPosition, Trailer, Cow<'a, [u8]>)>> {
+        let positions =
+            self.by_key.get(&keyspace).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
+        let in_memory =
+            positions[..positions.partition_point(|&at| at < end)].iter().rev().filter_map(|&at| {
+                let (op, next) = self.batch.op_at(at)?;
+                Some(Ok((at, op.trailer(next.count.into()), Cow::Borrowed(op.value))))
+            });
+        let mut end = end;
+        in_memory.chain(std::iter::from_fn(move || {
+            let older = self.spilled.get(keyspace, key, end).transpose()?;
+            Some(older.map(|(at, found)| {
+                end = at;
+                (at, found.trailer, Cow::Owned(found.value.to_vec()))
+            }))
+        }))
     }
 
     /// The value of a key after the operations before `end`, which must be indexed, with expiry judged at `instant`. Calls
@@ -161,29 +214,33 @@ impl OwnWrites {
     ) -> Result<Option<Value>> {
         let id = keyspace.state.id;
         let cover = self.range_deletes.covering(id, key, end);
-        let positions = self.by_key.get(&id).and_then(|keys| keys.get(key)).map_or(&[][..], Vec::as_slice);
-        let (mut operands, mut newest) = (Operands::default(), None);
-        let base = self.before(positions, end).take_while(|(at, _)| cover < Some(*at)).find(|(at, op)| {
-            let trailer = op.trailer(u64::from(at.count));
-            let is_new_operand = is_operand(trailer) && !self.merged.contains_key(at);
-            if is_new_operand {
-                operands.push(trailer, op.value);
-                newest.get_or_insert(*at);
+        let (mut operands, mut newest, mut base) = (Operands::default(), None, None);
+        for older in self.before(id, key, end) {
+            let (at, trailer, bytes) = older?;
+            if cover > Some(at) {
+                break;
             }
-            !is_new_operand
-        });
-        let value = match base.and_then(|(at, op)| Some((at, op.entry()?))) {
-            Some((at, Entry::Operand { .. })) => self.merged.get(&at).cloned().map(Value::lasting),
-            Some((_, Entry::Value { bytes, expires_at })) => {
-                Value::unless_expired(bytes.into(), expires_at, || instant)
+            if !is_operand(trailer) || self.merged.contains_key(&at) {
+                base = Some((at, trailer, bytes));
+                break;
             }
-            None if cover.is_none() => stored()?,
-            _ => None,
-        };
+            operands.push(trailer, &bytes);
+            newest.get_or_insert(at);
+        }
+        let value =
+            match base.as_ref().and_then(|(at, trailer, bytes)| Some((*at, Entry::decode(*trailer, bytes)?)))
+            {
+                Some((at, Entry::Operand { .. })) => self.merged.get(&at).cloned().map(Value::lasting),
+                Some((_, Entry::Value { bytes, expires_at })) => {
+                    Value::unless_expired(bytes.into(), expires_at, || instant)
+                }
+                None if cover.is_none() => stored()?,
+                _ => None,
+            };
         let Some(newest) = newest else { return Ok(value) };
         let operator = keyspace.options().merge_operator.as_deref();
         let merged = read::apply(operator, key, value.as_ref().map(|value| &*value.bytes), &operands)?;
-        if let Some(older) = base.map(|(at, _)| at) {
+        if let Some(older) = base.map(|(at, ..)| at) {
             self.merged.remove(&older);
         }
         self.merged.insert(newest, merged.clone());

@@ -17,8 +17,7 @@ const WORTH_NOTING: u32 = 2;
 /// only the writes that were made before the range was created.
 ///
 /// Only the part that was iterated counts as read. So a transaction that takes the first entry of a queue does not conflict
-/// with writes to later keys. After an error, the range returns nothing more. Use [`Transaction::get_expiring`] to get an
-/// entry's expiry.
+/// with writes to later keys. After an error, the range returns nothing more. A cursor also gives each entry's expiry.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -65,8 +64,18 @@ impl<'a> TransactionRange<'a> {
         keyspace: &Keyspace,
         bounds: Bounds,
     ) -> TransactionRange<'a> {
+        let own = transaction.state().writes.view();
+        TransactionRange::showing(transaction, keyspace, bounds, own)
+    }
+
+    /// A range that shows the transaction's writes of `own`.
+    pub(super) fn showing(
+        transaction: &'a Transaction,
+        keyspace: &Keyspace,
+        bounds: Bounds,
+        own: OwnView,
+    ) -> TransactionRange<'a> {
         let (is_done, whole) = (bounds.is_empty(), ReadRange::of(bounds));
-        let own = transaction.state.borrow_mut().writes.view();
         let (keyspace, rest, ends) = (keyspace.clone(), whole.clone(), Default::default());
         TransactionRange { transaction, keyspace, whole, rest, own, ends, is_done }
     }
@@ -84,8 +93,9 @@ impl<'a> TransactionRange<'a> {
     }
 
     fn narrowed(self, narrow: impl FnOnce(Bounds) -> Bounds) -> TransactionRange<'a> {
-        let narrower = TransactionRange::new(self.transaction, &self.keyspace, narrow(self.rest.bounds()));
-        TransactionRange { own: self.own, is_done: self.is_done || narrower.is_done, ..narrower }
+        let narrower =
+            TransactionRange::showing(self.transaction, &self.keyspace, narrow(self.rest.bounds()), self.own);
+        TransactionRange { is_done: self.is_done || narrower.is_done, ..narrower }
     }
 
     /// The next stored key at this end, unless the other end has passed it.
@@ -126,7 +136,13 @@ impl<'a> TransactionRange<'a> {
             Some(key) => (passed.lower, self.rest.upper) = (Included(key.clone()), Excluded(key)),
             None => {}
         }
-        state.reads.set_range(&self.keyspace.state, &mut self.ends[usize::from(forward)].recorded, passed);
+        if self.transaction.is_serializable() {
+            state.reads.set_range(
+                &self.keyspace.state,
+                &mut self.ends[usize::from(forward)].recorded,
+                passed,
+            );
+        }
     }
 
     /// Moves one end over the stretches that are known to be empty. Returns whether there was any.
@@ -144,10 +160,10 @@ impl<'a> TransactionRange<'a> {
         has_jumped
     }
 
-    fn find(&mut self, forward: bool) -> Result<Option<(Slice, Slice)>> {
+    fn find(&mut self, forward: bool) -> Result<Option<(Slice, Value)>> {
         let (transaction, id) = (self.transaction, self.keyspace.state.id);
         transaction.check(&self.keyspace)?;
-        let state = &mut *transaction.state.borrow_mut();
+        let state = &mut *transaction.state();
         transaction.begin_reading(state);
         // The keys without a value, and the rest of the range before the first of them.
         let (mut passed, mut stretch) = (0u32, (self.own.end.count > 0).then(|| self.rest.clone()));
@@ -155,15 +171,17 @@ impl<'a> TransactionRange<'a> {
             if self.jump(state, forward) {
                 passed = passed.max(WORTH_NOTING);
             }
-            let own = state.writes.next_key(id, &self.rest, forward);
+            let own = state.writes.next_key(id, &self.rest, forward)?;
             let keys = self.peek_stored(state, forward)?.into_iter().chain(own);
             let key = if forward { keys.min() } else { keys.max() };
             self.pass(state, key.as_ref(), forward);
             let Some(key) = key else { break None };
             let (stored, moment) = (self.take_stored(&key, forward), (self.own.end, state.reads.instant));
             if let Some(value) = state.writes.value(&self.keyspace, &key, moment, || Ok(stored))? {
-                state.reads.note_expiry(&self.keyspace.state, &key, &value);
-                break Some((key, value.bytes));
+                if transaction.is_serializable() {
+                    state.reads.note_expiry(&self.keyspace.state, &key, &value);
+                }
+                break Some((key, value));
             }
             passed = passed.saturating_add(1);
         };
@@ -176,7 +194,7 @@ impl<'a> TransactionRange<'a> {
         Ok(found)
     }
 
-    fn step(&mut self, forward: bool) -> Option<Result<(Slice, Slice)>> {
+    pub(super) fn step(&mut self, forward: bool) -> Option<Result<(Slice, Value)>> {
         let found = if self.is_done { None } else { self.find(forward).transpose() };
         self.is_done = !matches!(found, Some(Ok(_)));
         found
@@ -187,13 +205,13 @@ impl Iterator for TransactionRange<'_> {
     type Item = Result<(Slice, Slice)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.step(true)
+        Some(self.step(true)?.map(|(key, value)| (key, value.bytes)))
     }
 }
 
 impl DoubleEndedIterator for TransactionRange<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.step(false)
+        Some(self.step(false)?.map(|(key, value)| (key, value.bytes)))
     }
 }
 

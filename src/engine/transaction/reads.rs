@@ -4,22 +4,21 @@ use super::{Transaction, TransactionRange, TransactionState};
 use crate::api::Keyspace;
 use crate::error::Result;
 use crate::read::{Bounds, KeyRange, Value};
+use crate::write::read_set::ReadRange;
 use crate::{Slice, expiry};
 use std::time::SystemTime;
 
 impl Transaction {
-    /// The value of a key in the default keyspace.
+    /// The value of a key in the default keyspace. The read counts even if the key has no value.
     ///
     /// # Errors
-    /// Those of [`get_in`](Transaction::get_in).
+    /// Those of [`Keyspace::get`].
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
         self.get_in(&self.default, key)
     }
 
-    /// The value of a key. The commit conflicts if somebody else writes the key first, even if it has no value now.
-    ///
-    /// # Errors
-    /// Those of [`Keyspace::get`]. `Invalid` if the keyspace belongs to another store.
+    /// The released form of `get` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn get_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
         Ok(self.get_value(keyspace, key.as_ref())?.map(|value| value.bytes))
     }
@@ -27,15 +26,13 @@ impl Transaction {
     /// Like [`get`](Transaction::get), with the time at which the value expires.
     ///
     /// # Errors
-    /// Those of [`get_in`](Transaction::get_in).
+    /// Those of [`Keyspace::get`].
     pub fn get_expiring(&self, key: impl AsRef<[u8]>) -> Result<Option<(Slice, Option<SystemTime>)>> {
         self.get_expiring_in(&self.default, key)
     }
 
-    /// Like [`get_in`](Transaction::get_in), with the time at which the value expires.
-    ///
-    /// # Errors
-    /// Those of [`get_in`](Transaction::get_in).
+    /// The released form of `get_expiring` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn get_expiring_in(
         &self,
         keyspace: &Keyspace,
@@ -45,10 +42,10 @@ impl Transaction {
         Ok(value.map(|value| (value.bytes, value.lapse.expires_at().map(expiry::system_time))))
     }
 
-    /// [Locks](Transaction::lock_in) a key of the default keyspace, and then reads it.
+    /// [Locks](Transaction::lock) a key of the default keyspace, and then reads it.
     ///
     /// # Errors
-    /// Those of [`lock_in`](Transaction::lock_in).
+    /// Those of [`lock`](Transaction::lock).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -67,13 +64,15 @@ impl Transaction {
         self.get_for_update_in(&self.default, key)
     }
 
-    /// [Locks](Transaction::lock_in) a key, and then reads it.
-    ///
-    /// # Errors
-    /// Those of [`lock_in`](Transaction::lock_in).
+    /// The released form of `get_for_update` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn get_for_update_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<Option<Slice>> {
         self.lock_in(keyspace, &key)?;
-        self.get_in(keyspace, key)
+        let value = self.get_in(keyspace, &key)?;
+        if !self.is_serializable() {
+            self.state().reads.add_key(&keyspace.state, key.as_ref(), true);
+        }
+        Ok(value)
     }
 
     /// The entries of a range in the default keyspace.
@@ -81,7 +80,8 @@ impl Transaction {
         self.range_in(&self.default, range)
     }
 
-    /// The entries of a range in a keyspace.
+    /// The released form of `range` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> TransactionRange<'_> {
         TransactionRange::new(self, keyspace, range.bounds())
     }
@@ -91,20 +91,39 @@ impl Transaction {
         self.prefix_in(&self.default, prefix)
     }
 
-    /// The entries of a keyspace whose keys begin with these bytes.
+    /// The released form of `prefix` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn prefix_in(&self, keyspace: &Keyspace, prefix: impl AsRef<[u8]>) -> TransactionRange<'_> {
         TransactionRange::new(self, keyspace, Bounds::prefix(prefix.as_ref()))
     }
 
+    /// The number of keys that the transaction sees in a keyspace.
+    pub(crate) fn count(&self, keyspace: &Keyspace) -> Result<u64> {
+        self.check(keyspace)?;
+        let mut state = self.state();
+        // The expiry of each value that is counted must be noted.
+        if !state.writes.batch.is_empty() || keyspace.state.may_expire() {
+            drop(state);
+            return self.range_in(keyspace, ..).try_fold(0, |count, pair| pair.map(|_| count + 1));
+        }
+        self.begin_reading(&mut state);
+        if self.is_serializable() {
+            state.reads.set_range(&keyspace.state, &mut None, ReadRange::of(Bounds::all()));
+        }
+        keyspace.count(&state.view)
+    }
+
     fn get_value(&self, keyspace: &Keyspace, key: &[u8]) -> Result<Option<Value>> {
         self.check(keyspace)?;
-        let state = &mut *self.state.borrow_mut();
+        let state = &mut *self.state();
         self.begin_reading(state);
         let TransactionState { view, reads, writes, .. } = state;
         let instant = reads.instant;
         let mut stored = || {
             let value = keyspace.get_value(key, view);
-            reads.add_key(&keyspace.state, key, matches!(value, Ok(Some(_))));
+            if self.is_serializable() {
+                reads.add_key(&keyspace.state, key, matches!(value, Ok(Some(_))));
+            }
             value
         };
         let value = if writes.batch.is_empty() {
@@ -113,6 +132,9 @@ impl Transaction {
             let end = writes.index();
             writes.value(keyspace, key, (end, instant), stored)
         };
-        Ok(value?.inspect(|value| reads.note_expiry(&keyspace.state, key, value)))
+        if let (Ok(Some(value)), true) = (&value, self.is_serializable()) {
+            reads.note_expiry(&keyspace.state, key, value);
+        }
+        value
     }
 }

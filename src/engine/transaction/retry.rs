@@ -1,13 +1,23 @@
 //! [`Db::transaction`]: runs a closure in a transaction until it commits.
 
-use super::{Transaction, TransactionOptions};
+use super::{Transaction, TransactionOptions, exclusive};
 use crate::api::{Db, Keyspace};
 use crate::error::{Error, Result};
+use crate::write::claims::{Claims, Turn};
+use crate::write::locks::LockedKey;
+use crate::write::read_set::ReadSet;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 /// The number of conflicts after which a transaction is still retried immediately. Later retries first wait for a random time.
 const QUICK_RETRIES: u32 = 2;
+
+/// A transaction takes its turn after this many conflicts, or after the first attempt that took at least [`SLOW`].
+const FREE_ATTEMPTS: u32 = 4;
+const SLOW: Duration = Duration::from_millis(5);
+
+/// A claim lasts this long, and four times as long as the longest attempt so far.
+const LEAST_CLAIM: Duration = Duration::from_secs(1);
 
 /// The longest wait before a retry is 2^`LONGEST_WAIT_BITS` microseconds, about a millisecond.
 const LONGEST_WAIT_BITS: u32 = 10;
@@ -17,20 +27,25 @@ impl Db {
     /// again in a new transaction. So `body` should have no effects outside of the transaction. If `body` returns an error or
     /// panics, nothing is written.
     ///
+    /// A transaction that keeps losing gets its turn. After four conflicts, or one that cost it 5 ms, other threads wait before they write
+    /// what it has read. If it still loses, they wait before they write to its keyspaces at all. So even a long transaction ends after a
+    /// few attempts, and writers wait for those. Each time they wait for at most a second plus four times its longest attempt, in case
+    /// `body` is waiting for them. If that happens twice, the transaction gets no further turn.
+    ///
     /// # Errors
     /// The error of `body`. Those of [`Transaction::commit`]. `Conflict` or `Deadlock` only if no attempt succeeded within the
-    /// [time limit](TransactionOptions::timeout). That can happen to a long transaction whose keys are written all the time. To
-    /// avoid it, make all writers of those keys take [locks](Transaction::lock_in).
+    /// [time limit](TransactionOptions::timeout).
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::{Readable, Writable};
     /// let names = db.keyspace_or_create("names", Default::default())?;
     /// let register = |name: &str, user: &str| {
     ///     db.transaction(|tx| {
-    ///         let is_free = tx.get_in(&names, name)?.is_none();
+    ///         let is_free = !tx.keyspace(&names).contains_key(name)?;
     ///         if is_free {
-    ///             tx.put_in(&names, name, user)?;
+    ///             tx.keyspace(&names).put(name, user)?;
     ///             tx.put(user, name)?;
     ///         }
     ///         Ok(is_free)
@@ -43,7 +58,32 @@ impl Db {
         self.transaction_with(TransactionOptions::new(), body)
     }
 
-    /// Like [`transaction`](Db::transaction), with options and with an error type of the caller.
+    /// Like [`transaction`](Db::transaction), but `body` may fail with an error of the program's own.
+    ///
+    /// # Errors
+    /// Those of [`transaction`](Db::transaction).
+    ///
+    /// ```
+    /// enum Refusal { Taken, Store(esker::Error) }
+    /// impl From<esker::Error> for Refusal {
+    ///     fn from(error: esker::Error) -> Refusal { Refusal::Store(error) }
+    /// }
+    /// let db = esker::Db::in_memory()?;
+    /// let book = || db.try_transaction(|tx| match tx.get("seat")? {
+    ///     Some(_) => Err(Refusal::Taken),
+    ///     None => Ok(tx.put("seat", "ada")?),
+    /// });
+    /// assert!(book().is_ok() && matches!(book(), Err(Refusal::Taken)));
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn try_transaction<T, E: From<Error>>(
+        &self,
+        body: impl FnMut(&mut Transaction) -> Result<T, E>,
+    ) -> Result<T, E> {
+        run(self, TransactionOptions::new(), body)
+    }
+
+    /// Like [`try_transaction`](Db::try_transaction), with options.
     ///
     /// # Errors
     /// Those of [`transaction`](Db::transaction).
@@ -71,34 +111,83 @@ impl Db {
 }
 
 /// See [`Db::transaction`]. `default` is the keyspace for methods without a keyspace argument.
-pub(super) fn run<T, E: From<Error>>(
+pub(crate) fn run<T, E: From<Error>>(
     default: &Keyspace,
     options: TransactionOptions,
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<T, E> {
-    let (mut collisions, mut first_collision) = (0u32, None);
+    let mut losses: Option<Losses<'_>> = None;
     loop {
         let mut transaction = Transaction::new(default, options);
+        if let Some(losses) = &losses {
+            transaction.lock_again(&losses.locked);
+        }
+        let began = Instant::now();
         let error = match body(&mut transaction) {
-            Ok(result) => match transaction.commit() {
+            Ok(result) => match transaction.finish(None) {
                 Ok(()) => return Ok(result),
                 Err(conflict @ Error::Conflict { .. }) => conflict.into(),
                 Err(error) => return Err(error.into()),
             },
-            Err(error) if transaction.state.get_mut().has_collided => {
-                // Release the locks before the wait.
-                drop(transaction);
-                error
-            }
+            Err(error) if exclusive(&mut transaction.state).has_collided => error,
             Err(error) => return Err(error),
         };
-        if first_collision.get_or_insert_with(Instant::now).elapsed() >= options.timeout {
+        let (took, state) = (began.elapsed(), exclusive(&mut transaction.state));
+        let (reads, locked) = (std::mem::take(&mut state.reads), state.locks.held().to_vec());
+        // Release the locks before the wait.
+        drop(transaction);
+        let losses = losses.get_or_insert_with(|| Losses::new(options.timeout, took));
+        if losses.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Err(error);
         }
-        collisions = collisions.saturating_add(1);
-        if collisions > QUICK_RETRIES {
-            let longest = 1 << collisions.min(LONGEST_WAIT_BITS);
-            std::thread::sleep(Duration::from_micros(RandomState::new().hash_one(collisions) % longest));
+        losses.prepare_retry(&default.core().committer.claims, reads, took);
+        losses.locked = if losses.turn.is_some() { locked } else { Vec::new() };
+    }
+}
+
+/// The attempts of a transaction that have failed.
+#[derive(Default)]
+struct Losses<'a> {
+    deadline: Option<Instant>,
+    count: u32,
+    longest: Duration,
+    /// Its turn, the end of its claim, and how many attempts it has lost all the same.
+    turn: Option<(Turn<'a>, Instant, u32)>,
+    /// How many attempts have outlasted their claims.
+    outlasted: u32,
+    /// The locks that the next attempt takes before it reads, because its claim is suspended while it waits for one.
+    locked: Vec<LockedKey>,
+}
+
+impl<'a> Losses<'a> {
+    fn new(timeout: Duration, first: Duration) -> Losses<'a> {
+        let patience = if timeout.is_zero() { timeout } else { timeout.saturating_add(first * 8) };
+        Losses { deadline: Instant::now().checked_add(patience), ..Losses::default() }
+    }
+
+    /// Claims the reads of the last attempt if that is due, and waits if an immediate retry is likely to fail.
+    fn prepare_retry(&mut self, claims: &'a Claims, reads: ReadSet, took: Duration) {
+        (self.count, self.longest) = (self.count.saturating_add(1), self.longest.max(took));
+        let (now, is_slow, before) = (Instant::now(), self.longest >= SLOW, self.turn.take());
+        let lost = before.as_ref().map_or(0, |(.., lost)| lost + 1);
+        self.outlasted += u32::from(before.as_ref().is_some_and(|(_, end, _)| now >= *end));
+        // A transaction that loses even so may conflict with itself. It lets the others write before it takes another turn.
+        let (whole_after, most) =
+            if is_slow { (1, FREE_ATTEMPTS) } else { (FREE_ATTEMPTS, 2 * FREE_ATTEMPTS) };
+        let micros = if (self.count >= FREE_ATTEMPTS || is_slow) && lost < most && self.outlasted < 2 {
+            let turn = before.map_or_else(|| claims.take_turn(), |(turn, ..)| turn);
+            let end = now + LEAST_CLAIM + self.longest * 4;
+            turn.claim(reads, lost >= whole_after, end);
+            self.turn = Some((turn, end, lost));
+            // The writes that are under way should land before a long attempt, and not in it.
+            u64::from(is_slow) << LONGEST_WAIT_BITS
+        } else {
+            drop(before);
+            let random = RandomState::new().hash_one(self.count) % (1 << self.count.min(LONGEST_WAIT_BITS));
+            if self.count > QUICK_RETRIES { random } else { 0 }
+        };
+        if micros > 0 {
+            std::thread::sleep(Duration::from_micros(micros));
         }
     }
 }

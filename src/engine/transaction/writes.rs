@@ -10,15 +10,16 @@ use crate::write::WriteBatch;
 /// Each write is like the method of [`Keyspace`] with the same name, but takes effect at the commit.
 ///
 /// # Errors
-/// `KeyTooLong`, `ValueTooLong`, `BatchTooLarge`, `NoSuchKeyspace`, `Closed`. `Invalid` if the keyspace belongs to another store or
-/// refuses this kind of write. The transaction then goes on without the write.
+/// `KeyTooLong`, `ValueTooLong`, `NoSuchKeyspace`, `Closed`. `Invalid` if the keyspace refuses this kind of write. `Io` or `ReadOnly` if
+/// writes could not be moved out of memory. `BatchTooLarge` only in a store with a size limit. The transaction then goes on without the write.
 impl Transaction {
     /// Sets a key of the default keyspace to a value.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.put_in(&self.default, key, value)
     }
 
-    /// Sets a key to a value.
+    /// The released form of `put` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn put_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.add(keyspace, |batch| keyspace.put_to(batch, key, value))
     }
@@ -51,7 +52,8 @@ impl Transaction {
         self.put_expiring_in(&self.default, key, value, expiry)
     }
 
-    /// Sets a key to a value that expires. A duration counts from now, not from the commit.
+    /// The released form of `put_expiring` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn put_expiring_in(
         &self,
         keyspace: &Keyspace,
@@ -62,7 +64,7 @@ impl Transaction {
         self.add(keyspace, |batch| keyspace.put_expiring_to(batch, key, value, expiry))
     }
 
-    /// Merges an operand into a key of the default keyspace.
+    /// Merges an operand into a key of the default keyspace. This is no read, so serializable transactions that only merge do not conflict.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -82,8 +84,8 @@ impl Transaction {
         self.merge_in(&self.default, key, operand)
     }
 
-    /// Merges an operand into a key. This does not count as a read, so transactions that only merge into the same key do not
-    /// conflict.
+    /// The released form of `merge` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn merge_in(
         &self,
         keyspace: &Keyspace,
@@ -98,7 +100,8 @@ impl Transaction {
         self.delete_in(&self.default, key)
     }
 
-    /// Deletes a key.
+    /// The released form of `delete` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn delete_in(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<()> {
         self.add(keyspace, |batch| keyspace.delete_to(batch, key))
     }
@@ -122,22 +125,37 @@ impl Transaction {
         self.delete_range_in(&self.default, range)
     }
 
-    /// Deletes every key that is in a range at the commit.
+    /// The released form of `delete_range` in a [scope](crate::scope).
+    #[doc(hidden)]
     pub fn delete_range_in(&self, keyspace: &Keyspace, range: impl KeyRange) -> Result<()> {
         keyspace.check_range_deletes()?;
         self.add(keyspace, |batch| keyspace.delete_range_to(batch, range))
     }
 
-    fn add(&self, keyspace: &Keyspace, add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch) -> Result<()> {
+    /// Adds what `add` writes to the batch, which it lends.
+    pub(crate) fn add(
+        &self,
+        keyspace: &Keyspace,
+        add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch,
+    ) -> Result<()> {
         self.check(keyspace)?;
-        let state = &mut *self.state.borrow_mut();
-        let before = state.writes.batch.end();
-        let batch = add(&mut state.writes.batch);
-        let (len, max) = (batch.byte_len(), keyspace.core().committer.limits.batch_bytes);
-        if batch.is_refused() || (len > max && batch.len() > 1) {
-            return Err(batch.truncate(before).unwrap_or(Error::BatchTooLarge { len, max }));
+        let (core, state) = (keyspace.core(), &mut *self.state());
+        if !self.is_serializable() {
+            self.begin_reading(state);
         }
-        if keyspace.options().log && batch.end() > before {
+        let (before, writes) = (state.writes.batch.end(), &mut state.writes);
+        writes.batch.try_add(add)?;
+        let (len, max) = (writes.batch.byte_len(), core.committer.limits.batch_bytes);
+        // Once it is too large for one batch, there is no reason to hold that much.
+        if len > (if writes.spilled.is_empty() { max } else { max / 2 }) && writes.batch.len() > 1 {
+            let spilled = if keyspace.handle.has_limit() {
+                Err(Error::BatchTooLarge { len, max })
+            } else {
+                writes.spill(core)
+            };
+            spilled.inspect_err(|_| writes.truncate(before))?;
+        }
+        if keyspace.state.options.log && writes.batch.end() > before {
             state.first_logged.get_or_insert(before);
         }
         Ok(())

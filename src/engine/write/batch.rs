@@ -1,4 +1,4 @@
-//! [`WriteBatch`]: puts and deletes that are written atomically. [`WriteOptions`]: what a write waits for.
+//! [`WriteBatch`]: puts and deletes that are written atomically.
 //!
 //! A batch is stored in the encoding of the log, so that a commit copies it once:
 //!
@@ -22,11 +22,11 @@
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
-use crate::options::Durability;
 use crate::read::Bounds;
 use crate::{MAX_KEY_LEN, MAX_VALUE_LEN};
 use esker_table::codec::varint::{self, Reader};
 use esker_table::{Kind, SeqNo, Trailer};
+use std::cmp::Ordering;
 use std::ops::Bound;
 
 /// The id of the default keyspace, which every store has.
@@ -45,18 +45,24 @@ const MAX_OP_HEADER_LEN: usize = 1 + 5 + 3;
 /// Puts and deletes that are written atomically, in the order in which they were added.
 ///
 /// Later operations win over earlier ones. If any operation exceeds a limit, the write of the batch fails, and nothing
-/// of the batch is written.
+/// of the batch is written. `put` and `delete` use the default keyspace. [`keyspace`](WriteBatch::keyspace) has all writes, for any keyspace.
 ///
 /// ```
-/// use esker::WriteBatch;
+/// use esker::{Db, Durability, Writable, WriteBatch};
+/// let db = Db::in_memory()?;
+/// let drafts = db.keyspace_or_create("drafts", Default::default())?;
 /// let mut batch = WriteBatch::new();
-/// batch.put("user/2", "alan").delete("user/1").delete_range("tmp/", "tmp0");
-/// assert_eq!(batch.len(), 3);
+/// batch.put("user/2", "alan").delete("user/1");
+/// batch.keyspace(&drafts).delete_prefix("user/1/")?;
+/// db.write(batch, Durability::Buffered)?;
+/// # Ok::<(), esker::Error>(())
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct WriteBatch {
     ops: Vec<u8>,
     count: u32,
+    /// How many of the operations are not in `ops`, because a transaction has spilled them.
+    forgotten: u32,
     /// The id of the store that the batch's keyspaces belong to. `None` if all operations use the implicit default keyspace.
     store: Option<u64>,
     /// The error of the first operation that was refused.
@@ -81,20 +87,8 @@ impl WriteBatch {
         self.add(DEFAULT_KEYSPACE, key.as_ref(), Entry::Delete)
     }
 
-    /// Deletes every key from `start` (inclusive) to `end` (exclusive) in the default keyspace. An empty or inverted
-    /// range deletes nothing.
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir()?;
-    /// # let db = esker::Db::open(dir.path())?;
-    /// db.put("a", "")?;
-    /// db.put("c", "")?;
-    /// let mut batch = esker::WriteBatch::new();
-    /// batch.delete_range("a", "c").put("b", "");
-    /// db.write(batch, esker::Durability::Buffered)?;
-    /// assert_eq!(db.range(..).count(), 2);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
+    /// Deletes every key from `start` (inclusive) to `end` (exclusive) in the default keyspace. [Scopes](crate::scope) take a range.
+    #[doc(hidden)]
     pub fn delete_range(&mut self, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> &mut WriteBatch {
         // An empty end would stand for no end, so another empty range takes its place.
         let (start, end) = match (start.as_ref(), end.as_ref()) {
@@ -142,33 +136,57 @@ impl WriteBatch {
         self
     }
 
+    /// The position of the first operation that is in memory.
+    pub(crate) fn start(&self) -> BatchPosition {
+        BatchPosition::spilled(self.forgotten)
+    }
+
+    /// Frees the memory of all operations. They keep their positions, but cannot be read any more.
+    pub(crate) fn forget(&mut self) {
+        (self.ops, self.forgotten) = (Vec::new(), self.count);
+    }
+
+    fn offset(&self, position: BatchPosition) -> usize {
+        if position.count > self.forgotten { position.offset } else { 0 }
+    }
+
     /// Returns the position after the last operation.
     pub(crate) fn end(&self) -> BatchPosition {
         BatchPosition { count: self.count, offset: self.ops.len() }
     }
 
-    /// Removes the operations from `end` on. If an operation was refused, clears that error and returns it.
-    pub(crate) fn truncate(&mut self, end: BatchPosition) -> Option<Error> {
-        self.ops.truncate(end.offset);
-        self.count = end.count;
-        self.refused.take()
+    /// Removes the operations from `end` on.
+    pub(crate) fn truncate(&mut self, end: BatchPosition) {
+        self.ops.truncate(self.offset(end));
+        (self.count, self.forgotten) = (end.count, self.forgotten.min(end.count));
     }
 
-    /// Whether an operation was refused.
-    pub(crate) fn is_refused(&self) -> bool {
-        self.refused.is_some()
+    /// Keeps what `add` writes, unless it is refused. Then returns the error, and leaves the batch as it was.
+    #[inline]
+    pub(crate) fn try_add(&mut self, add: impl FnOnce(&mut WriteBatch) -> &mut WriteBatch) -> Result<()> {
+        if self.refused.is_some() {
+            return self.refused.clone().map_or(Ok(()), Err);
+        }
+        let before = self.end();
+        add(self).refused.take().map_or(Ok(()), |error| {
+            self.truncate(before);
+            Err(error)
+        })
     }
 
     /// The operation at a position, and the next position. `None` at the end.
     pub(crate) fn op_at(&self, position: BatchPosition) -> Option<(Op<'_>, BatchPosition)> {
-        let mut reader = Reader::new(self.ops.get(position.offset..)?);
+        let mut reader = Reader::new(self.ops.get(self.offset(position)..)?);
         let op = Op::decode(&mut reader)?;
         Some((op, BatchPosition { count: position.count + 1, offset: self.ops.len() - reader.rest().len() }))
     }
 
     /// The operations from a position on.
     pub(crate) fn ops_from(&self, position: BatchPosition) -> OpIter<'_> {
-        OpIter { single: None, reader: Reader::new(self.ops.get(position.offset..).unwrap_or_default()) }
+        OpIter {
+            single: None,
+            reader: Reader::new(self.ops.get(self.offset(position)..).unwrap_or_default()),
+        }
     }
 
     /// Adds an operation. Unless `keyspace` is the default one, call [`in_store`](WriteBatch::in_store) first.
@@ -182,6 +200,12 @@ impl WriteBatch {
         if let Err(error) = op.check() {
             self.refused.get_or_insert(error);
             return self;
+        }
+        if self.count == u32::MAX {
+            return self.refuse(Error::invalid(
+                "batch",
+                format!("it may have {} operations; commit in parts", u32::MAX),
+            ));
         }
         op.encode(&mut self.ops);
         self.has_open_end |= op.has_open_end();
@@ -214,60 +238,36 @@ impl WriteBatch {
 }
 
 /// A position between two operations of a batch. The default is the start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, Eq)]
 pub(crate) struct BatchPosition {
     /// The number of operations before this position.
     pub(crate) count: u32,
+    /// Its place in memory, unless the operations before it are forgotten. So only `count` is compared.
     offset: usize,
 }
 
-/// What a write waits for.
-///
-/// ```
-/// # let dir = tempfile::tempdir()?;
-/// # let db = esker::Db::open(dir.path())?;
-/// use esker::{Durability, Error, WriteOptions};
-/// let options = WriteOptions::new(Durability::Synced).no_stall(true);
-/// match db.put_with("k", "v", options) {
-///     Err(Error::Busy { .. }) => println!("later"),
-///     other => other?,
-/// }
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct WriteOptions {
-    /// How durable the write must be before it counts as done.
-    pub durability: Durability,
-    /// Whether the write fails with [`Error::Busy`] instead of waiting while the store stops writers.
-    pub no_stall: bool,
-    /// Whether a [submitted](crate::Db::submit) write becomes durable only when somebody asks for it.
-    pub deferred: bool,
+impl BatchPosition {
+    /// The position after `count` operations, none of which is in memory.
+    pub(crate) fn spilled(count: u32) -> BatchPosition {
+        BatchPosition { count, offset: 0 }
+    }
 }
 
-impl WriteOptions {
-    /// Options for a write that waits for this durability. It also waits while the store slows or stops writers.
-    pub fn new(durability: Durability) -> WriteOptions {
-        WriteOptions { durability, no_stall: false, deferred: false }
+impl Ord for BatchPosition {
+    fn cmp(&self, other: &BatchPosition) -> Ordering {
+        self.count.cmp(&other.count)
     }
+}
 
-    /// Sets whether the write fails with [`Error::Busy`] instead of waiting while the store stops writers. While the
-    /// store only slows writers, such a write is not delayed.
-    #[must_use]
-    pub fn no_stall(mut self, yes: bool) -> Self {
-        self.no_stall = yes;
-        self
+impl PartialOrd for BatchPosition {
+    fn partial_cmp(&self, other: &BatchPosition) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
+}
 
-    /// Sets whether a [submitted](crate::Db::submit) write becomes durable only on request. A request is a call of
-    /// [`Commit::begin`](crate::Commit::begin), [`wait`](crate::Commit::wait) or [`on_done`](crate::Commit::on_done)
-    /// for this write or a later one. Syncing or closing the store is a request too. A program that submits many writes
-    /// asks once, for the last one. One sync and one thread wake-up then serve all of them. The option has no effect on
-    /// writes that are not submitted.
-    #[must_use]
-    pub fn deferred(mut self, yes: bool) -> Self {
-        self.deferred = yes;
-        self
+impl PartialEq for BatchPosition {
+    fn eq(&self, other: &BatchPosition) -> bool {
+        self.count == other.count
     }
 }
 

@@ -14,12 +14,14 @@
 
 use super::absences::Absences;
 use super::backpressure::{Backpressure, Step};
-use super::batch::{MAX_TIME_HEADER_LEN, Op, Ops, WriteOptions};
+use super::batch::{MAX_TIME_HEADER_LEN, Op, Ops};
+use super::claims::Claims;
 use super::conflicts::Search;
 use super::context::StoreContext;
 use super::group_commit::{Log, LogBuffer, Lsn};
 use super::keyspace_state::{KeyspaceState, Keyspaces};
 use super::locks::KeyLocks;
+use super::options::WriteOptions;
 use super::publish_queue::{PublishQueue, Ticket};
 use super::read_set::ReadSet;
 use super::recent::RecentWrites;
@@ -73,8 +75,7 @@ pub(crate) struct Committer {
     pub(crate) requests: SyncRequests,
     /// The key locks that transactions take.
     pub(crate) locks: KeyLocks,
-    /// Key locks for atomic updates of a single key. If such an update keeps conflicting, the updates of that key queue here.
-    pub(crate) turns: KeyLocks,
+    pub(crate) claims: Claims,
 }
 
 /// The state under the commit lock.
@@ -131,12 +132,11 @@ impl Committer {
     pub(crate) fn new(
         store: Arc<StoreContext>,
         keyspaces: Arc<Keyspaces>,
-        workers: Workers,
+        workers: Arc<Workers>,
         limits: WriteLimits,
         log: Log,
         last_seqno: SeqNo,
     ) -> Committer {
-        let workers = Arc::new(workers);
         let state = CommitState {
             next_seqno: last_seqno + 1,
             log: LogBuffer::new(log.written_end().map_or(0, |(segment, _)| segment)),
@@ -159,7 +159,7 @@ impl Committer {
             log,
             requests: SyncRequests::default(),
             locks: KeyLocks::default(),
-            turns: KeyLocks::default(),
+            claims: Claims::default(),
         }
     }
 
@@ -211,7 +211,7 @@ impl Committer {
     fn lock_for(&self, reads: Option<&mut ReadSet>, no_stall: bool) -> Result<MutexGuard<'_, CommitState>> {
         let mut state;
         if let Some(reads) = reads {
-            state = self.lock_checked(reads, no_stall)?;
+            state = self.lock_checked(reads, Some(no_stall))?;
             let has_expiries = state.log.is_marked;
             state.absences.add(reads, has_expiries);
         } else {
@@ -232,7 +232,7 @@ impl Committer {
         options: WriteOptions,
     ) -> Result<Appended> {
         let (reserved, Needs { logged, dated }) = loop {
-            match state.reserve(ops, options.durability) {
+            match state.reserve(ops, options) {
                 Ok(ready) => break ready,
                 Err(NotReady::Refused(error)) => return Err(error),
                 Err(NotReady::Undated) => {
@@ -365,11 +365,12 @@ impl Committer {
         pause
     }
 
-    /// Assigns a sequence number to ingested tables, whose entries are in no memtable. Writers must be paused.
-    pub(crate) fn allocate_seqno(&self) -> (SeqNo, Ticket) {
+    /// Assigns `count` sequence numbers to a change that is in no memtable, and returns the last. They lie above `skipped`, which
+    /// may be ahead of the store. Writers must be paused.
+    pub(crate) fn allocate_seqnos(&self, skipped: SeqNo, count: u64) -> (SeqNo, Ticket) {
         let mut state = lock(&self.state);
-        let seqno = state.next_seqno;
-        state.next_seqno += 1;
+        let seqno = skipped.max(state.next_seqno - 1) + count;
+        state.next_seqno = seqno + 1;
         // The list of recent writes would lack the ingested keys. Drop the list, so that conflict checks search the tables.
         state.recent = None;
         state.searches.iter_mut().for_each(|search| search.is_bypassed = true);
@@ -398,7 +399,7 @@ impl Drop for Pause<'_> {
 /// The estimated memory of an entry, besides its key and value. In a memtable an entry takes 42 bytes if keys come in
 /// random order, and 34 if they ascend. During the flush, the table's filter also keeps a hash of 8 bytes for each
 /// entry. After a recovery, memtables are counted with their real memory use instead.
-const ENTRY_BYTES: usize = 48;
+pub(crate) const ENTRY_BYTES: usize = 48;
 
 /// The estimated extra memory of a range delete, compared with other entries. This is the average size per range delete of
 /// the memtable's range delete index.
@@ -476,8 +477,9 @@ impl ActiveMemtable {
     /// Adds a write of `bytes` to the memtable's size, before the insert. `segment` is the log segment that holds the
     /// write's record, or `None` if the write is not logged.
     fn count(&mut self, bytes: usize, segment: Option<u64>) {
-        if let Some(segment) = segment {
-            self.first_segment.get_or_insert(segment);
+        match segment {
+            Some(segment) => _ = self.first_segment.get_or_insert(segment),
+            None => self.keyspace.note_unlogged(),
         }
         self.bytes += bytes;
     }
@@ -485,7 +487,7 @@ impl ActiveMemtable {
 
 impl CommitState {
     /// Reserves memory in the memtables that the operations go to. Also returns what else they need.
-    fn reserve(&mut self, ops: &Ops<'_>, durability: Durability) -> Result<(Reserved, Needs), NotReady> {
+    fn reserve(&mut self, ops: &Ops<'_>, options: WriteOptions) -> Result<(Reserved, Needs), NotReady> {
         for op in ops.iter().filter(|op| op.range_end().is_some() || op.needs_mark()) {
             if op.range_end().is_some() {
                 self.check_range_delete(&op)?;
@@ -499,18 +501,20 @@ impl CommitState {
         }
         let (segment, has_times) = (self.log.segment, self.log.has_times);
         let unlogged = || {
-            let what = "the keyspace has no log: write with `Buffered`, and `flush` to make it durable";
+            let what =
+                "the keyspace or the write has no log: write with `Buffered`, and `flush` to make it durable";
             NotReady::Refused(Error::invalid("durability", what))
         };
         if let Ops::Single(op) = ops {
             let bound = entry_bound(op.key.len(), op.value.len());
             let bytes = memory_of(op);
             let active = self.active_in(op.keyspace)?;
-            let (logged, dated) = (active.keyspace.options.log, active.keyspace.lifetimes.has_ttl());
+            let (logged, dated) =
+                (active.keyspace.options.log && !options.unlogged, active.keyspace.lifetimes.has_ttl());
             if dated && logged && !has_times {
                 return Err(NotReady::Undated);
             }
-            if !logged && durability == Durability::Synced {
+            if !logged && options.durability == Durability::Synced {
                 return Err(unlogged());
             }
             if !active.mem.try_reserve(bound) {
@@ -532,13 +536,13 @@ impl CommitState {
                 }
                 Err(at) => {
                     let active = self.active_in(op.keyspace)?;
-                    logged |= active.keyspace.options.log;
+                    logged |= active.keyspace.options.log && !options.unlogged;
                     dated |= active.keyspace.lifetimes.has_ttl();
                     shares.insert(at, Share { keyspace: op.keyspace, mem: active.mem.clone(), bound, bytes });
                 }
             }
         }
-        if !logged && durability == Durability::Synced {
+        if !logged && options.durability == Durability::Synced {
             return Err(unlogged());
         }
         if dated && logged && !has_times {
@@ -577,8 +581,7 @@ impl CommitState {
     fn check_range_delete(&self, op: &Op<'_>) -> Result<(), NotReady> {
         let Some(active) = self.active.get(&op.keyspace) else { return Ok(()) };
         if active.keyspace.options.fold.is_some() {
-            let what = "a keyspace that the batch names has a fold, which a range delete would pass by";
-            return Err(NotReady::Refused(Error::invalid("delete_range", what)));
+            return Err(NotReady::Refused(active.keyspace.refuse_range_delete()));
         }
         if active.mem.entries() > COVERED_ENTRIES
             && active.mem.entries_between(op.key, op.value) > COVERED_ENTRIES

@@ -55,7 +55,7 @@ impl CommitState {
 
 impl Committer {
     /// Takes the commit lock at a moment when writers are not paused, and the reads are unchanged up to the last assigned sequence
-    /// number.
+    /// number. `no_stall` is `None` if the caller has paused the writers itself.
     ///
     /// # Errors
     /// `Conflict`. It is returned only after the conflicting write is visible, so that a retry reads that write. `Busy` if
@@ -64,12 +64,14 @@ impl Committer {
     pub(super) fn lock_checked(
         &self,
         reads: &mut ReadSet,
-        no_stall: bool,
+        no_stall: Option<bool>,
     ) -> Result<MutexGuard<'_, CommitState>> {
         reads.settle();
         let (mut state, mut searches) = (lock(&self.state), 0);
         loop {
-            state = self.wait_unpaused(state, no_stall)?;
+            if let Some(no_stall) = no_stall {
+                state = self.wait_unpaused(state, no_stall)?;
+            }
             let last = state.next_seqno - 1;
             if reads.since >= last {
                 break;
@@ -97,6 +99,17 @@ impl Committer {
             Ok(()) => Ok(state),
             Err(conflict) => Err(self.once_visible(state, (conflict, reads.since))),
         }
+    }
+
+    /// Does for the reads of a transaction what its commit would, for a caller that has paused the writers.
+    ///
+    /// # Errors
+    /// Those of [`lock_checked`](Committer::lock_checked).
+    pub(crate) fn commit_reads(&self, reads: &mut ReadSet) -> Result<()> {
+        let mut state = self.lock_checked(reads, None)?;
+        let has_expiries = state.log.is_marked;
+        state.absences.add(reads, has_expiries);
+        Ok(())
     }
 
     /// Checks only that no committed transaction has seen a value of the reads expire.
@@ -154,6 +167,6 @@ impl Committer {
         if reads.is_empty() || (reads.since >= self.visible() && reads.first_expiry.is_none()) {
             return Ok(());
         }
-        self.lock_checked(reads, no_stall).map(drop)
+        self.lock_checked(reads, Some(no_stall)).map(drop)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Background work reads the properties of each table once, when it has nothing else to do, and keeps the result here.
 
-use crate::hooks::EntryCount;
+use crate::hook::EntryCount;
 use crate::manifest::{FileMeta, Version};
 use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,11 +6,12 @@ use super::droppable::DroppableEntries;
 use super::group_commit::Lsn;
 use super::old_tables::OldTables;
 use super::unreadable_tables::UnreadableTables;
-use crate::hooks::{CollectorFactory, Fold};
+use crate::error::Error;
+use crate::hook::{CollectorFactory, Fold};
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Version};
 use crate::memtable::{Gaps, Memtable, entry_bound};
 use crate::operator::MergeOperator;
-use crate::options::KeyspaceOptions;
+use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::pin::Pinned;
 use crate::read::{Lifetimes, ReadContext, ReadPoint, ReadState, SnapshotGuard};
 use crate::sync::{Mutex, lock, std_lock};
@@ -93,6 +94,10 @@ pub(crate) struct KeyspaceState {
     pub(crate) dropped: AtomicBool,
     /// Set to stop a compaction of this keyspace early.
     pub(crate) stop: AtomicBool,
+    /// Whether the program has paused background compactions.
+    is_paused: AtomicBool,
+    /// Whether the keyspace has got a write that is not in the log, since it was opened.
+    has_unlogged: AtomicBool,
     pub(crate) lifetimes: Arc<Lifetimes>,
     /// Whether anything in the keyspace could expire at any time since it was opened. Until then, lookups take a shorter path.
     may_expire: AtomicBool,
@@ -165,6 +170,8 @@ impl KeyspaceState {
             compacting: std::sync::Mutex::new(()),
             dropped: AtomicBool::new(false),
             stop: AtomicBool::new(false),
+            is_paused: AtomicBool::new(false),
+            has_unlogged: AtomicBool::new(false),
             lifetimes,
             droppable: DroppableEntries::default(),
             unreadable: UnreadableTables::default(),
@@ -181,10 +188,46 @@ impl KeyspaceState {
             self.show(&layers);
             self.operator.get_or_init(|| operator.clone());
         }
-        self.backlog.change_strategy(&options.compaction);
+        self.limit_backlog(&options);
         // The old options may hold the last reference to a filter, whose code must not run under the lock.
         let _old = std::mem::replace(&mut *std_lock(&self.current), (Arc::new(record), Arc::new(options)));
         self.backlog.note_version(&self.version(), &self.options().compaction);
+    }
+
+    fn limit_backlog(&self, options: &KeyspaceOptions) {
+        // Writers must not wait for compactions that do not come. FIFO has no limits either.
+        let unlimited = CompactionStrategy::Fifo { max_bytes: u64::MAX };
+        self.backlog.change_strategy(if self.is_paused() { &unlimited } else { &options.compaction });
+    }
+
+    /// Pauses or resumes background compactions. The options must not change meanwhile.
+    pub(crate) fn pause(&self, yes: bool) {
+        self.is_paused.store(yes, Ordering::Release);
+        self.limit_backlog(&self.options());
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.is_paused.load(Ordering::Acquire)
+    }
+
+    /// Called under the commit lock.
+    pub(super) fn note_unlogged(&self) {
+        if !self.has_unlogged() {
+            self.has_unlogged.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the memtables may have entries that only a flush makes durable.
+    pub(crate) fn has_unlogged(&self) -> bool {
+        self.has_unlogged.load(Ordering::Relaxed)
+    }
+
+    /// The error for a range delete in a keyspace with a fold.
+    pub(crate) fn refuse_range_delete(&self) -> Error {
+        Error::invalid(
+            "delete_range",
+            format!("keyspace `{}` has a fold, which a range delete would pass by", self.name),
+        )
     }
 
     /// The current read state. Never blocks.
@@ -393,6 +436,12 @@ impl Keyspaces {
         let mut map = self.0.write().unwrap_or_else(PoisonError::into_inner);
         map.by_id.insert(keyspace.id, keyspace.clone());
         map.by_name.insert(keyspace.name().to_owned(), keyspace);
+    }
+
+    /// Replaces all keyspaces at once. Returns the old ones.
+    pub(crate) fn replace(&self, new: Keyspaces) -> KeyspaceMap {
+        let new = new.0.into_inner().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut self.0.write().unwrap_or_else(PoisonError::into_inner), new)
     }
 
     pub(crate) fn remove(&self, name: &str) {

@@ -8,18 +8,15 @@ use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::sync::{Condvar, Mutex, lock};
 use std::collections::{HashMap, VecDeque};
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-type LockedKey = (KeyspaceId, Arc<[u8]>);
+pub(crate) type LockedKey = (KeyspaceId, Arc<[u8]>);
 
 /// The locks of one store.
 #[derive(Default)]
 pub(crate) struct KeyLocks {
     table: Mutex<LockTable>,
-    /// The number of locked keys. Only a hint, because it is read without the lock.
-    locked: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -39,6 +36,13 @@ pub(crate) struct LockOwner {
     held: Vec<LockedKey>,
 }
 
+impl LockOwner {
+    /// Its keys, in the order in which it got them.
+    pub(crate) fn held(&self) -> &[LockedKey] {
+        &self.held
+    }
+}
+
 impl LockTable {
     fn holder(&self, key: &LockedKey) -> Option<u64> {
         self.queues.get(key)?.front().copied()
@@ -52,11 +56,6 @@ impl LockTable {
 }
 
 impl KeyLocks {
-    /// Whether any key is locked.
-    pub(crate) fn is_in_use(&self) -> bool {
-        self.locked.load(Relaxed) > 0
-    }
-
     /// Locks a key. Does nothing if the owner holds it already.
     ///
     /// # Errors
@@ -83,7 +82,6 @@ impl KeyLocks {
             None => {}
         }
         table.queues.entry(locked.clone()).or_default().push_back(owner.id);
-        self.locked.store(table.queues.len(), Relaxed);
         let mut began = None;
         while let Some(passed) = table.waiting_for.get(&owner.id).map(|(_, passed)| passed.clone()) {
             crate::metrics::step();
@@ -116,7 +114,6 @@ impl KeyLocks {
                 None => drop(table.queues.remove(&key)),
             }
         }
-        self.locked.store(table.queues.len(), Relaxed);
         drop(guard);
         holders.iter().for_each(|(_, passed)| passed.notify_one());
     }
@@ -125,7 +122,7 @@ impl KeyLocks {
 #[cfg(all(test, loom))]
 mod loom_tests {
     use super::*;
-    use loom::sync::atomic::AtomicUsize;
+    use loom::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
     /// Runs one thread for each list in `orders`, which locks those keys in that order. Checks that at most one thread gets
     /// a deadlock error, and that no key has two holders.

@@ -40,12 +40,12 @@ impl Committer {
 }
 
 /// The length of the shortest series of 0xff bytes that lies after `key`.
-fn len_after(key: &[u8]) -> usize {
+pub(crate) fn len_after(key: &[u8]) -> usize {
     key.iter().take_while(|&&byte| byte == 0xff).count() + 1
 }
 
 /// The length of an end that lies after all stored keys. Reads no table.
-fn end_len(state: &ReadState) -> usize {
+pub(crate) fn end_len(state: &ReadState) -> usize {
     let in_memtables = state.memtables().map(|memtable| {
         let mut cursor = memtable.cursor();
         if cursor.last() { len_after(cursor.key()) } else { 0 }

@@ -2,7 +2,9 @@
 
 use crate::sync::{AtomicU64, Condvar, Mutex, MutexGuard, Ordering, lock, wait};
 use esker_table::SeqNo;
+use std::collections::BTreeMap;
 use std::sync::PoisonError;
+use std::task::{Poll, Waker};
 use std::time::Instant;
 
 /// How many tickets the queue can hold, counted from the oldest unpublished one.
@@ -59,8 +61,10 @@ struct PublishState {
     /// A ring of the tickets whose writes are inserted but not yet published. Slot `turn % RING` holds the ticket's last
     /// sequence number. An empty slot holds 0.
     inserted: [SeqNo; RING],
-    /// The number of sleeping threads: writers and change feed readers.
+    /// The number of sleeping threads, which are writers and change feed readers, and of `tasks`.
     waiting: usize,
+    /// The tasks that await the next write, by the ids of their feeds.
+    tasks: BTreeMap<u64, Waker>,
 }
 
 impl PublishQueue {
@@ -69,7 +73,12 @@ impl PublishQueue {
         PublishQueue {
             visible: AtomicU64::new(visible),
             next: AtomicU64::new(0),
-            state: Mutex::new(PublishState { turn: 0, inserted: [0; RING], waiting: 0 }),
+            state: Mutex::new(PublishState {
+                turn: 0,
+                inserted: [0; RING],
+                waiting: 0,
+                tasks: BTreeMap::new(),
+            }),
             published: Condvar::new(),
         }
     }
@@ -107,11 +116,44 @@ impl PublishQueue {
             state.turn += 1;
         }
         self.visible.store(visible, Ordering::Release);
-        let wake = state.waiting > 0;
-        drop(state);
-        if wake {
-            self.published.notify_all();
+        if state.waiting > 0 {
+            self.wake_all(state);
         }
+    }
+
+    #[inline(never)]
+    fn wake_all(&self, mut state: MutexGuard<'_, PublishState>) {
+        let tasks = std::mem::take(&mut state.tasks);
+        state.waiting -= tasks.len();
+        drop(state);
+        self.published.notify_all();
+        tasks.into_values().for_each(Waker::wake);
+    }
+
+    /// Like [`wait_for`](PublishQueue::wait_for), for the task of a feed.
+    pub(crate) fn poll_for(
+        &self,
+        seqno: SeqNo,
+        (feed, task): (u64, &Waker),
+        has_ended: impl Fn() -> bool,
+    ) -> Poll<()> {
+        let mut state = lock(&self.state);
+        if self.visible() >= seqno || has_ended() {
+            return Poll::Ready(());
+        }
+        let replaced = state.tasks.insert(feed, task.clone());
+        state.waiting += usize::from(replaced.is_none());
+        // Dropping a task may run any code.
+        drop(state);
+        Poll::Pending
+    }
+
+    /// Drops the task of a feed that has ended.
+    pub(crate) fn forget(&self, feed: u64) {
+        let mut state = lock(&self.state);
+        let task = state.tasks.remove(&feed);
+        state.waiting -= usize::from(task.is_some());
+        drop(state);
     }
 
     /// Sleeps until `seqno` is visible, the deadline passes, or `has_ended` returns true. A thread that makes `has_ended`
@@ -134,8 +176,7 @@ impl PublishQueue {
     /// Wakes the threads in [`wait_for`](PublishQueue::wait_for), so that they check their conditions again. Takes the lock
     /// first, because they check under that lock. Without it, a wake-up between a check and the sleep would be lost.
     pub(crate) fn wake(&self) {
-        drop(lock(&self.state));
-        self.published.notify_all();
+        self.wake_all(lock(&self.state));
     }
 
     /// Handles a write that finished before an earlier one. Records the insert, and waits until an earlier writer publishes it.

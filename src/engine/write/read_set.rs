@@ -1,7 +1,7 @@
 //! [`ReadSet`]: what a transaction has read. [`super::conflicts`] checks that it is unchanged.
 
 use super::batch::Op;
-use super::keyspace_state::KeyspaceState;
+use super::keyspace_state::{KeyspaceMap, KeyspaceState};
 use super::range_map::RangeMap;
 use crate::error::{Error, Result};
 use crate::metrics::step;
@@ -92,17 +92,22 @@ impl KeyspaceReads {
         has_key(&self.found) || has_key(&self.missing) || self.ranges.meets(start, end)
     }
 
-    /// Fails with `Conflict` if the operation changes something that was read.
-    pub(super) fn check_op(&self, op: &Op<'_>) -> Result<()> {
-        let is_changed = match op.range_end() {
-            Some(end) => self.meets(op.key, Some(end)),
+    /// Whether the operation changes something that was read.
+    pub(super) fn is_changed_by(&self, op: &Op<'_>) -> bool {
+        match op.range_end() {
+            // Before its commit, a range delete may have no end.
+            Some(end) => self.meets(op.key, Some(end).filter(|end| !end.is_empty())),
             None => {
                 self.found.contains(op.key)
                     || self.missing.contains(op.key)
                     || self.ranges.get(op.key).is_some()
             }
-        };
-        if is_changed { Err(self.conflict(op.key)) } else { Ok(()) }
+        }
+    }
+
+    /// Fails with `Conflict` if the operation changes something that was read.
+    pub(super) fn check_op(&self, op: &Op<'_>) -> Result<()> {
+        if self.is_changed_by(op) { Err(self.conflict(op.key)) } else { Ok(()) }
     }
 
     /// Searches the memtables and tables for a change after `since`.
@@ -121,7 +126,7 @@ impl KeyspaceReads {
             return Err(self.conflict(&start));
         }
         for bounds in self.ranges.ranges() {
-            if let Some(key) = state.written_within(bounds, since)? {
+            if let Some(key) = state.written_within(bounds, since, |_| Ok(true))? {
                 return Err(self.conflict(&key));
             }
         }
@@ -154,6 +159,25 @@ impl ReadSet {
         let may_lack_parts = keyspace.may_expire() && keyspace.operator.get().is_some();
         let reads = self.reads_in(keyspace);
         if has_value && !may_lack_parts { &mut reads.found } else { &mut reads.missing }.insert(key.into());
+    }
+
+    /// Lets the keys of these operations count as read. The commit itself refuses those of a dropped keyspace.
+    pub(crate) fn add_writes<'a>(&mut self, keyspaces: &KeyspaceMap, ops: impl Iterator<Item = Op<'a>>) {
+        for op in ops {
+            let Some(reads) = keyspaces.by_id.get(&op.keyspace).map(|keyspace| self.reads_in(keyspace))
+            else {
+                continue;
+            };
+            match op.range_end() {
+                Some(_) => drop(reads.ranges.insert(op.bounds(), ())),
+                None => drop(reads.found.insert(op.key.into())),
+            }
+        }
+    }
+
+    /// Lists a keyspace, without any of its keys.
+    pub(crate) fn name_keyspace(&mut self, keyspace: &Arc<KeyspaceState>) {
+        self.reads_in(keyspace);
     }
 
     /// Notes the expiry of a value that was read, if it has one.

@@ -85,6 +85,14 @@ impl Committer {
         Segment::create_with(env.as_ref(), dir, number, (previous, 0), self.log.io, features)
     }
 
+    /// Switches to a [marked](segment_features) segment for tables that pass the log by, unless that has been done.
+    pub(crate) fn mark_log(&self) {
+        let log = &mut lock(&self.state).log;
+        if !log.is_marked {
+            log.mark(|| self.store.versions.new_file_number());
+        }
+    }
+
     /// Records that the store was opened with a [marked](segment_features) segment. All later segments are then marked too.
     /// `has_times` says whether that segment also takes commits with [their time](with_times).
     pub(crate) fn keep_mark(&self, has_times: bool) {

@@ -25,6 +25,15 @@ impl Committer {
         }
     }
 
+    /// Like [`seal_largest`](Committer::seal_largest), for a caller without the commit lock.
+    pub(crate) fn seal_largest_now(&self) {
+        let mut state = lock(&self.state);
+        if state.active_bytes > 0 {
+            self.seal_largest(&mut state);
+            self.backpressure.set_active_bytes(state.active_bytes);
+        }
+    }
+
     /// Replaces a keyspace's active memtable by a new one with space for at least `room` bytes.
     pub(super) fn seal_locked(&self, state: &mut CommitState, id: KeyspaceId, room: usize) {
         let (seqno, lsn) = (state.next_seqno - 1, state.log.appended);

@@ -1,9 +1,10 @@
 //! [`Commit`]: the handle of a visible write, which tells when the write is durable. [`SyncRequests`] and the sync thread
 //! make submitted writes durable in the background.
 
-use super::batch::WriteOptions;
 use super::committer::{Committed, Committer};
 use super::group_commit::Lsn;
+use super::options::WriteOptions;
+use super::workers::Duty;
 use crate::error::{Error, Result};
 use crate::fs::Background;
 use crate::options::Durability;
@@ -21,7 +22,7 @@ type Callback = Box<dyn FnOnce(Result<()>) + Send>;
 /// A submitted write. Readers see it already. [`wait`](Commit::wait), [`poll`](Commit::poll) and
 /// [`on_done`](Commit::on_done) tell when it is as durable as requested, or that it failed. If the handle is dropped, the
 /// write still becomes durable. The exception is a [`deferred`](crate::WriteOptions::deferred) write, which is only sure to
-/// become durable on request. Async code can [await](crate::CommitFuture) the handle.
+/// become durable on request. Async code can [await](crate::scope::CommitFuture) the handle.
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -230,6 +231,9 @@ impl Committer {
             *wanted = lsn;
             drop(state);
             self.requests.changed.notify_one();
+            if self.workers.are_shared {
+                self.workers.wake_for(Duty::Sync);
+            }
         }
     }
 

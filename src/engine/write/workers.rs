@@ -12,15 +12,17 @@ pub(crate) enum Duty {
     All,
     Flush,
     Compaction,
+    /// Makes the submitted writes of the stores of a pool durable. Any other store has a thread of its own for that.
+    Sync,
 }
 
 impl Duty {
     fn flushes(self) -> bool {
-        self != Duty::Compaction
+        matches!(self, Duty::All | Duty::Flush)
     }
 
     fn compacts(self) -> bool {
-        self != Duty::Flush
+        matches!(self, Duty::All | Duty::Compaction)
     }
 }
 
@@ -31,6 +33,8 @@ pub(crate) struct Workers {
     pub(crate) duties: Vec<Duty>,
     /// Whether stalled writers must do background work themselves.
     pub(crate) stepped: bool,
+    /// Whether the threads belong to a pool, and outlive the store.
+    pub(crate) are_shared: bool,
     work: Mutex<Work>,
     changed: Condvar,
 }
@@ -40,6 +44,7 @@ pub(crate) struct Workers {
 struct Work {
     flush: bool,
     compaction: bool,
+    sync: bool,
     stopped: bool,
 }
 
@@ -49,7 +54,7 @@ impl Work {
         let pending = (self.flush && duty.flushes()) || (self.compaction && duty.compacts());
         self.flush &= !duty.flushes();
         self.compaction &= !duty.compacts();
-        pending
+        pending || (duty == Duty::Sync && std::mem::take(&mut self.sync))
     }
 }
 
@@ -63,7 +68,14 @@ impl Workers {
             1 => vec![Duty::All],
             _ => (0..threads).map(|n| if n == 0 { Duty::Flush } else { Duty::Compaction }).collect(),
         };
-        Workers { duties, stepped, work: Mutex::default(), changed: Condvar::new() }
+        Workers { duties, stepped, are_shared: false, work: Mutex::default(), changed: Condvar::new() }
+    }
+
+    /// The threads of a pool: `threads` for flushes and compactions, and one for syncs.
+    pub(crate) fn shared(threads: usize) -> Workers {
+        let mut workers = Workers { are_shared: true, ..Workers::new(Background::Threads, threads) };
+        workers.duties.push(Duty::Sync);
+        workers
     }
 
     /// Whether one thread is dedicated to flushes.
@@ -81,6 +93,7 @@ impl Workers {
         let mut work = std_lock(&self.work);
         work.flush |= duty.flushes();
         work.compaction |= duty.compacts();
+        work.sync |= duty == Duty::Sync;
         self.changed.notify_all();
     }
 

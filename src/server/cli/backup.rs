@@ -1,11 +1,11 @@
 //! `esker backup`: makes, lists, verifies and removes the backups of a store. It also lists, verifies and removes those of a cluster.
 
-use super::borrowed::{Server, suggest_server};
+use super::borrowed::Server;
 use super::failure::{Failure, Outcome, RunResult};
 use super::generations::{Kept, described, listed, open, plain, sentence_on_others, utc};
 use super::output::{finish_with, say};
 use super::progress;
-use super::store::{Location, open_for_reading};
+use super::store::{Location, open_for_copying};
 use crate::backup::unfinished_restore;
 use clap::{Args, Subcommand};
 use esker::{Backups, Error, Generation};
@@ -27,7 +27,7 @@ pub(crate) struct Backup {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Add a generation. Only files that the directory lacks are copied. With --at, a server may have the store open.
+    /// Add a generation. Only files that the directory lacks are copied. The store may be in use.
     Create(Create),
     /// List the generations. Exit status 1 if one cannot be read.
     List(Directory),
@@ -107,7 +107,7 @@ impl Backup {
         let report = {
             let borrowed = server.borrow(location)?;
             let source = borrowed.as_ref().map_or(location, |borrowed| &borrowed.location);
-            let db = open_for_reading(source).map_err(suggest_server)?;
+            let db = open_for_copying(source)?;
             db.backup_for(&location.db, backups)?
         };
         let kept = Kept::after(backups, &report.generation, *keep)?;

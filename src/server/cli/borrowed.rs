@@ -4,7 +4,7 @@
 //! server write elsewhere, and the copy is made with the permissions of the user who runs the command.
 
 use super::cluster::ask_for_checkpoint;
-use super::failure::{Failure, IF_A_NODE_RUNS};
+use super::failure::Failure;
 use super::output::say;
 use super::store::Location;
 use crate::database::now_ms;
@@ -18,14 +18,13 @@ const DIRECTORY: &str = "checkpoints";
 /// The prefix of the names of borrowed checkpoints. The time in milliseconds and the process id follow.
 const PREFIX: &str = "borrowed-";
 
-/// The age in milliseconds at which a borrowed checkpoint is stale. If no process has it open by then, a killed command left it
-/// behind.
+/// The age in milliseconds at which a borrowed checkpoint is stale. A command that still reads it by then has its files open.
 const STALE_AFTER: u64 = 120_000;
 
 /// The server that has the store open.
 #[derive(Args)]
 pub(super) struct Server {
-    /// The HTTP address of the server that has the store open, with `https://` if it uses TLS. It must run on this machine.
+    /// The HTTP address of the server that has the store open, so that the copy includes keyspaces without a log. Begin it with `https://` for TLS. It must run on this machine.
     #[arg(long, value_name = "HOST:PORT")]
     at: Option<String>,
     /// With --at: the file of the authority that signs the server's certificate. [env: ESKER_TLS_CA]
@@ -82,16 +81,8 @@ fn remove_stale(directory: &Path) {
         let made = |name: &str| name.strip_prefix(PREFIX)?.split_once('-')?.0.parse::<u64>().ok();
         let age = entry.file_name().to_str().and_then(made).map(|made| now_ms().saturating_sub(made));
         if age.is_some_and(|age| age > STALE_AFTER) {
-            // This fails if a command still has the checkpoint open.
+            // This fails if a command has the checkpoint open for writing.
             let _ = Db::destroy(entry.path());
         }
     }
-}
-
-/// Rewrites the error for a locked store so that it suggests `--at`. Used by the commands that can read a store through its
-/// server.
-pub(super) fn suggest_server(failure: impl Into<Failure>) -> Failure {
-    failure.into().reworded(|why| {
-        why.replace(IF_A_NODE_RUNS, ", or, if a server runs there, give its HTTP address with --at")
-    })
 }

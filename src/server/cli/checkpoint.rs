@@ -1,10 +1,10 @@
 //! `esker checkpoint`: creates a second store that shares the tables of this one.
 
-use super::borrowed::{Server, suggest_server};
+use super::borrowed::Server;
 use super::failure::{Outcome, RunResult};
 use super::output::print_line;
 use super::progress;
-use super::store::{Layout, Location};
+use super::store::{Layout, Location, open_for_copying};
 use clap::Args;
 use std::path::PathBuf;
 
@@ -29,7 +29,12 @@ impl Checkpoint {
         let spinner = progress::spinner("writing the checkpoint");
         let borrowed = self.server.borrow(&self.location)?;
         let location = borrowed.as_ref().map_or(&self.location, |borrowed| &borrowed.location);
-        let (db, _) = self.layout.open(location, None).map_err(suggest_server)?;
+        // The flags are those of a writer.
+        let db = if self.layout.is_given() {
+            self.layout.open(location, None)?.0
+        } else {
+            open_for_copying(location)?
+        };
         db.checkpoint(&self.dest)?;
         db.close()?;
         spinner.finish_and_clear();

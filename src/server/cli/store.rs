@@ -54,6 +54,10 @@ pub(crate) struct Layout {
 const ZSTD_LEVEL: i32 = 3;
 
 impl Layout {
+    pub(crate) fn is_given(&self) -> bool {
+        self.memory_budget.is_some() || self.table_format.is_some() || self.compression.is_some()
+    }
+
     /// The keyspace options that the flags set. The store remembers them.
     fn keyspace_options(&self) -> KeyspaceOptions {
         let mut options = KeyspaceOptions::new();
@@ -143,10 +147,27 @@ fn refuse_replicated(db: &Db, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Opens a store for reading. Nothing in its directory changes.
+/// Opens a store for reading, even if it is in use. Nothing in its directory changes.
 pub(crate) fn open_for_reading(location: &Location) -> Result<Db, esker::Error> {
-    let db = Db::builder().read_only(true).create_if_missing(false).open(&location.db)?;
+    let db = Db::open_reader(&location.db)?;
     say_what_was_dropped(&db);
+    Ok(db)
+}
+
+/// Opens a store to copy it. Prints a note for each keyspace without a log, whose newest writes a running writer would have only in memory.
+pub(crate) fn open_for_copying(location: &Location) -> Result<Db, esker::Error> {
+    match Db::builder().read_only(true).open(&location.db) {
+        Err(esker::Error::Locked { .. }) => {}
+        resting => return resting.inspect(say_what_was_dropped),
+    }
+    let db = open_for_reading(location)?;
+    for name in db.keyspaces() {
+        if !db.keyspace(&name)?.options().log {
+            say(&format!(
+                "note: the keyspace `{name}` has no log, so the copy lacks what the running writer has not flushed"
+            ));
+        }
+    }
     Ok(db)
 }
 

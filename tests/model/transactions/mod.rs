@@ -2,17 +2,19 @@
 //! every answer with a model. `ESKER_SEED=n` runs one seed.
 //!
 //! A commit must fail if a read of the transaction would now give another answer, and must succeed if nobody wrote to what it read.
+//! With snapshot isolation, the same holds for the keys that it writes. Some transactions are too large for memory.
 //! An expiry counts as a write of the first transaction that sees it and commits.
 
 mod model;
+mod reader;
 mod reads;
 mod single_key;
 
 use esker::operator::{Append, MergeOperator};
 use esker::testing::{CrashMode, SimEnv};
 use esker::{
-    ByLevel, CompactionStrategy, Db, Durability, Env, Error, Keyspace, KeyspaceOptions, RepairOptions,
-    Snapshot, Transaction, WriteBatch,
+    ByLevel, CompactionStrategy, Db, Durability, Env, Error, Isolation, Keyspace, KeyspaceOptions,
+    RepairOptions, Snapshot, Transaction, TransactionOptions, Writable, WriteBatch,
 };
 use esker_test_depth::by_depth;
 use esker_tests::bytes::Random;
@@ -36,6 +38,9 @@ impl MergeOperator for Apart {
 /// An open transaction, and its model.
 struct Open {
     transaction: Transaction,
+    is_serializable: bool,
+    /// How many writes it had when it last grew too large for memory.
+    spilled_at: Option<usize>,
     /// The state at its snapshot, and the number of writes before that.
     base: Option<(State, usize)>,
     /// The time by which it judges expiry.
@@ -62,6 +67,9 @@ struct Tally {
     conflicts_by_expiry: u64,
     commits_after_writes: u64,
     conflicts: u64,
+    /// The outcomes of snapshot isolation and of large transactions: conflicts, then commits.
+    isolated: [u64; 2],
+    large: [u64; 2],
     compactions: u64,
     swaps: u64,
     refused_swaps: u64,
@@ -82,6 +90,7 @@ struct World {
     /// Each with its state and its instant.
     snapshots: Vec<(Snapshot, State, u64)>,
     open: Vec<Open>,
+    reader: Option<reader::Reader>,
     stamp: u32,
 }
 
@@ -124,6 +133,7 @@ impl World {
             committed,
             snapshots,
             open,
+            reader: None,
             stamp: 0,
         }
     }
@@ -151,7 +161,7 @@ impl World {
 
     fn step(&mut self, tally: &mut Tally) {
         let keyspace = self.random.below(2);
-        match self.random.below(212) {
+        match self.random.below(223) {
             0..=39 => {
                 let writes: Vec<Write> = (0..=self.random.below(3)).map(|_| self.any_write()).collect();
                 self.write(&writes);
@@ -178,16 +188,23 @@ impl World {
                 self.written(&[Write::Put(keyspace, key, b"ingested".to_vec(), None)]);
             }
             198 => self.crash(tally),
-            199 => self.race_expiry(tally),
+            199 | 220.. => self.race_expiry(tally),
             200..=211 => self.swap(keyspace, tally),
+            212..=219 => self.check_reader(),
             _ => {}
         }
     }
 
-    fn begin(&self) -> Open {
+    fn begin(&self, is_serializable: bool) -> Open {
         let (base, instant, writes, savepoints, needed, touched, first_expiry) = Default::default();
         Open {
-            transaction: self.db.begin(),
+            transaction: self.db.begin_with(TransactionOptions::new().isolation(if is_serializable {
+                Isolation::Serializable
+            } else {
+                Isolation::Snapshot
+            })),
+            is_serializable,
+            spilled_at: None,
             base,
             instant,
             writes,
@@ -201,7 +218,7 @@ impl World {
     /// Runs two transactions with time between their reads, and commits the later one first.
     fn race_expiry(&mut self, tally: &mut Tally) {
         let racers = [(); 2].map(|()| {
-            let (mut open, write) = (self.begin(), self.any_write());
+            let (mut open, write) = (self.begin(true), self.any_write());
             (0..6).for_each(|_| self.scan_in(&mut open));
             write.add_in(&self.keyspaces, &open.transaction);
             open.writes.push(write);
@@ -214,15 +231,21 @@ impl World {
     fn step_transaction(&mut self, tally: &mut Tally) {
         let which = self.random.below(3);
         if which >= self.open.len() {
-            self.open.push(self.begin());
+            let is_serializable = self.random.below(4) > 0;
+            self.open.push(self.begin(is_serializable));
             return;
         }
         let mut open = self.open.swap_remove(which);
-        match self.random.below(20) {
+        match self.random.below(22) {
+            20 if self.random.below(2) == 0 => self.check_all_in(&mut open),
+            20 | 21 => self.spill(&mut open),
             0..=3 => self.get_in(&mut open),
             4..=6 => self.scan_in(&mut open),
             7..=12 => {
                 let write = self.any_write();
+                if !open.is_serializable {
+                    self.seen_by(&mut open);
+                }
                 write.add_in(&self.keyspaces, &open.transaction);
                 open.writes.push(write);
             }
@@ -233,6 +256,10 @@ impl World {
             14 => {
                 assert_eq!(open.transaction.rollback_to_savepoint().is_ok(), !open.savepoints.is_empty());
                 open.writes.truncate(open.savepoints.pop().unwrap_or(usize::MAX));
+                open.spilled_at.take_if(|at| *at > open.writes.len());
+            }
+            15 if !open.is_serializable => {
+                open.transaction.lock(self.random.next_u64().to_be_bytes()).unwrap()
             }
             15 => {
                 self.stamp += 1;
@@ -247,6 +274,42 @@ impl World {
             _ => return self.commit(open, tally),
         }
         self.open.push(open);
+    }
+
+    /// Makes a transaction that has written something too large for memory, by writes that the model does not know.
+    fn spill(&mut self, open: &mut Open) {
+        if !open.writes.is_empty() {
+            self.stamp += 1;
+            let ballast = self.db.keyspace_or_create("ballast", KeyspaceOptions::new()).unwrap();
+            let (ballast, key) = (open.transaction.keyspace(&ballast), self.stamp.to_be_bytes());
+            ballast.put(key, vec![0; self.db.max_batch_bytes()]).and_then(|()| ballast.delete(key)).unwrap();
+            open.spilled_at = Some(open.writes.len());
+        }
+    }
+
+    /// Checks the commit of a transaction with snapshot isolation.
+    fn commit_isolated(&mut self, open: &Open, result: esker::Result<()>, tally: &mut Tally) {
+        let Some((base, since)) = open.base.as_ref().filter(|_| !open.writes.is_empty()) else {
+            return result.unwrap();
+        };
+        let mut own = open.writes.iter().map(Write::footprint);
+        tally.isolated[usize::from(result.is_ok())] += 1;
+        match result {
+            Ok(()) => {
+                assert!(
+                    own.all(|own| base.scan(&own, open.instant) == self.state().scan(&own, open.instant)),
+                    "a lost conflict"
+                );
+                self.written(&open.writes);
+            }
+            Err(Error::Conflict { .. }) => {
+                assert!(
+                    own.any(|own| self.log[*since..].iter().any(|other| other.footprint().meets(&own))),
+                    "a false conflict"
+                );
+            }
+            Err(error) => panic!("{error}"),
+        }
     }
 
     /// Checks the result of a commit or a lock. Returns whether it was a success.
@@ -286,6 +349,10 @@ impl World {
 
     fn commit(&mut self, mut open: Open, tally: &mut Tally) {
         let result = std::mem::replace(&mut open.transaction, self.db.begin()).commit();
+        tally.large[usize::from(result.is_ok())] += u64::from(open.spilled_at.is_some());
+        if !open.is_serializable {
+            return self.commit_isolated(&open, result, tally);
+        }
         let has_expired = open.first_expiry.is_some_and(|first| millis(first) <= self.env.now_millis());
         if open.writes.is_empty() {
             // Only an expiry can fail it.
@@ -322,10 +389,10 @@ impl World {
             }
             esker::repair("store", RepairOptions::new().env(Arc::new(self.env.clone()))).unwrap();
         }
-        (self.committed, self.snapshots, self.open) = Default::default();
+        (self.committed, self.snapshots, self.open, self.reader) = Default::default();
         (self.db, self.keyspaces) = open_store(&self.env, &self.options, &self.operator);
         let now = self.env.now_millis();
-        let found = [EXPIRING, MERGED].map(|keyspace| self.walk(keyspace, None, true));
+        let found = [EXPIRING, MERGED].map(|keyspace| reads::walk(&self.keyspaces[keyspace], true));
         let matches = |state: &&State| (0..2).all(|n| state.scan(&Footprint::all(n), now) == found[n]);
         let possible = if is_kill { 1 } else { self.states.len() };
         let state = self.states.iter().rev().take(possible).find(matches);
@@ -355,5 +422,9 @@ fn every_answer_of_transactions_operands_and_expiries_is_the_models() {
     let Tally { commits_after_writes, conflicts, compactions, swaps, refused_swaps, .. } = tally;
     let by_expiry = tally.commits_after_expiry.min(tally.conflicts_by_expiry);
     let rarest = commits_after_writes.min(conflicts).min(compactions).min(swaps).min(refused_swaps);
+    assert!(
+        only.is_some() || tally.isolated.iter().chain(&tally.large).all(|&count| count > by_depth(1, 20)),
+        "too tame a run"
+    );
     assert!(only.is_some() || rarest > by_depth(40, 500) && by_expiry > by_depth(0, 20), "too tame a run");
 }

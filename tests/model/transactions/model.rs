@@ -1,6 +1,6 @@
 //! The writes of the test, and the maps that they make.
 
-use esker::{Keyspace, Transaction, WriteBatch};
+use esker::{Keyspace, Transaction, Typed, Writable, WriteBatch};
 use esker_tests::bytes::Random;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -89,26 +89,29 @@ impl Write {
     }
 
     pub(super) fn add_to(&self, keyspaces: &[Keyspace], batch: &mut WriteBatch) {
-        let keyspace = &keyspaces[self.footprint().keyspace];
-        match self {
-            Write::Put(_, key, value, None) => keyspace.put_to(batch, key, value),
-            Write::Put(_, key, value, Some(at)) => keyspace.put_expiring_to(batch, key, value, time(*at)),
-            Write::Merge(key, operand) => keyspace.merge_to(batch, key, operand),
-            Write::Delete(_, key) => keyspace.delete_to(batch, key),
-            Write::DeleteRange(range) => keyspace.delete_range_to(batch, &range.start..&range.end),
-        };
+        self.write_to(batch.keyspace(&keyspaces[self.footprint().keyspace]));
     }
 
     pub(super) fn add_in(&self, keyspaces: &[Keyspace], tx: &Transaction) {
-        let keyspace = &keyspaces[self.footprint().keyspace];
-        let added = match self {
-            Write::Put(_, key, value, None) => tx.put_in(keyspace, key, value),
-            Write::Put(_, key, value, Some(at)) => tx.put_expiring_in(keyspace, key, value, time(*at)),
-            Write::Merge(key, operand) => tx.merge_in(keyspace, key, operand),
-            Write::Delete(_, key) => tx.delete_in(keyspace, key),
-            Write::DeleteRange(range) => tx.delete_range_in(keyspace, &range.start..&range.end),
-        };
-        added.unwrap();
+        self.write_to(tx.keyspace(&keyspaces[self.footprint().keyspace]));
+    }
+
+    /// Writes to half of the keys with types.
+    fn write_to(&self, bytes: impl Writable) {
+        macro_rules! write_to {
+            ($keyspace:expr) => {
+                match self {
+                    Write::Put(_, key, value, None) => $keyspace.put(key, value),
+                    Write::Put(_, key, value, Some(at)) => $keyspace.put_expiring(key, value, time(*at)),
+                    Write::Merge(key, operand) => $keyspace.merge(key, operand),
+                    Write::Delete(_, key) => $keyspace.delete(key),
+                    Write::DeleteRange(range) => $keyspace.delete_range(&range.start..&range.end),
+                }
+            };
+        }
+        let is_typed = self.footprint().start[2].is_multiple_of(2);
+        if is_typed { write_to!(Typed::<Vec<u8>, [u8], _>::assume(bytes)) } else { write_to!(bytes) }
+            .unwrap();
     }
 }
 

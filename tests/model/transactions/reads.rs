@@ -2,52 +2,71 @@
 
 use super::model::{Footprint, Found, KEYS, State, Write, key};
 use super::{Open, World};
-use esker::{Env, ReadOptions, Snapshot};
+use esker::{Readable, Typed, env::Env, scope::Seek};
+use esker_tests::bytes::Random;
 use std::collections::VecDeque;
 use std::time::SystemTime;
 
+/// A whole keyspace by a cursor, ascending.
+pub(super) fn walk(keyspace: &impl Readable, forward: bool) -> Vec<Found> {
+    let (mut cursor, mut found) = (keyspace.cursor().unwrap(), Vec::new());
+    while if forward { cursor.next() } else { cursor.prev() }.unwrap() {
+        assert_eq!(cursor.value_slice(), cursor.value());
+        found.push((cursor.key().to_vec(), cursor.value().to_vec(), cursor.expires_at()));
+    }
+    if !forward {
+        found.reverse();
+    }
+    found
+}
+
+/// Reads a whole keyspace in several ways.
+fn check_all(keyspace: impl Readable, expected: &[Found], random: &mut Random) {
+    assert_eq!(walk(&keyspace, random.below(2) == 0), expected);
+    assert_eq!(keyspace.len().unwrap(), expected.len() as u64);
+    // A cursor that changes its direction.
+    let mut cursor = keyspace.cursor().unwrap();
+    let mut place = random.below(expected.len().max(1));
+    let mut is_valid = expected.get(place).is_some_and(|(key, ..)| cursor.seek_for_prev(key).unwrap());
+    for _ in 0..8 {
+        assert_eq!(is_valid, place < expected.len());
+        let Some((key, value, expiry)) = expected.get(place) else { break };
+        assert_eq!((cursor.key(), cursor.value(), cursor.expires_at()), (&key[..], &value[..], *expiry));
+        (is_valid, place) = match random.below(2) {
+            0 => (cursor.next().unwrap(), place + 1),
+            _ => (cursor.prev().unwrap(), place.wrapping_sub(1)),
+        };
+    }
+    drop(cursor);
+    let typed = Typed::<Vec<u8>, Vec<u8>, _>::assume(keyspace);
+    for key in [key(random.below(3)), key(random.below(KEYS))] {
+        let found = typed.get_expiring(&key).unwrap().map(|(value, expiry)| (key.clone(), value, expiry));
+        assert_eq!(found.as_ref(), expected.iter().find(|found| found.0 == key));
+    }
+}
+
 impl World {
-    /// A whole keyspace by a cursor, ascending.
-    pub(super) fn walk(&self, keyspace: usize, snapshot: Option<&Snapshot>, forward: bool) -> Vec<Found> {
-        let mut cursor = self.keyspaces[keyspace].cursor_with(&at(snapshot)).unwrap();
-        let mut found = Vec::new();
-        while if forward { cursor.next() } else { cursor.prev() }.unwrap() {
-            assert_eq!(cursor.value_slice(), cursor.value());
-            found.push((cursor.key().to_vec(), cursor.value().to_vec(), cursor.expires_at()));
+    pub(super) fn check_reads(&mut self, number: usize) {
+        let (mut random, all, keyspace) =
+            (Random::new(self.random.next_u64()), Footprint::all(number), &self.keyspaces[number]);
+        match self.snapshots.get(random.below(self.snapshots.len() + 1)) {
+            Some((snapshot, state, instant)) => {
+                check_all(snapshot.keyspace(keyspace), &state.scan(&all, *instant), &mut random)
+            }
+            None => check_all(keyspace.clone(), &self.state().scan(&all, self.env.now_millis()), &mut random),
         }
-        found.sort_by(|a, b| if forward { std::cmp::Ordering::Equal } else { a.cmp(b) });
-        found
     }
 
-    pub(super) fn check_reads(&mut self, keyspace: usize) {
-        let mut random = esker_tests::bytes::Random::new(self.random.next_u64());
-        let held = self.snapshots.get(random.below(self.snapshots.len() + 1));
-        let (snapshot, state) = (held.map(|held| &held.0), held.map_or(self.state(), |held| &held.1));
-        let expected =
-            state.scan(&Footprint::all(keyspace), held.map_or(self.env.now_millis(), |held| held.2));
-        assert_eq!(self.walk(keyspace, snapshot, random.below(2) == 0), expected);
-        for key in [key(random.below(3)), key(random.below(KEYS))] {
-            let found = self.keyspaces[keyspace].get_expiring_with(&key, &at(snapshot)).unwrap();
-            let found = found.map(|(value, expiry)| (key.clone(), value.to_vec(), expiry));
-            assert_eq!(found.as_ref(), expected.iter().find(|found| found.0 == key));
-        }
-        // A cursor that changes its direction.
-        let mut cursor = self.keyspaces[keyspace].cursor_with(&at(snapshot)).unwrap();
-        let mut place = random.below(expected.len().max(1));
-        let mut is_valid = expected.get(place).is_some_and(|(key, ..)| cursor.seek_for_prev(key).unwrap());
-        for _ in 0..8 {
-            assert_eq!(is_valid, place < expected.len());
-            let Some((key, value, expiry)) = expected.get(place) else { break };
-            assert_eq!((cursor.key(), cursor.value(), cursor.expires_at()), (&key[..], &value[..], *expiry));
-            (is_valid, place) = match random.below(2) {
-                0 => (cursor.next().unwrap(), place + 1),
-                _ => (cursor.prev().unwrap(), place.wrapping_sub(1)),
-            };
-        }
+    pub(super) fn check_all_in(&mut self, open: &mut Open) {
+        let all = Footprint::all(self.random.below(2));
+        let expected = self.seen_by(open).scan(&all, open.instant);
+        expected.iter().for_each(|found| note_expiry(&mut open.first_expiry, Some(found)));
+        check_all(open.transaction.keyspace(&self.keyspaces[all.keyspace]), &expected, &mut self.random);
+        self.note(open, all);
     }
 
     /// What a transaction sees.
-    fn seen_by(&self, open: &mut Open) -> State {
+    pub(super) fn seen_by(&self, open: &mut Open) -> State {
         if open.base.is_none() {
             open.instant = self.env.now_millis();
         }
@@ -70,7 +89,8 @@ impl World {
         let read = Footprint::of_key(self.random.below(2), &key(self.random.below(KEYS)));
         let expected = self.seen_by(open).scan(&read, open.instant).pop();
         note_expiry(&mut open.first_expiry, expected.as_ref());
-        let found = open.transaction.get_expiring_in(&self.keyspaces[read.keyspace], &read.start).unwrap();
+        let found =
+            open.transaction.keyspace(&self.keyspaces[read.keyspace]).get_expiring(&read.start).unwrap();
         assert_eq!(found.map(|(value, expiry)| (read.start.clone(), value.to_vec(), expiry)), expected);
         self.note(open, read);
     }
@@ -80,7 +100,7 @@ impl World {
         let keyspace = self.random.below(2);
         let whole = Footprint::random(&mut self.random, keyspace);
         let mut left = VecDeque::from(self.seen_by(open).scan(&whole, open.instant));
-        let mut range = open.transaction.range_in(&self.keyspaces[keyspace], &whole.start..&whole.end);
+        let mut range = open.transaction.keyspace(&self.keyspaces[keyspace]).range(&whole.start..&whole.end);
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
         for _ in 0..=self.random.below(5) {
             let forward = self.random.below(2) == 0;
@@ -107,8 +127,4 @@ impl World {
 
 fn note_expiry(first: &mut Option<SystemTime>, found: Option<&Found>) {
     *first = first.iter().copied().chain(found.and_then(|found| found.2)).min();
-}
-
-fn at(snapshot: Option<&Snapshot>) -> ReadOptions {
-    snapshot.map_or_else(ReadOptions::new, |snapshot| ReadOptions::new().snapshot(snapshot))
 }

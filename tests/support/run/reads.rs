@@ -4,6 +4,7 @@ use super::{Check, HeldCursor, HeldRange, MAX_HELD, World, ok, short};
 use crate::held::Held;
 use crate::model::{Map, Place, entries_of};
 use crate::op::{At, Key, Move, Span};
+use esker::Readable;
 use esker::{Cursor, Keyspace, ReadOptions, Slice, Snapshot};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -37,16 +38,16 @@ impl World {
     pub(super) fn get(&self, at: At, key: &Key) -> Check {
         let Some(target) = self.target(at) else { return Ok(()) };
         let expected = target.map.get(key.0.as_slice());
-        same(key, ok("get", target.handle.get_with(key, &target.options))?, expected)?;
+        same(key, ok("get", target.handle.with(target.options.clone()).get(key))?, expected)?;
         match target.snapshot {
-            Some(snapshot) => same(key, ok("get", snapshot.get_in(target.handle, key))?, expected),
+            Some(snapshot) => same(key, ok("get", snapshot.keyspace(target.handle).get(key))?, expected),
             None => same(key, ok("get", target.handle.get(key))?, expected),
         }
     }
 
     pub(super) fn multi_get(&self, at: At, keys: &[Key]) -> Check {
         let Some(target) = self.target(at) else { return Ok(()) };
-        let got = target.handle.multi_get_with(keys, &target.options);
+        let got = target.handle.with(target.options.clone()).multi_get(keys);
         if got.len() != keys.len() {
             return Err(format!("multi_get gave {} answers to {} keys", got.len(), keys.len()));
         }
@@ -72,8 +73,10 @@ impl World {
         let Some(target) = self.target(at) else { return Ok(()) };
         let mut left = entries_of(&target.map, span);
         let range = match target.snapshot {
-            Some(snapshot) if limit.is_multiple_of(2) => snapshot.range_in(target.handle, span.bounds()),
-            _ => target.handle.range_with(span.bounds(), &target.options),
+            Some(snapshot) if limit.is_multiple_of(2) => {
+                snapshot.keyspace(target.handle).range(span.bounds())
+            }
+            _ => target.handle.with(target.options.clone()).range(span.bounds()),
         };
         draw(range, &mut left, ends, limit).map(drop).map_err(|what| format!("range {span:?}: {what}"))
     }
@@ -82,7 +85,7 @@ impl World {
         let Some(target) = self.target(at) else { return Ok(()) };
         let of_prefix = target.map.iter().filter(|(key, _)| key.starts_with(&prefix.0));
         let mut left: VecDeque<_> = of_prefix.map(|(k, v)| (k.clone(), v.clone())).collect();
-        let range = target.handle.prefix_with(prefix, &target.options);
+        let range = target.handle.with(target.options.clone()).prefix(prefix);
         draw(range, &mut left, ends, usize::MAX)
             .map(drop)
             .map_err(|what| format!("prefix {prefix:?}: {what}"))
@@ -92,16 +95,16 @@ impl World {
         let Some(target) = self.target(at) else { return Ok(()) };
         let mut cursor = match target.snapshot {
             Some(snapshot) if moves.len().is_multiple_of(2) => {
-                ok("cursor", snapshot.cursor_in(target.handle))?
+                ok("cursor", snapshot.keyspace(target.handle).cursor())?
             }
-            _ => ok("cursor", target.handle.cursor_with(&target.options))?,
+            _ => ok("cursor", target.handle.with(target.options.clone()).cursor())?,
         };
         walk(&mut cursor, &target.map, &mut Place::New, moves)
     }
 
     pub(super) fn hold_cursor(&mut self, at: At) -> Check {
         let Some(target) = self.target(at) else { return Ok(()) };
-        let cursor = ok("cursor", target.handle.cursor_with(&target.options))?;
+        let cursor = ok("cursor", target.handle.with(target.options.clone()).cursor())?;
         let held = HeldCursor { cursor, map: target.map, place: Place::New };
         self.cursors.insert(0, held);
         self.cursors.truncate(MAX_HELD);
@@ -121,7 +124,7 @@ impl World {
     pub(super) fn hold_range(&mut self, at: At, span: &Span) -> Check {
         let Some(target) = self.target(at) else { return Ok(()) };
         let left = entries_of(&target.map, span);
-        let range = target.handle.range_with(span.bounds(), &target.options);
+        let range = target.handle.with(target.options.clone()).range(span.bounds());
         self.ranges.insert(0, HeldRange { range, left });
         self.ranges.truncate(MAX_HELD);
         Ok(())

@@ -4,7 +4,7 @@ use super::{Check, NAMES, Open, World, ok};
 use crate::model::Tree;
 use crate::op::{How, Key, Span, Then, Value, Waits, Write};
 use crate::settings::{Hook, KeyspaceChoice};
-use esker::{Commit, Db, Durability, Error, Keyspace, MAX_KEY_LEN, WriteBatch};
+use esker::{Commit, Db, Durability, Error, Keyspace, MAX_KEY_LEN, Writable, WriteBatch};
 use std::ops::Bound::{Excluded, Included};
 use std::rc::Rc;
 
@@ -112,7 +112,7 @@ impl World {
         let mut batch = WriteBatch::new();
         for (number, write) in writes.iter().enumerate() {
             let Some(handle) = self.handle(write.keyspace()) else { continue };
-            add(&mut batch, handle, write, number % 2 == 0 && write.keyspace() == 0);
+            add(&mut batch, handle, write, number % 2 == 0 && write.keyspace() == 0)?;
         }
         match how {
             How::Submit(..) => db.submit(&batch, waits.options()).map(Some),
@@ -293,17 +293,18 @@ fn surely(write: &Write) -> bool {
 }
 
 /// Adds a write to a batch: by the keyspace's handle, or by the batch's own methods for the default keyspace.
-fn add(batch: &mut WriteBatch, handle: &Keyspace, write: &Write, by_batch: bool) {
+fn add(batch: &mut WriteBatch, handle: &Keyspace, write: &Write, by_batch: bool) -> esker::Result<()> {
     match write {
         Write::Put(_, key, value) if by_batch => batch.put(key, value.bytes()),
         Write::Delete(_, key) if by_batch => batch.delete(key),
         Write::DeleteRange(_, Span { start: Included(start), end: Excluded(end) }) if by_batch => {
             batch.delete_range(start, end)
         }
-        Write::Put(_, key, value) => handle.put_to(batch, key, value.bytes()),
-        Write::Delete(_, key) => handle.delete_to(batch, key),
-        Write::DeleteRange(_, span) => handle.delete_range_to(batch, span.bounds()),
+        Write::Put(_, key, value) => return batch.keyspace(handle).put(key, value.bytes()),
+        Write::Delete(_, key) => return batch.keyspace(handle).delete(key),
+        Write::DeleteRange(_, span) => return batch.keyspace(handle).delete_range(span.bounds()),
     };
+    Ok(())
 }
 
 /// The keyspace with this number.

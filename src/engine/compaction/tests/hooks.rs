@@ -1,7 +1,7 @@
 //! Tests of realistic hooks: a folded counter, a collected digest, and values that expire.
 
 use super::store::{Random, Store};
-use crate::hooks::{Collector, CollectorFactory, CompactionFilter, FilterDecision, Fold, Folded, Shadow};
+use crate::hook::{Collector, CollectorFactory, CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -164,7 +164,7 @@ fn a_pinned_version_keeps_its_files() {
     let number = add_table(dir.path(), &set);
     let pinned = set.version(0).unwrap();
     apply(&set, keyspace(&[(0, number)], vec![])).unwrap();
-    assert_eq!(set.reclaim(), []);
+    assert_eq!(set.reclaim(), [0u64; 0]);
     drop(pinned);
     assert_eq!(set.reclaim(), [number]);
     fs::remove_file(FileName::Table(number).path(dir.path())).unwrap();

@@ -26,7 +26,8 @@ use std::path::{Path, PathBuf};
 
 impl Db {
     /// Adds a generation to the [backups](crate::Backups) in the directory `to`, which is created if it is missing. The generation
-    /// captures the store's state at the start of the call, and is durable when the call returns. Reads continue, and writers
+    /// captures the store's state at the start of the call, or the moment that a [reader](Db::open_reader) sees,
+    /// and is durable when the call returns. Reads continue, and writers
     /// pause only briefly.
     ///
     /// Only the tables and the part of the log that the directory lacks are copied, and each is checked for damage. No file is linked,
@@ -44,7 +45,7 @@ impl Db {
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let path = |name| dir.path().join(name);
-    /// use esker::{Backups, Db};
+    /// use esker::{Db, tools::Backups};
     /// let db = Db::open(path("store"))?;
     /// db.put("k", "monday")?;
     /// let monday = db.backup(path("backups"))?.generation;
@@ -61,8 +62,8 @@ impl Db {
     }
 
     /// Like [`backup`](Db::backup), but records the generation as a backup of the store in `origin`. `self` must be open
-    /// read-only. It must be either `origin` itself, or a checkpoint of `origin` that was never opened for writing. This lets
-    /// you back up a store that another program has open: that program makes a checkpoint, and you back up the checkpoint.
+    /// read-only. It must be either `origin` itself, perhaps as a [reader](Db::open_reader), or a checkpoint of `origin` that was never
+    /// opened for writing. Either way, you can back up a store that another program has open.
     ///
     /// The generation has the path and the identity of `origin`. The identity and the checksums are remembered there, in the files
     /// `STORE-ID` and `CHECKSUMS`.
@@ -74,7 +75,7 @@ impl Db {
     /// ```
     /// # let dir = tempfile::tempdir()?;
     /// # let path = |name| dir.path().join(name);
-    /// use esker::{Backups, Db};
+    /// use esker::{Db, tools::Backups};
     /// let db = Db::open(path("store"))?;
     /// db.put("k", "v")?;
     /// db.checkpoint(path("checkpoint"))?;
@@ -106,6 +107,7 @@ pub(super) fn absolute(env: &dyn Env, path: &Path) -> Result<PathBuf> {
 fn backup(core: &Core, to: &Path, origin: &Path, remembers: bool) -> Result<BackupReport> {
     let (env, health) = (&*core.store.env, &core.store.health);
     if core.read_only { health.check_open() } else { health.check_writable() }?;
+    let _still = core.hold_still();
     let new = NewGeneration::begin(core.store.env.clone(), &absolute(env, to)?, &[])?;
     let created_millis = env.now_millis();
     let identity = Identity::next(env, origin, remembers, |id| new.backups.last_count(id));

@@ -109,7 +109,7 @@ impl Store {
         let committer = Arc::new(Committer::new(
             Arc::new(context),
             Arc::new(Keyspaces::default()),
-            Workers::new(Background::Threads, 0),
+            Arc::new(Workers::new(Background::Threads, 0)),
             limits,
             crate::write::group_commit::Log::new(Some(segment), BTreeMap::new(), TableIo::Pread),
             0,

@@ -41,15 +41,20 @@ fn generations_are_made_listed_verified_restored_and_removed() {
 }
 
 #[test]
-fn a_store_that_a_server_has_open_is_copied_through_the_server() {
+fn a_store_that_a_server_has_open_is_copied_directly_or_through_the_server() {
     let scratch = Scratch::with_pairs(b"a\t1\n");
     let (db, backups, copy, restored) =
         (&scratch.db(), &scratch.path("backups"), &scratch.path("copy"), &scratch.path("restored"));
     esker(&["compact", "--db", db]).text(0);
     let node = Node::start(db, &[]);
     assert_eq!(node.ask(&["SET", "b", "2"]), "+OK");
-    assert!(esker(&["backup", "create", "--db", db, backups]).sentence(2).contains("--at"));
-    assert!(esker(&["checkpoint", "--db", db, copy]).sentence(2).contains("--at"));
+    let (direct, own_backups) = (&scratch.path("direct"), &scratch.path("own-backups"));
+    esker(&["checkpoint", "--db", db, direct]).text(0);
+    esker(&["backup", "create", "--db", db, own_backups]).text(0);
+    esker(&["restore", "--db", &scratch.path("own"), own_backups]).text(0);
+    for store in [db, direct, &scratch.path("own")] {
+        assert_eq!(esker(&["get", "--db", store, "b"]).text(0), "2\n");
+    }
     // Simulate a checkpoint that a killed command left behind long ago.
     assert!(node.http("POST", "/checkpoint?name=borrowed-1000-1").starts_with("HTTP/1.1 200"));
 

@@ -42,15 +42,13 @@ fn a_locked_store() {
     input.write_all(b"b\t2\n").unwrap();
     let mut acks = BufReader::new(holder.stdout.take().unwrap()).lines();
     assert_eq!(acks.next().unwrap().unwrap(), "1");
-    for arguments in [
-        &["get", "--db", &db, "a"][..],
-        &["scan", "--db", &db],
-        &["stats", "--db", &db],
-        &["verify", "--db", &db],
-        &["put", "--db", &db, "c", "3"],
-        &["compact", "--db", &db],
-        &["repair", "--db", &db],
-    ] {
+    assert_eq!(esker(&["get", "--db", &db, "b"]).text(0), "2\n");
+    assert_eq!(esker(&["scan", "--db", &db]).text(0), "a\t1\nb\t2\n");
+    assert!(esker(&["stats", "--db", &db]).text(0).contains("default"));
+    assert!(esker(&["verify", "--db", &db]).text(0).contains("no damage"));
+    for arguments in
+        [&["put", "--db", &db, "c", "3"][..], &["compact", "--db", &db], &["repair", "--db", &db]]
+    {
         let ended = esker(arguments);
         assert!(ended.sentence(2).contains("in use"), "{arguments:?}: {}", ended.err);
     }

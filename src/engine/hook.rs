@@ -1,9 +1,7 @@
 //! Hooks into flush and compaction: filters, folds and collectors.
-//!
-//! The engine usually calls them on its background threads, which run at a low priority. So a hook should not
-//! hold a lock that other threads wait for.
 
 use std::fmt;
+use std::time::Duration;
 
 /// The decision of a [`CompactionFilter`] about an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +30,7 @@ pub enum FilterDecision {
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
-/// use esker::{CompactionFilter, FilterDecision, KeyspaceOptions};
+/// use esker::{KeyspaceOptions, hooks::{CompactionFilter, FilterDecision}};
 /// use std::sync::Arc;
 ///
 /// /// Drops what is marked as withdrawn.
@@ -59,8 +57,26 @@ pub trait CompactionFilter: Send + Sync {
     /// The name of the filter, recorded with the keyspace. Change it when the filter's meaning changes.
     fn name(&self) -> &str;
 
-    /// Decides about an entry.
-    fn filter(&self, user_key: &[u8], value: &[u8]) -> FilterDecision;
+    /// Decides about an entry. The default keeps it.
+    fn filter(&self, user_key: &[u8], value: &[u8]) -> FilterDecision {
+        let _ = (user_key, value);
+        FilterDecision::Keep
+    }
+
+    /// Decides about an entry that the compaction writes to `level`, from 0 to 6. The default asks [`filter`](CompactionFilter::filter).
+    fn filter_at(&self, level: usize, user_key: &[u8], value: &[u8]) -> FilterDecision {
+        let _ = level;
+        self.filter(user_key, value)
+    }
+
+    /// The age at which a table is rewritten, so that the filter also sees data that no compaction reaches. It counts as at least a
+    /// second. The default is `None`: never.
+    ///
+    /// Background work rewrites one table at a time, oldest first. It does so only while no other compaction is needed, for at most a
+    /// quarter of the time, and not with [`Fifo`](crate::CompactionStrategy::Fifo).
+    fn max_table_age(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// The input of a fold: a version of a key, and an older version that it hides (shadows).
@@ -100,7 +116,7 @@ pub enum Folded {
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
-/// use esker::{Fold, Folded, KeyspaceOptions, Shadow};
+/// use esker::{KeyspaceOptions, hooks::{Fold, Folded, Shadow}};
 /// use std::sync::Arc;
 ///
 /// /// Values begin with the year in which their key was first written, in four digits: the oldest one is kept.
@@ -172,7 +188,7 @@ pub type EntryCount = Box<dyn Fn() -> u64 + Send + Sync>;
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
-/// use esker::{Collector, CollectorFactory, KeyspaceOptions};
+/// use esker::{KeyspaceOptions, hooks::{Collector, CollectorFactory}};
 /// use std::sync::Arc;
 ///
 /// /// Adds up the lengths of a table's values.

@@ -1,0 +1,200 @@
+//! [`Pool`]: one memory budget and one set of threads for many stores.
+//!
+//! Each store keeps the limits that it would have alone with the whole budget, so a single busy store can use all of it. The pool
+//! applies the same limits to the sums. It adds them up whenever a sixteenth of the limit of active memtables has been written.
+
+use super::threads::{serve, step_for};
+use crate::error::{Error, Result};
+use crate::fs::{Env, LocalEnv};
+use crate::store::{Core, Settings, Shared};
+use crate::sync::std_lock;
+use crate::tables::CachedBlocks;
+use crate::write::batch::Ops;
+use crate::write::committer::{ENTRY_BYTES, WriteLimits};
+use crate::write::workers::{Duty, Workers};
+use std::cell::Cell;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::atomic::{
+    AtomicUsize,
+    Ordering::{Relaxed, SeqCst},
+};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+/// How often a writer that waits for flushes looks again.
+const LOOK_EVERY: Duration = Duration::from_millis(1);
+
+thread_local! {
+    static IS_IN_POOL: Cell<bool> = const { Cell::new(false) };
+}
+
+/// One memory budget and one set of background threads for many stores. Handles are cheap to clone. The threads end when the
+/// last handle and the last store are gone.
+///
+/// The memtables of all stores share the budget, and the largest is flushed first. A quarter of the budget is a block cache for all.
+/// The threads serve the stores in turn, so a long compaction of one store delays those of the others.
+///
+/// ```
+/// # let dir = tempfile::tempdir()?;
+/// use esker::{Db, memory::Pool};
+/// let pool = Pool::new(64 << 20, 2)?;
+/// for tenant in ["ada", "alan", "grace"] {
+///     let db = Db::builder().pool(&pool).open(dir.path().join(tenant))?;
+///     db.put("name", tenant)?;
+/// }
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone)]
+pub struct Pool(Arc<PoolState>);
+
+struct PoolState {
+    shared: Shared,
+    limits: WriteLimits,
+    members: Arc<Members>,
+    /// The estimated memory of the writes since the sums were checked.
+    unchecked: AtomicUsize,
+    /// Held while the sums are checked, so that all writers wait behind the one that waits for flushes.
+    checking: Mutex<()>,
+}
+
+#[derive(Default)]
+struct Members(Mutex<Vec<Weak<Core>>>);
+
+impl Members {
+    /// The stores that are not closed.
+    fn all(&self) -> Vec<Arc<Core>> {
+        let mut stores: Vec<_> = std_lock(&self.0).iter().filter_map(Weak::upgrade).collect();
+        stores.retain(|core| core.store.health.check_open().is_ok());
+        stores
+    }
+}
+
+impl Pool {
+    /// Starts a pool. The arguments are those of [`Builder::memory_budget`](crate::Builder::memory_budget) and
+    /// [`Builder::background_threads`](crate::Builder::background_threads). A pool starts at least two, so that no compaction holds up a flush.
+    /// One more thread syncs the writes that were [submitted](crate::Db::submit).
+    ///
+    /// # Errors
+    /// `Invalid` if an argument is out of range. `Io` if a thread cannot be started.
+    pub fn new(memory_budget: usize, background_threads: usize) -> Result<Pool> {
+        let settings = Settings { memory_budget, background_threads, ..Settings::default() };
+        settings.check()?;
+        let blocks = CachedBlocks::new(
+            memory_budget as u64 / 4,
+            settings.keyspace_defaults.block_bytes,
+            Arc::default(),
+        );
+        let workers = Arc::new(Workers::shared(background_threads.max(2)));
+        let (members, unchecked, checking) = Default::default();
+        let shared = Shared { memory_budget, workers, blocks: Arc::new(blocks) };
+        let pool = PoolState { shared, limits: settings.limits(), members, unchecked, checking };
+        for &duty in &pool.shared.workers.duties {
+            let (workers, members) = (pool.shared.workers.clone(), pool.members.clone());
+            let work =
+                move || serve(&workers, &LocalEnv, duty, || members.all(), |core| guarded_step(core, duty));
+            let started = LocalEnv.spawn("esker-pool", Box::new(work));
+            started.map_err(|error| Error::io(Path::new("the pool"), "start a thread for", error))?;
+        }
+        Ok(Pool(Arc::new(pool)))
+    }
+
+    /// The bytes in the memtables of all stores and in the block cache.
+    pub fn used_bytes(&self) -> u64 {
+        let of =
+            |core: &Arc<Core>| core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
+        self.0.members.all().iter().map(of).sum::<usize>() as u64 + self.0.shared.blocks.bytes_used()
+    }
+
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.0.shared
+    }
+
+    /// Lets the threads serve a store until it is closed.
+    pub(crate) fn join(&self, core: &Arc<Core>) {
+        let mut members = std_lock(&self.0.members.0);
+        members.retain(|member| member.strong_count() > 0);
+        members.push(Arc::downgrade(core));
+        // Its recovered memtables may exceed the limit.
+        self.0.unchecked.fetch_add(self.0.limits.memtable_bytes, Relaxed);
+    }
+
+    /// Keeps the threads from a store that is closing, and waits for those that are at work on it.
+    pub(crate) fn leave(&self, core: &Core) {
+        core.locks.has_left.store(true, SeqCst);
+        // A callback on a thread of the pool may close a store. That thread cannot wait for itself.
+        if !IS_IN_POOL.get() {
+            drop(core.locks.serving.write());
+        }
+    }
+
+    /// Waits until the memtables of all stores have room for a write.
+    ///
+    /// # Errors
+    /// `Busy` instead of waiting, if `no_stall` is set.
+    pub(crate) fn admit(&self, ops: &Ops<'_>, no_stall: bool) -> Result<()> {
+        let (pool, bytes) = (&*self.0, ops.byte_len() + ops.count() as usize * ENTRY_BYTES);
+        let is_due = |unchecked: usize| unchecked >= pool.limits.memtable_bytes / 16;
+        if !is_due(pool.unchecked.fetch_add(bytes, Relaxed) + bytes) {
+            return Ok(());
+        }
+        // A writer that must not wait checks for itself.
+        let _checking = (!no_stall).then(|| std_lock(&pool.checking));
+        while is_due(pool.unchecked.load(Relaxed)) && !pool.has_room() {
+            if no_stall {
+                return Err(Error::Busy { what: "the memtables of the pool wait to be flushed" });
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+        pool.unchecked.store(0, Relaxed);
+        Ok(())
+    }
+}
+
+impl PoolState {
+    /// Seals the largest memtables while the active ones exceed their limit. Returns whether the sealed ones are within theirs.
+    fn has_room(&self) -> bool {
+        // A store that cannot flush must not stop the others. Its own limits still hold.
+        let mut stores = self.members.all();
+        stores.retain(|core| {
+            core.store.health.check_writable().is_ok() && !core.store.health.table_space.is_short()
+        });
+        let mut active: Vec<_> = stores.iter().map(|core| (core.committer.active_bytes(), core)).collect();
+        active.sort_unstable_by_key(|(bytes, _)| *bytes);
+        let mut total: usize = active.iter().map(|(bytes, _)| bytes).sum();
+        while let Some((bytes, largest)) = active.pop().filter(|_| total >= self.limits.memtable_bytes) {
+            largest.committer.seal_largest_now();
+            total -= bytes.saturating_sub(largest.committer.active_bytes());
+        }
+        stores.iter().map(|core| core.committer.backpressure.sealed_bytes()).sum::<usize>()
+            < self.limits.sealed_bytes
+    }
+}
+
+/// A panic, most likely in a table format, makes only its own store read-only.
+fn guarded_step(core: &Core, duty: Duty) -> bool {
+    IS_IN_POOL.set(true);
+    let serving = core.locks.serving.try_read();
+    if serving.is_err() || core.locks.has_left.load(SeqCst) {
+        return false;
+    }
+    catch_unwind(AssertUnwindSafe(|| step_for(core, duty))).unwrap_or_else(|panic| {
+        core.committer.fail(&Error::panicked("background work", &*panic));
+        core.committer.backpressure.progress.signal();
+        core.committer.notify_done();
+        false
+    })
+}
+
+impl Drop for PoolState {
+    fn drop(&mut self) {
+        self.shared.workers.stop();
+    }
+}
+
+impl fmt::Debug for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pool").field("memory_budget", &self.0.shared.memory_budget).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,184 @@
+//! [`Listing`]: one moment of a store's directory, and how it is found.
+//!
+//! 1. Note which MANIFEST is current, and its length.
+//! 2. List the directory, and open all files.
+//! 3. Find the ends of the log's segments, the newest first. A writer fills them in the opposite order, so no gap can lie between them.
+//! 4. Start again if the MANIFEST has changed. Otherwise no table was replaced, and no change has passed the log by, up to that end.
+//!
+//! Each attempt keeps what the one before has opened and scanned, so the attempts get shorter than the time between two edits.
+
+use super::frozen::{Frozen, end_before, freeze_segment};
+use super::{HeldTable, Image, is_changing};
+use crate::error::{Error, Result};
+use crate::fs::filename::{CHANGES, FileName};
+use crate::manifest::read_current;
+use crate::options::TableIo;
+use crate::record::HEADER_LEN;
+use crate::sync::std_lock;
+use crate::wal::Place;
+use esker_table::ByteSource;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+/// How often the directory is listed before a reader gives up.
+const ATTEMPTS: usize = 1000;
+
+/// How often a listing must lead to the same error before that counts as damage, and not as a race with the writer.
+const SAME_ERRORS: usize = 3;
+
+/// The directory at one moment.
+#[derive(Clone, Default)]
+pub(crate) struct Listing {
+    /// The number and the length of the current MANIFEST. `None` if that cannot be read.
+    pub(crate) manifest: Option<(u64, u64)>,
+    /// The end of the log's last record. `None` if something other than zeros follows it, or if the log has no segment.
+    pub(crate) log_end: Option<Place>,
+    pub(super) names: Vec<String>,
+    /// The files that change, by name.
+    pub(super) files: BTreeMap<String, Arc<dyn ByteSource>>,
+    /// For each segment that was scanned, the end of its last record.
+    scanned: BTreeMap<u64, u64>,
+}
+
+impl Listing {
+    /// Whether the store has subscriptions.
+    pub(crate) fn has_ledger(&self) -> bool {
+        self.files.contains_key(CHANGES)
+    }
+}
+
+impl Image {
+    /// Moves the image to the present, and calls `load` on it. If that fails, the image stays where it was.
+    pub(crate) fn advance<T>(&self, mut load: impl FnMut() -> Result<T>) -> Result<T> {
+        let before = self.listing();
+        let (mut last, mut failures) = (before.clone(), Vec::new());
+        for _ in 0..ATTEMPTS {
+            let loaded = self.list(&last).and_then(|listing| {
+                last = Arc::new(listing);
+                if last.manifest != self.manifest() {
+                    return Ok(None);
+                }
+                self.show(last.clone());
+                load().map(Some).inspect_err(|_| self.show(before.clone()))
+            });
+            match loaded {
+                Ok(Some(loaded)) => return Ok(loaded),
+                Ok(None) => {}
+                // A listing can miss a file that is being renamed, and a segment can lose its zeros while it is read.
+                Err(error) if error.is_corruption() || is_short_read(&error) => {
+                    failures.retain(|other| *other == error.to_string());
+                    failures.push(error.to_string());
+                    if failures.len() == SAME_ERRORS {
+                        return Err(error);
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Err(Error::Busy { what: "its writer changes the files faster than they can be listed" })
+    }
+
+    fn manifest(&self) -> Option<(u64, u64)> {
+        let number = read_current(&*self.env, &self.dir).ok()??;
+        Some((number, self.env.file_len(&FileName::Manifest(number).path(&self.dir)).ok()?))
+    }
+
+    /// Steps 1 to 3.
+    fn list(&self, last: &Listing) -> Result<Listing> {
+        let mut listing = Listing { manifest: self.manifest(), ..Listing::default() };
+        // Each opening by a writer makes a new MANIFEST. Only then can a segment have been cut, or a table replaced.
+        let is_same_writer =
+            listing.manifest.map(|(number, _)| number) == last.manifest.map(|(number, _)| number);
+        for name in self.env.read_dir(&self.dir).map_err(|error| Error::io(&self.dir, "list", error))? {
+            let (path, parsed) = (self.dir.join(&name), FileName::parse(&name));
+            let held = match parsed {
+                Some(FileName::Table(number)) => self.hold_table(number, true, is_same_writer),
+                Some(FileName::TableTmp(number)) => self.hold_table(number, false, is_same_writer),
+                _ if is_changing(&name) => {
+                    self.env.open(&path).map_err(|error| Error::io(&path, "open", error)).map(|file| {
+                        let current = listing
+                            .manifest
+                            .filter(|&(number, _)| parsed == Some(FileName::Manifest(number)));
+                        listing.files.insert(
+                            name.clone(),
+                            Arc::new(Frozen::at(file, current.map_or(u64::MAX, |(_, len)| len))),
+                        );
+                    })
+                }
+                _ => Ok(()),
+            };
+            match held {
+                Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
+                held => held.map(|()| listing.names.push(name))?,
+            }
+        }
+        let none = BTreeMap::new();
+        self.freeze_log(&mut listing, if is_same_writer { &last.scanned } else { &none }).map(|()| listing)
+    }
+
+    fn hold_table(&self, number: u64, is_final: bool, is_same_writer: bool) -> Result<()> {
+        let path =
+            if is_final { FileName::Table(number) } else { FileName::TableTmp(number) }.path(&self.dir);
+        let held =
+            std_lock(&self.tables).get(&number).filter(|held| held.is_final).map(|held| held.fingerprint);
+        match held {
+            Some(held)
+                if is_same_writer || self.env.fingerprint(&path).is_none_or(|now| Some(now) == held) =>
+            {
+                return Ok(());
+            }
+            Some(_) => return Err(Error::replaced(&self.dir)),
+            None => {}
+        }
+        let bytes = match is_final && self.io == TableIo::Mmap {
+            // A map takes no file descriptor. A damaged table may be empty, and then cannot be mapped.
+            true => self
+                .env
+                .file_len(&path)
+                .and_then(|len| if len > 0 { self.env.map(&path, len) } else { self.env.open(&path) }),
+            false => self.env.open(&path),
+        };
+        let bytes = bytes.map_err(|error| Error::io(&path, "open", error))?;
+        std_lock(&self.tables)
+            .insert(number, HeldTable { bytes, is_final, fingerprint: self.env.fingerprint(&path) });
+        Ok(())
+    }
+
+    /// Step 3. `scanned` has the ends that an earlier listing has found.
+    fn freeze_log(&self, listing: &mut Listing, scanned: &BTreeMap<u64, u64>) -> Result<()> {
+        let mut segments: Vec<u64> =
+            listing.files.keys().filter_map(|name| FileName::parse(name)?.segment()).collect();
+        segments.sort_unstable();
+        let (mut linked_end, mut has_records, mut is_clean) = (None, false, true);
+        for &number in segments.iter().rev() {
+            let (name, path) = (FileName::Wal(number).to_string(), FileName::Wal(number).path(&self.dir));
+            // It is opened again, because it may have grown since the newer segments were looked at.
+            let file = self.env.open(&path).unwrap_or_else(|_| listing.files[&name].clone());
+            let frozen = match linked_end {
+                Some(end) => Frozen::at(file.clone(), end),
+                None => freeze_segment(
+                    &*self.env,
+                    file.clone(),
+                    &path,
+                    number,
+                    *scanned.get(&number).unwrap_or(&(HEADER_LEN as u64)),
+                )?,
+            };
+            let is_empty = frozen.front <= HEADER_LEN as u64;
+            linked_end = if is_empty { None } else { end_before(&file, &path, number)? };
+            if !has_records {
+                (listing.log_end, has_records) = (Some((number, frozen.front)), !is_empty);
+            }
+            is_clean &= frozen.tail.is_empty();
+            listing.scanned.insert(number, frozen.front.max(HEADER_LEN as u64));
+            listing.files.insert(name, Arc::new(frozen));
+        }
+        listing.log_end.take_if(|_| !is_clean);
+        Ok(())
+    }
+}
+
+fn is_short_read(error: &Error) -> bool {
+    matches!(error, Error::Io { source, .. } if source.kind() == io::ErrorKind::UnexpectedEof)
+}

@@ -1,0 +1,177 @@
+//! [`Image`]: the files of a store as they were at one moment, while a writer goes on changing them.
+//!
+//! An image is what a copy of the directory would hold if the writer had been killed at that moment. So the ordinary recovery can
+//! read it, and finds a prefix of the writes. Nothing is copied: the image keeps the files open, which keeps them readable after the
+//! writer has removed them, and it remembers their lengths. The writer never learns of it.
+//!
+//! [`capture`] finds such a moment. This file shows it to the engine as an [`Env`].
+
+mod capture;
+mod frozen;
+
+pub(crate) use capture::Listing;
+
+use crate::fs::filename::{CHANGES, FileName};
+use crate::fs::{Background, DirLock, Env, LockMode, WritableFile};
+use crate::options::TableIo;
+use crate::sync::std_lock;
+use esker_table::ByteSource;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fmt, io};
+
+/// An environment in which a store's directory stands still. All other paths are those of the real one.
+pub(crate) struct Image {
+    env: Arc<dyn Env>,
+    dir: PathBuf,
+    io: TableIo,
+    listing: Mutex<Arc<Listing>>,
+    /// The tables of the listing, and those of earlier ones until they are [released](Image::keep_only).
+    tables: Mutex<BTreeMap<u64, HeldTable>>,
+}
+
+#[derive(Clone)]
+struct HeldTable {
+    bytes: Arc<dyn ByteSource>,
+    /// Whether it had its final name, which proves that it is complete.
+    is_final: bool,
+    fingerprint: Option<u64>,
+}
+
+impl Image {
+    /// An empty image of the store in `dir`.
+    pub(crate) fn new(env: Arc<dyn Env>, dir: &Path, io: TableIo) -> Image {
+        Image { env, dir: dir.to_owned(), io, listing: Mutex::default(), tables: Mutex::default() }
+    }
+
+    pub(crate) fn listing(&self) -> Arc<Listing> {
+        std_lock(&self.listing).clone()
+    }
+
+    /// Moves the image to another moment.
+    pub(crate) fn show(&self, listing: Arc<Listing>) {
+        *std_lock(&self.listing) = listing;
+    }
+
+    /// Releases all but these tables, and the log segments for which `is_needed` is false.
+    pub(crate) fn keep_only(&self, tables: &BTreeSet<u64>, is_needed: impl Fn(u64) -> bool) {
+        std_lock(&self.tables).retain(|number, _| tables.contains(number));
+        let mut listing = Listing::clone(&self.listing());
+        let stays = |name: &String| FileName::parse(name).and_then(FileName::segment).is_none_or(&is_needed);
+        listing.files.retain(|name, _| stays(name));
+        listing.names.retain(stays);
+        self.show(Arc::new(listing));
+    }
+
+    fn name<'p>(&self, path: &'p Path) -> Option<&'p str> {
+        path.strip_prefix(&self.dir).ok()?.to_str()
+    }
+
+    fn table(&self, path: &Path) -> Option<Arc<dyn ByteSource>> {
+        self.held(path).map(|held| held.bytes)
+    }
+
+    fn held(&self, path: &Path) -> Option<HeldTable> {
+        let (FileName::Table(number) | FileName::TableTmp(number)) = FileName::parse(self.name(path)?)?
+        else {
+            return None;
+        };
+        std_lock(&self.tables).get(&number).cloned()
+    }
+
+    /// The file at `path`, if it is one that changes: a log, or a file that is replaced.
+    fn changing(&self, path: &Path) -> Option<io::Result<Arc<dyn ByteSource>>> {
+        let name = self.name(path).filter(|name| is_changing(name))?;
+        Some(self.listing().files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into()))
+    }
+
+    /// Opens a file by `open`, unless the image has it. A table that is still there is opened anew, because the caller wants no map.
+    fn opened(
+        &self,
+        path: &Path,
+        open: impl Fn() -> io::Result<Arc<dyn ByteSource>>,
+    ) -> io::Result<Arc<dyn ByteSource>> {
+        match self.table(path) {
+            Some(held) if held.is_mapped() => {
+                Ok(open().ok().filter(|file| file.len() == held.len()).unwrap_or(held))
+            }
+            Some(held) => Ok(held),
+            None => self.changing(path).unwrap_or_else(open),
+        }
+    }
+}
+
+fn is_changing(name: &str) -> bool {
+    name == CHANGES
+        || matches!(FileName::parse(name), Some(FileName::Current | FileName::Manifest(_) | FileName::Wal(_)))
+}
+
+/// Passes methods on to the real environment.
+macro_rules! unchanged {
+    ($(fn $name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {$(
+        fn $name(&self, $($argument: $kind),*) -> $result {
+            self.env.$name($($argument),*)
+        }
+    )*};
+}
+
+impl Env for Image {
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
+        self.opened(path, || self.env.open(path))
+    }
+
+    fn open_hurried(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
+        self.opened(path, || self.env.open_hurried(path))
+    }
+
+    fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
+        self.table(path).filter(|held| held.len() == len).map_or_else(|| self.env.map(path, len), Ok)
+    }
+
+    fn file_len(&self, path: &Path) -> io::Result<u64> {
+        match self.table(path).map(Ok).or_else(|| self.changing(path)) {
+            Some(file) => file.map(|file| file.len()),
+            None => self.env.file_len(path),
+        }
+    }
+
+    fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
+        if path == self.dir { Ok(self.listing().names.clone()) } else { self.env.read_dir(path) }
+    }
+
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let Some(held) = self.held(from) else { return self.env.hard_link(from, to) };
+        // If the table is gone, or another file has its name, the caller copies it instead.
+        let is_linked =
+            self.env.fingerprint(from) == held.fingerprint && self.env.hard_link(from, to).is_ok();
+        if is_linked { Ok(()) } else { Err(io::ErrorKind::Unsupported.into()) }
+    }
+
+    unchanged! {
+        fn hold(dir: &Path) -> io::Result<Option<Arc<dyn Env>>>;
+        fn absolute(path: &Path) -> io::Result<PathBuf>;
+        fn create(path: &Path) -> io::Result<Box<dyn WritableFile>>;
+        fn truncate(path: &Path, len: u64) -> io::Result<()>;
+        fn fingerprint(path: &Path) -> Option<u64>;
+        fn create_dir_all(path: &Path) -> io::Result<()>;
+        fn remove_dir_all(path: &Path) -> io::Result<()>;
+        fn remove_file(path: &Path) -> io::Result<()>;
+        fn rename(from: &Path, to: &Path) -> io::Result<()>;
+        fn sync_dir(path: &Path) -> io::Result<()>;
+        fn lock(path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>>;
+        fn now_millis() -> u64;
+        fn monotonic() -> Duration;
+        fn free_space(dir: &Path) -> Option<u64>;
+        fn memory_limit() -> Option<u64>;
+        fn file_limit() -> Option<u64>;
+        fn background() -> Background;
+    }
+}
+
+impl fmt::Debug for Image {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Image").field("dir", &self.dir).finish_non_exhaustive()
+    }
+}

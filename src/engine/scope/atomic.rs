@@ -1,0 +1,242 @@
+//! [`Atomic`]: changes of one key that depend on its value.
+
+use super::readable::Readable;
+use super::scoped::Scoped;
+use super::writable::Writable;
+use crate::api::{Db, Keyspace};
+use crate::error::{Error, Result};
+use crate::expiry::Expiry;
+use crate::operator::Counter;
+use crate::transaction::{Transaction, TransactionOptions, retry};
+use esker_table::Slice;
+use std::time::{Duration, SystemTime};
+
+type Within<'a> = Scoped<'a, &'a Transaction>;
+
+/// Changes of one key that depend on its value, in a keyspace or a transaction.
+///
+/// Outside of a transaction, each is one of its own, with the store's default durability. It runs until it commits, so it never
+/// fails because of other writers. A change keeps the [expiry](Keyspace::put_expiring) of the value. If the value expires during the
+/// call, the change counts as made just before.
+///
+/// ```
+/// use esker::{Atomic, Db};
+/// use std::time::Duration;
+/// let db = Db::in_memory()?;
+/// db.put("job/1", "print")?;
+/// assert_eq!(db.pop_first()?.unwrap().1, "print");
+///
+/// // At most 100 requests a minute.
+/// let is_allowed = db.increment("requests/ada", 1, Some(Duration::from_secs(60).into()))? <= 100;
+/// assert!(is_allowed && db.set_expiry("requests/ada", None)?);
+/// # Ok::<(), esker::Error>(())
+/// ```
+///
+/// # Errors
+/// All methods have those of [`Keyspace::get`] and of [`Keyspace::put`].
+#[allow(clippy::missing_errors_doc)]
+pub trait Atomic: Readable + Writable {
+    #[doc(hidden)]
+    fn atomically<T, E: From<Error>>(&self, body: impl FnMut(Within<'_>) -> Result<T, E>) -> Result<T, E>;
+
+    /// Sets a key to `new` if its value is `expected`. See [`Keyspace::compare_and_swap`].
+    fn compare_and_swap(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) -> Result<Result<(), Option<Slice>>> {
+        self.atomically(|tx| match tx.get_expiring(&key)?.unzip() {
+            (current, expires_at) if current.as_deref() == expected => {
+                replace(tx, key.as_ref(), new, expires_at).map(Ok)
+            }
+            (current, _) => Ok(Err(current)),
+        })
+    }
+
+    /// Sets a key to a value if it has none. Returns whether it did.
+    fn insert_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
+        Ok(self.compare_and_swap(key, None, Some(value.as_ref()))?.is_ok())
+    }
+
+    /// Replaces the value of a key with the result of `change`, and returns that. See [`Keyspace::update`].
+    fn update<V: AsRef<[u8]>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut change: impl FnMut(Option<&[u8]>) -> Option<V>,
+    ) -> Result<Option<V>> {
+        self.try_update(key, |old| Ok(change(old)))
+    }
+
+    /// Like [`update`](Atomic::update), but `change` may fail with an error of the program's own. Nothing is written then.
+    fn try_update<V: AsRef<[u8]>, E: From<Error>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut change: impl FnMut(Option<&[u8]>) -> Result<Option<V>, E>,
+    ) -> Result<Option<V>, E> {
+        self.atomically(|tx| {
+            let (old, expires_at) = tx.get_expiring(&key)?.unzip();
+            let new = change(old.as_deref())?;
+            replace(tx, key.as_ref(), new.as_ref().map(V::as_ref), expires_at)?;
+            Ok(new)
+        })
+    }
+
+    /// Adds `amount` to a counter, and returns the sum. A missing counter begins at 0 and gets `expiry`. An existing one keeps the
+    /// expiry that it has. The value has the bytes of [`Counter`], but the keyspace needs no operator.
+    ///
+    /// Fails with `Invalid` if the value is no counter, if the sum does not fit, or for an expiry in a keyspace with an operator.
+    fn increment(&self, key: impl AsRef<[u8]>, amount: i64, expiry: Option<Expiry>) -> Result<i64> {
+        self.atomically(|tx| {
+            let (old, expiry) = match tx.get_expiring(&key)? {
+                Some((old, expires_at)) => (Counter::decode(old), expires_at.map(Expiry::At)),
+                None => (Some(0), expiry),
+            };
+            let refused =
+                |why| Error::invalid("increment", format!("`{}` {why}", key.as_ref().escape_ascii()));
+            let old = old.ok_or_else(|| refused("has a value that is not a counter of 8 bytes"))?;
+            let sum = old.checked_add(amount).ok_or_else(|| refused("would overflow"))?;
+            put(tx, key.as_ref(), &Counter::encode(sum), expiry).map(|()| sum)
+        })
+    }
+
+    /// Gives a value another expiry, or none. Returns whether the key has a value. The value is written again, so this costs a get
+    /// and a put, and feeds show a put.
+    fn set_expiry(&self, key: impl AsRef<[u8]>, expiry: Option<Expiry>) -> Result<bool> {
+        self.atomically(|tx| {
+            tx.get(&key)?.map_or(Ok(false), |value| put(tx, key.as_ref(), &value, expiry).map(|()| true))
+        })
+    }
+
+    /// Removes the first key, and returns it with its value. No two callers get the same pair.
+    fn pop_first(&self) -> Result<Option<(Slice, Slice)>> {
+        self.atomically(|tx| tx.first()?.map(|pair| tx.delete(&pair.0).map(|()| pair)).transpose())
+    }
+
+    /// Removes the last key, and returns it with its value. No two callers get the same pair.
+    fn pop_last(&self) -> Result<Option<(Slice, Slice)>> {
+        self.atomically(|tx| tx.last()?.map(|pair| tx.delete(&pair.0).map(|()| pair)).transpose())
+    }
+}
+
+fn put(tx: Within<'_>, key: &[u8], value: &[u8], expiry: Option<Expiry>) -> Result<()> {
+    match expiry {
+        Some(expiry) => tx.put_expiring(key, value, expiry),
+        None => tx.put(key, value),
+    }
+}
+
+/// Writes the new value of a key and keeps its expiry. `expires_at` is `None` if the key had no value, and `Some(None)` if the
+/// value had no expiry.
+fn replace(
+    tx: Within<'_>,
+    key: &[u8],
+    new: Option<&[u8]>,
+    expires_at: Option<Option<SystemTime>>,
+) -> Result<()> {
+    match (new, expires_at) {
+        (Some(new), _) => put(tx, key, new, expires_at.flatten().map(Expiry::At)),
+        (None, Some(_)) => tx.delete(key),
+        (None, None) => Ok(()),
+    }
+}
+
+impl Atomic for Keyspace {
+    fn atomically<T, E: From<Error>>(
+        &self,
+        mut body: impl FnMut(Within<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        retry::run(self, TransactionOptions::new().timeout(Duration::MAX), |tx| body(tx.keyspace(self)))
+    }
+}
+
+impl Atomic for Db {
+    fn atomically<T, E: From<Error>>(&self, body: impl FnMut(Within<'_>) -> Result<T, E>) -> Result<T, E> {
+        self.default.atomically(body)
+    }
+}
+
+impl Atomic for Transaction {
+    fn atomically<T, E: From<Error>>(
+        &self,
+        mut body: impl FnMut(Within<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        body(self.keyspace(&self.default))
+    }
+}
+
+impl Atomic for Scoped<'_, &Transaction> {
+    fn atomically<T, E: From<Error>>(
+        &self,
+        mut body: impl FnMut(Within<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        body(*self)
+    }
+}
+
+impl Keyspace {
+    /// Sets a key to `new` if its value is `expected`, atomically. `None` stands for no value, so `new: None` deletes the key.
+    /// Returns `Ok(Err(current))` if the key has another value.
+    ///
+    /// [`Atomic`] says what this and the other changes of single keys have in common.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// db.put("door", "open")?;
+    /// assert_eq!(db.compare_and_swap("door", Some(b"open"), Some(b"shut"))?, Ok(()));
+    /// assert_eq!(db.compare_and_swap("door", Some(b"open"), None)?, Err(Some("shut".into())));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn compare_and_swap(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) -> Result<Result<(), Option<Slice>>> {
+        Atomic::compare_and_swap(self, key, expected, new)
+    }
+
+    /// Sets a key to a value if it has none, atomically. Returns whether it did.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// assert!(db.insert_if_absent("leader", "ada")?);
+    /// assert!(!db.insert_if_absent("leader", "alan")?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn insert_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
+        Atomic::insert_if_absent(self, key, value)
+    }
+
+    /// Atomically replaces the value of a key with the result of `change`, and returns the new value. `None` stands for no
+    /// value. `change` is called again if another thread writes the key meanwhile, and must not write the key itself. If it
+    /// keeps losing, it gets its turn like a [transaction](crate::Db::transaction).
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get) and of [`put`](Keyspace::put).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let db = esker::Db::open(dir.path())?;
+    /// use esker::operator::Counter;
+    /// let next_id = || db.update("id", |id| Some(Counter::encode(id.and_then(Counter::decode).unwrap_or(0) + 1)));
+    /// assert_eq!(next_id()?.and_then(Counter::decode), Some(1));
+    /// assert_eq!(next_id()?.and_then(Counter::decode), Some(2));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn update<V: AsRef<[u8]>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        change: impl FnMut(Option<&[u8]>) -> Option<V>,
+    ) -> Result<Option<V>> {
+        Atomic::update(self, key, change)
+    }
+}
