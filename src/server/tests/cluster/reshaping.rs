@@ -285,10 +285,17 @@ fn judge_moved(phases: &[Phase]) {
         (copied + exchanged) / least
     );
     assert!(copied > LEAST_COPIED * least, "only {copied} bytes were counted instead of {least}");
-    // Anti-entropy also sends client writes that are on their way, or that a killed node missed. The short run has so few keys
-    // that these writes alone can exceed the limit.
-    let moved = if is_full() { copied + exchanged } else { copied };
-    assert!(moved <= MOST_MOVED * least, "{moved} bytes moved instead of {least}");
+    if is_full() {
+        let moved = copied + exchanged;
+        return assert!(moved <= MOST_MOVED * least, "{moved} bytes moved instead of {least}");
+    }
+    // The short run has so few keys that what is on its way counts. Anti-entropy sends such writes of clients, and after a kill a page of
+    // 256 KiB may go again to each of four nodes.
+    for Phase { name, least, sent, .. } in phases.iter().skip(1).step_by(2) {
+        let again = if name.ends_with("killed") { 4 * (256 << 10) } else { 0 };
+        let moved = sent.copied.saturating_sub(again) as f64;
+        assert!(moved <= MOST_MOVED * least, "{name}: {} bytes moved instead of {least}", sent.copied);
+    }
 }
 
 #[test]
