@@ -91,7 +91,8 @@ fn loaded_pairs_are_served_and_served_pairs_can_be_read_offline() {
         SET planet/5 Jupiter EX 1000 => +OK
         ",
     );
-    let locked = esker(&["get", "--db", &db, "planet/3"]).output().unwrap();
+    assert_eq!(esker(&["get", "--db", &db, "planet/5"]).output().unwrap().stdout, b"Jupiter\n");
+    let locked = esker(&["put", "--db", &db, "planet/3", "Terra"]).output().unwrap();
     assert_eq!(locked.status.code(), Some(2));
     assert!(server.stop().0.success());
     let read = esker(&["get", "--db", &db, "planet/5"]).output().unwrap();
