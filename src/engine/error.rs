@@ -151,22 +151,6 @@ pub enum Error {
         /// What is wrong, and what to do.
         what: String,
     },
-    /// A keyspace was opened with other [types](crate::Typed) than it was made with.
-    WrongTypes {
-        /// The name of the keyspace.
-        keyspace: String,
-        /// The types that it was made with, as in `u64 -> text`, or `no types`.
-        recorded: String,
-        /// The types that the program gave.
-        given: String,
-    },
-    /// A key or a value of a [typed keyspace](crate::Typed) is not of its type.
-    Undecodable {
-        /// The bytes of the key.
-        key: Vec<u8>,
-        /// What is wrong.
-        what: String,
-    },
     /// Another write, or an expiry, changed what a transaction had read. The transaction wrote nothing. Run it again.
     Conflict {
         /// The name of the keyspace.
@@ -190,6 +174,22 @@ pub enum Error {
         /// Which option or argument.
         option: &'static str,
         /// What is wrong, and what would be valid.
+        what: String,
+    },
+    /// A keyspace was opened with other [types](crate::Typed) than it was made with.
+    WrongTypes {
+        /// The name of the keyspace.
+        keyspace: String,
+        /// The types that it was made with, as in `u64 -> text`, or `no types`.
+        recorded: String,
+        /// The types that the program gave.
+        given: String,
+    },
+    /// A key or a value of a [typed keyspace](crate::Typed) is not of its type.
+    Undecodable {
+        /// The bytes of the key.
+        key: Vec<u8>,
+        /// What is wrong.
         what: String,
     },
 }

@@ -6,6 +6,7 @@ mod inspect;
 mod repair;
 mod verify;
 
+pub use crate::remains::DamagedTable;
 pub use backup::*;
 pub use inspect::{InspectOptions, Inspected, inspect};
 pub use repair::{DamagedLog, RepairOptions, RepairReport, repair};
