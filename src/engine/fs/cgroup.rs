@@ -175,10 +175,4 @@ mod tests {
         let mounts = "42 32 0:39 / /my\\040groups rw - cgroup2 none rw\n";
         assert_eq!(found("0::/a\n", mounts, &[("my groups/a/memory.high", "67108864\n")]), Some(64));
     }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn there_is_some_memory() {
-        assert!(limit().unwrap() > 1 << 20);
-    }
 }

@@ -313,7 +313,7 @@ mod tests {
             env.write_again(&dir.join("b"), 1, 3).unwrap();
             env.sync_dir(&dir).unwrap();
             env.sync_dir(&dir.join("lost")).unwrap();
-            assert_eq!(env.free_space(&dir).is_some(), is_held);
+            assert!(env.free_space(&dir).is_some());
             assert_eq!(fs::read(first.join("lost/and/found/b")).unwrap(), b"con");
             assert_eq!(env.file_len(&dir.join("b")).unwrap(), 3);
             assert_eq!(env.open(&dir.join("b")).unwrap().read(0, 3).unwrap(), b"con");

@@ -2,13 +2,12 @@
 
 #[cfg(target_os = "linux")]
 use super::mapped_log::MappedLog;
-use super::positioned::Positioned;
-use super::{DirLock, Env, LockMode, WritableFile, cgroup, lock, mmap};
+use super::positioned::{Positioned, read_at, write_at};
+use super::{DirLock, Env, LockMode, WritableFile, lock, mmap, system};
 use esker_table::ByteSource;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
-#[cfg(unix)]
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -29,8 +28,7 @@ impl Env for LocalEnv {
     }
 
     fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
-        // An empty path means the working directory, but the standard library refuses it.
-        std::path::absolute(if path.as_os_str().is_empty() { Path::new(".") } else { path })
+        std::path::absolute(or_here(path))
     }
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
@@ -61,7 +59,6 @@ impl Env for LocalEnv {
         truncate(&OpenOptions::new().write(true).open(path)?, len)
     }
 
-    #[cfg(unix)]
     fn write_again(&self, path: &Path, from: u64, end: u64) -> io::Result<()> {
         write_again(&OpenOptions::new().read(true).write(true).open(path)?, from, end)
     }
@@ -95,22 +92,18 @@ impl Env for LocalEnv {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        system::rename(from, to)
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::hard_link(from, to)
+        fs::hard_link(from, to).map_err(|error| match system::is_unsupported(&error) {
+            true => io::Error::new(io::ErrorKind::Unsupported, error),
+            false => error,
+        })
     }
 
-    #[cfg(unix)]
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        File::open(if path.as_os_str().is_empty() { Path::new(".") } else { path })?.sync_all()
-    }
-
-    /// Does nothing: Windows cannot sync a directory, and its file systems journal name changes themselves.
-    #[cfg(not(unix))]
-    fn sync_dir(&self, _path: &Path) -> io::Result<()> {
-        Ok(())
+        system::sync_dir(or_here(path))
     }
 
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
@@ -134,19 +127,40 @@ impl Env for LocalEnv {
         let _ = rustix::process::nice(i32::from(niceness));
     }
 
-    fn memory_limit(&self) -> Option<u64> {
-        cgroup::limit()
+    fn free_space(&self, dir: &Path) -> Option<u64> {
+        system::free_space(or_here(dir))
     }
 
     #[cfg(target_os = "linux")]
+    fn memory_limit(&self) -> Option<u64> {
+        super::cgroup::limit()
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn memory_limit(&self) -> Option<u64> {
+        system::memory()
+    }
+
+    #[cfg(unix)]
     fn file_limit(&self) -> Option<u64> {
         rustix::process::getrlimit(rustix::process::Resource::Nofile).current
+    }
+
+    // Each process may have this many handles.
+    #[cfg(windows)]
+    fn file_limit(&self) -> Option<u64> {
+        Some(1 << 24)
     }
 
     fn monotonic(&self) -> Duration {
         static START: OnceLock<Instant> = OnceLock::new();
         START.get_or_init(Instant::now).elapsed()
     }
+}
+
+/// An empty path means the working directory, but the system refuses it.
+fn or_here(path: &Path) -> &Path {
+    if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }
 
 /// The parent directory of a path. An empty path is the working directory.
@@ -166,24 +180,21 @@ pub(super) fn fingerprint(file: &fs::Metadata) -> Option<u64> {
 /// Cuts a file to `len` bytes and syncs it.
 pub(super) fn truncate(file: &File, len: u64) -> io::Result<()> {
     file.set_len(len)?;
-    file.sync_all()
+    system::sync(file, File::sync_all)
 }
 
 /// See [`Env::write_again`].
-#[cfg(unix)]
 pub(super) fn write_again(file: &File, from: u64, end: u64) -> io::Result<()> {
-    use std::os::unix::fs::FileExt;
     let mut piece = Vec::new();
     for at in (from..end).step_by(WRITTEN_AT_ONCE) {
         piece.resize((end - at).min(WRITTEN_AT_ONCE as u64) as usize, 0);
-        file.read_exact_at(&mut piece, at)?;
-        file.write_all_at(&piece, at)?;
+        read_at(file, &mut piece, at)?;
+        write_at(file, &piece, at)?;
     }
     truncate(file, end)
 }
 
 /// How many bytes [`write_again`] copies at a time.
-#[cfg(unix)]
 const WRITTEN_AT_ONCE: usize = 1 << 20;
 
 /// The zeros that [`write_zeros`] writes.
@@ -195,7 +206,7 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 pub(super) fn write_zeros(file: &File, from: u64, end: u64) -> io::Result<()> {
     (from..end).step_by(ZEROS.len()).try_for_each(|at| {
         let len = (end - at).min(ZEROS.len() as u64) as usize;
-        std::os::unix::fs::FileExt::write_all_at(file, &ZEROS[..len], at)
+        write_at(file, &ZEROS[..len], at)
     })
 }
 
@@ -204,42 +215,31 @@ pub(super) fn write_zeros(file: &File, from: u64, end: u64) -> io::Result<()> {
 pub(super) struct LocalFile {
     file: File,
     /// The offset of the next append. The file may extend beyond it, with reserved zeros or part of a failed append.
-    #[cfg(unix)]
     end: AtomicU64,
 }
 
 impl LocalFile {
     /// Wraps `file`, which must be empty.
     pub(super) fn new(file: File) -> LocalFile {
-        LocalFile {
-            file,
-            #[cfg(unix)]
-            end: AtomicU64::new(0),
-        }
+        LocalFile { file, end: AtomicU64::new(0) }
     }
 }
 
 impl WritableFile for LocalFile {
-    #[cfg(unix)]
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         // Callers make one append at a time, so relaxed accesses are enough.
         let end = self.end.load(Ordering::Relaxed);
-        std::os::unix::fs::FileExt::write_all_at(&self.file, bytes, end)?;
+        write_at(&self.file, bytes, end)?;
         self.end.store(end + bytes.len() as u64, Ordering::Relaxed);
         Ok(())
     }
 
-    #[cfg(not(unix))]
-    fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        io::Write::write_all(&mut &self.file, bytes)
-    }
-
     fn appends_again(&self) -> bool {
-        cfg!(unix)
+        true
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        system::sync(&self.file, File::sync_data)
     }
 
     // Write real zeros instead of only allocating space. With space that is only allocated, the first sync after a write would
@@ -249,7 +249,6 @@ impl WritableFile for LocalFile {
         write_zeros(&self.file, from, end)
     }
 
-    #[cfg(unix)]
     fn take_back(&self, end: u64) -> io::Result<()> {
         self.file.set_len(end)
     }
@@ -303,6 +302,77 @@ mod tests {
             assert_eq!(source.read(0, 7).unwrap(), b"content");
         }
         assert_eq!(LocalEnv.open(&path).err().unwrap().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_renamed_or_replaced_file_stays_with_those_who_have_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let [first, second, third] = ["first", "second", "third"].map(|name| dir.path().join(name));
+        LocalEnv.create(&first).unwrap().append(b"content").unwrap();
+        let (opened, mapped) = (LocalEnv.open(&first).unwrap(), LocalEnv.map(&first, 7).unwrap());
+        LocalEnv.rename(&first, &second).unwrap();
+        assert_eq!(mapped.read(0, 7).unwrap(), b"content");
+        drop(mapped);
+        LocalEnv.create(&third).unwrap().append(b"another").unwrap();
+        // On some file systems of Windows, the rename has to wait for the reader.
+        let reader = std::thread::spawn(move || {
+            std::thread::sleep(Duration::from_millis(50));
+            opened.read(0, 7).unwrap()
+        });
+        LocalEnv.rename(&third, &second).unwrap();
+        assert_eq!(reader.join().unwrap(), b"content");
+        assert_eq!(fs::read(second).unwrap(), b"another");
+    }
+
+    /// The suites in `tests` do this thoroughly, but only the unit tests run under emulators.
+    #[test]
+    #[cfg(not(loom))]
+    fn a_store_is_written_compacted_and_copied() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        let db = crate::Db::open(at("store")).unwrap();
+        for round in 0..4 {
+            (0..5000).for_each(|key| db.put(format!("{key}"), format!("{round:200}")).unwrap());
+            db.flush().unwrap();
+        }
+        let snapshot = db.snapshot();
+        db.compact(..).unwrap();
+        assert_eq!(snapshot.get("7").unwrap().unwrap().trim_ascii(), b"3");
+        drop(snapshot);
+        db.put("in the log", "v").unwrap();
+        db.checkpoint(at("checkpoint")).unwrap();
+        db.backup(at("backups")).unwrap();
+        db.close().unwrap();
+        crate::Backups::open(at("backups")).unwrap().restore(None, at("restored")).unwrap();
+        crate::repair(at("store"), crate::RepairOptions::default()).unwrap();
+        for name in ["store", "checkpoint", "restored"] {
+            let db = crate::Db::open(at(name)).unwrap();
+            assert!(db.contains_key("4999").unwrap() && db.contains_key("in the log").unwrap());
+            assert!(db.verify().unwrap().problems.is_empty());
+            db.close().unwrap();
+        }
+    }
+
+    #[test]
+    fn the_system_tells_its_limits() {
+        let dir = tempfile::tempdir().unwrap();
+        let env = LocalEnv.hold(dir.path()).unwrap().unwrap();
+        assert!(env.free_space(dir.path()).unwrap() > 0 && LocalEnv.free_space(Path::new("")).is_some());
+        assert_eq!(env.free_space(&dir.path().join("missing")), None);
+        assert!(env.memory_limit().unwrap() > 1 << 20);
+        assert!(env.file_limit().is_none_or(|files| files > 16));
+    }
+
+    #[test]
+    fn a_locked_store_lets_nobody_in() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("LOCK");
+        let writer = LocalEnv.lock(&path, LockMode::Exclusive).unwrap();
+        for mode in [LockMode::Exclusive, LockMode::Shared] {
+            assert_eq!(LocalEnv.lock(&path, mode).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        }
+        drop(writer);
+        LocalEnv.lock(&path, LockMode::Exclusive).unwrap();
     }
 
     #[test]

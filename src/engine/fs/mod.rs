@@ -4,6 +4,7 @@
 //! `SimEnv` (feature `testing`) keeps a whole file system in memory and knows what has been synced. It numbers all calls,
 //! and tests choose the call at which the device fails or the power is lost.
 
+#[cfg(target_os = "linux")]
 mod cgroup;
 pub(crate) mod filename;
 pub(crate) mod foreign;
@@ -28,7 +29,6 @@ mod resolved;
     allow(dead_code, unreachable_pub, reason = "the feature makes it public")
 )]
 pub(crate) mod simulated;
-#[cfg(target_os = "linux")]
 mod system;
 
 pub use local::LocalEnv;
@@ -291,7 +291,8 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// See [`create`](Env::create).
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a file. Existing handles and maps of the file stay readable.
+    /// Removes a file. Existing handles and maps of the file stay readable. Windows may refuse to remove a mapped file, and may keep
+    /// the name of an open one until it is closed.
     ///
     /// # Errors
     /// See [`create`](Env::create).

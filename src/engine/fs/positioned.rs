@@ -1,4 +1,4 @@
-//! [`Positioned`]: a file that is read by pread.
+//! [`Positioned`]: a file that is read by pread. Also positioned reads and writes of any file, on every system.
 
 #[cfg(target_os = "linux")]
 use super::polling::Polling;
@@ -31,29 +31,12 @@ impl Positioned {
         })
     }
 
-    #[cfg(unix)]
     fn fill(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         #[cfg(target_os = "linux")]
         if self.polling.as_ref().is_some_and(|polling| polling.read(&self.file, offset, out)) {
             return Ok(());
         }
-        std::os::unix::fs::FileExt::read_exact_at(&self.file, out, offset)
-    }
-
-    #[cfg(windows)]
-    fn fill(&self, mut offset: u64, mut out: &mut [u8]) -> io::Result<()> {
-        while !out.is_empty() {
-            match std::os::windows::fs::FileExt::seek_read(&self.file, out, offset) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(n) => {
-                    out = &mut out[n..];
-                    offset += n as u64;
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
+        read_at(&self.file, out, offset)
     }
 }
 
@@ -87,4 +70,42 @@ impl ByteSource for Positioned {
         let len = std::num::NonZeroU64::new(len);
         let _ = rustix::fs::fadvise(&self.file, offset, len, advice);
     }
+}
+
+/// Fills `out` with the bytes at `offset`.
+#[cfg(unix)]
+pub(super) fn read_at(file: &File, out: &mut [u8], offset: u64) -> io::Result<()> {
+    std::os::unix::fs::FileExt::read_exact_at(file, out, offset)
+}
+
+/// Writes all `bytes` at `offset`.
+#[cfg(unix)]
+pub(super) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    std::os::unix::fs::FileExt::write_all_at(file, bytes, offset)
+}
+
+/// Fills `out` with the bytes at `offset`.
+#[cfg(windows)]
+pub(super) fn read_at(file: &File, out: &mut [u8], offset: u64) -> io::Result<()> {
+    let mut done = 0;
+    while done < out.len() {
+        match std::os::windows::fs::FileExt::seek_read(file, &mut out[done..], offset + done as u64)? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            read => done += read,
+        }
+    }
+    Ok(())
+}
+
+/// Writes all `bytes` at `offset`.
+#[cfg(windows)]
+pub(super) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    let mut done = 0;
+    while done < bytes.len() {
+        match std::os::windows::fs::FileExt::seek_write(file, &bytes[done..], offset + done as u64)? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => done += written,
+        }
+    }
+    Ok(())
 }

@@ -96,6 +96,9 @@ impl Env for ResolvedEnv {
     fn monotonic(&self) -> Duration {
         LocalEnv.monotonic()
     }
+    fn free_space(&self, dir: &Path) -> Option<u64> {
+        LocalEnv.free_space(&self.at(dir))
+    }
     fn memory_limit(&self) -> Option<u64> {
         LocalEnv.memory_limit()
     }

@@ -1,16 +1,124 @@
-//! Two calls of Linux for which neither the standard library nor `rustix` has a form that always works.
+//! Calls of the operating system for which the standard library has no form that always works.
 //!
-//! This file uses `unsafe`. Both calls take only numbers, or a pointer to a local value that outlives the call.
+//! This file uses `unsafe`. Each such call takes only numbers, or pointers to local values that outlive the call.
 
 #![allow(unsafe_code)]
 
-use super::LockMode;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd as _;
+use std::path::Path;
+
+/// Whether the file system lacks the operation that failed. The standard library gives most of these errors no kind.
+pub(super) fn is_unsupported(error: &io::Error) -> bool {
+    #[cfg(unix)]
+    let codes = [libc::ENOTSUP];
+    #[cfg(windows)]
+    let codes = {
+        use windows_sys::Win32::Foundation::{ERROR_INVALID_FUNCTION, ERROR_NOT_SUPPORTED};
+        [ERROR_INVALID_FUNCTION as i32, ERROR_NOT_SUPPORTED as i32]
+    };
+    error.raw_os_error().is_some_and(|code| codes.contains(&code))
+}
+
+/// Syncs a file by `how`, which is [`File::sync_all`] or [`File::sync_data`].
+///
+/// On Apple's systems both use `F_FULLFSYNC`, because fsync(2) leaves the data in the drive's cache. SMB, WebDAV and others lack that
+/// command, and each has its own error for it. There fsync(2) is the most that can be done. It must not follow any other error,
+/// because its success would hide lost data.
+pub(super) fn sync(file: &File, how: fn(&File) -> io::Result<()>) -> io::Result<()> {
+    match how(file) {
+        #[cfg(target_vendor = "apple")]
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOTSUP | libc::ENOTTY | libc::EINVAL)) => {
+            Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?)
+        }
+        synced => synced,
+    }
+}
+
+/// Makes the names in a directory durable.
+#[cfg(unix)]
+pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
+    sync(&File::open(path)?, File::sync_all)
+}
+
+/// Makes the names in a directory durable. Flushing a directory does that ([MS-FSA], "Server Requests Flushing Cached Data").
+///
+/// [MS-FSA]: https://msdn.microsoft.com/en-us/library/0de7dc40-9627-437e-a4df-c4696cdc3d02.aspx
+#[cfg(windows)]
+pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
+    use std::os::windows::fs::OpenOptionsExt as _;
+    use windows_sys::Win32::Storage::FileSystem::{
+        FILE_ADD_FILE, FILE_ADD_SUBDIRECTORY, FILE_FLAG_BACKUP_SEMANTICS,
+    };
+    let open = |right| File::options().access_mode(right).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path);
+    // The flush needs one of these rights. In the root of a drive, users have only the second.
+    match open(FILE_ADD_FILE).or_else(|_| open(FILE_ADD_SUBDIRECTORY))?.sync_all() {
+        // Some network drives cannot flush a directory. Their server decides when names are durable.
+        Err(error) if is_unsupported(&error) => Ok(()),
+        synced => synced,
+    }
+}
+
+#[cfg(unix)]
+pub(super) use std::fs::rename;
+
+/// Renames a file or directory. Windows may refuse while another process has either name open. Virus scanners and readers of the
+/// store do that for a moment, and a failed rename could make the store read-only. So this tries for two seconds.
+#[cfg(windows)]
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    use windows_sys::Win32::Foundation::{ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION};
+    let is_in_use = |code| matches!(code as u32, ERROR_ACCESS_DENIED | ERROR_SHARING_VIOLATION);
+    for doubling in 0..11 {
+        match std::fs::rename(from, to) {
+            Err(error) if error.raw_os_error().is_some_and(is_in_use) => {}
+            renamed => return renamed,
+        }
+        std::thread::sleep(std::time::Duration::from_millis(1 << doubling));
+    }
+    std::fs::rename(from, to)
+}
+
+/// How many bytes the process may still write to the disk that holds `dir`.
+#[cfg(unix)]
+pub(super) fn free_space(dir: &Path) -> Option<u64> {
+    let found = rustix::fs::statvfs(dir).ok()?;
+    Some(found.f_bavail.saturating_mul(found.f_frsize))
+}
+
+/// How many bytes the process may still write to the disk that holds `dir`, within its user's quota.
+#[cfg(windows)]
+pub(super) fn free_space(dir: &Path) -> Option<u64> {
+    use std::os::windows::ffi::OsStrExt as _;
+    use std::ptr::null_mut;
+    use windows_sys::Win32::Storage::FileSystem::GetDiskFreeSpaceExW;
+    // The name of a network share must end with a backslash, which joining adds.
+    let name: Vec<u16> = dir.join("").as_os_str().encode_wide().chain([0]).collect();
+    let mut free = 0;
+    // SAFETY: `name` ends with a zero, and the call writes only `free`. The other two results are optional.
+    (unsafe { GetDiskFreeSpaceExW(name.as_ptr(), &raw mut free, null_mut(), null_mut()) } != 0)
+        .then_some(free)
+}
+
+/// The size of the machine's memory.
+#[cfg(all(unix, not(target_os = "linux")))]
+pub(super) fn memory() -> Option<u64> {
+    // SAFETY: `sysconf` takes a number and touches no memory of ours.
+    let pages = u64::try_from(unsafe { libc::sysconf(libc::_SC_PHYS_PAGES) }).ok()?;
+    pages.checked_mul(page_size() as u64).filter(|&bytes| bytes > 0)
+}
+
+/// The size of the machine's memory.
+#[cfg(windows)]
+pub(super) fn memory() -> Option<u64> {
+    use windows_sys::Win32::System::SystemInformation::{GlobalMemoryStatusEx, MEMORYSTATUSEX};
+    let mut status = MEMORYSTATUSEX { dwLength: size_of::<MEMORYSTATUSEX>() as u32, ..Default::default() };
+    // SAFETY: the call writes only `status`, whose size it has been told.
+    (unsafe { GlobalMemoryStatusEx(&raw mut status) } != 0).then_some(status.ullTotalPhys)
+}
 
 /// The size of a page in bytes, or 0 if it is unknown. The C library learns it when the program starts. `rustix` would read
 /// `/proc/self/auxv` before Linux 6.4, and panic if that file is missing or forbidden.
+#[cfg(unix)]
 pub(super) fn page_size() -> usize {
     // SAFETY: `sysconf` takes a number and touches no memory of ours.
     usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(0)
@@ -23,7 +131,10 @@ pub(super) fn page_size() -> usize {
 ///
 /// # Errors
 /// `WouldBlock` if another lock is in the way. Others if the kernel or the file system has no such locks.
-pub(super) fn lock_records(file: &File, mode: Option<LockMode>) -> io::Result<()> {
+#[cfg(target_os = "linux")]
+pub(super) fn lock_records(file: &File, mode: Option<super::LockMode>) -> io::Result<()> {
+    use super::LockMode;
+    use std::os::fd::AsRawFd as _;
     // SAFETY: `flock` consists of integers. With zeros, it describes the whole file.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
     lock.l_type = match mode {
