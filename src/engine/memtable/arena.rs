@@ -1,7 +1,8 @@
 //! [`Arena`]: the memory of a memtable, with the nodes and blocks in it.
 //!
 //! The arena is one anonymous memory map. The operating system zeroes each page on its first use. The global allocator
-//! might have to zero all memory up front, and an empty memtable would then take as much memory as a full one.
+//! might have to zero all memory up front, and an empty memtable would then take as much memory as a full one. On Windows the
+//! arena only reserves addresses, and commits their pages as it fills.
 //!
 //! A *node* holds one entry. A *block* is a part of the tree that indexes the nodes. Blocks and nodes are allocated from
 //! the front of their areas, and freed only with the whole arena. Nodes are addressed in units of four bytes, so that 32
@@ -33,7 +34,8 @@
 //!   After that the node's content is only read. Links, the words of blocks and the words of the filter are
 //!   only accessed as atomics.
 //! - *Alive.* References borrow from the arena. A [`Slice`] of a node's bytes keeps the arena alive.
-//! - *Initialised.* The map is zeroed. Its pages are released only when nothing refers to the arena any more.
+//! - *Initialised.* The map is zeroed. Its pages are released only when nothing refers to the arena any more. On Windows, the
+//!   filter is committed at the start, a node before it is written, and a block before each access.
 
 #![allow(unsafe_code)]
 
@@ -111,7 +113,10 @@ mod native {
     use super::*;
     #[cfg(unix)]
     use memmap2::UncheckedAdvice;
+    #[cfg(not(windows))]
     use memmap2::{MmapMut, MmapOptions};
+    #[cfg(windows)]
+    use reserved::{Area, Reserved as MmapMut};
     use std::alloc::{Layout, handle_alloc_error};
 
     /// See the head of this file.
@@ -129,6 +134,10 @@ mod native {
         unit_limit: usize,
         /// The high 32 bits count the nodes. The low 32 bits are the index of the first free unit.
         used: Apart<AtomicU64>,
+        #[cfg(windows)]
+        block_area: Area<Words>,
+        #[cfg(windows)]
+        unit_area: Area<u32>,
     }
 
     /// The sizes of an arena's areas.
@@ -197,7 +206,10 @@ mod native {
             let Ok(mut map) = Arena::map(bytes) else {
                 handle_alloc_error(Layout::from_size_align(bytes, UNIT).unwrap_or(Layout::new::<Words>()));
             };
+            #[cfg(not(windows))]
             let base = NonNull::from(&mut map[..]).cast::<u8>();
+            #[cfg(windows)]
+            let base = map.start();
             // SAFETY: the aligned start and the blocks, words and units after it all lie in the map. The
             // filter's words are aligned, because a block's size is a multiple of its alignment. So are the
             // units.
@@ -207,7 +219,22 @@ mod native {
                 (blocks, filter, filter.add(filter_words).cast::<u32>())
             };
             let used = Apart(AtomicU64::new(1));
-            Arena { map, blocks, block_limit, filter, filter_words, units, unit_limit, used }
+            #[cfg(windows)]
+            Area::new(filter, filter_words).commit(filter_words);
+            Arena {
+                map,
+                blocks,
+                block_limit,
+                filter,
+                filter_words,
+                units,
+                unit_limit,
+                used,
+                #[cfg(windows)]
+                block_area: Area::new(blocks, block_limit),
+                #[cfg(windows)]
+                unit_area: Area::new(units, unit_limit),
+            }
         }
 
         /// Checks whether the system has enough address space for an arena of this size.
@@ -220,6 +247,9 @@ mod native {
 
         /// Maps zeroed memory. Reserves no swap space for it, because a large part of it is usually never touched.
         fn map(bytes: usize) -> std::io::Result<MmapMut> {
+            #[cfg(windows)]
+            return MmapMut::new(bytes);
+            #[cfg(not(windows))]
             MmapOptions::new().len(bytes).no_reserve_swap().map_anon()
         }
 
@@ -243,6 +273,8 @@ mod native {
         pub(crate) fn block(&self, block: Block) -> &Words {
             let index = block.index();
             assert!(index < self.block_limit, "the blocks are used up");
+            #[cfg(windows)]
+            self.block_area.commit(index + 1);
             // SAFETY: the block lies in the map, aligned, and its words are only touched as atomics.
             unsafe { self.blocks.add(index).as_ref() }
         }
@@ -277,6 +309,8 @@ mod native {
             // A panic here does not undo the addition to `used`. That addition could overflow into the node count only
             // after a GiB or more of refused nodes.
             assert!(start + units <= self.unit_limit, "an insert without a reservation");
+            #[cfg(windows)]
+            self.unit_area.commit(start + units);
             let address = start + usize::from(linked);
             let short = if is_long(value.len()) { LONG } else { value.len() as u16 };
             // SAFETY: the units from `start` lie in the map (checked above) and belong to this call alone. They
@@ -414,6 +448,77 @@ mod native {
         #[inline]
         pub(crate) fn value_slice(self: &Arc<Self>, node: Node) -> Slice {
             self.share(self.value(node))
+        }
+    }
+}
+
+/// Windows charges an anonymous map in full to the machine's memory and page file, and refuses it if they are used up. Each keyspace
+/// has an arena of about three quarters of the memory budget, so a few dozen empty keyspaces could be too many. Reserved addresses
+/// cost nothing until they are committed.
+#[cfg(all(windows, not(loom)))]
+mod reserved {
+    use std::alloc::{Layout, handle_alloc_error};
+    use std::io;
+    use std::ptr::{NonNull, null};
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use windows_sys::Win32::System::Memory::{
+        MEM_COMMIT, MEM_RELEASE, MEM_RESERVE, PAGE_READWRITE, VirtualAlloc, VirtualFree,
+    };
+
+    /// How many bytes are committed ahead, to save system calls.
+    const AHEAD: usize = 256 << 10;
+
+    /// A range of addresses. Only the parts that an [`Area`] has committed may be accessed.
+    pub(super) struct Reserved(NonNull<u8>);
+
+    impl Reserved {
+        pub(super) fn new(bytes: usize) -> io::Result<Reserved> {
+            // SAFETY: the system chooses addresses that are not in use.
+            let start = unsafe { VirtualAlloc(null(), bytes, MEM_RESERVE, PAGE_READWRITE) };
+            NonNull::new(start.cast()).map(Reserved).ok_or_else(io::Error::last_os_error)
+        }
+
+        pub(super) fn start(&mut self) -> NonNull<u8> {
+            self.0
+        }
+    }
+
+    impl Drop for Reserved {
+        fn drop(&mut self) {
+            // SAFETY: this is the start of the reservation, and nothing refers to the memory any more.
+            unsafe { VirtualFree(self.0.as_ptr().cast(), 0, MEM_RELEASE) };
+        }
+    }
+
+    /// An array within a [`Reserved`], which is committed from its front.
+    pub(super) struct Area<T> {
+        start: NonNull<T>,
+        len: usize,
+        committed: AtomicUsize,
+    }
+
+    impl<T> Area<T> {
+        pub(super) fn new(start: NonNull<T>, len: usize) -> Area<T> {
+            Area { start, len, committed: AtomicUsize::new(0) }
+        }
+
+        /// Makes the first `count` items accessible. New ones are zeroed.
+        #[inline]
+        pub(super) fn commit(&self, count: usize) {
+            let from = self.committed.load(Ordering::Acquire);
+            if count > from {
+                self.grow(from, (count + AHEAD / size_of::<T>()).min(self.len));
+            }
+        }
+
+        #[cold]
+        fn grow(&self, from: usize, end: usize) {
+            let (first, bytes) = (self.start.as_ptr().wrapping_add(from), (end - from) * size_of::<T>());
+            // SAFETY: the range is reserved. Pages that are committed already keep their content, so threads may race here.
+            if unsafe { VirtualAlloc(first.cast(), bytes, MEM_COMMIT, PAGE_READWRITE) }.is_null() {
+                handle_alloc_error(Layout::array::<u8>(bytes).unwrap_or(Layout::new::<T>()));
+            }
+            self.committed.fetch_max(end, Ordering::Release);
         }
     }
 }
