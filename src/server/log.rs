@@ -11,7 +11,6 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -51,7 +50,11 @@ impl Drop for Log {
 pub(crate) fn start(level: Level) -> io::Result<Log> {
     let queue = Queue::default();
     // The standard library's handle is not used, because its lock would be held while a write blocks.
-    if let Ok(owned) = io::stderr().as_fd().try_clone_to_owned() {
+    #[cfg(unix)]
+    let output = std::os::fd::AsFd::as_fd(&io::stderr()).try_clone_to_owned();
+    #[cfg(windows)]
+    let output = std::os::windows::io::AsHandle::as_handle(&io::stderr()).try_clone_to_owned();
+    if let Ok(owned) = output {
         let writer = queue.clone();
         std::thread::Builder::new()
             .name("esker-log".to_owned())

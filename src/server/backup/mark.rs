@@ -11,8 +11,9 @@
 
 use super::protocol::Announcement;
 use crate::server::Server;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use esker::{Env as _, LocalEnv};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -74,9 +75,9 @@ impl Mark {
         text.extend(self.through.iter().map(|address| format!("through {address}\n")));
         change(server, "write", |path| {
             let temporary = path.with_extension("new");
-            let mut file = File::create(&temporary)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
+            let file = LocalEnv.create(&temporary)?;
+            file.append(text.as_bytes())?;
+            file.sync()?;
             fs::rename(&temporary, path)
         })
     }
@@ -93,7 +94,7 @@ impl Mark {
 fn change(server: &Server, action: &str, work: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), String> {
     let data = &server.config.data;
     let path = data.join(FILE);
-    let changed = tokio::task::block_in_place(|| work(&path).and_then(|()| File::open(data)?.sync_all()));
+    let changed = tokio::task::block_in_place(|| work(&path).and_then(|()| LocalEnv.sync_dir(data)));
     server.is_restoring.store(path.exists(), Ordering::Relaxed);
     changed.map_err(|error| format!("the node cannot {action} {}: {error}", path.display()))
 }

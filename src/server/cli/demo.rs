@@ -3,12 +3,12 @@
 use super::failure::{Failure, Outcome, RunResult};
 use super::output::{finish_with, say};
 use crate::demo::{DemoError, Nodes, run_scenario};
+use crate::runtime::Signals;
 use clap::Args;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
 /// Use an embedded store; then start a cluster of real processes on this machine, kill a node under load, and bring it back.
@@ -60,9 +60,7 @@ impl Demo {
         let (result, end) = oneshot::channel();
         let teller = nodes.clone();
         runtime.block_on(async {
-            let mut interrupt = signal(SignalKind::interrupt()).map_err(no_system)?;
-            let mut terminate = signal(SignalKind::terminate()).map_err(no_system)?;
-            let mut hangup = signal(SignalKind::hangup()).map_err(no_system)?;
+            let mut signals = Signals::listen().map_err(no_system)?;
             let telling = move || drop(result.send(run_scenario(&teller)));
             std::thread::Builder::new().spawn(telling).map_err(no_system)?;
             tokio::select! {
@@ -72,9 +70,7 @@ impl Demo {
                     Ok(Err(DemoError::Output(error))) => Err(Failure::output(&error)),
                     Err(_) => Err(Failure::new("the demonstration ended unexpectedly; run it again")),
                 },
-                _ = interrupt.recv() => Ok(interrupted()),
-                _ = terminate.recv() => Ok(interrupted()),
-                _ = hangup.recv() => Ok(interrupted()),
+                _ = signals.next() => Ok(interrupted()),
             }
         })
     }
@@ -88,10 +84,11 @@ impl Demo {
             };
             return finish_with(format!("\n{kept} `esker demo --keep` leaves them running."));
         }
-        let pids: Vec<String> = nodes.keep().iter().map(u32::to_string).collect();
+        let (kill, before_pid) = if cfg!(windows) { ("taskkill /F", "/PID ") } else { ("kill", "") };
+        let pids: Vec<String> = nodes.keep().iter().map(|pid| format!("{before_pid}{pid}")).collect();
         finish_with(format!(
             "\nThe nodes run on, with their data and logs in {}.\n\n   redis-cli -p {} GET U+01F600\n   redis-cli -p {} EK.GET cart\n   \
-             {} cluster status --at 127.0.0.1:{}\n\nStop them:  kill {}",
+             {} cluster status --at 127.0.0.1:{}\n\nStop them:  {kill} {}",
             dir.display(),
             first.resp,
             first.resp,

@@ -212,23 +212,21 @@ fn clients_section(server: &Server, text: &mut String) {
     );
 }
 
-/// Resident memory of the process, as Linux reports it.
-fn resident_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.and_then(|rest| rest.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
-    kib.unwrap_or(0) * 1024
+/// Resident memory of the process, as Linux reports it. `None` on other systems.
+fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()? * 1024)
 }
 
 fn memory_section(server: &Server, text: &mut String) {
     let stats = server.served_db().stats();
     let used = stats.memtable_bytes + stats.sealed_bytes + stats.cache_bytes + stats.open_table_bytes;
     let used = server.served_db().memory_usage().map_or(used, |usage| usage.used_bytes);
+    let resident = resident_bytes().map(|bytes| format!("used_memory_rss:{bytes}\r\n")).unwrap_or_default();
     let _ = write!(
         text,
-        "used_memory:{used}\r\nused_memory_rss:{}\r\nmaxmemory:{}\r\nmaxmemory_policy:{}\r\n\
-         memory_budget:{}\r\n",
-        resident_bytes(),
+        "used_memory:{used}\r\n{resident}maxmemory:{}\r\nmaxmemory_policy:{}\r\nmemory_budget:{}\r\n",
         server.config.maxmemory,
         show_policy(server.config.maxmemory_policy),
         server.config.memory_budget

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::net::TcpListener;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -94,12 +93,8 @@ impl Nodes {
         if node > 0 {
             command.arg(format!("--join=127.0.0.1:{}", first.peer));
         }
-        // Put the node in its own process group, so that Ctrl-C reaches only the demo. The demo then stops the nodes.
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().map_err(error_text)?)
-            .stderr(log)
-            .process_group(0);
+        detach(&mut command);
+        command.stdin(Stdio::null()).stdout(log.try_clone().map_err(error_text)?).stderr(log);
         running.children.insert(node, command.spawn().map_err(error_text)?);
         Ok(())
     }
@@ -174,6 +169,19 @@ impl Drop for Nodes {
     fn drop(&mut self) {
         self.end();
     }
+}
+
+/// Puts a node in its own process group, so that Ctrl-C reaches only the demo. The demo then stops the nodes.
+#[cfg(unix)]
+fn detach(node: &mut Command) {
+    std::os::unix::process::CommandExt::process_group(node, 0);
+}
+
+/// Gives a node no console, so that Ctrl-C reaches only the demo, and a kept node outlives the window.
+#[cfg(windows)]
+fn detach(node: &mut Command) {
+    const DETACHED_PROCESS: u32 = 8;
+    std::os::windows::process::CommandExt::creation_flags(node, DETACHED_PROCESS);
 }
 
 fn last_line(log: &Path) -> String {

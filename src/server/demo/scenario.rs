@@ -181,7 +181,8 @@ impl Scenario<'_> {
     /// Kills a node while clients write and read. Returns the pairs that were acknowledged in the meantime.
     fn outage(&mut self, keys: &Arc<Vec<String>>) -> StepResult<Vec<(String, String)>> {
         let victim = VICTIM + 1;
-        self.say.step(&format!("Node {victim} is killed with SIGKILL, while two clients write and read"))?;
+        let means = if cfg!(windows) { "TerminateProcess" } else { "SIGKILL" };
+        self.say.step(&format!("Node {victim} is killed with {means}, while two clients write and read"))?;
         let traffic = LoadClients::start(&[self.resp(0), self.resp(2)], keys)
             .map_err(|error| format!("the clients cannot begin: {error}"))?;
         for second in 1..=BEFORE {

@@ -11,7 +11,7 @@ use super::port::Reply;
 use crate::backup::protocol::{Listing, PIECE_BYTES, checksum, state_to_text};
 use crate::backup::unfinished_restore;
 use std::fs::File;
-use std::os::unix::fs::FileExt as _;
+use std::io::{Read as _, Seek as _, SeekFrom};
 use tokio::task::block_in_place;
 use tonic::codegen::http::StatusCode;
 
@@ -69,7 +69,12 @@ fn piece(Call { checkpoints, query, .. }: Call) -> Result<Vec<u8>, Refused> {
         (StatusCode::GONE, why.to_owned())
     })?;
     let mut bytes = vec![0; length as usize];
-    block_in_place(|| File::open(&path)?.read_exact_at(&mut bytes, offset))
+    let read = || {
+        let mut file = File::open(&path)?;
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_exact(&mut bytes)
+    };
+    block_in_place(read)
         .map_err(|error| conflict(format!("the node cannot read {}: {error}", path.display())))?;
     Ok(bytes)
 }

@@ -1,7 +1,5 @@
 //! Machine statistics: the size and free space of a file system, and the CPU count and CPU time of this process.
 
-use rustix::fs::statvfs;
-use rustix::time::{ClockId, clock_gettime};
 use std::path::Path;
 
 /// A file system.
@@ -14,16 +12,31 @@ pub(super) struct FileSystem {
 }
 
 /// The file system of a path. `None` if the path does not exist.
+#[cfg(unix)]
 pub(super) fn file_system(path: &Path) -> Option<FileSystem> {
-    let found = statvfs(path).ok()?;
+    let found = rustix::fs::statvfs(path).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
     Some(FileSystem { size: bytes(found.f_blocks), free: bytes(found.f_bavail) })
 }
 
+/// The file system of a path. `None` if the path does not exist.
+#[cfg(windows)]
+pub(super) fn file_system(path: &Path) -> Option<FileSystem> {
+    let found = fs4::statvfs(path.canonicalize().ok()?).ok()?;
+    Some(FileSystem { size: found.total_space(), free: found.available_space() })
+}
+
 /// The processor time that all threads of this process have used, in seconds.
+#[cfg(unix)]
 pub(super) fn processor_seconds() -> f64 {
-    let used = clock_gettime(ClockId::ProcessCPUTime);
+    let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
+}
+
+/// The processor time that all threads of this process have used, in seconds.
+#[cfg(windows)]
+pub(super) fn processor_seconds() -> f64 {
+    cpu_time::ProcessTime::try_now().map_or(f64::NAN, |used| used.as_duration().as_secs_f64())
 }
 
 /// How many processors the process may use: those of the machine, or fewer under the limit of its control group. A CPU request

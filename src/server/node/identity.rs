@@ -12,7 +12,6 @@ use esker_cluster::store::{Continuity, OpenError, Store, StoreConfig};
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -70,5 +69,9 @@ fn born(directory: &Path) -> u64 {
 }
 
 fn fingerprint(directory: &Path) -> io::Result<u64> {
-    Ok(xxh3_64(&fs::metadata(directory)?.ino().to_le_bytes()))
+    #[cfg(unix)]
+    let inode = std::os::unix::fs::MetadataExt::ino(&fs::metadata(directory)?);
+    #[cfg(windows)]
+    let inode = winapi_util::file::information(winapi_util::Handle::from_path_any(directory)?)?.file_index();
+    Ok(xxh3_64(&inode.to_le_bytes()))
 }

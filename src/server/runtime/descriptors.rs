@@ -4,7 +4,7 @@
 //! a reserve for the store.
 
 use crate::{http, rpc};
-use rustix::process::{Resource, getrlimit, setrlimit};
+use esker::{Env as _, LocalEnv};
 
 /// The number of file descriptors reserved for the store and for HTTP and gRPC connections. 1024 of them are for tables that are
 /// read with `pread`.
@@ -12,16 +12,23 @@ const RESERVE: u64 = 1024 + 512 + (http::CONNECTIONS + rpc::CONNECTIONS) as u64;
 
 /// Raises the process's limit as far as needed and possible. Returns how many connections are possible, at most `wanted`.
 pub(super) fn available_connections(wanted: usize) -> usize {
-    let mut limit = getrlimit(Resource::Nofile);
-    let needed = wanted as u64 + RESERVE;
-    if limit.current.is_some_and(|current| current < needed) {
-        let mut raised = limit;
-        raised.current = Some(limit.maximum.map_or(needed, |maximum| maximum.min(needed)));
-        if setrlimit(Resource::Nofile, raised).is_ok() {
-            limit = raised;
+    #[cfg(unix)]
+    raise_limit(wanted as u64 + RESERVE);
+    LocalEnv.file_limit().map_or(wanted, |limit| connections_within(limit, wanted))
+}
+
+#[cfg(unix)]
+fn raise_limit(needed: u64) {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    /// macOS reports no maximum, but may refuse more than this (setrlimit(2)). Its default is 256.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current: Some(current), maximum } = getrlimit(Resource::Nofile) else { return };
+    let most = maximum.map_or(needed, |maximum| maximum.min(needed));
+    for files in [most, most.min(OPEN_MAX)] {
+        if files <= current || setrlimit(Resource::Nofile, Rlimit { current: Some(files), maximum }).is_ok() {
+            return;
         }
     }
-    limit.current.map_or(wanted, |current| connections_within(current, wanted))
 }
 
 /// Warns if fewer connections are possible than wanted.

@@ -58,8 +58,9 @@ fn cannot_listen(option: &str, address: &str, source: io::Error) -> String {
 
 fn bound(address: SocketAddr) -> io::Result<(TcpSocket, SocketAddr)> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    // Allows binding the port after a restart, while old connections are still closing.
-    socket.set_reuseaddr(true)?;
+    // Allows binding the port after a restart, while old connections are still closing. Windows allows that anyway, and there
+    // the option would let this server bind a port on which another one listens.
+    socket.set_reuseaddr(cfg!(unix))?;
     socket.bind(address)?;
     let at = socket.local_addr()?;
     Ok((socket, at))

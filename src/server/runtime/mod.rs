@@ -24,7 +24,7 @@ use crate::{health, http, log, node, resp, rpc, tasks};
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{OpenError, StoreConfig};
 use listener::ReservedAddress;
-use signals::Signals;
+pub(crate) use signals::Signals;
 use std::io;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};

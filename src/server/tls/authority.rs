@@ -6,6 +6,7 @@
 use super::connect::host_of;
 use super::credentials::Credentials;
 use super::files::{Contents, TlsFiles};
+use esker::{Env as _, LocalEnv};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
@@ -13,7 +14,6 @@ use rcgen::{
 use rustls::pki_types::ServerName;
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -158,14 +158,19 @@ fn signed(certificate: Result<Certificate, rcgen::Error>) -> Result<Certificate,
     certificate.map_err(|e| format!("cannot sign the certificate: {e}"))
 }
 
-/// Replaces a file atomically, so that a node never reads a partly written file.
+/// Replaces a file atomically, so that a node never reads a partly written file. Windows has no modes: there the file inherits
+/// the permissions of its directory.
+#[cfg_attr(windows, expect(unused_variables))]
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let unfinished = path.with_extension("tmp");
     let _ = fs::remove_file(&unfinished);
     let written = || {
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&unfinished)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
+        let mut options = OpenOptions::new();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
+        options.write(true).create_new(true).open(&unfinished)?.write_all(text.as_bytes())?;
+        // This keeps the length, and syncs the file in a way that every file system has.
+        LocalEnv.truncate(&unfinished, text.len() as u64)?;
         fs::rename(&unfinished, path)
     };
     written().map_err(|e| cannot("write", path, &e))
