@@ -6,6 +6,7 @@ use esker::{
     CompactionStrategy, Db, Durability, Error, Event, Eviction, Fold, Folded, Keyspace, KeyspaceOptions,
     Shadow, WriteBatch, WriteOptions,
 };
+#[cfg(target_os = "linux")]
 use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -4,6 +4,8 @@
 //! everything back at QUORUM. By default each fault happens once and briefly. With `ESKER_CLUSTER_FULL=1`, the tests run longer,
 //! with more nodes and repetitions. `ESKER_CLUSTER_HISTORY=DIR` keeps the recorded histories.
 
+// The tests stop and pause nodes by signals.
+#![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod adopting;

@@ -106,6 +106,7 @@ fn secured_as_documented(tls: &Path) -> Cluster {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
 fn the_documented_commands_secure_a_cluster() {
     let scratch = tempfile::tempdir().unwrap();
     let (tls, began) = (scratch.path().join("tls"), Instant::now());

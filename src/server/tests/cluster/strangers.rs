@@ -247,6 +247,7 @@ fn only_messages_of_nodes_need_a_certificate() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs several loopback addresses")]
 fn a_name_that_the_certificate_lacks_is_named() {
     let cluster = secured(1);
     let tls = cluster.scratch.path().join("tls");

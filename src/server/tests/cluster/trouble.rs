@@ -25,6 +25,7 @@ fn throw(at: SocketAddr, bytes: &[u8]) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn garbage_on_every_port() {
     let mut cluster = Cluster::start(3);
     assert_eq!(cluster.nodes[0].say("SET key value").unwrap().text(), "OK");
@@ -66,6 +67,7 @@ fn pairs_that_are_too_large() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn idle_connections() {
     let wanted = if is_full() { 10_000 } else { 300 };
     let cluster = Cluster::start_with(3, &["--max-clients", "20000"]);
@@ -94,6 +96,7 @@ fn idle_connections() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_client_that_reads_nothing() {
     let cluster = Cluster::start(3);
     let node = &cluster.nodes[0];

@@ -39,7 +39,7 @@ fn the_demonstration_loses_a_node_and_nothing_else() {
         "GRINNING FACE",
         "two siblings",
         "GET cart   milk, eggs, bread",
-        "killed with SIGKILL",
+        "Node 2 is killed with",
         "0 hints wait for it",
         "Nothing that was acknowledged was lost.",
     ] {
@@ -80,6 +80,7 @@ fn begun(scratch: &Scratch) -> (std::process::Child, BufReader<std::process::Chi
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs signals")]
 fn an_interrupted_demonstration_leaves_nothing_behind() {
     let scratch = Scratch::new();
     let (mut child, _out, ports) = begun(&scratch);
@@ -97,6 +98,7 @@ fn an_interrupted_demonstration_leaves_nothing_behind() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs signals")]
 fn a_demonstration_that_is_interrupted_while_the_embedded_store_writes_leaves_nothing_behind() {
     let scratch = Scratch::new();
     let mut child = command(&["demo"]).env("TMPDIR", scratch.dir.path()).spawn().unwrap();

@@ -255,6 +255,7 @@ fn files_that_are_not_text_are_refused() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs ulimit -v")]
 fn an_endless_line_is_refused_within_a_limit_of_memory() {
     let scratch = Scratch::new();
     let script = r#"ulimit -v 1000000; tr '\0' a </dev/zero | "$0" load --db "$1" -"#;

@@ -49,8 +49,11 @@ impl Node {
         Node::start_at(&self.dir, &[&self.resp, &self.peer, &self.http], arguments)
     }
 
-    /// Stops the node with SIGTERM, and waits until it has ended.
+    /// Stops the node with SIGTERM, and waits until it has ended. Windows has no such signal, so there the drop kills it.
     pub(crate) fn stop(mut self) {
+        if cfg!(windows) {
+            return;
+        }
         signal("TERM", self.child.id());
         assert!(self.child.wait().unwrap().success());
     }

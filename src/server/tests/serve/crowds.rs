@@ -7,6 +7,7 @@ use std::time::Duration;
 
 /// `ESKER_IDLE` sets the number of connections, which is 300 by default.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn idle_connections_cost_little() {
     let count: usize = std::env::var("ESKER_IDLE").map_or(300, |n| n.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
@@ -28,6 +29,7 @@ fn idle_connections_cost_little() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_client_that_reads_no_replies_is_disconnected() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &["--durability", "buffered", "--client-write-timeout", "500ms"]);

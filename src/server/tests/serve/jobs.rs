@@ -208,6 +208,7 @@ fn ticks(server: &Server) -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn edits_in_a_script_cost_no_more_on_a_long_value() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(

@@ -1,5 +1,7 @@
 //! Tests of `esker serve` with real processes and sockets.
 
+// The tests stop servers by signals.
+#![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod access;

@@ -75,6 +75,7 @@ fn a_slow_reader_of_the_log_does_not_block() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 fn a_log_on_a_full_disk_does_not_block() {
     let dir = tempfile::tempdir().unwrap();
     let full = File::options().write(true).open("/dev/full").unwrap();
