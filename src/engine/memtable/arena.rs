@@ -1,8 +1,7 @@
 //! [`Arena`]: the memory of a memtable, with the nodes and blocks in it.
 //!
 //! The arena is one anonymous memory map. The operating system zeroes each page on its first use. The global allocator
-//! might have to zero all memory up front, and an empty memtable would then take as much memory as a full one. On Windows the
-//! arena only reserves addresses, and commits their pages as it fills.
+//! might have to zero all memory up front, and an empty memtable would then take as much memory as a full one.
 //!
 //! A *node* holds one entry. A *block* is a part of the tree that indexes the nodes. Blocks and nodes are allocated from
 //! the front of their areas, and freed only with the whole arena. Nodes are addressed in units of four bytes, so that 32
@@ -452,9 +451,8 @@ mod native {
     }
 }
 
-/// Windows charges an anonymous map in full to the machine's memory and page file, and refuses it if they are used up. Each keyspace
-/// has an arena of about three quarters of the memory budget, so a few dozen empty keyspaces could be too many. Reserved addresses
-/// cost nothing until they are committed.
+/// Windows charges an anonymous map in full to the memory and the page file: about three quarters of the memory budget for each
+/// keyspace, even an empty one. So there the arena only reserves addresses, and commits their pages as it fills.
 #[cfg(all(windows, not(loom)))]
 mod reserved {
     use std::alloc::{Layout, handle_alloc_error};
