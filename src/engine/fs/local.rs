@@ -350,6 +350,7 @@ mod tests {
             assert!(db.contains_key("4999").unwrap() && db.contains_key("in the log").unwrap());
             assert!(db.verify().unwrap().problems.is_empty());
             db.close().unwrap();
+            crate::Db::destroy(at(name)).unwrap();
         }
     }
 
@@ -364,10 +365,11 @@ mod tests {
     }
 
     #[test]
-    fn a_locked_store_lets_nobody_in() {
+    fn a_locked_store_lets_nobody_in_whatever_happens_to_its_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("LOCK");
         let writer = LocalEnv.lock(&path, LockMode::Exclusive).unwrap();
+        assert_eq!(fs::remove_file(&path).is_err(), cfg!(windows));
         for mode in [LockMode::Exclusive, LockMode::Shared] {
             assert_eq!(LocalEnv.lock(&path, mode).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         }

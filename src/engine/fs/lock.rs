@@ -2,7 +2,8 @@
 //!
 //! The store locks two things: the file `LOCK`, which every version of Esker locks, and the directory. The file
 //! alone is not enough, because somebody may remove it, and the next process would then create and lock a new
-//! one. Where directories cannot be locked, [`DirLock::check`] notices that the file was replaced.
+//! one. Where directories cannot be locked, [`DirLock::check`] notices that the file was replaced. On Windows, nobody can remove the
+//! file while the store has it open.
 //!
 //! An advisory lock (flock(2)) belongs to an open file description, not to a process. So a second attempt to lock the store fails
 //! even within the same process, and the lock ends when its process dies. But a forked child inherits the open file and its lock,
@@ -38,7 +39,7 @@ impl Identity {
         Identity { device: found.dev(), inode: found.ino() }
     }
 
-    /// On these systems a file that is open keeps its name, so there is nothing to compare.
+    /// On Windows the open file `LOCK` keeps its name, so there is nothing to compare.
     #[cfg(not(unix))]
     pub(super) fn of(_found: &Metadata) -> Identity {
         Identity { device: 0, inode: 0 }
@@ -198,12 +199,20 @@ impl ByPath {
 #[cfg(not(target_os = "linux"))]
 impl LockDir for ByPath {
     fn open(&self, path: &Path, mode: LockMode) -> io::Result<File> {
+        let mut options = File::options();
+        // The standard library would also let others remove or rename the file.
+        #[cfg(windows)]
+        {
+            use windows_sys::Win32::Storage::FileSystem::{FILE_SHARE_READ, FILE_SHARE_WRITE};
+            std::os::windows::fs::OpenOptionsExt::share_mode(
+                &mut options,
+                FILE_SHARE_READ | FILE_SHARE_WRITE,
+            );
+        }
         match mode {
             // Not truncated: another process may hold the file.
-            LockMode::Exclusive => {
-                std::fs::OpenOptions::new().write(true).create(true).truncate(false).open(path)
-            }
-            LockMode::Shared => File::open(path),
+            LockMode::Exclusive => options.write(true).create(true).truncate(false).open(path),
+            LockMode::Shared => options.read(true).open(path),
         }
     }
 

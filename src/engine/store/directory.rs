@@ -150,6 +150,9 @@ pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     // destroyed again.
     fs::remove_if_there(env.as_ref(), &FileName::Current.path(dir))?;
     env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
+    // Windows does not remove the lock's file while it is open. Without CURRENT, nobody can open the store any more.
+    #[cfg(windows)]
+    drop(_lock);
     env.remove_dir_all(dir).map_err(|error| Error::io(dir, "remove", error))
 }
 
