@@ -14,8 +14,12 @@ impl ReadState {
     /// The writes, less twice the deletes: a delete is no key, and ends one.
     pub(crate) fn approximate_len(&self) -> u64 {
         let tables = self.slots().map(|(_, slot)| (slot.meta().entries, slot.meta().deletes));
-        let memtables =
-            self.memtables().map(|mem| (mem.entries(), mem.deletes() - mem.expiring().min(mem.deletes())));
+        let memtables = self.memtables().map(|mem| {
+            (
+                mem.entries().saturating_sub(mem.range_delete_count()),
+                mem.deletes().saturating_sub(mem.expiring()),
+            )
+        });
         let (entries, deletes) =
             tables.chain(memtables).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
         entries.saturating_sub(2 * deletes)
