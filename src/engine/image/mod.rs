@@ -73,12 +73,15 @@ impl Image {
         self.held(path).map(|held| held.bytes)
     }
 
+    fn table_number(&self, path: &Path) -> Option<u64> {
+        match FileName::parse(self.name(path)?)? {
+            FileName::Table(number) | FileName::TableTmp(number) => Some(number),
+            _ => None,
+        }
+    }
+
     fn held(&self, path: &Path) -> Option<HeldTable> {
-        let (FileName::Table(number) | FileName::TableTmp(number)) = FileName::parse(self.name(path)?)?
-        else {
-            return None;
-        };
-        std_lock(&self.tables).get(&number).cloned()
+        std_lock(&self.tables).get(&self.table_number(path)?).cloned()
     }
 
     /// The file at `path`, if it is one that changes: a log, or a file that is replaced.
@@ -133,6 +136,8 @@ impl Env for Image {
     fn file_len(&self, path: &Path) -> io::Result<u64> {
         match self.table(path).map(Ok).or_else(|| self.changing(path)) {
             Some(file) => file.map(|file| file.len()),
+            // A listing can miss a table that is being renamed. Recovery must miss it too, because nothing keeps that file.
+            None if self.table_number(path).is_some() => Err(io::ErrorKind::NotFound.into()),
             None => self.env.file_len(path),
         }
     }
@@ -173,5 +178,23 @@ impl Env for Image {
 impl fmt::Debug for Image {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Image").field("dir", &self.dir).finish_non_exhaustive()
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+    use crate::fs::LocalEnv;
+
+    #[test]
+    fn a_table_that_the_listing_has_missed_is_missing() {
+        let dir = tempfile::tempdir().unwrap();
+        let image = Image::new(Arc::new(LocalEnv), dir.path(), TableIo::Pread);
+        let table = FileName::Table(7).path(dir.path());
+        image.advance(|| Ok(())).unwrap();
+        std::fs::write(&table, "table").unwrap();
+        assert_eq!(image.file_len(&table).unwrap_err().kind(), io::ErrorKind::NotFound);
+        image.advance(|| Ok(())).unwrap();
+        assert_eq!(image.file_len(&table).unwrap(), 5);
     }
 }
