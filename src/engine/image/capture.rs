@@ -48,6 +48,12 @@ impl Listing {
     }
 }
 
+/// Whether a file could not be opened because it is gone. Windows denies access to a removed file that is still open elsewhere.
+fn is_removed(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound
+        || cfg!(windows) && error.kind() == io::ErrorKind::PermissionDenied
+}
+
 impl Image {
     /// Moves the image to the present, and calls `load` on it. If that fails, the image stays where it was.
     pub(crate) fn advance<T>(&self, mut load: impl FnMut() -> Result<T>) -> Result<T> {
@@ -109,7 +115,7 @@ impl Image {
                 _ => Ok(()),
             };
             match held {
-                Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
+                Err(Error::Io { source, .. }) if is_removed(&source) => {}
                 held => held.map(|()| listing.names.push(name))?,
             }
         }

@@ -78,7 +78,7 @@ impl Mark {
             let file = LocalEnv.create(&temporary)?;
             file.append(text.as_bytes())?;
             file.sync()?;
-            fs::rename(&temporary, path)
+            LocalEnv.rename(&temporary, path)
         })
     }
 

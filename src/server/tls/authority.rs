@@ -168,10 +168,15 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
         let mut options = OpenOptions::new();
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
-        options.write(true).create_new(true).open(&unfinished)?.write_all(text.as_bytes())?;
-        // This keeps the length, and syncs the file in a way that every file system has.
-        LocalEnv.truncate(&unfinished, text.len() as u64)?;
-        fs::rename(&unfinished, path)
+        let mut file = options.write(true).create_new(true).open(&unfinished)?;
+        file.write_all(text.as_bytes())?;
+        match cfg!(target_vendor = "apple") {
+            // This keeps the length, and syncs the file also on volumes that lack `F_FULLFSYNC`.
+            true => LocalEnv.truncate(&unfinished, text.len() as u64)?,
+            false => file.sync_all()?,
+        }
+        drop(file);
+        LocalEnv.rename(&unfinished, path)
     };
     written().map_err(|e| cannot("write", path, &e))
 }
