@@ -189,6 +189,7 @@ pub(crate) fn oldest_seqno(trailer: Trailer, stored: &[u8]) -> SeqNo {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

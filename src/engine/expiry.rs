@@ -142,6 +142,7 @@ impl ExpiryTally {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -24,6 +24,8 @@
 //! | copy, back up, check and repair a store | [`Db::checkpoint`], [`Db::backup`], [`Db::verify`], [`tools`] |
 
 #![deny(unsafe_code)]
+// A build for loom leaves out the other tests, which would take most of its time. Their helpers remain.
+#![cfg_attr(loom, allow(dead_code, unused_imports))]
 
 mod api;
 mod background;

@@ -132,6 +132,7 @@ pub(crate) struct WriteMetrics {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -87,6 +87,7 @@ fn sources() -> Vec<(String, String)> {
 fn production(text: &str) -> &str {
     let test = [
         "\n#[cfg(test)]\nmod tests {",
+        "\n#[cfg(test)]\n#[cfg(not(loom))]\nmod tests {",
         "\n#[cfg(all(test, not(loom)))]\nmod",
         "\n#[cfg(all(test, loom))]\nmod",
     ];

@@ -88,6 +88,7 @@ fn note_stored_expiries(core: &Core, keyspace: &KeyspaceState) -> Result<u64> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use crate::fs::simulated::SimEnv;

@@ -125,6 +125,7 @@ pub(super) fn touches(op: &Op<'_>, prefix: &[u8]) -> bool {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use esker_table::Kind;

@@ -42,6 +42,7 @@ pub(crate) mod split;
 
 #[cfg(not(loom))]
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;
 
 pub(crate) use collapse::{Fate, Lookup, Sink};

@@ -56,6 +56,7 @@ impl Splitter {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::picker::sketch::table;
     use super::*;

@@ -108,6 +108,7 @@ fn installed(meminfo: &str) -> Option<u64> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -117,6 +117,7 @@ impl std::fmt::Display for FileName {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

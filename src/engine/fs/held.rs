@@ -277,6 +277,7 @@ impl Env for HeldEnv {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::resolved::ResolvedEnv;
     use super::*;

@@ -255,6 +255,7 @@ impl WritableFile for LocalFile {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -235,6 +235,7 @@ impl WritableFile for MappedLog {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use std::fs::{self, OpenOptions};

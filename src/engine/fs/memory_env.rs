@@ -246,6 +246,7 @@ impl fmt::Debug for MemoryFile {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -162,6 +162,7 @@ impl Drop for Seat<'_> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use std::os::unix::fs::FileExt;

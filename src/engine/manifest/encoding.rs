@@ -482,4 +482,5 @@ impl<'a> Fields<'a> {
 mod keyspace_options;
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

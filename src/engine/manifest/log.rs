@@ -265,4 +265,5 @@ pub(crate) fn exists(env: &dyn Env, dir: &Path) -> Result<bool> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

@@ -475,7 +475,9 @@ fn publish(env: &dyn Env, dir: &Path, file: DataFile<'_>) -> Result<()> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod crash_tests;

@@ -62,6 +62,7 @@ impl Stamp {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

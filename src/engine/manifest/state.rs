@@ -270,6 +270,7 @@ impl StoreState {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::file_meta::Reclaim;
     use super::super::file_meta::tests::guarded;

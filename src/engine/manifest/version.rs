@@ -251,6 +251,7 @@ fn check_table(meta: &FileMeta) -> Result<(), String> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::file_meta::tests::table;
     use super::*;

@@ -96,6 +96,7 @@ impl Operands {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use crate::operator::Append;

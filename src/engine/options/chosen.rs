@@ -117,6 +117,7 @@ fn by_level<T: fmt::Display>(choices: &ByLevel<T>) -> String {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -55,6 +55,7 @@ impl<T> Clone for Lent<T> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -106,6 +106,7 @@ impl Bounds {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -62,6 +62,7 @@ macro_rules! key_ranges {
 key_ranges!(Range<K>, RangeFrom<K>, RangeTo<K>, RangeInclusive<K>, RangeToInclusive<K>, (Bound<K>, Bound<K>),);
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use esker_table::Slice;

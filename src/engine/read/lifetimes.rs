@@ -236,6 +236,7 @@ impl Lifetimes {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

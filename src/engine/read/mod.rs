@@ -49,4 +49,5 @@ pub(crate) use snapshot_list::{Shown, SnapshotGuard, SnapshotList};
 pub(crate) use source::Source;
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

@@ -46,6 +46,7 @@ pub(super) fn simultaneous(visible: impl Fn() -> SeqNo, clock: impl Fn() -> u64)
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use std::cell::Cell;

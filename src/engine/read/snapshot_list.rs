@@ -164,6 +164,7 @@ impl Drop for SnapshotGuard {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -466,4 +466,5 @@ impl RecordHeader {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

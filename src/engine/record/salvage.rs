@@ -97,6 +97,7 @@ impl Salvage {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::{LogHeader, append_record, encode_header};
     use super::*;

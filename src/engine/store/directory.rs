@@ -265,6 +265,7 @@ impl Directory {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use crate::Db;

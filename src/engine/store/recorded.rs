@@ -341,4 +341,5 @@ fn check_writable(registry: &FormatRegistry, name: &str, options: &KeyspaceOptio
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

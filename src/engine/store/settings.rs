@@ -155,6 +155,7 @@ pub(super) fn cache_bytes(budget: usize, sealed: usize) -> u64 {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

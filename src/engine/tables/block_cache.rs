@@ -169,6 +169,7 @@ impl BlockCache for CachedBlocks {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -154,6 +154,7 @@ impl Prefix {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -26,4 +26,5 @@ pub(crate) use value_tables::ValueTables;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

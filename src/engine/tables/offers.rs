@@ -44,6 +44,7 @@ impl RecentOffers {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

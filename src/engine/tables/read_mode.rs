@@ -168,6 +168,7 @@ impl ByteSource for TableFile {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
     use crate::fs::LocalEnv;

@@ -414,4 +414,5 @@ fn open_file(env: &dyn Env, path: &Path) -> Result<Arc<dyn ByteSource>> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

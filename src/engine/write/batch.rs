@@ -519,6 +519,7 @@ pub(crate) fn decode_payload(payload: &[u8]) -> Option<(SeqNo, Ops<'_>)> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

@@ -122,6 +122,7 @@ impl Workers {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

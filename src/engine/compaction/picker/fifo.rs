@@ -44,6 +44,7 @@ fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::Choice;
     use super::super::sketch::{Sketch, table};

@@ -86,6 +86,7 @@ pub(super) fn deletes_much(Leveled { version, shape, .. }: &Leveled<'_>) -> bool
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::leveled::debt;
     use super::super::sketch::{Sketch, leveled, numbers, table};

@@ -313,6 +313,7 @@ impl<'a> Leveled<'a> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;

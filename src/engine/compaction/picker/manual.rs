@@ -107,6 +107,7 @@ impl ManualPlan {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::sketch::{Sketch, table};
     use super::*;

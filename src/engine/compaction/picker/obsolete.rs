@@ -66,6 +66,7 @@ fn is_covered(fragments: &Fragments, table: &FileMeta, snapshots: &[SeqNo]) -> b
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::Choice;
     use super::super::sketch::{Sketch, table};

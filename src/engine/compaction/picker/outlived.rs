@@ -33,6 +33,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::Choice;
     use super::super::sketch::{Sketch, table};

@@ -112,6 +112,7 @@ fn l0_hides_much(version: &Version, context: &PickContext<'_>) -> bool {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;

@@ -46,6 +46,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;

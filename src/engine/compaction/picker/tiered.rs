@@ -138,6 +138,7 @@ fn place(runs: &[InputRun], range: &Range<usize>) -> (usize, u64) {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::super::sketch::{Sketch, table};
     use super::*;

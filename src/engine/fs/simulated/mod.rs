@@ -435,4 +435,5 @@ impl Env for SimEnv {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

@@ -146,6 +146,7 @@ fn worth_keeping(pieces: &[Stored], len: u64) -> usize {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::*;
 

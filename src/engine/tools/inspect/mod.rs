@@ -386,4 +386,5 @@ fn inspect_table(
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;

@@ -357,4 +357,5 @@ impl<'a> Repair<'a> {
 }
 
 #[cfg(test)]
+#[cfg(not(loom))]
 mod tests;
