@@ -18,9 +18,9 @@ impl FormatId {
     pub const BLOCK: FormatId = FormatId(1);
     /// `plain`, uncompressed, made for mapped files.
     pub const PLAIN: FormatId = FormatId(2);
-    /// Reserved for LevelDB's tables.
+    /// `leveldb`, LevelDB's tables.
     pub const LEVELDB: FormatId = FormatId(3);
-    /// Reserved for RocksDB's block-based tables.
+    /// `rocksdb`, RocksDB's block-based tables.
     pub const ROCKSDB: FormatId = FormatId(4);
     /// `dict`, the default format, which compresses each value by itself.
     pub const DICT: FormatId = FormatId(5);

@@ -10,7 +10,8 @@
 //! ```
 
 use crate::codec::varint::{self, Reader};
-use crate::{RangeTombstone, Result, SeqNo, TableError, Trailer, key::Kind};
+use crate::{RangeTombstone, ReadOptions, Result, Run, SeqNo, TableError, TableReader, Trailer, key::Kind};
+use std::sync::Arc;
 
 /// The metadata of a table: counts, key bounds, and the output of the engine's collector hooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +48,9 @@ pub struct Properties {
     /// Whether the table uses a feature that this version can read but not write. The engine reads such a
     /// table and does not compact it. Not stored.
     pub read_only: bool,
+    /// Whether the table does not record all this, because another engine has written it. Then it has no bounds and no sequence numbers
+    /// here, and its counts are estimates. [`counted`](Properties::counted) finds them. Not stored.
+    pub is_partial: bool,
 }
 
 const TAG_ENTRIES: u64 = 1;
@@ -56,6 +60,35 @@ const TAG_LARGEST_EXCLUSIVE: u64 = 13;
 const TAG_COLLECTED: u64 = 20;
 
 impl Properties {
+    /// Returns the properties of a table. If they are [partial](Properties::is_partial), it reads all entries to complete them.
+    ///
+    /// # Errors
+    /// Those of the table's cursor.
+    pub fn counted(table: &Arc<dyn TableReader>) -> Result<Properties> {
+        if !table.properties().is_partial {
+            return Ok(table.properties().clone());
+        }
+        let (mut cursor, mut run) =
+            (table.clone().cursor(&ReadOptions::default().with_sequential(true)), Run::new());
+        let (mut counted, mut last) = (Properties::default(), Vec::new());
+        cursor.first(&mut run, usize::MAX)?;
+        while !run.is_empty() {
+            counted.widen(run.key(0), run.key(run.len() - 1), false);
+            for i in 0..run.len() {
+                counted.count(
+                    run.key(i),
+                    run.trailer(i),
+                    run.value(i),
+                    counted.entries == 0 || last != run.key(i),
+                );
+                run.key(i).clone_into(&mut last);
+            }
+            cursor.next(&mut run, usize::MAX)?;
+        }
+        table.range_tombstones()?.iter().for_each(|tombstone| counted.count_range_tombstone(&tombstone));
+        Ok(Properties { data_blocks: table.properties().data_blocks, ..counted })
+    }
+
     /// The counts in one line, for tools.
     pub fn summary(&self) -> String {
         format!(

@@ -11,8 +11,8 @@
 
 use super::lz4::Lz4;
 use super::zstandard;
-use crate::Slice;
 use crate::slice::Growing;
+use crate::{Slice, TableError};
 use std::fmt;
 use std::str::FromStr;
 
@@ -40,7 +40,8 @@ pub const TAG_ZSTD: u8 = 2;
 /// spare.
 pub const MAX_PLAIN_LEN: usize = (64 << 20) + (16 << 20);
 
-const LEN_BYTES: usize = 4;
+/// The bytes of the plain length at the start of a compressed block.
+pub const LEN_BYTES: usize = 4;
 
 impl Compression {
     /// Clears `out`, compresses `plain` into it, and returns the compression byte.
@@ -89,6 +90,16 @@ pub enum DecompressError {
     Unavailable(String),
 }
 
+impl DecompressError {
+    /// The error of a table whose block at `offset` cannot be decompressed.
+    pub fn at(self, offset: u64) -> TableError {
+        match self {
+            DecompressError::Damaged(what) => TableError::corruption(offset, what),
+            DecompressError::Unavailable(what) => TableError::unsupported(what),
+        }
+    }
+}
+
 /// Decompresses the output of [`Compression::compress`]. `tag` is the compression byte, which must not be
 /// [`TAG_NONE`].
 ///
@@ -131,6 +142,15 @@ impl<'a> Decoding<'a> {
             let what = format!("a block claims {plain_len} bytes before compression");
             return Err(DecompressError::Damaged(what));
         }
+        Decoding::of(tag, body, plain_len)
+    }
+
+    /// Like [`begin`](Decoding::begin), for a bare block of LZ4 or a frame of Zstandard. Takes `plain_len` bytes of memory at once.
+    ///
+    /// # Errors
+    /// If the compression byte is not known.
+    #[inline]
+    pub fn of(tag: u8, body: &'a [u8], plain_len: usize) -> Result<Decoding<'a>, DecompressError> {
         let rest = match tag {
             TAG_LZ4 => Rest::Lz4(Lz4::new(body)),
             TAG_ZSTD => Rest::Zstd(body),

@@ -130,6 +130,14 @@ impl<'a> Output<'a> {
         let body = sections::footer_body(offset, len);
         self.write(&Footer { format, version, features, body }.encode())?;
         debug_assert_eq!(self.offset, offset + u64::from(len) + FOOTER_LEN as u64);
+        self.flush()
+    }
+
+    /// Ends the file. Returns its length.
+    ///
+    /// # Errors
+    /// As [`write`](Output::write).
+    pub fn flush(mut self) -> Result<u64> {
         self.out.flush().map_err(TableError::Io)?;
         Ok(self.offset)
     }

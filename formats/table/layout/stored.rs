@@ -9,7 +9,7 @@
 
 use crate::codec::Compression;
 use crate::codec::checksum::crc32c;
-use crate::codec::compression::{self, DecompressError, TAG_NONE, decompress};
+use crate::codec::compression::{self, TAG_NONE, decompress};
 use crate::{Result, Slice, TableError};
 
 /// The length of the frame: compression byte and checksum.
@@ -65,7 +65,7 @@ pub fn body(stored: Slice, at: u64) -> Result<Slice> {
     let (tag, payload_len) = split(&stored, at)?;
     match tag {
         TAG_NONE => Ok(stored.into_part(0..payload_len)),
-        tag => decompress(tag, &stored[..payload_len]).map_err(|error| refused(error, at)),
+        tag => decompress(tag, &stored[..payload_len]).map_err(|error| error.at(at)),
     }
 }
 
@@ -74,13 +74,6 @@ fn split(stored: &[u8], at: u64) -> Result<(u8, usize)> {
     match stored.len().checked_sub(FRAME) {
         Some(payload_len) => Ok((stored[payload_len], payload_len)),
         None => Err(TableError::corruption(at, format!("{} bytes are too few for a block", stored.len()))),
-    }
-}
-
-fn refused(error: DecompressError, at: u64) -> TableError {
-    match error {
-        DecompressError::Damaged(what) => TableError::corruption(at, what),
-        DecompressError::Unavailable(what) => TableError::unsupported(what),
     }
 }
 
@@ -98,7 +91,7 @@ pub struct Decoding<'a> {
 pub fn decoding(stored: &[u8], at: u64) -> Result<Decoding<'_>> {
     let (tag, payload_len) = split(stored, at)?;
     let begun = compression::Decoding::begin(tag, &stored[..payload_len]);
-    Ok(Decoding { inner: begun.map_err(|error| refused(error, at))?, at })
+    Ok(Decoding { inner: begun.map_err(|error| error.at(at))?, at })
 }
 
 impl Decoding<'_> {
@@ -113,7 +106,7 @@ impl Decoding<'_> {
     /// See [`body`].
     pub fn reach(&mut self, end: usize) -> Result<&[u8]> {
         let at = self.at;
-        self.inner.reach(end).map_err(|error| refused(error, at))
+        self.inner.reach(end).map_err(|error| error.at(at))
     }
 
     /// Returns the bytes decompressed so far.

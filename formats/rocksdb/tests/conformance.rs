@@ -1,0 +1,17 @@
+//! Runs the conformance suite on the format `rocksdb`. Tables that RocksDB itself has written are tested with their stores.
+
+use esker_format_rocksdb::RocksDbFormat;
+use esker_table::WriteOptions;
+use esker_table::codec::Compression;
+use esker_table_conformance::{Subject, conformance};
+
+conformance!(lz4, RocksDbFormat::new(), WriteOptions::default().with_compression(Compression::Lz4));
+
+/// These options change only how a block is stored, so a part of the suite is enough.
+#[test]
+fn other_codecs_and_no_filter() {
+    let zstd = WriteOptions::default().with_compression(Compression::Zstd(1));
+    for options in [WriteOptions::default().with_filter_bits(0), zstd] {
+        esker_table_conformance::round_trip(&Subject { format: &RocksDbFormat::new(), options: &options });
+    }
+}
