@@ -6,7 +6,7 @@ use crate::background::{self, Pool};
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::options::Durability;
-use crate::store::{DEFAULT_KEYSPACE_NAME, RecoveryReport, Settings, directory};
+use crate::store::{self, Core, DEFAULT_KEYSPACE_NAME, RecoveryReport, Settings, directory};
 use crate::write::committer::Until;
 use crate::write::read_set::ReadSet;
 use crate::write::{Commit, WriteBatch, WriteOptions};
@@ -82,7 +82,17 @@ impl Db {
         dir: &Path,
         limit: Option<Box<Limit>>,
     ) -> Result<Db> {
-        let handle = Handle::open(settings, pool, dir, limit)?;
+        Db::open_by(settings, pool, limit, |settings| store::open(settings, dir))
+    }
+
+    /// Opens a store by `open`, which also returns the number of log segments that it has replayed.
+    pub(crate) fn open_by(
+        settings: Settings,
+        pool: Option<Pool>,
+        limit: Option<Box<Limit>>,
+        open: impl FnOnce(Settings) -> Result<(Core, usize)>,
+    ) -> Result<Db> {
+        let handle = Handle::open(settings, pool, limit, open)?;
         let default = handle.core.keyspace(DEFAULT_KEYSPACE_NAME)?;
         Ok(Db { default: Keyspace::new(handle, default) })
     }

@@ -264,7 +264,7 @@ impl Keyspace {
     }
 }
 
-fn check_name(name: &str) -> Result<()> {
+pub(crate) fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > 255 || name.chars().any(char::is_control) {
         let what = "a keyspace's name has 1 to 255 bytes and no control characters";
         return Err(Error::invalid("keyspace", what));

@@ -4,7 +4,7 @@ use crate::background::{self, Pool, Threads};
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::manifest::VersionEdit;
-use crate::store::{self, Core, Settings, directory, ttl};
+use crate::store::{Core, Settings, directory, ttl};
 use crate::sync::std_lock;
 use crate::write::WriteOptions;
 use crate::write::batch::Ops;
@@ -12,7 +12,6 @@ use crate::write::committer::{Committed, Until};
 use crate::write::keyspace_state::KeyspaceState;
 use crate::write::read_set::ReadSet;
 use std::fmt;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -33,13 +32,13 @@ impl Handle {
     pub(super) fn open(
         mut settings: Settings,
         pool: Option<Pool>,
-        dir: &Path,
         limit: Option<Box<Limit>>,
+        open: impl FnOnce(Settings) -> Result<(Core, usize)>,
     ) -> Result<Arc<Handle>> {
         settings.shared = pool.as_ref().map(|pool| pool.shared().clone());
         settings.memory_budget =
             settings.shared.as_ref().map_or(settings.memory_budget, |shared| shared.memory_budget);
-        let (core, replayed) = store::open(settings, dir)?;
+        let (core, replayed) = open(settings)?;
         let core = Arc::new(core);
         if !core.read_only {
             shorten_log(&core, replayed);
@@ -52,7 +51,7 @@ impl Handle {
         let handle = Arc::new(Handle { core, threads, pool, limit });
         let Core { store, snapshots, .. } = &*handle.core;
         if handle.core.reader.is_none() {
-            directory::remember(&*store.env, dir, Arc::<Handle>::downgrade(&handle), snapshots);
+            directory::remember(&*store.env, &store.dir, Arc::<Handle>::downgrade(&handle), snapshots);
         }
         Ok(handle)
     }

@@ -88,10 +88,7 @@ impl IngestWriter<'_> {
         }
         if let Some(limit) = &self.keyspace.handle.limit {
             if kind != Kind::Put {
-                return Err(Error::invalid(
-                    "ingest",
-                    "a store with a size limit ingests only puts; use a batch",
-                ));
+                return Err(only_puts());
             }
             let bytes = in_memory::charge(key, stored.len());
             limit.check_fits(self.charged + bytes)?;
@@ -118,6 +115,10 @@ impl IngestWriter<'_> {
     pub fn is_empty(&self) -> bool {
         self.entries == 0
     }
+}
+
+fn only_puts() -> Error {
+    Error::invalid("ingest", "a store with a size limit ingests only puts; use a batch")
 }
 
 impl std::fmt::Debug for IngestWriter<'_> {
@@ -154,7 +155,19 @@ impl Keyspace {
         &self,
         fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
     ) -> Result<u64, E> {
+        self.ingest_above(Fragments::default(), fill)
+    }
+
+    /// Also deletes the ranges of `tombstones`, which have the sequence number 0. They do not hide the new entries.
+    pub(super) fn ingest_above<E: From<Error>>(
+        &self,
+        tombstones: Fragments,
+        fill: impl FnOnce(&mut IngestWriter<'_>) -> Result<(), E>,
+    ) -> Result<u64, E> {
         let core = &**self.core();
+        if self.handle.has_limit() && !tombstones.is_empty() {
+            return Err(only_puts().into());
+        }
         self.check_open().and_then(|()| core.store.health.check_writable())?;
         if self.state.options.fold.is_some() {
             let what = format!("keyspace `{}` has a fold, which ingested tables would pass by", self.name());
@@ -163,7 +176,7 @@ impl Keyspace {
         let context = background::job_context(core, &self.state, None);
         let splitter = Splitter::new(Vec::new(), context.options.compaction.table_bytes(), u64::MAX);
         let mut outputs =
-            Outputs::new(&context, 0, None, splitter, Fragments::default())?.for_entries_that(|| false)?;
+            Outputs::new(&context, 0, None, splitter, tombstones)?.for_entries_that(|| false)?;
         outputs.mark_ingested();
         let (run, (last_key, entries, charged, keys, failed)) =
             (NewRun::new(&self.state), Default::default());

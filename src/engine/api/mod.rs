@@ -17,12 +17,14 @@ mod reader;
 mod snapshot;
 mod spilled;
 mod stats;
+mod table_files;
 mod view;
 mod writes;
 
 pub use builder::Builder;
 pub use damaged::UnreadableTable;
 pub use db::Db;
+pub(crate) use definitions::check_name;
 pub use ingest::IngestWriter;
 pub use keyspace::Keyspace;
 pub use snapshot::Snapshot;

@@ -1,4 +1,5 @@
-//! Rewrites *old* tables, which existed when the store was opened, if the keyspace's collector asks for it. Also rewrites
+//! Rewrites *old* tables, which existed when the store was opened, if another engine has written them or the keyspace's
+//! collector asks for it. Also rewrites
 //! tables that have reached the age that its filter names. Rewrites one table at a time, and only if no other compaction is needed.
 
 use super::new_tables::panics;
@@ -23,7 +24,7 @@ const ROOM: u64 = 8;
 /// How long to wait before retrying a rewrite that was skipped for lack of disk space.
 const NO_ROOM_PAUSE: Duration = Duration::from_secs(60);
 
-/// Rewrites the next old table that is [outdated](crate::CollectorFactory::is_outdated). Returns whether there was one.
+/// Rewrites the next old table that is foreign or [outdated](crate::CollectorFactory::is_outdated). Returns whether there was one.
 pub(super) fn rewrite_outdated(core: &Core) -> Result<bool> {
     let (keyspaces, now) = (core.all_keyspaces(), core.store.env.monotonic());
     if keyspaces.iter().any(|keyspace| keyspace.old_tables.is_paused(now)) {
@@ -77,13 +78,17 @@ fn too_old(core: &Core, keyspace: &KeyspaceState) -> Option<Arc<FileMeta>> {
 }
 
 fn is_outdated(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> bool {
-    let Some(collector) = &keyspace.options.collector else { return false };
+    let collector = keyspace.options.collector.as_ref().filter(|_| table.own);
+    if collector.is_none() && table.own {
+        return false;
+    }
     // Skip a table that cannot be read: reads that need its entries report the error. Also skip a table that only a newer
     // version of the engine can rewrite.
     let slot = core.caches.tables.slot(table);
     !keyspace.unreadable.has(table.number)
         && slot.table().is_ok_and(|table| {
-            let is_outdated = || collector.is_outdated(table.collected(collector.name()));
+            let is_outdated =
+                || collector.is_none_or(|collector| collector.is_outdated(table.collected(collector.name())));
             !table.properties().read_only
                 && panics(core, keyspace).call("the collector", None, is_outdated) == Some(true)
         })

@@ -58,9 +58,16 @@ const LOG_MAGIC: &[u8] = b"ESKERLOG";
 pub(crate) fn refuse(env: &dyn Env, dir: &Path, names: &[String]) -> Result<()> {
     let what = match owner(env, dir, names)? {
         Owner::Esker => return Ok(()),
-        Owner::Other(engine) => format!(
-            "this is a store of {engine}, not of Esker, and nothing in it was changed; give another directory"
-        ),
+        Owner::Other(engine) => {
+            let import = if LEVELDB_FAMILY.contains(engine) {
+                ", or make a store of Esker from it with `esker import`"
+            } else {
+                ""
+            };
+            format!(
+                "this is a store of {engine}, not of Esker, and nothing in it was changed; give another directory{import}"
+            )
+        }
         Owner::Unknown(name) => format!(
             "none of its files has Esker's format, and `{name}` may belong to another engine, so nothing was changed; give \
              another directory, or move that file away if this was a store of Esker"

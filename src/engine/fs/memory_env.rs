@@ -212,8 +212,16 @@ impl Env for MemoryEnv {
         }
     }
 
-    fn hard_link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        if is_outside(from) && is_outside(to) {
+            LocalEnv.hard_link(from, to)
+        } else {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
+    fn file_limit(&self) -> Option<u64> {
+        LocalEnv.file_limit()
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

@@ -4,6 +4,7 @@
 use super::pointers::{Pointers, ValueTable};
 use crate::expiry::ExpiryTally;
 use esker_table::{FormatId, Properties, RangeTombstone, SeqNo};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -46,6 +47,8 @@ pub(crate) struct FileMeta {
     pub(crate) value_bytes: Option<u64>,
     /// Whether the engine itself wrote the file. Only such files are mapped.
     pub(crate) own: bool,
+    /// The path of a file that is not in the store's directory. Only assembled stores have such tables. Not recorded.
+    pub(crate) outside: Option<Arc<Path>>,
     /// Range tombstones that the table format could not store.
     pub(crate) kept_tombstones: Vec<RangeTombstone>,
     /// Collected properties (name and bytes) that the table format could not store.
@@ -84,6 +87,7 @@ impl FileMeta {
             range_tombstones: properties.range_tombstones,
             created_millis,
             own: true,
+            outside: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
             guard,
@@ -209,6 +213,7 @@ pub(super) mod tests {
             pointers: Pointers::default(),
             value_bytes: None,
             own: true,
+            outside: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
             guard: FileGuard::new(number, Arc::clone(reclaim)),

@@ -34,7 +34,7 @@ pub(crate) use encoding::DecodeError;
 pub(crate) use file_meta::{FileGuard, FileMeta};
 #[cfg(test)]
 pub(crate) use log::encode_current;
-pub(crate) use log::{decode_current, exists, read_current, replay};
+pub(crate) use log::{FIRST_MANIFEST, decode_current, exists, read_current, replay};
 pub(crate) use pointers::{Pointers, ValueTable};
 pub(crate) use set::{LoadReport, VersionSet, write_store};
 pub(crate) use stamp::{STAMP, Stamp};

@@ -409,6 +409,10 @@ impl VersionSet {
 
     /// Where a file lies.
     pub(crate) fn path(&self, file: DataFile<'_>) -> PathBuf {
+        let DataFile::Table(table) = file;
+        if let Some(path) = &table.outside {
+            return path.to_path_buf();
+        }
         if std_lock(&self.left_tmp).contains(&file.number()) { file.temporary_name() } else { file.name() }
             .path(&self.dir)
     }

@@ -7,7 +7,7 @@ use crate::fs::filename::FileName;
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp};
 use crate::tables::FormatRegistry;
 use crate::{Error, Result};
-use esker_table::footer::Footer;
+use esker_table::footer::{FOOTER_LEN, Footer};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{
     BlockSource, LookupKey, Properties, RangeTombstone, ReadOptions, SeqNo, Slice, TableError, TableFormat,
@@ -19,9 +19,6 @@ use std::sync::Arc;
 /// Stores assign the ids of keyspaces in order, so an id above this one is damaged or forged. This limit ensures that a
 /// repair can always assign another id.
 pub(crate) const HIGHEST_ID: KeyspaceId = KeyspaceId::MAX - 2;
-
-/// How many bytes at the end of a file are read to recognise its table format.
-const TAIL_LEN: u64 = 64;
 
 /// A table file and the result of its check.
 pub(crate) struct Candidate {
@@ -35,6 +32,8 @@ pub(crate) struct Candidate {
     pub(crate) reader: Option<Arc<dyn TableReader>>,
     pub(crate) format: Option<Arc<dyn TableFormat>>,
     source: BlockSource,
+    /// The properties of an intact table that the MANIFEST does not know. Another engine's table does not record them.
+    counted: Option<Properties>,
     /// What is wrong. `None` if the whole table is intact.
     pub(crate) damage: Option<String>,
     /// For an ingested table, the sequence number of all its entries. It overrides the numbers in the file.
@@ -57,11 +56,12 @@ impl Candidate {
         let path = name.path(dir);
         let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
         let len = source.len();
-        let tail_len = len.min(TAIL_LEN);
+        let tail_len = len.min(FOOTER_LEN as u64);
         let tail = source.read(len - tail_len, tail_len as usize).map_err(|e| Error::io(&path, "read", e))?;
+        let source = BlockSource::new(source);
         let format = match &known {
             Some(meta) => formats.by_id(meta.format),
-            None => formats.recognize(&tail),
+            None => formats.recognize(&source).map_err(|e| Error::table(&path, e))?,
         };
         if format.is_none()
             && let Some(id) = known.as_ref().map(|meta| meta.format).or(Footer::format_of(&tail))
@@ -78,7 +78,8 @@ impl Candidate {
             known,
             reader: None,
             format: format.cloned(),
-            source: BlockSource::new(Arc::clone(&source)),
+            source,
+            counted: None,
             damage: None,
             seqno_override,
         };
@@ -93,7 +94,9 @@ impl Candidate {
         };
         let outcome = format.open(self.source.clone()).and_then(|reader| {
             self.reader = Some(Arc::clone(&reader));
-            reader.verify()
+            reader.verify()?;
+            self.counted = self.known.is_none().then(|| Properties::counted(&reader)).transpose()?;
+            Ok(())
         });
         match outcome {
             Ok(()) => {}
@@ -154,7 +157,7 @@ impl Candidate {
     }
 
     pub(crate) fn properties(&self) -> Option<&Properties> {
-        self.reader.as_ref().map(|reader| reader.properties())
+        self.counted.as_ref().or(self.reader.as_ref().map(|reader| reader.properties()))
     }
 
     /// The keyspace that the table names.
@@ -166,7 +169,7 @@ impl Candidate {
     /// returns `None`.
     pub(crate) fn ingested_after(&self) -> Option<SeqNo> {
         let properties = self.properties().filter(|_| self.known.is_none())?;
-        let bare = properties.max_seqno == 0 && !properties.is_empty();
+        let bare = properties.max_seqno == 0 && !properties.is_empty() && !properties.is_partial;
         bare.then(|| Stamp::ingested_after(properties).unwrap_or(0))
     }
 

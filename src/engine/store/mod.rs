@@ -12,7 +12,7 @@ pub(crate) mod ttl;
 
 pub(crate) use self::core::Core;
 pub(crate) use catch_up::catch_up;
-pub(crate) use open::open;
+pub(crate) use open::{open, open_in_state};
 pub use recovery::RecoveryReport;
 pub(crate) use recovery::known_log;
 pub use settings::MIN_MEMORY_BUDGET;

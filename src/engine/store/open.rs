@@ -60,6 +60,18 @@ pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> 
     load(settings, dir, exists, Access::Locked(lock))
 }
 
+/// Opens a read-only store that has no MANIFEST yet, but this `state`. See [`crate::Builder::open_assembled`].
+pub(crate) fn open_in_state(
+    settings: Settings,
+    dir: &Path,
+    state: VersionEdit,
+    lock: Option<Box<dyn DirLock>>,
+) -> Result<(Core, usize)> {
+    let lock = lock.map_or_else(|| directory::lock(settings.env.as_ref(), dir, LockMode::Shared), Ok)?;
+    let (set, registry) = (VersionSet::create(settings.env.clone(), dir, state)?, settings.registry()?);
+    assemble(settings, dir, Arc::new(set), None, Arc::new(registry), Access::Locked(lock))
+}
+
 /// What keeps other processes from changing the files under a store.
 enum Access {
     Locked(Box<dyn DirLock>),

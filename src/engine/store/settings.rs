@@ -100,7 +100,7 @@ impl Settings {
         self.keyspace_options.values().chain([&self.keyspace_defaults]).try_for_each(KeyspaceOptions::check)
     }
 
-    pub(super) fn registry(&self) -> Result<FormatRegistry> {
+    pub(crate) fn registry(&self) -> Result<FormatRegistry> {
         let mut registry = FormatRegistry::builtin();
         for format in &self.formats {
             registry.register(format.clone())?;

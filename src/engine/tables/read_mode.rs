@@ -1,5 +1,5 @@
 //! [`ReadMode`]: whether mapped tables are read by mmap or by pread. [`TableFile`]: a mapped table that is read
-//! in the current mode.
+//! in the current mode. [`UnmappedFile`]: a table of another engine, which is always read by pread.
 //!
 //! While all tables fit into memory, reading through a map is fastest: it needs no system call and no copy.
 //! When they do not fit, a map loads one page at a time, the system knows less about which pages are used
@@ -31,7 +31,7 @@ pub(crate) struct ReadMode {
 /// Tables may use at most 1/`OTHERS` of the process's file descriptors. Other files need them more: a store that cannot open its
 /// next file stops accepting writes, whereas a table without a descriptor can still be read through its map.
 const OTHERS: u64 = 4;
-/// The largest number of file descriptors that mapped tables hold for pread.
+/// The largest number of file descriptors that tables hold for pread, unless the store was opened without maps.
 const MOST_OPEN: u64 = 1024;
 
 impl ReadMode {
@@ -164,6 +164,55 @@ impl ByteSource for TableFile {
 
     fn advise(&self, advice: Advice, offset: u64, len: u64) {
         self.map.advise(advice, offset, len);
+    }
+}
+
+/// A table that another engine has written. Such a store may have many thousands of small tables. So a table holds a file descriptor
+/// only while the limit allows it, and otherwise opens its file for each read.
+pub(super) struct UnmappedFile {
+    held: Option<Arc<dyn ByteSource>>,
+    len: u64,
+    read_mode: Arc<ReadMode>,
+    env: Arc<dyn Env>,
+    path: PathBuf,
+}
+
+impl UnmappedFile {
+    pub(super) fn open(
+        read_mode: &Arc<ReadMode>,
+        env: &Arc<dyn Env>,
+        path: &Path,
+    ) -> io::Result<UnmappedFile> {
+        let file = read_mode.open(&**env, path)?;
+        let (len, held) = (file.len(), read_mode.count().then_some(file));
+        Ok(UnmappedFile { held, len, read_mode: read_mode.clone(), env: env.clone(), path: path.to_owned() })
+    }
+}
+
+impl Drop for UnmappedFile {
+    fn drop(&mut self) {
+        self.read_mode.open.fetch_sub(self.held.is_some().into(), Ordering::Relaxed);
+    }
+}
+
+impl ByteSource for UnmappedFile {
+    fn len(&self) -> u64 {
+        self.len
+    }
+
+    fn read(&self, offset: u64, len: usize) -> io::Result<Slice> {
+        match &self.held {
+            Some(file) => file.read(offset, len),
+            None => self.env.open(&self.path)?.read(offset, len),
+        }
+    }
+
+    fn is_mapped(&self) -> bool {
+        false
+    }
+
+    fn advise(&self, advice: Advice, offset: u64, len: u64) {
+        self.held.iter().for_each(|file| file.advise(advice, offset, len));
     }
 }
 

@@ -1,8 +1,11 @@
 //! [`FormatRegistry`]: the table formats that a store knows, by number and by name.
 
 use crate::error::{Error, Result};
-use esker_table::{FormatId, TableFormat};
+use esker_table::{BlockSource, FormatId, TableError, TableFormat};
 use std::sync::Arc;
+
+/// How many bytes at the end of a file are read to recognise its table format.
+const TAIL_LEN: u64 = 64;
 
 /// The table formats that a store can read and write. There are few, so searching a list is faster than a map.
 #[derive(Clone, Debug, Default)]
@@ -18,17 +21,25 @@ impl FormatRegistry {
                 Arc::new(esker_format_block::BlockFormat::new()),
                 Arc::new(esker_format_block::DictFormat::new()),
                 Arc::new(esker_format_plain::PlainFormat::new()),
+                #[cfg(feature = "leveldb")]
+                Arc::new(esker_format_leveldb::LevelDbFormat::new()),
+                #[cfg(feature = "rocksdb")]
+                Arc::new(esker_format_rocksdb::RocksDbFormat::new()),
             ],
         }
     }
 
-    /// Adds a format. It may take the name `dict`, which was free before 0.1.2.
+    /// Adds a format. It may take the name `dict`, which was free before 0.1.2. It also takes the place of `leveldb` or `rocksdb`,
+    /// which a program may get through a feature that another crate has chosen.
     ///
     /// # Errors
     /// `Invalid` if another format has its number or its name.
     pub(crate) fn register(&mut self, format: Arc<dyn TableFormat>) -> Result<()> {
+        let optional = [FormatId::LEVELDB, FormatId::ROCKSDB];
+        self.formats.retain(|f| f.id() != format.id() || !optional.contains(&f.id()));
         let clashes = |f: &&Arc<dyn TableFormat>| {
-            f.id() == format.id() || (f.name() == format.name() && f.id() != FormatId::DICT)
+            let yields_name = f.id() == FormatId::DICT || optional.contains(&f.id());
+            f.id() == format.id() || (f.name() == format.name() && !yields_name)
         };
         if let Some(other) = self.formats.iter().find(clashes) {
             return Err(Error::invalid(
@@ -70,8 +81,25 @@ impl FormatRegistry {
         })
     }
 
-    /// Returns the format that recognizes `tail`, the last bytes of a file; see [`TableFormat::recognizes`].
-    pub(crate) fn recognize(&self, tail: &[u8]) -> Option<&Arc<dyn TableFormat>> {
-        self.formats.iter().find(|f| f.recognizes(tail))
+    /// Returns the format of a file that no MANIFEST names. If several [recognize](TableFormat::recognizes) its end, that is the first
+    /// one that does not find it unsupported.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub(crate) fn recognize(
+        &self,
+        source: &BlockSource,
+    ) -> Result<Option<&Arc<dyn TableFormat>>, TableError> {
+        let len = source.len().min(TAIL_LEN);
+        let tail = source.read_at(source.len() - len, len as usize)?;
+        let mut candidates = self.formats.iter().filter(|f| f.recognizes(&tail)).peekable();
+        while let Some(format) = candidates.next() {
+            if candidates.peek().is_none()
+                || !matches!(format.open(source.clone()), Err(TableError::Unsupported { .. }))
+            {
+                return Ok(Some(format));
+            }
+        }
+        Ok(None)
     }
 }

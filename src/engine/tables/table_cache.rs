@@ -5,7 +5,7 @@
 //! last version, read or cursor that uses it is gone.
 
 use super::block_cache::CachedBlocks;
-use super::read_mode::{ReadMode, TableFile};
+use super::read_mode::{ReadMode, TableFile, UnmappedFile};
 use super::registry::FormatRegistry;
 use super::table::Table;
 use crate::error::{Error, Result};
@@ -190,7 +190,9 @@ impl TableCacheInner {
             let what = format!("the file has {len} bytes, but the MANIFEST says {}", meta.size);
             return Err(Error::corruption(path, len.min(meta.size), what));
         }
-        if meta.own && self.io == TableIo::Mmap {
+        if !meta.own {
+            Ok(Arc::new(UnmappedFile::open(&self.read_mode, &self.env, path).map_err(fail)?))
+        } else if self.io == TableIo::Mmap {
             let map = self.env.map(path, meta.size).map_err(fail)?;
             let (read_mode, env, path) = (self.read_mode.clone(), self.env.clone(), path.to_owned());
             Ok(Arc::new(TableFile { map, read_mode, env, path, file: OnceLock::new() }))
@@ -237,7 +239,8 @@ impl TableSlot {
         if let Some(table) = self.opened.get() {
             return Ok(table);
         }
-        let path = FileName::Table(self.meta.number).path(&self.shared.dir);
+        let inside = || FileName::Table(self.meta.number).path(&self.shared.dir);
+        let path = self.meta.outside.as_deref().map_or_else(inside, Path::to_path_buf);
         let table = match self.shared.open(path, &self.meta) {
             // After a crash a table may still have its temporary name. A read-only store does not rename it.
             Err(missing @ Error::MissingFile { .. }) => {

@@ -1,12 +1,15 @@
-//! Work on a store as a whole: copies it, checks it, repairs it, and shows its files.
+//! Work on a store as a whole: copies it, checks it, repairs it, shows its files, and assembles it from those of another engine.
 
+mod assembly;
 mod backup;
 mod checkpoint;
 mod inspect;
 mod repair;
+mod table_writer;
 mod verify;
 
 pub use crate::remains::DamagedTable;
+pub use assembly::{KeyspaceParts, TablePart};
 pub use backup::*;
 pub use inspect::{InspectOptions, Inspected, inspect};
 pub use repair::{DamagedLog, RepairOptions, RepairReport, repair};

@@ -1,4 +1,4 @@
-//! [`Output`]: writes the tables of a repaired store, under temporary names.
+//! [`Output`]: writes the tables of a store that is not open, under temporary names.
 
 use crate::entry::place_of;
 use crate::expiry::ExpiryTally;
@@ -14,10 +14,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The size at which tables of a rebuilt run are cut, in bytes.
+/// The size at which tables of a run are cut, in bytes.
 pub(super) const TABLE_BYTES: u64 = 64 << 20;
 
-/// Where the new files of a store under repair are created.
+/// Where the new files are created.
 pub(super) struct Output<'a> {
     pub(super) env: &'a dyn Env,
     pub(super) dir: &'a Path,
@@ -29,7 +29,7 @@ impl Output<'_> {
         self.next_file.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A guard for a new table. It has no effect here, because no table becomes obsolete during a repair.
+    /// A guard for a new table. It has no effect here, because no table becomes obsolete before the store is opened for writing.
     pub(super) fn guard(&self, number: u64) -> Arc<FileGuard> {
         FileGuard::new(number, Arc::default())
     }

@@ -120,7 +120,7 @@ fn verify_table(core: &Core, meta: &Arc<FileMeta>, report: &mut VerifyReport) ->
     let properties = table.properties();
     // If the format cannot store a property, only the MANIFEST knows it.
     let held = core.formats.by_id(meta.format).is_some_and(|f| f.capabilities().properties);
-    if held && !meta.clipped && properties.entries != meta.entries {
+    if held && !properties.is_partial && !meta.clipped && properties.entries != meta.entries {
         let what = format!("it has {} entries, but the MANIFEST says {}", properties.entries, meta.entries);
         report.problems.push(Error::corruption(table.path(), 0, what));
     }

@@ -8,7 +8,9 @@ use crate::record::{HEADER_LEN, Link, LogKind, Record, Salvage, peek_header};
 use crate::tables::FormatRegistry;
 use crate::write::batch::decode_payload;
 use crate::{Error, LocalEnv, Result};
-use esker_table::{BlockSource, ByteSource, Kind, ReadOptions, Run, TableFormat, Trailer, Verify};
+use esker_table::{
+    BlockSource, ByteSource, Kind, Properties, ReadOptions, Run, TableFormat, Trailer, Verify,
+};
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,9 +21,6 @@ macro_rules! line {
         $out(Inspected::Line(format!($($text)*)))
     };
 }
-
-/// How many bytes at the end of a file are read to recognise its table format.
-const TAIL_LEN: u64 = 64;
 
 /// How many entries of a table are read at a time.
 const RUN_ENTRIES: usize = 256;
@@ -159,11 +158,9 @@ pub(crate) fn inspect_in(
     let name = path.file_name().and_then(|name| name.to_str()).and_then(FileName::parse);
     let read = |offset, len: u64| source.read(offset, len as usize).map_err(|e| Error::io(path, "read", e));
     let head = read(0, source.len().min(HEADER_LEN as u64))?;
-    let tail_len = source.len().min(TAIL_LEN);
-    let tail = read(source.len() - tail_len, tail_len)?;
     let mut formats = FormatRegistry::builtin();
     options.formats.iter().try_for_each(|format| formats.register(Arc::clone(format)))?;
-    let format = formats.recognize(&tail);
+    let format = formats.recognize(&BlockSource::new(source.clone())).map_err(|e| Error::table(path, e))?;
     // A registered format may read the tables of another engine.
     if let Some(engine) = format.is_none().then(|| foreign::engine_of_file(env, path)).flatten() {
         let what = format!("this is a file of {engine}, not of Esker; use the tools of that engine");
@@ -343,7 +340,8 @@ fn inspect_table(
     let failed = |e| Error::table(path, e);
     line!(out, "table of format {} ({}), {} bytes", format.name(), format.id(), source.len());
     let reader = format.open(BlockSource::new(source)).map_err(failed)?;
-    let properties = reader.properties();
+    // Damage is reported below, after the parts that can be shown.
+    let properties = &Properties::counted(&reader).unwrap_or_else(|_| reader.properties().clone());
     let to = if properties.largest_exclusive { ".." } else { "..=" };
     line!(
         out,

@@ -3,13 +3,13 @@
 
 use super::knowledge::newer;
 use super::report::DamagedLog;
-use super::writer::Output;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileMeta, KeyspaceId};
 use crate::options::TableIo;
 use crate::record::{Damage, LogKind, Salvage, append_record, segment_features, with_times};
 use crate::remains::Entry;
+use crate::tools::table_writer::Output;
 use crate::write::batch::{Ops, decode_payload, split_time};
 use crate::{Error, Recovery, Result, wal};
 use esker_table::footer::Features;

@@ -17,10 +17,10 @@ mod log;
 mod rebuild;
 mod report;
 mod values;
-mod writer;
 
 pub use report::{DamagedLog, RepairReport};
 
+use super::table_writer::Output;
 use crate::fs::filename::{FileName, LOST};
 use crate::fs::{Env, LockMode, foreign, refuses_links};
 use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
@@ -36,7 +36,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use values::Values;
-use writer::Output;
 
 /// The options of a repair.
 #[derive(Clone, Debug)]

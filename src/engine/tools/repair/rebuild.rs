@@ -1,6 +1,5 @@
 //! Decides where tables go in the repaired store: each in its old place, or all tables of a keyspace in a new order.
 
-use super::writer::TABLE_BYTES;
 use super::{Error, Repair, Result};
 use crate::entry::is_operand;
 use crate::fs::filename::FileName;
@@ -8,6 +7,7 @@ use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
 };
 use crate::remains::{Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream, clip};
+use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Fragments, RangeTombstone, SeqNo};
 use std::collections::{BTreeMap, BTreeSet};

@@ -215,6 +215,7 @@ impl Store {
             pointers: Default::default(),
             value_bytes: None,
             own: true,
+            outside: None,
             kept_tombstones: Vec::new(),
             kept_collected: Vec::new(),
             guard: FileGuard::new(number, Arc::default()),
