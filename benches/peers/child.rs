@@ -99,6 +99,13 @@ pub(crate) fn measure(
 
 /// Fills a store with all records in random order.
 pub(crate) fn load(peer: PeerName, dir: &Path, setup: Setup, scale: Scale<'_>) -> Result<()> {
+    #[cfg(feature = "rocksdb")]
+    if peer == PeerName::EskerAttached {
+        let theirs = dir.with_extension("rocksdb");
+        load(PeerName::Rocksdb, &theirs, setup, scale)?;
+        esker_migrate::import(&theirs, dir, esker_migrate::Mode::Attach)?;
+        return Ok(std::fs::remove_dir_all(theirs)?);
+    }
     let store = peer.open(dir, setup)?;
     // Writes all records, without a time limit.
     work(

@@ -2,7 +2,7 @@
 
 use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use esker::operator::Counter;
-use esker::{Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
+use esker::{Builder, Db, Durability, Event, KeyspaceOptions, WriteBatch, WriteOptions};
 use esker_tools::bench::Engine;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,6 +19,10 @@ pub(super) struct Esker {
 impl Esker {
     /// Opens the store with these options for its keyspace.
     pub(super) fn open(dir: &Path, setup: Setup, options: KeyspaceOptions) -> Result<Esker> {
+        Esker::open_by(Db::builder().keyspace_defaults(options), dir, setup)
+    }
+
+    pub(super) fn open_by(builder: Builder, dir: &Path, setup: Setup) -> Result<Esker> {
         let durability = if setup.synced { Durability::Synced } else { Durability::Buffered };
         let compactions = Arc::new(AtomicI64::new(0));
         let running = compactions.clone();
@@ -27,11 +31,10 @@ impl Esker {
             Event::CompactionEnd { .. } => drop(running.fetch_sub(1, Ordering::AcqRel)),
             _ => {}
         };
-        let db = Db::builder()
+        let db = builder
             .memory_budget(setup.cache + 2 * setup.write_buffer)
             .background_threads(2)
             .durability(durability)
-            .keyspace_defaults(options)
             .listener(Arc::new(count))
             .open(dir)?;
         let keyspace = db.keyspace("default")?;

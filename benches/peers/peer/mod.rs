@@ -135,6 +135,12 @@ pub(crate) enum PeerName {
     EskerBlock,
     /// Esker with the format `plain` for all tables.
     EskerPlain,
+    /// Esker, read-only, on the tables that RocksDB has written in its load. Runs only if it is named, and only workloads that do not write.
+    EskerAttached,
+    /// Esker with the format `leveldb` for all tables. Runs only if it is named.
+    EskerLeveldb,
+    /// Esker with the format `rocksdb` for all tables. Runs only if it is named.
+    EskerRocksdb,
     /// An array in memory instead of a store. It shows the cost of the workload and the checks.
     Array,
     Rocksdb,
@@ -144,16 +150,27 @@ pub(crate) enum PeerName {
 }
 
 impl PeerName {
-    /// The stores that are built in.
+    /// The stores that are built in, and run if none is named.
     pub(crate) fn built() -> Vec<PeerName> {
-        PeerName::value_variants().iter().copied().filter(|peer| peer.is_built()).collect()
+        PeerName::value_variants()
+            .iter()
+            .copied()
+            .filter(|peer| peer.is_built() && !peer.has_foreign_tables())
+            .collect()
+    }
+
+    /// Whether it is Esker with the tables of another engine. These come with the feature `rocksdb`.
+    fn has_foreign_tables(self) -> bool {
+        matches!(self, PeerName::EskerAttached | PeerName::EskerLeveldb | PeerName::EskerRocksdb)
     }
 
     /// Whether it is built in.
     pub(crate) fn is_built(self) -> bool {
         match self {
             PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain | PeerName::Array => true,
-            PeerName::Rocksdb => cfg!(feature = "rocksdb"),
+            PeerName::Rocksdb | PeerName::EskerAttached | PeerName::EskerLeveldb | PeerName::EskerRocksdb => {
+                cfg!(feature = "rocksdb")
+            }
             PeerName::Fjall => cfg!(feature = "fjall"),
             PeerName::Lmdb => cfg!(feature = "lmdb"),
             PeerName::Redb => cfg!(feature = "redb"),
@@ -163,6 +180,7 @@ impl PeerName {
     /// Whether it is Esker, with any settings.
     pub(crate) fn is_own(self) -> bool {
         matches!(self, PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain)
+            || self.has_foreign_tables()
     }
 
     /// Whether it is a log-structured merge tree.
@@ -173,7 +191,8 @@ impl PeerName {
     /// The error if it was selected and is not built in.
     pub(crate) fn not_built(self) -> Box<dyn Error + Send + Sync> {
         let name = self.name();
-        format!("{name} was not built in; build with `--features {name}`").into()
+        let feature = if self.has_foreign_tables() { "rocksdb" } else { &name };
+        format!("{name} was not built in; build with `--features {feature}`").into()
     }
 
     /// Opens the store in this directory, or creates it.
@@ -183,6 +202,11 @@ impl PeerName {
             PeerName::Esker => Box::new(esker::Esker::open(dir, setup, KeyspaceOptions::new())?),
             PeerName::EskerPlain => Box::new(esker::Esker::open(dir, setup, in_format("plain"))?),
             PeerName::EskerBlock => Box::new(esker::Esker::open(dir, setup, in_format("block"))?),
+            PeerName::EskerLeveldb => Box::new(esker::Esker::open(dir, setup, in_format("leveldb"))?),
+            PeerName::EskerRocksdb => Box::new(esker::Esker::open(dir, setup, in_format("rocksdb"))?),
+            PeerName::EskerAttached => {
+                Box::new(esker::Esker::open_by(::esker::Db::builder().read_only(true), dir, setup)?)
+            }
             PeerName::Array => Box::new(array::Array::open(dir)?),
             #[cfg(feature = "rocksdb")]
             PeerName::Rocksdb => Box::new(rocksdb::Rocks::open(dir, setup)?),

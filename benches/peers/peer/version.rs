@@ -7,6 +7,9 @@ impl PeerName {
     pub(crate) fn version(self) -> Option<String> {
         Some(match self {
             PeerName::Esker | PeerName::EskerBlock | PeerName::EskerPlain => env!("VERSION_ESKER").to_owned(),
+            PeerName::EskerAttached | PeerName::EskerLeveldb | PeerName::EskerRocksdb => {
+                env!("VERSION_ESKER").to_owned()
+            }
             PeerName::Array => return None,
             PeerName::Rocksdb => {
                 // The crate's version ends with that of the library.

@@ -1,6 +1,7 @@
 //! How a command ends: [`Outcome`], [`Failure`], and the exit status of each.
 
 use esker_cluster::store::{OpenError, StoreFailure};
+use esker_migrate::Source;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -82,6 +83,9 @@ impl From<esker::Error> for Failure {
 /// The engine's error message usually says what to do. Returns the advice for the errors whose message does not.
 pub(super) fn advice(error: &esker::Error) -> &'static str {
     match error {
+        esker::Error::Corruption { path, .. } if is_of_other_engine(path) => {
+            "; restore a copy, or repair the store with its own engine"
+        }
         esker::Error::Corruption { .. } if !error.to_string().contains("esker repair") => {
             "; restore a checkpoint, or run `esker repair` to keep the intact data"
         }
@@ -93,6 +97,12 @@ pub(super) fn advice(error: &esker::Error) -> &'static str {
         },
         _ => "",
     }
+}
+
+/// Whether a file is one of LevelDB or RocksDB. A table that was attached has become Esker's.
+fn is_of_other_engine(file: &Path) -> bool {
+    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    Source::recognizes(dir) || (Source::recognizes(file) && !dir.join("CURRENT").exists())
 }
 
 impl From<StoreFailure> for Failure {

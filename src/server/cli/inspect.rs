@@ -9,7 +9,7 @@ use esker_tools::pairs::jsonl::member;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
-/// Print the contents of a table, a log segment, a MANIFEST or a CURRENT file. Changes nothing.
+/// Print the contents of a table, a log segment, a MANIFEST or a CURRENT file, also of LevelDB or RocksDB. Changes nothing.
 ///
 /// The file need not be in a store. Damage is reported with its position, and the exit status is then 2.
 #[derive(Args)]
@@ -29,7 +29,7 @@ impl Inspect {
         let mut out = Output::new();
         let mut written = Ok(());
         let options = InspectOptions::new().entries(self.entries);
-        let inspected = esker::inspect(&self.file, options, &mut |part| {
+        let inspected = esker_migrate::inspect(&self.file, options, &mut |part| {
             if written.is_ok() {
                 written = out.line(if self.json { object(part) } else { text(part) });
             }

@@ -197,7 +197,7 @@ pub(crate) struct Keyspaces {
 
 impl Keyspaces {
     pub(crate) fn run(&self) -> RunResult {
-        let db = super::store::open_for_reading(&self.location)?;
+        let db = super::store::open_any_for_reading(&self.location)?.0;
         let names = if self.all { db.keyspaces() } else { keyspaces_of_users(&db)? };
         let options = |name: &String| self.options.then(|| stored_in(&db, name)).transpose();
         let keyspaces = names.iter().zip(names.iter().map(options).collect::<Result<Vec<_>, _>>()?);

@@ -12,8 +12,10 @@ mod checkpoint;
 mod cluster;
 mod compact;
 mod demo;
+mod export;
 mod failure;
 mod generations;
+mod import;
 mod inspect;
 #[cfg(test)]
 mod kubernetes;
@@ -54,6 +56,8 @@ enum Command {
     Cluster(cluster::Cluster),
     Certificates(certificates::Certificates),
     Load(load::Load),
+    Import(import::Import),
+    Export(export::Export),
     Get(kv::Get),
     Put(kv::Put),
     Delete(kv::Delete),
@@ -80,6 +84,8 @@ impl Command {
             Command::Cluster(c) => c.run(),
             Command::Certificates(c) => c.run(),
             Command::Load(c) => c.run(),
+            Command::Import(c) => c.run(),
+            Command::Export(c) => c.run(),
             Command::Get(c) => c.run(),
             Command::Put(c) => c.run(),
             Command::Delete(c) => c.run(),

@@ -1,7 +1,7 @@
 //! [`PairSource`]: reads the pairs of a keyspace from a directory that no process has open. The keyspace is plain or replicated.
 
 use super::failure::Failure;
-use super::store::{KeyspaceName, Location, open_for_reading};
+use super::store::{KeyspaceName, Location, open_any_for_reading};
 use crate::database::{ExpiryLookup, now_ms};
 use esker::{Cursor, Db, Keyspace, Slice};
 use esker_cluster::causality::{Sibling, SiblingSet};
@@ -30,9 +30,12 @@ impl PairSource {
     /// Opens a keyspace for reading. If a plain and a replicated keyspace both have this name, reads the plain one unless it is
     /// empty. A server makes the same choice.
     pub(super) fn open(location: &Location, keyspace: &KeyspaceName) -> SourceResult<PairSource> {
-        let db = open_for_reading(location)?;
-        let name = keyspace.keyspace.as_str();
-        let offline = Offline::of(&db)?;
+        PairSource::of(&open_any_for_reading(location)?.0, &keyspace.keyspace)
+    }
+
+    /// Like [`open`](PairSource::open), in an open store.
+    pub(super) fn of(db: &Db, name: &str) -> SourceResult<PairSource> {
+        let offline = Offline::of(db)?;
         let plain = match db.keyspace(name) {
             Err(error @ esker::Error::NoSuchKeyspace { .. }) => Err(error),
             found => Ok(found?),
@@ -41,7 +44,12 @@ impl PairSource {
         if !has_pairs && offline.keyspaces().any(|known| known.name == name) {
             return Ok(PairSource::Replicated(offline, name.to_owned()));
         }
-        Ok(PairSource::Plain(plain?, ExpiryLookup::of(&db, name)?))
+        Ok(PairSource::Plain(plain?, ExpiryLookup::of(db, name)?))
+    }
+
+    /// Whether the engine's keyspace of this name has these very pairs and expiry times.
+    pub(super) fn is_stored_as_read(&self) -> bool {
+        matches!(self, PairSource::Plain(_, expiries) if !expiries.has_old())
     }
 
     /// The values of a key, the newest last. Several values are siblings.

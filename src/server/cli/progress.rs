@@ -48,3 +48,14 @@ pub(crate) fn steps(what: &str, len: u64) -> ProgressBar {
 pub(crate) fn spinner(what: &str) -> ProgressBar {
     bar(None, "{spinner} {msg} {elapsed}", what)
 }
+
+/// Runs `work` with a bar. It reports how many steps are done, and how many it expects.
+pub(crate) fn counting<T>(what: &str, work: impl FnOnce(&mut dyn FnMut(u64, u64)) -> T) -> T {
+    let bar = steps(what, 0);
+    let result = work(&mut |done, all| {
+        bar.set_length(all);
+        bar.set_position(done);
+    });
+    bar.finish_and_clear();
+    result
+}

@@ -2,7 +2,7 @@
 
 use super::failure::RunResult;
 use super::output::finish_with;
-use super::store::{Location, open_for_reading};
+use super::store::{Location, open_any_for_reading};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ pub(crate) struct Stats {
 
 impl Stats {
     pub(crate) fn run(&self) -> RunResult {
-        let stats = open_for_reading(&self.location)?.stats();
+        let stats = open_any_for_reading(&self.location)?.0.stats();
         finish_with(if self.json { object(&stats).to_string() } else { text(&stats) })
     }
 }

@@ -3,11 +3,12 @@
 use super::failure::Failure;
 use super::output::say;
 use clap::{Args, ValueEnum};
-use esker::{ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TornLog};
+use esker::{Builder, ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TornLog};
 use esker_cluster::store::{DirectoryOptions, Offline, is_internal};
+use esker_migrate::{Engine, Source, SourceOptions};
 use esker_tools::size::parse_size;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The store.
 #[derive(Args)]
@@ -42,7 +43,7 @@ pub(crate) struct Layout {
     /// Memory for memtables, caches and compaction, such as 64MiB. [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory_budget: Option<u64>,
-    /// The format of new tables: dict, block or plain. [default: as before; for a new keyspace, dict]
+    /// The format of new tables: dict, block, plain, leveldb or rocksdb. [default: as before; for a new keyspace, dict]
     #[arg(long, value_name = "NAME")]
     table_format: Option<String>,
     /// The compression of new blocks. [default: as before; for a new keyspace, lz4]
@@ -76,18 +77,27 @@ impl Layout {
         options
     }
 
+    fn budgeted(&self) -> Builder {
+        let bytes = self.memory_budget.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        bytes.into_iter().fold(Db::builder(), Builder::memory_budget)
+    }
+
+    /// A builder for a new store, all of whose keyspaces get the flags.
+    pub(crate) fn builder(&self) -> Builder {
+        let options = self.keyspace_options();
+        self.budgeted().keyspace_options_by(move |_| Some(options.clone()))
+    }
+
     /// Opens a store for writing. `create` says whether a missing store is created.
     fn open_store(&self, location: &Location, create: bool) -> Result<Db, Failure> {
         // The directory may belong to a node. With the node's keyspace options, a command can compact the store or write plain
         // pairs to it without losing the node's data.
         let options = DirectoryOptions::default();
         let of_keyspaces = options.clone();
-        let mut builder = Db::builder()
+        let builder = self
+            .budgeted()
             .create_if_missing(create)
             .keyspace_options_by(move |name| of_keyspaces.of_keyspace(name));
-        if let Some(bytes) = self.memory_budget {
-            builder = builder.memory_budget(usize::try_from(bytes).unwrap_or(usize::MAX));
-        }
         let db = builder.open(&location.db)?;
         options.load(&db)?;
         say_what_was_dropped(&db);
@@ -152,6 +162,45 @@ pub(crate) fn open_for_reading(location: &Location) -> Result<Db, esker::Error> 
     let db = Db::open_reader(&location.db)?;
     say_what_was_dropped(&db);
     Ok(db)
+}
+
+/// Like [`open_for_reading`], but also opens a directory or a file of LevelDB or RocksDB, and then returns it too.
+pub(crate) fn open_any_for_reading(location: &Location) -> Result<(Db, Option<Source>), Failure> {
+    match open_for_reading(location) {
+        Err(esker::Error::NotEmpty { .. }) if Source::recognizes(&location.db) => {
+            let source = open_other(&location.db, &SourceOptions::default())?;
+            Ok((source.db(Db::builder())?, Some(source)))
+        }
+        own => Ok((own?, None)),
+    }
+}
+
+/// Opens a directory or a file of LevelDB or RocksDB, and prints its notes.
+pub(crate) fn open_other(path: &Path, options: &SourceOptions) -> Result<Source, Failure> {
+    let source = Source::open_with(path, options).map_err(|error| match error {
+        esker::Error::Locked { .. } => Failure::new(error.to_string()),
+        other => other.into(),
+    })?;
+    source.notes().iter().for_each(|note| say(&format!("note: {note}")));
+    Ok(source)
+}
+
+/// `--from` and `--to`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum EngineChoice {
+    /// LevelDB.
+    Leveldb,
+    /// RocksDB.
+    Rocksdb,
+}
+
+impl From<EngineChoice> for Engine {
+    fn from(choice: EngineChoice) -> Engine {
+        match choice {
+            EngineChoice::Leveldb => Engine::LevelDb,
+            EngineChoice::Rocksdb => Engine::RocksDb,
+        }
+    }
 }
 
 /// Opens a store to copy it. Prints a note for each keyspace without a log, whose newest writes a running writer would have only in memory.

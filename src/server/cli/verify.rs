@@ -3,12 +3,15 @@
 use super::failure::{Failure, Outcome, RunResult};
 use super::output::{print_line, say};
 use super::progress;
-use super::store::{Location, open_for_reading, torn_sentence};
+use super::store::{Location, open_for_reading, open_other, torn_sentence};
 use clap::Args;
-use esker::{Error, VerifyReport};
+use esker::{Db, Error, VerifyReport};
+use esker_migrate::{Source, SourceOptions};
 use esker_tools::size::human_size;
 
 /// Read every byte of the store and check it. Changes nothing. Exit status 1 if something is damaged.
+///
+/// It also reads a store of LevelDB or RocksDB. Damage there is an error, with exit status 2.
 #[derive(Args)]
 pub(crate) struct Verify {
     #[command(flatten)]
@@ -29,10 +32,24 @@ impl Verify {
                 report.problems.push(damage);
                 report
             }
+            Err(Error::NotEmpty { .. }) if Source::recognizes(&self.location.db) => self.of_other_engine()?,
             Err(e) => return Err(e.into()),
         };
         spinner.finish_and_clear();
         self.say(&report)
+    }
+
+    /// Fails with the first problem, because Esker cannot repair such a store.
+    fn of_other_engine(&self) -> Result<VerifyReport, Failure> {
+        let source = open_other(&self.location.db, &SourceOptions::default())?;
+        let mut report = source.db(Db::builder())?.verify()?;
+        report.log_records = source.log_records();
+        match &report.problems[..] {
+            [] => Ok(report),
+            [only] => Err(only.clone().into()),
+            [first, others @ ..] => Err(Failure::from(first.clone())
+                .reworded(|why| format!("{why}; {} more tables have problems", others.len()))),
+        }
     }
 
     fn say(&self, report: &VerifyReport) -> RunResult {

@@ -78,6 +78,11 @@ impl ExpiryLookup {
         Ok(ExpiryLookup { data: db.keyspace(keyspace)?, old: old_expiries(db, keyspace)? })
     }
 
+    /// Whether there may be old-format expiries.
+    pub(crate) fn has_old(&self) -> bool {
+        self.old.is_some()
+    }
+
     /// Whether `key` has an old-format expiry that has passed at `now`. The engine does not know such expiries, and still returns
     /// the value.
     pub(crate) fn is_expired(&self, key: &[u8], now: u64) -> esker::Result<bool> {

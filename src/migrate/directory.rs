@@ -1,0 +1,162 @@
+//! [`Directory`]: the names of a store's files, and its two text files, CURRENT and OPTIONS.
+
+use crate::failure::{damaged, io, missing, refused};
+use esker::Result;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+/// An encrypted file begins with a header of this length.
+const ENCRYPTION_HEADER: u64 = 4096;
+
+#[derive(Debug)]
+pub(crate) struct Directory {
+    pub(crate) path: PathBuf,
+    names: BTreeSet<String>,
+}
+
+/// The number in a name such as `000012.log`.
+pub(crate) fn number_in(name: &str, prefix: &str, suffix: &str) -> Option<u64> {
+    name.strip_prefix(prefix)?.strip_suffix(suffix)?.parse().ok()
+}
+
+/// Reads a whole file.
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).map_err(io(path, "read"))
+}
+
+/// The directory that holds a file.
+pub(crate) fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+impl Directory {
+    pub(crate) fn list(path: &Path) -> Result<Directory> {
+        let names = fs::read_dir(path).and_then(|entries| {
+            entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        });
+        Ok(Directory { path: path.to_owned(), names: names.map_err(io(path, "list"))? })
+    }
+
+    /// The files with such names, by number.
+    pub(crate) fn numbered(&self, prefix: &str, suffix: &str) -> Vec<(u64, PathBuf)> {
+        let mut files = Vec::from_iter(
+            self.names
+                .iter()
+                .filter_map(|name| Some((number_in(name, prefix, suffix)?, self.path.join(name)))),
+        );
+        files.sort();
+        files
+    }
+
+    /// Whether the names are those of LevelDB or RocksDB, and not of Esker or Pebble.
+    pub(crate) fn is_known(&self) -> bool {
+        let is_of_others = |name: &String| {
+            name.ends_with(".wal") || name.starts_with("marker.") || name.starts_with("unfinished-")
+        };
+        let has_own_current = || {
+            self.current_line()
+                .is_ok_and(|line| line.trim().split(' ').count() == 2 && line.starts_with("MANIFEST-"))
+        };
+        (self.names.contains("CURRENT") || !self.numbered("MANIFEST-", "").is_empty())
+            && !self.names.iter().any(is_of_others)
+            && !has_own_current()
+    }
+
+    /// Refuses a directory that is not [known](Directory::is_known). Programs often keep their store in a folder below the one that
+    /// users know.
+    pub(crate) fn check(&self) -> Result<()> {
+        if self.is_known() {
+            return Ok(());
+        }
+        let mut folders =
+            self.names.iter().map(|name| self.path.join(name)).filter(|path| path.join("CURRENT").exists());
+        let advice = match folders.find(|path| Directory::list(path).is_ok_and(|folder| folder.is_known())) {
+            Some(store) => format!("give {}, which is one", store.display()),
+            None => "give the directory with its CURRENT and its MANIFEST".to_owned(),
+        };
+        Err(refused(&self.path, format!("this is no store of LevelDB or RocksDB; {advice}")))
+    }
+
+    /// Whether it has files that only RocksDB writes.
+    pub(crate) fn is_of_rocksdb(&self) -> bool {
+        self.names.contains("IDENTITY") || !self.numbered("OPTIONS-", "").is_empty()
+    }
+
+    /// The path of a table. LevelDB has used both endings.
+    pub(crate) fn table(&self, number: u64, usual_ending: &str) -> PathBuf {
+        let name = |ending| format!("{number:06}.{ending}");
+        let found = [usual_ending, "ldb", "sst"].map(name).into_iter().find(|name| self.names.contains(name));
+        self.path.join(found.unwrap_or_else(|| name(usual_ending)))
+    }
+
+    fn current_line(&self) -> Result<String> {
+        let (path, mut bytes) = (self.path.join("CURRENT"), Vec::new());
+        fs::File::open(&path)
+            .and_then(|file| file.take(ENCRYPTION_HEADER).read_to_end(&mut bytes))
+            .map_err(io(&path, "read"))?;
+        if bytes.len() as u64 == ENCRYPTION_HEADER {
+            return Err(refused(
+                &path,
+                "it is no text, so the store is encrypted, and Esker cannot read that; copy its pairs into a store without encryption",
+            ));
+        }
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// The MANIFEST that CURRENT names.
+    pub(crate) fn manifest(&self) -> Result<PathBuf> {
+        let line = self.current_line()?;
+        let name = line.trim_start_matches('\u{feff}').trim();
+        if number_in(name, "MANIFEST-", "").is_none() {
+            return Err(damaged(
+                &self.path.join("CURRENT"),
+                0,
+                "it is not the name of a MANIFEST; if the store is encrypted, Esker cannot read it",
+            ));
+        }
+        let path = self.path.join(name);
+        if self.names.contains(name) { Ok(path) } else { Err(missing(&path, "CURRENT names it")) }
+    }
+
+    /// Reads the newest OPTIONS file. RocksDB does without one, so it may be missing.
+    pub(crate) fn options(&self) -> Result<Options> {
+        let Some((_, path)) = self.numbered("OPTIONS-", "").pop() else { return Ok(Options::default()) };
+        let text = String::from_utf8_lossy(&read(&path)?).into_owned();
+        if text.contains("pebble_version=") {
+            return Err(refused(&self.path, "this is a store of Pebble, which Esker does not read"));
+        }
+        Ok(Options(text))
+    }
+}
+
+/// The options that RocksDB was last opened with: lines of `name=value` in sections.
+#[derive(Debug, Default)]
+pub(crate) struct Options(String);
+
+/// Puts a backslash before the characters that mean something in OPTIONS.
+pub(crate) fn escape(text: &str) -> String {
+    text.replace('\\', "\\\\")
+        .replace('#', "\\#")
+        .replace(':', "\\:")
+        .replace('\n', "\\n")
+        .replace('\r', "\\r")
+}
+
+/// The opposite of [`escape`].
+pub(crate) fn unescape(text: &str) -> String {
+    let part = |part: &str| part.replace("\\n", "\n").replace("\\r", "\r").replace('\\', "");
+    Vec::from_iter(text.split("\\\\").map(part)).join("\\")
+}
+
+impl Options {
+    /// The value of an option, still escaped, in the section whose heading is `[section]`.
+    pub(crate) fn get(&self, section: &str, name: &str) -> Option<&str> {
+        let heading = format!("[{section}]");
+        let lines = self.0.lines().map(str::trim).skip_while(|line| *line != heading).skip(1);
+        lines
+            .take_while(|line| !line.starts_with('['))
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+    }
+}

@@ -1,0 +1,273 @@
+//! [`Export`]: writes a store that LevelDB or RocksDB opens. Each keyspace becomes one run in the last level, and there is no log.
+
+use crate::directory::escape;
+use crate::engine::Engine;
+use crate::failure::{in_file, io};
+use crate::files::{Edit, TableRecord, frame};
+use crate::import::STEP;
+use crate::staging::Staging;
+use esker::options::Compression;
+use esker::{Cursor, DEFAULT_KEYSPACE_NAME, Db, Error, Keyspace, ReadOptions, Result};
+use esker_format_leveldb::LevelDbFormat;
+use esker_format_rocksdb::{BYTEWISE, RocksDbFormat, SEQNO_SHIFT};
+use esker_table::{Kind, TableFormat, Trailer, WriteOptions};
+use std::fs::{self, File};
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+/// The last of the seven levels that both engines have by default.
+const LEVEL: u64 = 6;
+
+/// The size at which a table ends.
+const TABLE_BYTES: u64 = 32 << 20;
+
+/// The sequence number of all entries.
+const SEQNO: u64 = 1;
+
+/// The numbers of the MANIFEST and of OPTIONS. Tables have the next ones.
+const MANIFEST: u64 = 1;
+const OPTIONS: u64 = 2;
+
+/// Keyspaces at one moment, and the engine to write them for.
+#[derive(Debug)]
+pub struct Export {
+    engine: Engine,
+    compression: Compression,
+    keyspaces: Vec<(Keyspace, ReadOptions)>,
+    /// The directories of the stores that are read.
+    sources: Vec<PathBuf>,
+}
+
+/// What an export has written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExportReport {
+    /// The names of the keyspaces.
+    pub keyspaces: Vec<String>,
+    /// The number of pairs.
+    pub pairs: u64,
+    /// The number of tables.
+    pub tables: u64,
+}
+
+/// Writes all keyspaces of `db` as a new store of another engine in `to`. [`Export`] has more options.
+///
+/// # Errors
+/// `Invalid` with the [losses](Export::losses), if there would be any. Those of [`Export::write`].
+pub fn export(db: &Db, engine: Engine, to: impl AsRef<Path>) -> Result<ExportReport> {
+    let mut export = Export::new(engine);
+    export.add(db, &db.keyspaces())?;
+    match export.losses()? {
+        losses if losses.is_empty() => export.write(to, &mut |_, _| ()),
+        losses => Err(Error::Invalid {
+            option: "export",
+            what: format!("{}; `Export::write` accepts that", losses.join("; ")),
+        }),
+    }
+}
+
+impl Export {
+    /// An export without keyspaces.
+    pub fn new(engine: Engine) -> Export {
+        Export { engine, compression: Compression::Lz4, keyspaces: Vec::new(), sources: Vec::new() }
+    }
+
+    /// Sets the compression. The default is LZ4, in whose place LevelDB gets Snappy. LevelDB 1.23 cannot read Zstandard.
+    #[must_use]
+    pub fn compression(self, compression: Compression) -> Export {
+        Export { compression, ..self }
+    }
+
+    /// Adds keyspaces of a store, all as they are now. Later writes do not concern the export.
+    ///
+    /// # Errors
+    /// `NoSuchKeyspace`, `Closed`. `KeyspaceExists` if the export has one of that name.
+    pub fn add(&mut self, db: &Db, names: &[impl AsRef<str>]) -> Result<()> {
+        let options = ReadOptions::new().snapshot(&db.snapshot()).fill_cache(false);
+        for name in names.iter().map(AsRef::as_ref) {
+            if self.keyspaces.iter().any(|(keyspace, _)| keyspace.name() == name) {
+                return Err(Error::KeyspaceExists { name: name.to_owned() });
+            }
+            self.keyspaces.push((db.keyspace(name)?, options.clone()));
+        }
+        // Both engines give the default keyspace the id 0.
+        self.keyspaces.sort_by_key(|(keyspace, _)| keyspace.name() != DEFAULT_KEYSPACE_NAME);
+        self.sources.push(db.path().to_owned());
+        Ok(())
+    }
+
+    /// The keyspaces that are written, and those with pairs that are not. LevelDB gets the first one that has pairs.
+    fn split(&self) -> Result<[Vec<&(Keyspace, ReadOptions)>; 2]> {
+        let mut written = Vec::new();
+        for one @ (keyspace, options) in &self.keyspaces {
+            if self.engine == Engine::RocksDb || keyspace.cursor_with(options)?.next()? {
+                written.push(one);
+            }
+        }
+        let left_out = written.split_off(if self.engine == Engine::RocksDb {
+            written.len()
+        } else {
+            written.len().min(1)
+        });
+        Ok([written, left_out])
+    }
+
+    /// Names what the other engine cannot hold, and what reads would miss there. Reads all pairs to find their expiries.
+    ///
+    /// # Errors
+    /// Those of reads.
+    pub fn losses(&self) -> Result<Vec<String>> {
+        let ([written, left_out], engine) = (self.split()?, self.engine);
+        let mut losses = Vec::from_iter(left_out.iter().map(|(keyspace, _)| {
+            format!("{engine} has only one keyspace, so `{}` is left out", keyspace.name())
+        }));
+        for (keyspace, options) in written {
+            let (name, mut cursor, mut expiring) = (keyspace.name(), keyspace.cursor_with(options)?, 0u64);
+            while cursor.next()? {
+                expiring += u64::from(cursor.expires_at().is_some());
+            }
+            losses.extend((expiring > 0).then(|| {
+                format!("{engine} has no expiry times, so {expiring} pairs of `{name}` will never expire")
+            }));
+            losses.extend(keyspace.options().ttl.map(|ttl| {
+                format!("{engine} records no time to live, so the pairs of `{name}` will outlive {ttl:?}")
+            }));
+        }
+        Ok(losses)
+    }
+
+    /// Names what the other engine does not get, although it will read the same pairs.
+    pub fn notes(&self) -> Vec<String> {
+        let note = |(keyspace, _): &(Keyspace, _)| {
+            let (name, operator) = (keyspace.name(), keyspace.options().merge_operator.as_ref()?.name());
+            Some(format!(
+                "`{name}` gets the results of its operands, and not its merge operator ({operator})"
+            ))
+        };
+        self.keyspaces.iter().filter_map(note).collect()
+    }
+
+    /// Writes the store, whatever the [losses](Export::losses) are. It appears in `to` when it is complete and durable. `progress` gets the
+    /// number of pairs that are written, and an estimate of all.
+    ///
+    /// # Errors
+    /// `NotEmpty` unless `to` is missing or an empty directory. `Io`. Those of reads.
+    pub fn write(&self, to: impl AsRef<Path>, progress: &mut dyn FnMut(u64, u64)) -> Result<ExportReport> {
+        let staging = Staging::begin(to.as_ref(), self.sources.iter().map(|source| &**source))?;
+        let (dir, [written, _]) = (staging.store(), self.split()?);
+        fs::create_dir(&dir).map_err(io(&dir, "create"))?;
+        let all = written
+            .iter()
+            .map(|(keyspace, _)| esker::Readable::approximate_len(keyspace))
+            .sum::<Result<u64>>()?;
+        let new_family = |family, created| Edit {
+            family,
+            created,
+            comparator: Some(BYTEWISE.into()),
+            log: Some(0),
+            ..Edit::default()
+        };
+        let (mut report, mut edits, mut highest_family) =
+            (ExportReport::default(), vec![new_family(0, None)], 0);
+        for (keyspace, options) in written {
+            let mut family = 0;
+            if self.engine == Engine::RocksDb && keyspace.name() != DEFAULT_KEYSPACE_NAME {
+                (family, highest_family) = (highest_family + 1, highest_family + 1);
+                edits.push(new_family(family, Some(keyspace.name().into())));
+            }
+            let (mut cursor, mut added) = (keyspace.cursor_with(options)?, Vec::new());
+            cursor.next()?;
+            while cursor.valid() {
+                added.push(self.write_table(&dir, &mut cursor, &mut report, &mut |done| {
+                    progress(done, all.max(done))
+                })?);
+            }
+            edits.push(Edit { family, added, ..Edit::default() });
+            report.keyspaces.push(keyspace.name().to_owned());
+        }
+        edits.push(Edit {
+            next_file: Some(OPTIONS + report.tables + 1),
+            last_seqno: Some(SEQNO),
+            highest_family,
+            ..Edit::default()
+        });
+        self.describe(&dir, &edits)?;
+        staging.finish().map(|()| report)
+    }
+
+    /// Writes a table from the cursor's position on. `progress` gets the pairs of all tables so far.
+    fn write_table(
+        &self,
+        dir: &Path,
+        cursor: &mut Cursor,
+        report: &mut ExportReport,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<TableRecord> {
+        let (format, ending, shift): (&dyn TableFormat, _, _) = match self.engine {
+            Engine::LevelDb => (&LevelDbFormat::new(), "ldb", 0),
+            Engine::RocksDb => (&RocksDbFormat::new(), "sst", SEQNO_SHIFT),
+        };
+        report.tables += 1;
+        let number = OPTIONS + report.tables;
+        let path = dir.join(format!("{number:06}.{ending}"));
+        let file = File::create(&path).map_err(io(&path, "create"))?;
+        let (out, options) = (
+            BufWriter::with_capacity(1 << 20, &file),
+            WriteOptions::default().with_compression(self.compression),
+        );
+        let mut writer = format.writer(Box::new(out), &options).map_err(in_file(&path))?;
+        while cursor.valid() && writer.estimated_size() < TABLE_BYTES {
+            writer
+                .add(cursor.key(), Trailer::new(SEQNO, Kind::Put), cursor.value())
+                .map_err(in_file(&path))?;
+            cursor.next()?;
+            report.pairs += 1;
+            if report.pairs.is_multiple_of(STEP) {
+                progress(report.pairs);
+            }
+        }
+        let summary = writer.finish(Vec::new()).map_err(in_file(&path))?;
+        file.sync_all().map_err(io(&path, "sync"))?;
+        let (stored, seqnos) = (
+            Trailer::new(SEQNO - shift, Kind::Put),
+            (self.engine == Engine::RocksDb).then_some((SEQNO - shift, SEQNO - shift)),
+        );
+        let (smallest, largest) =
+            ((summary.properties.smallest, stored), (summary.properties.largest, stored));
+        Ok(TableRecord {
+            level: LEVEL,
+            number,
+            size: summary.file_size,
+            smallest,
+            largest,
+            seqnos,
+            ..TableRecord::default()
+        })
+    }
+
+    /// Writes the MANIFEST and CURRENT. RocksDB also gets OPTIONS, where its tools look for the column families.
+    fn describe(&self, dir: &Path, edits: &[Edit]) -> Result<()> {
+        let manifest = format!("MANIFEST-{MANIFEST:06}");
+        let mut files = vec![
+            ("CURRENT".to_owned(), format!("{manifest}\n").into_bytes()),
+            (manifest, frame(edits.iter().map(Edit::encode))),
+        ];
+        if self.engine == Engine::RocksDb {
+            let created = edits.iter().filter_map(|edit| str::from_utf8(edit.created.as_ref()?).ok());
+            let section =
+                |name: String| format!("[CFOptions \"{name}\"]\n[TableOptions/BlockBasedTable \"{name}\"]\n");
+            let families: String =
+                [DEFAULT_KEYSPACE_NAME].into_iter().chain(created).map(escape).map(section).collect();
+            let text = format!(
+                "[Version]\nrocksdb_version=6.6.0\noptions_file_version=1.1\n[DBOptions]\n{families}"
+            );
+            files.push((format!("OPTIONS-{OPTIONS:06}"), text.into_bytes()));
+        }
+        files.into_iter().try_for_each(|(name, bytes)| {
+            let path = dir.join(name);
+            File::create(&path)
+                .and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()))
+                .map_err(io(&path, "write"))
+        })
+    }
+}

@@ -1,0 +1,179 @@
+//! Makes a store of Esker from a [`Source`].
+
+use crate::failure::{in_file, refused};
+use crate::source::{Source, SourceKeyspace};
+use crate::staging::Staging;
+use crate::tables;
+use esker::tools::{KeyspaceParts, TablePart};
+use esker::{Builder, Db, ReadOptions, Result};
+use esker_table::Run;
+use std::path::Path;
+
+/// Attaching reads this many bytes of tables from end to end, the smallest tables first. Only reading finds damage and wide columns, but
+/// reading all of a large store would take about as long as copying it.
+const READ_WHEN_ATTACHING: u64 = 64 << 20;
+
+/// The pairs from one report of progress to the next.
+pub(crate) const STEP: u64 = 1 << 14;
+
+/// How the tables get into the new store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mode {
+    /// Copies the pairs into tables of Esker. This reads and verifies all of them.
+    #[default]
+    Rewrite,
+    /// Makes hard links to the tables, or copies of them if the file system allows none. Compactions rewrite them over time. A program
+    /// needs the engine's feature `leveldb` or `rocksdb` until then.
+    ///
+    /// A column family is rewritten all the same if it has blob files, or operands that the builder has no operator for.
+    Attach,
+}
+
+/// What an import has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ImportReport {
+    /// The names of the keyspaces.
+    pub keyspaces: Vec<String>,
+    /// Those of them that were rewritten.
+    pub rewritten: Vec<String>,
+    /// The number of pairs in these.
+    pub pairs: u64,
+    /// The number of tables that were attached.
+    pub tables: u64,
+    /// Of how many of them only the first block was read. [`Db::verify`] reads the rest.
+    pub unread_tables: u64,
+}
+
+/// Makes a new store in `to` from the store of LevelDB or RocksDB in `from`. [`Source::import`] has the details, and more options.
+///
+/// # Errors
+/// Those of [`Source::open`] and [`Source::import`].
+pub fn import(from: impl AsRef<Path>, to: impl AsRef<Path>, mode: Mode) -> Result<ImportReport> {
+    Source::open(from)?.import(to, mode, Db::builder(), &mut |_, _| ())
+}
+
+fn tables_of(parts: &KeyspaceParts) -> impl Iterator<Item = &TablePart> {
+    parts.runs.iter().flat_map(|(_, tables)| tables)
+}
+
+impl Source {
+    /// Makes a new store in `to`, with a keyspace for each column family. `builder` gives the options of the keyspaces, among them the
+    /// merge operators that do not come with RocksDB. `progress` gets the number of pairs that are copied, and an estimate of all.
+    ///
+    /// The source does not change. The store is built in a directory whose name ends with `.tmp`, and appears in `to` when it is complete
+    /// and durable. The next attempt replaces what a crash has left there.
+    ///
+    /// # Errors
+    /// `NotEmpty` unless `to` is missing or an empty directory. `Unsupported` for operands without an operator, and for anything else that
+    /// Esker would misread. `Corruption`. `Io`.
+    pub fn import(
+        &self,
+        to: impl AsRef<Path>,
+        mode: Mode,
+        builder: Builder,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<ImportReport> {
+        let (mut rewritten, mut attached) = (Vec::new(), Vec::new());
+        let has_operator = self.operators_in(&builder)?;
+        for (keyspace, has_operator) in self.keyspaces.iter().zip(has_operator) {
+            let mut parts = keyspace.parts.clone();
+            parts.merge_operator = None;
+            if mode == Mode::Rewrite || keyspace.has_blobs || (keyspace.operator.is_some() && !has_operator) {
+                rewritten.push(keyspace);
+                parts.clear();
+            }
+            attached.push(parts);
+        }
+        let staging = Staging::begin(to.as_ref(), [&*self.path])?;
+        let mut report = ImportReport {
+            keyspaces: attached.iter().map(|parts| parts.name.clone()).collect(),
+            ..ImportReport::default()
+        };
+        prepare_links(&attached, &mut report)?;
+        self.assemble(&attached, builder.clone())?.checkpoint(staging.store())?;
+        if !rewritten.is_empty() {
+            report.pairs = self.rewrite(&rewritten, &staging.store(), builder, progress)?;
+            report.rewritten = rewritten.iter().map(|keyspace| keyspace.parts.name.clone()).collect();
+        }
+        staging.finish().map(|()| report)
+    }
+
+    /// For each keyspace, whether the builder gives it a merge operator. Refuses operands that nothing can apply.
+    fn operators_in(&self, builder: &Builder) -> Result<Vec<bool>> {
+        let empty =
+            Vec::from_iter(self.keyspaces.iter().map(|keyspace| KeyspaceParts::new(&keyspace.parts.name)));
+        let db = self.assemble(&empty, builder.clone())?;
+        let has_operator = |SourceKeyspace { parts, operator, .. }: &SourceKeyspace| {
+            let is_given = db.keyspace(&parts.name)?.options().merge_operator.is_some();
+            match operator.as_ref().and_then(|operator| operator.lack()).filter(|_| !is_given) {
+                Some(lack) => Err(refused(&self.path, format!("column family `{}`: {lack}", parts.name))),
+                None => Ok(is_given),
+            }
+        };
+        self.keyspaces.iter().map(has_operator).collect()
+    }
+
+    /// Copies the pairs of these keyspaces into the store in `dir`. Returns their number.
+    fn rewrite(
+        &self,
+        keyspaces: &[&SourceKeyspace],
+        dir: &Path,
+        builder: Builder,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<u64> {
+        let parts = Vec::from_iter(keyspaces.iter().map(|keyspace| keyspace.parts.clone()));
+        let (from, to) = (
+            self.assemble(&parts, builder.clone())?,
+            builder.read_only(false).error_if_exists(false).open(dir)?,
+        );
+        // The store is closed at once, which would end any compaction that has begun.
+        to.pause_compaction()?;
+        let (all, mut done) =
+            (from.stats().keyspaces.iter().map(|keyspace| keyspace.entries).sum::<u64>(), 0);
+        for KeyspaceParts { name, .. } in &parts {
+            let mut cursor = from.keyspace(name)?.cursor_with(&ReadOptions::new().fill_cache(false))?;
+            to.keyspace(name)?.ingest(|writer| {
+                while cursor.next()? {
+                    writer.put(cursor.key(), cursor.value())?;
+                    done += 1;
+                    if done % STEP == 0 {
+                        progress(done, all.max(done));
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        to.close().map(|()| done)
+    }
+}
+
+/// Reads some of the tables that will be linked, and makes all of them durable: a store that was just copied may not be.
+fn prepare_links(keyspaces: &[KeyspaceParts], report: &mut ImportReport) -> Result<()> {
+    let (mut all, mut read) = (Vec::from_iter(keyspaces.iter().flat_map(tables_of)), 0);
+    all.sort_by_key(|table| table.size);
+    for TablePart { path, format, size, .. } in all {
+        let options = esker_table::ReadOptions::default().with_sequential(read + size <= READ_WHEN_ATTACHING);
+        let (table, mut run) = (tables::open(path, *format)?.0, Run::new());
+        table.range_tombstones().map_err(in_file(path))?;
+        let mut cursor = table.cursor(&options);
+        cursor.first(&mut run, usize::MAX).map_err(in_file(path))?;
+        while options.sequential && !run.is_empty() {
+            cursor.next(&mut run, usize::MAX).map_err(in_file(path))?;
+        }
+        (read, report.tables) = (read + size, report.tables + 1);
+        report.unread_tables += u64::from(!options.sequential);
+        // Windows syncs only a file that is open for writing. A file system that cannot sync is read-only, and the table is copied.
+        #[cfg(unix)]
+        match std::fs::File::open(path).and_then(|file| file.sync_all()) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    std::io::ErrorKind::InvalidInput | std::io::ErrorKind::ReadOnlyFilesystem
+                ) => {}
+            synced => synced.map_err(crate::failure::io(path, "sync"))?,
+        }
+    }
+    Ok(())
+}

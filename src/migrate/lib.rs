@@ -1,0 +1,44 @@
+//! Moves whole stores between Esker and LevelDB or RocksDB, without either library.
+//!
+//! | task | see |
+//! |---|---|
+//! | read such a directory or one of its files as it is | [`Source::db`], [`inspect()`] |
+//! | make a store of Esker from it | [`import()`], [`Source::import`] |
+//! | go back | [`export()`], [`Export`] |
+//!
+//! ```
+//! use esker_migrate::{Engine, Mode};
+//! # let dir = tempfile::tempdir()?;
+//! # let (rocksdb, store) = (dir.path().join("rocksdb"), dir.path().join("store"));
+//! let db = esker::Db::in_memory()?;
+//! db.put("user/1", "ada")?;
+//! esker_migrate::export(&db, Engine::RocksDb, &rocksdb)?;
+//! esker_migrate::import(&rocksdb, &store, Mode::Attach)?;
+//! assert_eq!(esker::Db::open(&store)?.get("user/1")?.unwrap(), "ada");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! `docs/formats.md` in Esker's repository says what is refused, and why.
+
+#![forbid(unsafe_code)]
+
+mod directory;
+mod engine;
+mod export;
+mod failure;
+mod files;
+mod import;
+mod inspect;
+mod operators;
+mod replay;
+mod source;
+mod staging;
+mod tables;
+
+pub use engine::Engine;
+pub use export::{Export, ExportReport, export};
+#[doc(hidden)]
+pub use files::fuzz;
+pub use import::{ImportReport, Mode, import};
+pub use inspect::inspect;
+pub use source::{Source, SourceOptions};

@@ -1,0 +1,291 @@
+//! [`Source`]: a store of LevelDB or RocksDB as its own engine would recover it. Nothing here writes a file.
+
+use crate::directory::{Directory, Options, escape, number_in, parent, read, unescape};
+use crate::engine::Engine;
+use crate::failure::{damaged, in_file, io, missing, refused};
+use crate::files::{Family, Manifest};
+use crate::operators::Operator;
+use crate::replay::Replay;
+use crate::tables::{Tables, rocksdb_in};
+use esker::env::{DirLock, Env, LocalEnv, LockMode};
+use esker::tools::KeyspaceParts;
+use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, Result};
+use esker_format_rocksdb::{RocksDbFormat, check_comparator};
+use esker_table::{TableError, TableFormat};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// How a [`Source`] is opened.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct SourceOptions {
+    /// The engine that the store must be of. By default the files tell.
+    pub engine: Option<Engine>,
+    /// The directory of the logs, if RocksDB's option `wal_dir` has put them elsewhere.
+    pub log_dir: Option<PathBuf>,
+}
+
+/// A directory of LevelDB or RocksDB, or one table or log of it. Its engine cannot open a directory while this exists.
+///
+/// It holds the writes that are only in the logs in memory, and a [`db`](Source::db) holds them once more.
+#[derive(Debug)]
+pub struct Source {
+    pub(crate) path: PathBuf,
+    engine: Engine,
+    pub(crate) keyspaces: Vec<SourceKeyspace>,
+    notes: Vec<String>,
+    log_records: u64,
+    lock: Option<SharedLock>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SourceKeyspace {
+    pub(crate) parts: KeyspaceParts,
+    /// Set if there are operands.
+    pub(crate) operator: Option<Arc<Operator>>,
+    pub(crate) has_blobs: bool,
+}
+
+#[derive(Clone, Debug)]
+struct SharedLock(#[allow(dead_code, reason = "it is held and not looked at")] Arc<dyn DirLock>);
+
+impl DirLock for SharedLock {}
+
+/// The name of a family as that of a keyspace. One that is no printable text is escaped.
+fn keyspace_name(family: &Family) -> String {
+    match str::from_utf8(&family.name) {
+        Ok("") => "\"\"".to_owned(),
+        Ok(name) if !name.contains(char::is_control) => name.to_owned(),
+        _ => family.name.escape_ascii().to_string(),
+    }
+}
+
+impl Source {
+    /// Whether the names in a directory, or the name or the end of a file, look like those of LevelDB or RocksDB.
+    pub fn recognizes(path: impl AsRef<Path>) -> bool {
+        let path = path.as_ref();
+        if !path.is_file() {
+            return Directory::list(path).is_ok_and(|dir| dir.is_known());
+        }
+        let tail = LocalEnv
+            .open(path)
+            .and_then(|file| file.read(file.len().saturating_sub(8), file.len().min(8) as usize))
+            .unwrap_or_default();
+        let is_named = path.extension().is_some_and(|ending| ending == "sst" || ending == "ldb")
+            || log_number(path).is_some();
+        RocksDbFormat::new().recognizes(&tail) || (is_named && tail != esker_table::footer::MAGIC)
+    }
+
+    /// Reads CURRENT, the MANIFEST and the logs of a directory, and opens each of its tables. Or reads a single table or log.
+    ///
+    /// # Errors
+    /// `Locked` if the store is in use. `Corruption`. `Io`, also for a missing file. `Unsupported` for anything that Esker would misread.
+    pub fn open(path: impl AsRef<Path>) -> Result<Source> {
+        Source::open_with(path, &SourceOptions::default())
+    }
+
+    /// Like [`open`](Source::open), with options.
+    ///
+    /// # Errors
+    /// Those of [`open`](Source::open).
+    pub fn open_with(path: impl AsRef<Path>, options: &SourceOptions) -> Result<Source> {
+        let path = path.as_ref();
+        if path.is_file() { Source::of_file(path) } else { Source::of_directory(path, options) }
+    }
+
+    fn of_file(path: &Path) -> Result<Source> {
+        let mut replay = Replay::new(None, BTreeMap::from([(0, KeyspaceParts::new(DEFAULT_KEYSPACE_NAME))]));
+        let (tables, engine) = match log_number(path) {
+            Some(number) => replay.log(path, Some(number)).map(|()| (Tables::default(), Engine::RocksDb))?,
+            None => Tables::of_file(path)?,
+        };
+        Source::of_parts(path, engine, BTreeMap::from([(0, tables)]), replay, &Options::default())
+    }
+
+    fn of_directory(path: &Path, options: &SourceOptions) -> Result<Source> {
+        Directory::list(path)?.check()?;
+        let lock =
+            LocalEnv.lock(&path.join("LOCK"), LockMode::Shared).map_err(|error| match error.kind() {
+                std::io::ErrorKind::WouldBlock => Error::Locked { path: path.to_owned() },
+                _ => io(&path.join("LOCK"), "lock")(error),
+            })?;
+        // The files may have changed up to the lock.
+        let dir = Directory::list(path)?;
+        let (manifest_path, theirs) = (dir.manifest()?, dir.options()?);
+        let manifest =
+            Manifest::read(&read(&manifest_path)?, &mut |_, _| ()).map_err(in_file(&manifest_path))?;
+        let engine =
+            if manifest.is_of_rocksdb || dir.is_of_rocksdb() { Engine::RocksDb } else { Engine::LevelDb };
+        if let Some(expected) = options.engine.filter(|expected| *expected != engine) {
+            return Err(refused(
+                path,
+                format!("this is a store of {engine}, not of {expected}; name no engine, or that one"),
+            ));
+        }
+        let (mut tables, mut keyspaces) = (BTreeMap::new(), BTreeMap::new());
+        for (&id, family) in &manifest.families {
+            let name = keyspace_name(family);
+            if let Some(Err(TableError::Unsupported { what })) =
+                family.comparator.as_deref().map(check_comparator)
+            {
+                return Err(refused(
+                    path,
+                    if id == 0 { what } else { format!("column family `{name}`: {what}") },
+                ));
+            }
+            tables.insert(id, Tables::of_family(&dir, engine, family, manifest.last_seqno)?);
+            keyspaces.insert(id, KeyspaceParts::new(name));
+        }
+        let logs = logs(&dir, engine, &manifest, &theirs, options)?;
+        let mut replay = Replay::new(Some(&manifest), keyspaces);
+        logs.iter().try_for_each(|(number, path)| replay.log(path, Some(*number)))?;
+        if let Some(at) = manifest.torn {
+            check_torn_manifest(&dir, &manifest, &replay)
+                .map_err(|what| damaged(&manifest_path, at, what))?;
+            replay.torn.push((manifest_path, at));
+        }
+        let mut source = Source::of_parts(path, engine, tables, replay, &theirs)?;
+        source.notes.extend(
+            logs.is_empty().then(|| format!("{} has no log, so only its tables are read", path.display())),
+        );
+        Ok(Source { lock: Some(SharedLock(lock.into())), ..source })
+    }
+
+    fn of_parts(
+        path: &Path,
+        engine: Engine,
+        mut tables: BTreeMap<u64, Tables>,
+        replay: Replay<'_>,
+        theirs: &Options,
+    ) -> Result<Source> {
+        replay.check_end()?;
+        let keyspace = |(id, mut parts): (u64, KeyspaceParts)| {
+            let Tables { runs, has_operands, has_blobs, operator } = tables.remove(&id).unwrap_or_default();
+            let option = theirs.get(&format!("CFOptions \"{}\"", escape(&parts.name)), "merge_operator");
+            let operator = (has_operands || replay.with_operands.contains(&id))
+                .then(|| Arc::new(Operator::of(option, operator)));
+            (parts.runs, parts.merge_operator) = (runs, operator.clone().map(|operator| operator as _));
+            SourceKeyspace { parts, operator, has_blobs }
+        };
+        let keyspaces = replay.keyspaces.into_iter().map(keyspace).collect();
+        let note = |(path, at): &(PathBuf, u64)| {
+            format!(
+                "the last record of {} is incomplete, as after a crash: the bytes from offset {at} on are not used",
+                path.display()
+            )
+        };
+        let notes = replay.torn.iter().map(note).collect();
+        Ok(Source {
+            path: path.to_owned(),
+            engine,
+            keyspaces,
+            notes,
+            log_records: replay.records,
+            lock: None,
+        })
+    }
+
+    /// The engine that has written it. A single log counts as RocksDB's.
+    pub fn engine(&self) -> Engine {
+        self.engine
+    }
+
+    /// What a user should know, one sentence each: for example, that a crash has torn the end of a log.
+    pub fn notes(&self) -> &[String] {
+        &self.notes
+    }
+
+    /// How many records of logs were read.
+    pub fn log_records(&self) -> u64 {
+        self.log_records
+    }
+
+    /// Opens it as a read-only store, whose keyspaces are the column families. `builder` gives the memory budget, and the merge operators
+    /// that do not come with RocksDB. Without its operator, a key with operands cannot be read.
+    ///
+    /// # Errors
+    /// Those of [`Builder::open_assembled`].
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir()?;
+    /// # let (path, db) = (dir.path().join("leveldb"), esker::Db::in_memory()?);
+    /// # db.put("k", "v")?;
+    /// # esker_migrate::export(&db, esker_migrate::Engine::LevelDb, &path)?;
+    /// let db = esker_migrate::Source::open(&path)?.db(esker::Db::builder())?;
+    /// assert_eq!(db.get("k")?.unwrap(), "v");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn db(&self, builder: Builder) -> Result<Db> {
+        self.assemble(&Vec::from_iter(self.keyspaces.iter().map(|keyspace| keyspace.parts.clone())), builder)
+    }
+
+    pub(crate) fn assemble(&self, keyspaces: &[KeyspaceParts], builder: Builder) -> Result<Db> {
+        let dir = if self.lock.is_some() { &self.path } else { parent(&self.path) };
+        let lock = self.lock.clone().map(|lock| Box::new(lock) as _);
+        builder.table_format(Arc::new(rocksdb_in(dir))).open_assembled(keyspaces, lock).map_err(|error| {
+            match error {
+                Error::Invalid { option: "version edit" | "tables" | "keyspace", what } => {
+                    refused(&self.path, what)
+                }
+                other => other,
+            }
+        })
+    }
+}
+
+/// The number of a log.
+pub(crate) fn log_number(path: &Path) -> Option<u64> {
+    number_in(path.file_name()?.to_str()?, "", ".log")
+}
+
+/// The logs that recovery reads, ascending.
+fn logs(
+    dir: &Directory,
+    engine: Engine,
+    manifest: &Manifest,
+    theirs: &Options,
+    options: &SourceOptions,
+) -> Result<Vec<(u64, PathBuf)>> {
+    let mut logs = options
+        .log_dir
+        .as_deref()
+        .map(Directory::list)
+        .transpose()?
+        .as_ref()
+        .unwrap_or(dir)
+        .numbered("", ".log");
+    // That path is not followed by itself: in a copy of a store, it leads to the logs of the original.
+    let elsewhere = theirs.get("DBOptions", "wal_dir").map(unescape).filter(|logs| !logs.is_empty());
+    if let Some(elsewhere) = elsewhere.filter(|_| logs.is_empty() && options.log_dir.is_none()) {
+        let what = format!(
+            "it has no log, and was last opened with its logs in {elsewhere}; name their directory with `esker import --wal-dir`, or its own if it needs none"
+        );
+        return Err(refused(&dir.path, what));
+    }
+    let first = manifest.families.values().map(|family| family.log).min().unwrap_or(0);
+    if engine == Engine::LevelDb && first > 0 && logs.iter().all(|(number, _)| *number != first) {
+        let why = "the MANIFEST needs it, or has lost its end; to do without its writes, create an empty file of this name";
+        return Err(missing(&dir.path.join(format!("{first:06}.log")), why));
+    }
+    let first = if manifest.oldest_log > 0 { first.min(manifest.oldest_log) } else { first };
+    logs.retain(|(number, _)| *number >= first || *number == manifest.previous_log);
+    Ok(logs)
+}
+
+/// A crash can tear the last edit, but then the logs still have its writes. If they do not, and there are tables that no edit names,
+/// the MANIFEST was cut later.
+fn check_torn_manifest(dir: &Directory, manifest: &Manifest, replay: &Replay<'_>) -> Result<(), String> {
+    let named =
+        manifest.families.values().flat_map(|family| family.tables.keys()).map(|&(_, number)| number).max();
+    let mut newer = [".sst", ".ldb"]
+        .into_iter()
+        .flat_map(|ending| dir.numbered("", ending))
+        .filter(|(number, _)| Some(*number) > named);
+    match newer.next().filter(|_| replay.first_seqno.is_none_or(|first| first > manifest.last_seqno + 1)) {
+        Some((_, table)) => {
+            Err(format!("its end is cut off or not intact, and it does not know {}", table.display()))
+        }
+        None => Ok(()),
+    }
+}

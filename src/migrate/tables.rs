@@ -1,0 +1,207 @@
+//! [`Tables`]: opens the tables of a column family, and arranges them into the runs of a keyspace.
+
+use crate::directory::Directory;
+use crate::engine::Engine;
+use crate::failure::{damaged, in_file, io, missing, refused};
+use crate::files::{Family, TableRecord};
+use esker::env::{Env, LocalEnv};
+use esker::tools::TablePart;
+use esker::{MAX_KEY_LEN, Result};
+use esker_format_leveldb::LevelDbFormat;
+use esker_format_rocksdb::{Facts, RocksDbFormat, SEQNO_SHIFT, blob_file_len};
+use esker_table::key::MAX_SEQNO;
+use esker_table::{BlockSource, FormatId, Properties, TableError, TableFormat, TableReader};
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+fn blob_file(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("{number:06}.blob"))
+}
+
+/// The format of RocksDB's tables in `dir`, which finds the blob files there.
+pub(crate) fn rocksdb_in(dir: &Path) -> RocksDbFormat {
+    let dir = dir.to_owned();
+    RocksDbFormat::with_blobs(Arc::new(move |number| LocalEnv.open(&blob_file(&dir, number))))
+}
+
+/// Opens a table. LevelDB's have no facts.
+pub(crate) fn open(path: &Path, format: FormatId) -> Result<(Arc<dyn TableReader>, Facts)> {
+    let source = BlockSource::new(LocalEnv.open(path).map_err(io(path, "open"))?);
+    let opened = match format {
+        FormatId::LEVELDB => LevelDbFormat::new().open(source).map(|table| (table, Facts::default())),
+        _ => rocksdb_in(crate::directory::parent(path)).open_with_facts(source),
+    };
+    opened.map_err(in_file(path))
+}
+
+/// Checks that a file has the length that the MANIFEST records.
+fn check_len(path: &Path, recorded: u64) -> Result<()> {
+    match LocalEnv.file_len(path) {
+        Ok(len) if len == recorded => Ok(()),
+        Ok(len) => Err(damaged(
+            path,
+            len.min(recorded),
+            format!("the file has {len} bytes, but the MANIFEST says {recorded}"),
+        )),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Err(missing(
+            path,
+            "the MANIFEST names it; copy all files of the store into one directory, while it is closed",
+        )),
+        Err(error) => Err(io(path, "look at")(error)),
+    }
+}
+
+/// The tables of a column family.
+#[derive(Debug, Default)]
+pub(crate) struct Tables {
+    /// With their levels, newest first.
+    pub(crate) runs: Vec<(usize, Vec<TablePart>)>,
+    pub(crate) has_operands: bool,
+    pub(crate) has_blobs: bool,
+    /// The name of the merge operator that they were written with.
+    pub(crate) operator: Option<String>,
+}
+
+impl Tables {
+    /// A table that is in no store.
+    pub(crate) fn of_file(path: &Path) -> Result<(Tables, Engine)> {
+        let source = BlockSource::new(LocalEnv.open(path).map_err(io(path, "open"))?);
+        let (format, engine) = match LevelDbFormat::new().open(source.clone()) {
+            Ok(_) => (FormatId::LEVELDB, Engine::LevelDb),
+            Err(error @ TableError::Corruption { .. })
+                if path.extension().is_some_and(|ending| ending == "ldb") =>
+            {
+                return Err(in_file(path)(error));
+            }
+            Err(_) => (FormatId::ROCKSDB, Engine::RocksDb),
+        };
+        let (table, facts) = open(path, format)?;
+        let mut part = TablePart::new(
+            path.to_owned(),
+            format,
+            source.len(),
+            Properties::counted(&table).map_err(in_file(path))?,
+        );
+        // Esker records the sequence numbers of an ingested table only in its MANIFEST.
+        if part.properties.max_seqno == 0 {
+            (part.properties.min_seqno, part.properties.max_seqno, part.has_one_seqno) = (1, 1, true);
+        }
+        let runs = Vec::from_iter((!part.properties.is_empty()).then(|| (0, vec![part])));
+        Ok((
+            Tables {
+                runs,
+                has_operands: facts.has_operands(),
+                has_blobs: true,
+                operator: facts.merge_operator(),
+            },
+            engine,
+        ))
+    }
+
+    /// Opens each table of a family. No entry has a sequence number above `last_seqno`.
+    pub(crate) fn of_family(
+        dir: &Directory,
+        engine: Engine,
+        family: &Family,
+        last_seqno: u64,
+    ) -> Result<Tables> {
+        let mut records = Vec::from_iter(family.tables.values());
+        let has_epochs = records.iter().all(|record| record.level > 0 || record.epoch.is_some());
+        records.sort_by(|a, b| {
+            let age = |record: &TableRecord| {
+                Reverse((
+                    record.epoch.filter(|_| has_epochs),
+                    record.seqnos.map(|(low, high)| (high, low)),
+                    record.number,
+                ))
+            };
+            let by_keys =
+                || (&a.smallest.0, Reverse(a.smallest.1)).cmp(&(&b.smallest.0, Reverse(b.smallest.1)));
+            a.level.cmp(&b.level).then_with(|| if a.level == 0 { age(a).cmp(&age(b)) } else { by_keys() })
+        });
+        let mut tables = Tables::default();
+        for level in records.chunk_by(|a, b| a.level == b.level) {
+            let parts = level
+                .iter()
+                .filter_map(|record| tables.describe(dir, engine, record, last_seqno).transpose());
+            let parts = parts.collect::<Result<_>>()?;
+            tables.arrange(usize::try_from(level[0].level).unwrap_or(usize::MAX), parts)?;
+        }
+        if let Some(oldest) = records.iter().filter_map(|record| record.oldest_blob_file).min() {
+            tables.has_blobs = true;
+            let mut needed = family.blob_files.range(oldest..).filter(|(_, (records, _))| *records > 0);
+            needed.try_for_each(|(&number, &(_, bytes))| {
+                check_len(&blob_file(&dir.path, number), blob_file_len(bytes))
+            })?;
+        }
+        Ok(tables)
+    }
+
+    /// Returns `None` for a table that holds nothing.
+    fn describe(
+        &mut self,
+        dir: &Directory,
+        engine: Engine,
+        record: &TableRecord,
+        last_seqno: u64,
+    ) -> Result<Option<TablePart>> {
+        let (format, ending, shift) = if engine == Engine::LevelDb {
+            (FormatId::LEVELDB, "ldb", 0)
+        } else {
+            (FormatId::ROCKSDB, "sst", SEQNO_SHIFT)
+        };
+        let path = dir.table(record.number, ending);
+        check_len(&path, record.size)?;
+        let (table, facts) = open(&path, format)?;
+        self.has_operands |= facts.has_operands();
+        self.operator = self.operator.take().or(facts.merge_operator());
+        let (mut properties, (low, high)) = (Properties::default(), record.seqnos.unwrap_or((0, last_seqno)));
+        let Properties { entries, deletes, range_tombstones, .. } = *table.properties();
+        (properties.entries, properties.deletes, properties.range_tombstones) =
+            (entries, deletes, range_tombstones);
+        properties.max_seqno = high.saturating_add(shift).max(1);
+        properties.min_seqno = low.saturating_add(shift).clamp(1, properties.max_seqno);
+        (properties.smallest, properties.largest) = (record.smallest.0.clone(), record.largest.0.clone());
+        // A bound with this sequence number lies before all entries of its key: it is the end of a range tombstone.
+        properties.largest_exclusive = record.largest.1.seqno() == MAX_SEQNO;
+        if properties.smallest.len().max(properties.largest.len()) > MAX_KEY_LEN {
+            return Err(refused(
+                &path,
+                format!("it has a key that is longer than Esker's limit of {MAX_KEY_LEN} bytes"),
+            ));
+        }
+        let is_empty = properties.is_empty()
+            || (properties.largest_exclusive && properties.largest <= properties.smallest);
+        // A link to a symbolic link would lead nowhere from another directory.
+        let path = if path.is_symlink() { path.canonicalize().map_err(io(&path, "find"))? } else { path };
+        let mut part = TablePart::new(path, format, record.size, properties);
+        part.has_one_seqno = facts.is_ingested();
+        Ok((!is_empty).then_some(part))
+    }
+
+    /// Adds the tables of a level. Each one of L0 is a run. Deeper levels are one run, unless the entries of a key continue in the next
+    /// table. Esker does not allow that in a run, so the next table goes into an older run.
+    fn arrange(&mut self, level: usize, parts: Vec<TablePart>) -> Result<()> {
+        let (first, mut run) = (self.runs.len(), self.runs.len());
+        let mut before: Option<Properties> = None;
+        for part in parts {
+            if let Some(Properties { largest, largest_exclusive, range_tombstones, .. }) =
+                before.replace(part.properties.clone())
+            {
+                let shares_key = level > 0 && !largest_exclusive && largest == part.properties.smallest;
+                // Esker would let a tombstone in the first table hide the operands in the second, whatever their age.
+                if shares_key && range_tombstones > 0 && self.has_operands {
+                    return Err(refused(
+                        &part.path,
+                        "the operands of a key begin in another table, beside range deletes; compact the store first",
+                    ));
+                }
+                run = if level == 0 || shares_key { run + 1 } else { first };
+            }
+            self.runs.resize_with(self.runs.len().max(run + 1), || (level, Vec::new()));
+            self.runs[run].1.push(part);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,67 @@
+//! `esker import`: makes a store from one of LevelDB or RocksDB.
+
+use super::failure::RunResult;
+use super::output::{finish_with, say};
+use super::progress;
+use super::store::{EngineChoice, Layout, Location, open_other};
+use clap::{Args, ValueHint};
+use esker_migrate::{ImportReport, Mode, SourceOptions};
+use std::path::PathBuf;
+
+/// Create a store from a directory of LevelDB or RocksDB, which does not change. Column families become keyspaces.
+///
+/// DIR must not exist, or be empty. The store appears there only when it is complete.
+#[derive(Args)]
+pub(crate) struct Import {
+    /// The directory of the other engine's store. No program may have it open.
+    #[arg(value_name = "SRC")]
+    source: PathBuf,
+    #[command(flatten)]
+    location: Location,
+    /// The engine. [default: as the files show]
+    #[arg(long, value_enum, value_name = "ENGINE")]
+    from: Option<EngineChoice>,
+    /// Link the tables, and serve them at once. Compactions rewrite them over time.
+    #[arg(long, conflicts_with = "rewrite")]
+    attach: bool,
+    /// Copy the pairs into tables of Esker. This is the default.
+    #[arg(long)]
+    rewrite: bool,
+    /// The directory of RocksDB's logs, if its option wal_dir has put them elsewhere.
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::AnyPath)]
+    wal_dir: Option<PathBuf>,
+    #[command(flatten)]
+    layout: Layout,
+    /// Print a JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+impl Import {
+    pub(crate) fn run(&self) -> RunResult {
+        let mut options = SourceOptions::default();
+        (options.engine, options.log_dir) = (self.from.map(Into::into), self.wal_dir.clone());
+        let source = open_other(&self.source, &options)?;
+        let mode = if self.attach { Mode::Attach } else { Mode::Rewrite };
+        let report = progress::counting("importing", |progress| {
+            source.import(&self.location.db, mode, self.layout.builder(), progress)
+        })?;
+        let ImportReport { keyspaces, rewritten, pairs, tables, unread_tables, .. } = report;
+        for name in rewritten.iter().filter(|_| self.attach) {
+            say(&format!("note: `{name}` was rewritten, because it has blob files or merge operands"));
+        }
+        if unread_tables > 0 {
+            say(&format!(
+                "note: {unread_tables} tables were linked without being read; run `esker verify` before you remove the source"
+            ));
+        }
+        let engine = source.engine().to_string();
+        finish_with(match self.json {
+            true => serde_json::json!({
+                "engine": engine, "keyspaces": keyspaces, "rewritten": rewritten, "pairs": pairs, "tables": tables, "unread_tables": unread_tables,
+            })
+            .to_string(),
+            false => format!("{} keyspaces of {engine}: {tables} tables attached, {pairs} pairs rewritten", keyspaces.len()),
+        })
+    }
+}
