@@ -92,8 +92,13 @@ impl Export {
         }
         // Both engines give the default keyspace the id 0.
         self.keyspaces.sort_by_key(|(keyspace, _)| keyspace.name() != DEFAULT_KEYSPACE_NAME);
-        self.sources.push(db.path().to_owned());
+        self.keep_out_of(db.path());
         Ok(())
+    }
+
+    /// Refuses to write inside this directory. That holds by itself for the directories of the stores that are added.
+    pub fn keep_out_of(&mut self, dir: impl Into<PathBuf>) {
+        self.sources.push(dir.into());
     }
 
     /// The keyspaces that are written, and those with pairs that are not. LevelDB gets the first one that has pairs.

@@ -29,8 +29,10 @@ impl Operator {
         let field =
             |name: &str| fields?.split(';').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
         let name = field("id").or(option).map(unescape).or(in_tables);
-        // A delimiter with a semicolon or a brace cannot be told from the syntax around it.
-        let is_plain = |fields: &&str| fields.matches(';').count() <= 2 && !fields.contains(['{', '}']);
+        // A delimiter with a semicolon or a brace cannot be told from the syntax around it. One that is no UTF-8 was replaced.
+        let is_plain = |fields: &&str| {
+            fields.matches(';').count() <= 2 && !fields.contains(['{', '}', char::REPLACEMENT_CHARACTER])
+        };
         let delimiter =
             fields.filter(is_plain).and(field("delimiter")).map(|delimiter| unescape(delimiter).into_bytes());
         let rule = match name.as_deref() {

@@ -112,9 +112,29 @@ impl Source {
             })?;
         // The files may have changed up to the lock.
         let dir = Directory::list(path)?;
-        let (manifest_path, theirs) = (dir.manifest()?, dir.options()?);
+        let manifest_path = dir.manifest()?;
         let manifest =
             Manifest::read(&read(&manifest_path)?, &mut |_, _| ()).map_err(in_file(&manifest_path))?;
+        let source = Source::of_manifest(&dir, (&manifest, &manifest_path), options).map_err(|error| {
+            match (manifest.torn, error) {
+                // No crash removes a file before the edit that ends its use is whole.
+                (Some(at), Error::Io { path, action: "find", .. }) => damaged(
+                    &manifest_path,
+                    at,
+                    format!("its end is cut off or not intact, and it still needs {}", path.display()),
+                ),
+                (_, error) => error,
+            }
+        })?;
+        Ok(Source { lock: Some(SharedLock(lock.into())), ..source })
+    }
+
+    fn of_manifest(
+        dir: &Directory,
+        (manifest, manifest_path): (&Manifest, &Path),
+        options: &SourceOptions,
+    ) -> Result<Source> {
+        let (path, theirs) = (&*dir.path, dir.options()?);
         let engine =
             if manifest.is_of_rocksdb || dir.is_of_rocksdb() { Engine::RocksDb } else { Engine::LevelDb };
         if let Some(expected) = options.engine.filter(|expected| *expected != engine) {
@@ -134,22 +154,24 @@ impl Source {
                     if id == 0 { what } else { format!("column family `{name}`: {what}") },
                 ));
             }
-            tables.insert(id, Tables::of_family(&dir, engine, family, manifest.last_seqno)?);
+            tables.insert(id, Tables::of_family(dir, engine, family, manifest.last_seqno)?);
             keyspaces.insert(id, KeyspaceParts::new(name));
         }
-        let logs = logs(&dir, engine, &manifest, &theirs, options)?;
-        let mut replay = Replay::new(Some(&manifest), keyspaces);
+        let logs = logs(dir, engine, manifest, &theirs, options)?;
+        let mut replay = Replay::new(Some(manifest), keyspaces);
         logs.iter().try_for_each(|(number, path)| replay.log(path, Some(*number)))?;
         if let Some(at) = manifest.torn {
-            check_torn_manifest(&dir, &manifest, &replay)
-                .map_err(|what| damaged(&manifest_path, at, what))?;
-            replay.torn.push((manifest_path, at));
+            check_torn_manifest(dir, manifest, &replay).map_err(|what| damaged(manifest_path, at, what))?;
+            replay.torn.push((manifest_path.to_owned(), at));
         }
         let mut source = Source::of_parts(path, engine, tables, replay, &theirs)?;
-        source.notes.extend(
-            logs.is_empty().then(|| format!("{} has no log, so only its tables are read", path.display())),
-        );
-        Ok(Source { lock: Some(SharedLock(lock.into())), ..source })
+        source.notes.extend(logs.is_empty().then(|| {
+            format!(
+                "{} has no log, so only tables are read",
+                options.log_dir.as_deref().unwrap_or(path).display()
+            )
+        }));
+        Ok(source)
     }
 
     fn of_parts(
@@ -189,6 +211,11 @@ impl Source {
     /// The engine that has written it. A single log counts as RocksDB's.
     pub fn engine(&self) -> Engine {
         self.engine
+    }
+
+    /// The names that its column families get as keyspaces. They may be changed. Two equal ones are refused when the store is read.
+    pub fn names_mut(&mut self) -> Vec<&mut String> {
+        self.keyspaces.iter_mut().map(|keyspace| &mut keyspace.parts.name).collect()
     }
 
     /// What a user should know, one sentence each: for example, that a crash has torn the end of a log.
@@ -269,7 +296,19 @@ fn logs(
         return Err(missing(&dir.path.join(format!("{first:06}.log")), why));
     }
     let first = if manifest.oldest_log > 0 { first.min(manifest.oldest_log) } else { first };
-    logs.retain(|(number, _)| *number >= first || *number == manifest.previous_log);
+    let is_needed = |(number, _): &(u64, PathBuf)| *number >= first || *number == manifest.previous_log;
+    logs.retain(is_needed);
+    let has_writes = |(_, path): &(u64, PathBuf)| LocalEnv.file_len(path).is_ok_and(|len| len > 0);
+    let is_apart =
+        options.log_dir.as_ref().is_some_and(|logs| logs.canonicalize().ok() != dir.path.canonicalize().ok());
+    if let Some((_, own)) =
+        dir.numbered("", ".log").iter().find(|log| is_apart && is_needed(log) && has_writes(log))
+    {
+        return Err(refused(
+            own,
+            "this log has writes, which would be lost; name no other directory for the logs, or move it there",
+        ));
+    }
     Ok(logs)
 }
 

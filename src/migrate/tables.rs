@@ -10,7 +10,9 @@ use esker::{MAX_KEY_LEN, Result};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::{Facts, RocksDbFormat, SEQNO_SHIFT, blob_file_len};
 use esker_table::key::MAX_SEQNO;
-use esker_table::{BlockSource, FormatId, Properties, TableError, TableFormat, TableReader};
+use esker_table::{
+    BlockSource, FormatId, LookupKey, Properties, ReadOptions, TableError, TableFormat, TableReader,
+};
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -156,7 +158,9 @@ impl Tables {
         let (table, facts) = open(&path, format)?;
         self.has_operands |= facts.has_operands();
         self.operator = self.operator.take().or(facts.merge_operator());
-        let (mut properties, (low, high)) = (Properties::default(), record.seqnos.unwrap_or((0, last_seqno)));
+        // RocksDB records an empty range for the tables that it has taken over from LevelDB.
+        let (low, high) = record.seqnos.filter(|(low, high)| low <= high).unwrap_or((0, last_seqno));
+        let mut properties = Properties::default();
         let Properties { entries, deletes, range_tombstones, .. } = *table.properties();
         (properties.entries, properties.deletes, properties.range_tombstones) =
             (entries, deletes, range_tombstones);
@@ -176,7 +180,8 @@ impl Tables {
         // A link to a symbolic link would lead nowhere from another directory.
         let path = if path.is_symlink() { path.canonicalize().map_err(io(&path, "find"))? } else { path };
         let mut part = TablePart::new(path, format, record.size, properties);
-        part.has_one_seqno = facts.is_ingested();
+        // A table has its range tombstones whole, although the next table may be the one to apply them.
+        (part.has_one_seqno, part.is_clipped) = (facts.is_ingested(), range_tombstones > 0);
         Ok((!is_empty).then_some(part))
     }
 
@@ -184,24 +189,72 @@ impl Tables {
     /// table. Esker does not allow that in a run, so the next table goes into an older run.
     fn arrange(&mut self, level: usize, parts: Vec<TablePart>) -> Result<()> {
         let (first, mut run) = (self.runs.len(), self.runs.len());
-        let mut before: Option<Properties> = None;
-        for part in parts {
-            if let Some(Properties { largest, largest_exclusive, range_tombstones, .. }) =
-                before.replace(part.properties.clone())
-            {
-                let shares_key = level > 0 && !largest_exclusive && largest == part.properties.smallest;
-                // Esker would let a tombstone in the first table hide the operands in the second, whatever their age.
-                if shares_key && range_tombstones > 0 && self.has_operands {
-                    return Err(refused(
-                        &part.path,
-                        "the operands of a key begin in another table, beside range deletes; compact the store first",
-                    ));
-                }
-                run = if level == 0 || shares_key { run + 1 } else { first };
-            }
+        let mut parts = parts.into_iter().peekable();
+        while let Some(part) = parts.next() {
+            let Properties { largest, largest_exclusive, .. } = &part.properties;
+            let shares_key = level > 0
+                && !largest_exclusive
+                && parts.peek().is_some_and(|next| next.properties.smallest == *largest);
             self.runs.resize_with(self.runs.len().max(run + 1), || (level, Vec::new()));
-            self.runs[run].1.push(part);
+            self.runs[run].1.extend(if shares_key && self.has_operands {
+                free_last_key(part)?
+            } else {
+                vec![part]
+            });
+            run = if level == 0 || shares_key { run + 1 } else { first };
         }
         Ok(())
+    }
+}
+
+/// Prepares a table whose last key continues in the next table. In Esker, a range tombstone hides everything in older runs. But that
+/// table may have operands that are newer than the tombstone. So if the tombstone hides no entry of the key here, the key becomes a
+/// table of its own, in the same file and without tombstones. The next table has the tombstone too.
+fn free_last_key(mut part: TablePart) -> Result<Vec<TablePart>> {
+    let (table, key) = (open(&part.path, part.format)?.0, part.properties.largest.clone());
+    let Some(deleted) = table.range_tombstones().map_err(in_file(&part.path))?.covering(&key, MAX_SEQNO)
+    else {
+        return Ok(vec![part]);
+    };
+    if table
+        .get(&LookupKey::new(&key, deleted - 1), &ReadOptions::default())
+        .map_err(in_file(&part.path))?
+        .is_some()
+    {
+        return Ok(vec![part]);
+    }
+    let mut last = part.clone();
+    (last.properties.entries, last.properties.deletes, last.properties.range_tombstones) = (1, 0, 0);
+    (last.properties.smallest, part.properties.largest_exclusive) = (key, true);
+    Ok(if part.properties.smallest < part.properties.largest { vec![part, last] } else { vec![last] })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use esker_table::{Kind, RangeTombstone, Trailer, WriteOptions};
+
+    /// Returns the bounds and the number of tombstones of each part, for a table with `a` and `k` at 8 and a tombstone over both.
+    fn parts_under_tombstone(seqno: u64) -> Vec<(String, u64)> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut writer =
+            RocksDbFormat::new().writer(Box::new(file.as_file()), &WriteOptions::default()).unwrap();
+        [b"a", b"k"].iter().for_each(|key| writer.add(*key, Trailer::new(8, Kind::Put), b"").unwrap());
+        writer.add_range_tombstone(&RangeTombstone { start: b"a".into(), end: b"z".into(), seqno }).unwrap();
+        let mut summary = writer.finish(Vec::new()).unwrap();
+        (summary.properties.largest, summary.properties.largest_exclusive) = (b"k".into(), false);
+        let part =
+            TablePart::new(file.path().into(), FormatId::ROCKSDB, summary.file_size, summary.properties);
+        let shown = |TablePart { properties: p, .. }| {
+            let to = if p.largest_exclusive { ".." } else { "..=" };
+            (format!("{}{to}{}", p.smallest.escape_ascii(), p.largest.escape_ascii()), p.range_tombstones)
+        };
+        free_last_key(part).unwrap().into_iter().map(shown).collect()
+    }
+
+    #[test]
+    fn a_tombstone_keeps_the_last_key_only_if_it_hides_an_entry_of_it() {
+        assert_eq!(parts_under_tombstone(9), [("a..=k".to_owned(), 1)]);
+        assert_eq!(parts_under_tombstone(5), [("a..k".to_owned(), 1), ("k..=k".to_owned(), 0)]);
     }
 }

@@ -10,6 +10,7 @@ use crate::manifest::FileMeta;
 use crate::store::Core;
 use crate::write::keyspace_state::KeyspaceState;
 use esker_table::SeqNo;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -98,13 +99,18 @@ fn count(core: &Core, choice: &Choice, report: &Report, tables: usize) {
 }
 
 /// If a merge failed because a table is damaged, and `keep_unreadable` is set for the keyspace, leaves the table out of
-/// further merges. Returns whether it left a table out.
+/// further merges. So also for any attached table that cannot be read: nothing may have read it before, and it says nothing about the
+/// health of the disk. Returns whether it left a table out.
 fn leave_out_unreadable(core: &Core, keyspace: &KeyspaceState, choice: &Choice, error: &Error) -> bool {
-    let is_damaged = |&number: &u64| Some(&*core.caches.tables.path(number)) == error.damaged_table();
+    let is_at = |number: u64, path: Option<&Path>| Some(&*core.caches.tables.path(number)) == path;
+    let unread =
+        if let Error::Unsupported { path, .. } = error { Some(&**path) } else { error.damaged_table() };
+    let attached = choice.tables().find(|table| !table.own && is_at(table.number, unread));
     let mut read = choice.tables().flat_map(|table| table.pointers.tables().chain([table.number]));
-    let Some(number) = read.find(is_damaged).filter(|_| keyspace.options().keep_unreadable) else {
-        return false;
-    };
+    let damaged = read
+        .find(|&number| is_at(number, error.damaged_table()))
+        .filter(|_| keyspace.options().keep_unreadable);
+    let Some(number) = damaged.or(attached.map(|table| table.number)) else { return false };
     keyspace.unreadable.add(number, error);
     core.store.events.report(error);
     true

@@ -36,17 +36,19 @@ pub struct TablePart {
     pub format: FormatId,
     /// Its length in bytes.
     pub size: u64,
-    /// Its bounds, its sequence numbers and its counts. Range tombstones count only within the bounds. The sequence numbers begin with 1,
+    /// Its bounds, its sequence numbers and its counts. The sequence numbers begin with 1,
     /// and their range may be too wide. The counts may be estimates, but must be 0 only if they are exact.
     pub properties: Properties,
     /// Whether all entries have the highest sequence number of the properties, whatever the file says. It must have one entry for each key.
     pub has_one_seqno: bool,
+    /// Whether the file may have entries or range tombstones beyond the bounds. They do not count.
+    pub is_clipped: bool,
 }
 
 impl TablePart {
-    /// A table whose entries have their own sequence numbers.
+    /// A table that counts as a whole, and whose entries have their own sequence numbers.
     pub fn new(path: PathBuf, format: FormatId, size: u64, properties: Properties) -> TablePart {
-        TablePart { path, format, size, properties, has_one_seqno: false }
+        TablePart { path, format, size, properties, has_one_seqno: false, is_clipped: false }
     }
 }
 
@@ -165,7 +167,7 @@ impl KeyspaceParts {
             FileMeta {
                 own: false,
                 outside: Some(Arc::from(&*table.path)),
-                clipped: properties.range_tombstones > 0,
+                clipped: table.is_clipped,
                 seqno_override: table.has_one_seqno.then_some(properties.max_seqno),
                 ..FileMeta::written(
                     number,

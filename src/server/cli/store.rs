@@ -2,6 +2,7 @@
 
 use super::failure::Failure;
 use super::output::say;
+use crate::database::ExpiryLookup;
 use clap::{Args, ValueEnum};
 use esker::{Builder, ByLevel, Compression, Db, Durability, Keyspace, KeyspaceOptions, TornLog};
 use esker_cluster::store::{DirectoryOptions, Offline, is_internal};
@@ -177,12 +178,31 @@ pub(crate) fn open_any_for_reading(location: &Location) -> Result<(Db, Option<So
 
 /// Opens a directory or a file of LevelDB or RocksDB, and prints its notes.
 pub(crate) fn open_other(path: &Path, options: &SourceOptions) -> Result<Source, Failure> {
-    let source = Source::open_with(path, options).map_err(|error| match error {
+    let mut source = Source::open_with(path, options).map_err(|error| match error {
         esker::Error::Locked { .. } => Failure::new(error.to_string()),
         other => other.into(),
     })?;
     source.notes().iter().for_each(|note| say(&format!("note: {note}")));
+    rename_reserved(source.names_mut());
     Ok(source)
+}
+
+/// Renames the column families that a server would take for its own keyspaces, and so would hide or remove.
+fn rename_reserved(names: Vec<&mut String>) {
+    let mut taken = Vec::from_iter(names.iter().map(|name| name.to_string()));
+    for name in names {
+        if is_internal(name) || ExpiryLookup::is_name(name, |base| taken.iter().any(|other| other == base)) {
+            let mut new = name.replace('.', "_");
+            while taken.contains(&new) {
+                new.push('_');
+            }
+            say(&format!(
+                "note: the column family `{name}` is the keyspace `{new}`, because Esker reserves its name"
+            ));
+            name.clone_from(&new);
+            taken.push(new);
+        }
+    }
 }
 
 /// `--from` and `--to`.

@@ -244,7 +244,7 @@ impl Repair<'_> {
             .any(|c| c.reader.is_some() && c.stamp().is_none() && !self.known.tables.contains_key(&c.number));
         if homeless {
             let id = records.keys().max().map_or(1, |id| id + 1).max(self.known.next_keyspace);
-            self.report.notes.push("tables that do not say their keyspace are in `recovered` now".to_owned());
+            self.report.notes.push("tables that do not say their keyspace are in `recovered` now; several keyspaces may be mixed there, and deleted pairs may be back".to_owned());
             records.insert(id, KeyspaceRecord { name: "recovered".to_owned(), ..log });
         }
         // If two keyspaces have the same name, the older one was dropped and its name was used again.
