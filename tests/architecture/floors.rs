@@ -20,20 +20,20 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine/api",
         "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < db < builder \
-         compactions definitions < in_memory reader",
+         compactions definitions table_files < in_memory reader",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     ("src/engine/transaction", "options own_range_deletes < own_writes retry writes < range < cursor reads"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     ("src/engine/typed", "value < json key < pairs prefix < keyspace < changes"),
     ("src/engine/image", "frozen < capture"),
-    ("src/engine/tools", "checkpoint inspect repair < verify < backup"),
+    ("src/engine/tools", "table_writer < assembly checkpoint inspect repair < verify < backup"),
     (
         "src/engine/tools/backup",
         "digest identity < checksums pool < catalog < in_place restore < generations < adding < create < \
          cluster",
     ),
-    ("src/engine/tools/repair", "knowledge report values writer < log rebuild"),
+    ("src/engine/tools/repair", "knowledge report values < log rebuild"),
     ("src/engine/retention", "frontier ledger"),
     ("src/engine/remains", "entries < candidate"),
     (
@@ -80,6 +80,11 @@ const FLOORS: &[(&str, &str)] = &[
         "editing introspection keys long_double object ping rename scan scripting time_unit transactions < \
          bits blocking_pop counters expiry lists strings < table",
     ),
+    (
+        "src/migrate",
+        "engine failure files < directory < operators replay staging tables < source < import inspect < export",
+    ),
+    ("src/migrate/files", "batch edit log < manifest"),
     ("src/tools", "pairs size < bench"),
     (
         "src/tools/bench",
@@ -114,8 +119,8 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/server/cli",
         "failure progress < generations kubernetes output < certificates cluster demo inspect serve store < \
-         bench borrowed compact load pair_source repair restore stats subscriptions verify < backup \
-         checkpoint scan < kv",
+         bench borrowed compact import load pair_source repair restore stats subscriptions verify < backup \
+         checkpoint export scan < kv",
     ),
 ];
 

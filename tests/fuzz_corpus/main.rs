@@ -1,6 +1,7 @@
 //! Runs the bodies of the fuzz targets on the seed corpus, and on slightly changed copies of it.
 //!
-//! `ESKER_REWRITE=1` writes the seeds of `fuzz/seeds` anew; see `seeds.rs` for what they are.
+//! `ESKER_REWRITE=1` writes the seeds of `fuzz/seeds` anew; see `seeds.rs` for what they are. It keeps those of the other engines'
+//! formats, which are small files that the real libraries have written.
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 

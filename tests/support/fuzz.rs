@@ -8,7 +8,10 @@ use esker::{Env, Recovery};
 use esker_cluster::causality::{Context, ContextKey};
 use esker_cluster::message::encoding::testing::fuzz_message;
 use esker_format_block::{BlockFormat, DictFormat};
+use esker_format_leveldb::LevelDbFormat;
+use esker_format_leveldb::family::{BlockBuilder, masked_crc};
 use esker_format_plain::PlainFormat;
+use esker_format_rocksdb::RocksDbFormat;
 use esker_table::codec::Compression;
 use esker_table::codec::checksum::crc32c;
 use esker_table::layout::stored;
@@ -24,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub type Target = (&'static str, fn(&[u8]));
 
 /// All targets.
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 13] = [
     ("table_open", table_open),
     ("block_decode", block_decode),
     ("wal_replay", wal_replay),
@@ -34,6 +37,10 @@ pub const TARGETS: [Target; 9] = [
     ("peer_message", peer_message),
     ("context", context),
     ("resp_request", resp_request),
+    ("leveldb_table", leveldb_table),
+    ("rocksdb_table", rocksdb_table),
+    ("foreign_log", foreign_log),
+    ("foreign_manifest", foreign_manifest),
 ];
 
 /// Invalid bytes in memory must give `Corruption` or `Unsupported`.
@@ -69,6 +76,58 @@ pub fn table_open(data: &[u8]) {
     }
     salvage_table(format, &file, &entries);
     ask_table(format, &file, None);
+}
+
+/// Reads a table of LevelDB. If the first byte is odd, the rest is one data block, which gets a table with right checksums around it.
+pub fn leveldb_table(data: &[u8]) {
+    let Some((&mode, rest)) = data.split_first() else { return };
+    if mode.is_multiple_of(2) {
+        return ask_table(&LevelDbFormat::new(), rest, None);
+    }
+    let framed = |block: &[u8], codec: u8| {
+        let checked = [block, &[codec]].concat();
+        [&checked[..], &masked_crc(&checked).to_le_bytes()].concat()
+    };
+    let handle = |offset: usize, block: &[u8]| {
+        let mut out = Vec::new();
+        [offset, block.len()]
+            .into_iter()
+            .for_each(|number| esker_table::codec::varint::put(&mut out, number as u64));
+        out
+    };
+    let (metaindex, index) =
+        (BlockBuilder::of([("", ""); 0]), BlockBuilder::of([([0xff; 20], handle(0, rest))]));
+    let mut footer =
+        [handle(rest.len() + 5, &metaindex), handle(rest.len() + metaindex.len() + 10, &index)].concat();
+    footer.resize(40, 0);
+    footer.extend(esker_format_leveldb::MAGIC.to_le_bytes());
+    ask_table(
+        &LevelDbFormat::new(),
+        &[framed(rest, mode >> 1 & 7), framed(&metaindex, 0), framed(&index, 0), footer].concat(),
+        None,
+    );
+}
+
+/// Reads a table of RocksDB. If the first byte is odd, the footer is changed to say that there are no checksums.
+pub fn rocksdb_table(data: &[u8]) {
+    let Some((&mode, rest)) = data.split_first() else { return };
+    let mut file = rest.to_vec();
+    if let Some(kind_of_checksum) = file.len().checked_sub(53).filter(|_| mode % 2 == 1) {
+        file[kind_of_checksum] = 0;
+    }
+    ask_table(&RocksDbFormat::new(), &file, None);
+}
+
+/// Reads a log of LevelDB or RocksDB. If the first byte is odd, the rest is one record, which gets an intact frame.
+pub fn foreign_log(data: &[u8]) {
+    let Some((&mode, rest)) = data.split_first() else { return };
+    let _ = esker_migrate::fuzz::log(rest, mode % 2 == 1).inspect_err(typed);
+}
+
+/// Like [`foreign_log`], for a MANIFEST.
+pub fn foreign_manifest(data: &[u8]) {
+    let Some((&mode, rest)) = data.split_first() else { return };
+    let _ = esker_migrate::fuzz::manifest(rest, mode % 2 == 1).inspect_err(typed);
 }
 
 /// Every salvaged entry must have been written. Entries of index blocks are an exception in `block` and `dict`: an index block
@@ -173,7 +232,8 @@ fn ask_source(format: &dyn TableFormat, source: BlockSource, entries: Option<&[E
     let walked = walk_table(&reader, &options).inspect_err(typed);
     if let (Ok((forward, backward)), true) = (&walked, intact) {
         assert!(forward.iter().eq(backward.iter().rev()), "the two directions differ");
-        assert_eq!(forward.len() as u64, reader.properties().entries, "the properties count");
+        let properties = reader.properties();
+        assert!(properties.is_partial || forward.len() as u64 == properties.entries, "the properties count");
     }
     if let (Ok((forward, _)), Some(entries)) = (&walked, entries) {
         assert_eq!(forward, entries);

@@ -10,6 +10,7 @@ mod demo;
 mod files;
 mod files_of_a_node;
 mod golden;
+mod imports;
 mod keys;
 mod keyspace_options;
 mod killed;

@@ -1,4 +1,4 @@
-//! Every command and every call names the engine of a directory that is not Esker's, and changes nothing in it.
+//! Every command and every call that could write names the engine of a directory that is not Esker's, and changes nothing in it.
 
 use crate::archive::unpack_archive;
 use crate::process::{Scratch, esker, file_of, picture};
@@ -71,12 +71,12 @@ fn every_command_names_the_engine_and_changes_nothing() {
         (scratch.db(), scratch.path("backups"), scratch.path("new"), &stores(&scratch)[0]);
     esker(&["backup", "create", "--db", &db, &ours]).text(0);
     let (before, any) = (picture(dir), "127.0.0.1:0");
-    let with_db = "get k,put k v,delete k,delete-range a z,scan,load -,stats,verify,compact,repair,repair --force,keyspaces,\
+    let with_db = "put k v,delete k,delete-range a z,load -,compact,repair,repair --force,\
                    subscriptions,checkpoint NEW,backup create NEW,restore OURS";
     let others = format!(
         "checkpoint --db DB DIR,backup create --db DB DIR,backup list DIR,backup verify DIR,backup remove --keep 1 DIR,\
-         restore --db NEW DIR,cluster restore --dry-run DIR,inspect DIR,inspect DIR/CURRENT,inspect DIR/MANIFEST-000005,\
-         inspect DIR/000009.sst,serve --data DIR --listen-resp {any} --listen-peer {any} --listen-http {any}"
+         restore --db NEW DIR,cluster restore --dry-run DIR,\
+         serve --data DIR --listen-resp {any} --listen-peer {any} --listen-http {any}"
     );
     for line in
         with_db.split(',').map(|line| format!("{line} --db DIR")).chain(others.split(',').map(str::to_owned))
