@@ -198,8 +198,9 @@ fn formats_are_found_by_number_and_name() {
     registry.register(Arc::new(TinyFormat)).unwrap();
     assert!(registry.register(Arc::new(TinyFormat)).is_err());
     assert_eq!(registry.by_id(super::testing::TINY).unwrap().name(), "tiny");
-    let error = registry.by_name("blok").unwrap_err();
-    assert!(error.to_string().contains("block, dict, plain, tiny"), "{error}");
+    let error = registry.by_name("blok").unwrap_err().to_string();
+    // Features may add formats in between.
+    assert!(error.contains("block, dict, plain, ") && error.ends_with(", tiny"), "{error}");
 }
 
 #[test]
