@@ -215,7 +215,11 @@ impl Table {
                 );
             }
             let is_outermost = number == 0 || number + 1 == pairs.len();
+            // Of two entries that differ only in their kinds, a lookup finds the first.
+            let is_hidden =
+                last.as_ref().is_some_and(|last| last.1.seqno() == trailer.seqno() && last.0 == user_key);
             if is_outermost
+                && !is_hidden
                 && self.locate(user_key, trailer.seqno())?.map(|place| place.handle) != Some(handle)
             {
                 return wrong(
