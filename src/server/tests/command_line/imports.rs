@@ -126,15 +126,16 @@ fn background_work_rewrites_attached_tables_and_no_crash_changes_a_pair() {
         assert!(foreign_tables(&attached) > 1);
         let work = |env: &SimEnv| -> esker::Result<()> {
             let (db, limit) = (open_in(env)?, env.monotonic() + Duration::from_secs(1000));
-            while foreign_tables(env) > 0 {
+            // A disk that stops during the removal of old tables causes no error, and keeps them.
+            while foreign_tables(env) > 0 && env.monotonic() < limit {
                 db.step_background()?;
                 env.advance(Duration::from_secs(1));
-                assert!(env.monotonic() < limit, "{store} is not rewritten");
             }
             Ok(())
         };
         let whole = attached.kill();
         work(&whole).unwrap();
+        assert_eq!(foreign_tables(&whole), 0, "{store} is not rewritten");
         assert!(pairs(&open_in(&whole).unwrap()) == expected);
         for call in (0..whole.calls()).step_by(whole.calls() as usize / esker_test_depth::by_depth(4, 15)) {
             let env = attached.kill();
