@@ -84,7 +84,21 @@ mod tests {
         };
         let header = Header::now(Path::new("."), PeerName::value_variants(), settings);
         let names: Vec<&str> = header.versions.keys().map(String::as_str).collect();
-        assert_eq!(names, ["esker", "esker-block", "esker-plain", "fjall", "lmdb", "redb", "rocksdb"]);
+        assert_eq!(
+            names,
+            [
+                "esker",
+                "esker-attached",
+                "esker-block",
+                "esker-leveldb",
+                "esker-plain",
+                "esker-rocksdb",
+                "fjall",
+                "lmdb",
+                "redb",
+                "rocksdb"
+            ]
+        );
         assert!(header.versions.values().all(|version| version.contains(|c: char| c.is_ascii_digit())));
         let text = header.to_string();
         assert!(text.contains("1000 records with values of 100, 1024 bytes"), "{text}");
