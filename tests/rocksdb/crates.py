@@ -1,0 +1,63 @@
+"""Copies published crates into the work folder, and puts Esker in the place of their RocksDB."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+WORK = Path(os.environ.get("CARGO_TARGET_DIR") or CACHE / "esker-ci").resolve() / "rocksdb"
+
+
+def fresh(path):
+    shutil.rmtree(path, ignore_errors=True)
+    path.mkdir(parents=True)
+    return path
+
+
+def cargo(folder, *arguments, check=True, **more):
+    done = subprocess.run(["cargo", "--color=never", *map(str, arguments)], cwd=folder, **more)
+    if check and done.returncode:
+        sys.exit(f"`cargo {arguments[0]}` has failed in {folder}")
+    return done.returncode == 0
+
+
+def append(folder, text):
+    with open(folder / "Cargo.toml", "a") as manifest:
+        manifest.write(f"\n{text}\n")
+
+
+def published(name, version, folder):
+    """The copy keeps the times of its files, so it is not built again. It leaves out a pinned compiler, which is too old for Esker."""
+    cargo(fresh(folder), "info", "--quiet", "--registry=crates-io", f"{name}@{version}", stdout=subprocess.DEVNULL)
+    source = next(Path(os.environ.get("CARGO_HOME") or Path.home() / ".cargo").glob(f"registry/src/*/{name}-{version}"))
+    shutil.copytree(source, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("rust-toolchain*"))
+    append(folder, "[workspace]")  # The work folder may lie within another one.
+    return folder
+
+
+def locked(folder):
+    return tomllib.loads((folder / "Cargo.lock").read_text())["package"]
+
+
+def patch(folder, series, root=ROOT):
+    """Does what a user does. The entry is in the manifest, where tests that run the compiler find it too."""
+    append(folder, f"[patch.crates-io]\nlibrocksdb-sys = {{ path = {json.dumps(str(root / 'src/librocksdb/sys' / series))} }}")
+    # If the lock holds a crate at a version that is too old for Esker, the narrow update succeeds and leaves the patch unused.
+    for scope in [["librocksdb-sys"], []] if (folder / "Cargo.lock").exists() else [[]]:
+        if cargo(folder, "update", "--quiet", *scope, check=not scope, stderr=subprocess.DEVNULL if scope else None):
+            if [package.get("source") for package in locked(folder) if package["name"] == "librocksdb-sys"] == [None]:
+                return
+        if scope:
+            print(f"{folder.name:20} `cargo update librocksdb-sys` is not enough, so the whole lock is updated")
+    sys.exit(f"{folder} does not use the patch; `cargo update` there may say why")
+
+
+def real_environment():
+    """For a program that may be linked to the shared library in ROCKSDB_LIB_DIR."""
+    paths = [os.environ[name] for name in ["ROCKSDB_LIB_DIR", "LD_LIBRARY_PATH"] if os.environ.get(name)]
+    return {"LD_LIBRARY_PATH": ":".join(paths)} if paths else {}
