@@ -43,17 +43,23 @@ const TOMBSTONES: &str = "rocksdb.range_del";
 #[derive(Clone, Default)]
 pub struct RocksDbFormat {
     blobs: Option<BlobFiles>,
+    is_external: bool,
 }
 
 impl RocksDbFormat {
     /// The format. It refuses to read a value that is in a blob file.
     pub const fn new() -> RocksDbFormat {
-        RocksDbFormat { blobs: None }
+        RocksDbFormat { blobs: None, is_external: false }
+    }
+
+    /// The format for files that RocksDB can ingest. Each key must have one entry, with the sequence number [`SEQNO_SHIFT`].
+    pub const fn external() -> RocksDbFormat {
+        RocksDbFormat { blobs: None, is_external: true }
     }
 
     /// The format for the tables of one store, which has these blob files.
     pub fn with_blobs(blobs: BlobFiles) -> RocksDbFormat {
-        RocksDbFormat { blobs: Some(blobs) }
+        RocksDbFormat { blobs: Some(blobs), is_external: false }
     }
 
     /// Opens a table, and also returns what it says about itself.
@@ -111,7 +117,7 @@ impl TableFormat for RocksDbFormat {
         out: Box<dyn Write + Send + 'a>,
         options: &WriteOptions,
     ) -> Result<Box<dyn TableWriter + 'a>> {
-        Ok(Box::new(writer::Writer::new(out, options)))
+        Ok(Box::new(writer::Writer::new(out, options, self.is_external)))
     }
 
     fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>> {

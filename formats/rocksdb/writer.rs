@@ -16,13 +16,24 @@ pub(crate) struct Writer<'a> {
     options: WriteOptions,
     hashes: Vec<u32>,
     tombstones: Tombstones,
+    is_external: bool,
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn new(out: Box<dyn Write + Send + 'a>, options: &WriteOptions) -> Writer<'a> {
+    pub(crate) fn new(
+        out: Box<dyn Write + Send + 'a>,
+        options: &WriteOptions,
+        is_external: bool,
+    ) -> Writer<'a> {
         let table =
             Builder::new(out, options, Packing { compress: codecs::compress, seqno_shift: SEQNO_SHIFT });
-        Writer { table, options: options.clone(), hashes: Vec::new(), tombstones: Tombstones::default() }
+        Writer {
+            table,
+            options: options.clone(),
+            hashes: Vec::new(),
+            tombstones: Tombstones::default(),
+            is_external,
+        }
     }
 
     /// The block of RocksDB's own properties. Its compactions check the counts.
@@ -53,6 +64,9 @@ impl<'a> Writer<'a> {
             BTreeMap::from(texts.map(|(name, text)| (format!("rocksdb.{name}"), text.as_bytes().to_vec())));
         for (name, number) in numbers {
             varint::put(all.entry(format!("rocksdb.{name}")).or_default(), number);
+        }
+        if self.is_external {
+            all.insert("rocksdb.external_sst_file.version".to_owned(), 2u32.to_le_bytes().into());
         }
         BlockBuilder::of(all)
     }

@@ -15,6 +15,16 @@ pub enum FilterDecision {
     Replace(Vec<u8>),
 }
 
+/// What a [`CompactionFilter`] learns about a compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CompactionInfo {
+    /// Whether the program has asked for it, by [`Keyspace::compact`](crate::Keyspace::compact).
+    pub is_manual: bool,
+    /// Whether it merges all tables of the keyspace.
+    pub is_full: bool,
+}
+
 /// A hook that can drop or change values during compaction, for example to expire or redact data.
 ///
 /// A compaction calls the filter for the newest version of each key in the tables that it merges, unless a snapshot needs
@@ -67,6 +77,13 @@ pub trait CompactionFilter: Send + Sync {
     fn filter_at(&self, level: usize, user_key: &[u8], value: &[u8]) -> FilterDecision {
         let _ = level;
         self.filter(user_key, value)
+    }
+
+    /// Called when a compaction begins. A filter that it returns decides in this one's place, for that compaction alone, and is dropped
+    /// at its end. So it may keep a state, or read the clock once. The default is `None`.
+    fn for_compaction(&self, compaction: &CompactionInfo) -> Option<Box<dyn CompactionFilter>> {
+        let _ = compaction;
+        None
     }
 
     /// The age at which a table is rewritten, so that the filter also sees data that no compaction reaches. It counts as at least a

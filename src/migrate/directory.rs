@@ -2,6 +2,7 @@
 
 use crate::failure::{damaged, io, missing, refused};
 use esker::Result;
+use esker::env::{DirLock, Env, LocalEnv, LockMode};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read;
@@ -24,6 +25,14 @@ pub(crate) fn number_in(name: &str, prefix: &str, suffix: &str) -> Option<u64> {
 /// Reads a whole file.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).map_err(io(path, "read"))
+}
+
+/// Locks a store of either engine against both.
+pub(crate) fn lock(dir: &Path, mode: LockMode) -> Result<Box<dyn DirLock>> {
+    LocalEnv.lock(&dir.join("LOCK"), mode).map_err(|error| match error.kind() {
+        std::io::ErrorKind::WouldBlock => esker::Error::Locked { path: dir.to_owned() },
+        _ => io(&dir.join("LOCK"), "lock")(error),
+    })
 }
 
 /// The directory that holds a file.

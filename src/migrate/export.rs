@@ -6,14 +6,17 @@ use crate::failure::{in_file, io};
 use crate::files::{Edit, TableRecord, frame};
 use crate::import::STEP;
 use crate::staging::Staging;
+use crate::unapplied::Unapplied;
 use esker::options::Compression;
 use esker::{Cursor, DEFAULT_KEYSPACE_NAME, Db, Error, Keyspace, ReadOptions, Result};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::{BYTEWISE, RocksDbFormat, SEQNO_SHIFT};
 use esker_table::{Kind, TableFormat, Trailer, WriteOptions};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The last of the seven levels that both engines have by default.
 const LEVEL: u64 = 6;
@@ -21,7 +24,7 @@ const LEVEL: u64 = 6;
 /// The size at which a table ends.
 const TABLE_BYTES: u64 = 32 << 20;
 
-/// The sequence number of all entries.
+/// The sequence number of the oldest entry of each key.
 const SEQNO: u64 = 1;
 
 /// The numbers of the MANIFEST and of OPTIONS. Tables have the next ones.
@@ -36,6 +39,10 @@ pub struct Export {
     keyspaces: Vec<(Keyspace, ReadOptions)>,
     /// The directories of the stores that are read.
     sources: Vec<PathBuf>,
+    /// The operators that stand in, by the names of their keyspaces.
+    unapplied: BTreeMap<String, Arc<Unapplied>>,
+    /// The highest sequence number of the stores that are read.
+    last_seqno: u64,
 }
 
 /// What an export has written.
@@ -69,7 +76,14 @@ pub fn export(db: &Db, engine: Engine, to: impl AsRef<Path>) -> Result<ExportRep
 impl Export {
     /// An export without keyspaces.
     pub fn new(engine: Engine) -> Export {
-        Export { engine, compression: Compression::Lz4, keyspaces: Vec::new(), sources: Vec::new() }
+        Export {
+            engine,
+            compression: Compression::Lz4,
+            keyspaces: Vec::new(),
+            sources: Vec::new(),
+            unapplied: BTreeMap::new(),
+            last_seqno: SEQNO,
+        }
     }
 
     /// Sets the compression. The default is LZ4, in whose place LevelDB gets Snappy. LevelDB 1.23 cannot read Zstandard.
@@ -93,6 +107,34 @@ impl Export {
         // Both engines give the default keyspace the id 0.
         self.keyspaces.sort_by_key(|(keyspace, _)| keyspace.name() != DEFAULT_KEYSPACE_NAME);
         self.keep_out_of(db.path());
+        self.last_seqno = self.last_seqno.max(db.seqno());
+        Ok(())
+    }
+
+    /// Lets RocksDB get the operands whose merge operator this program lacks, so that the program which has it can go on there. Call
+    /// this before [`add`](Export::add). The store must be open read-only, and its reads of such keys are meaningless afterwards.
+    ///
+    /// # Errors
+    /// `Invalid` if the store accepts writes. `Closed`.
+    pub fn keep_operands(&mut self, db: &Db) -> Result<()> {
+        for keyspace in
+            db.keyspaces().iter().filter(|_| self.engine == Engine::RocksDb).map(|name| db.keyspace(name))
+        {
+            let keyspace = keyspace?;
+            let Some(name) = keyspace.operator_name().filter(|_| keyspace.options().merge_operator.is_none())
+            else {
+                continue;
+            };
+            if db.stats().read_only.is_none() {
+                return Err(Error::Invalid {
+                    option: "keep_operands",
+                    what: "open the store read-only".to_owned(),
+                });
+            }
+            let operator = Arc::new(Unapplied::new(name));
+            keyspace.set_options(esker::KeyspaceOptions::new().merge_operator(operator.clone()))?;
+            self.unapplied.insert(keyspace.name().to_owned(), operator);
+        }
         Ok(())
     }
 
@@ -145,9 +187,12 @@ impl Export {
     pub fn notes(&self) -> Vec<String> {
         let note = |(keyspace, _): &(Keyspace, _)| {
             let (name, operator) = (keyspace.name(), keyspace.options().merge_operator.as_ref()?.name());
-            Some(format!(
-                "`{name}` gets the results of its operands, and not its merge operator ({operator})"
-            ))
+            Some(match self.unapplied.contains_key(name) {
+                true => format!("`{name}` keeps its operands, so open it with its merge operator"),
+                false => format!(
+                    "`{name}` gets the results of its operands, and not its merge operator ({operator})"
+                ),
+            })
         };
         self.keyspaces.iter().filter_map(note).collect()
     }
@@ -183,7 +228,8 @@ impl Export {
             let (mut cursor, mut added) = (keyspace.cursor_with(options)?, Vec::new());
             cursor.next()?;
             while cursor.valid() {
-                added.push(self.write_table(&dir, &mut cursor, &mut report, &mut |done| {
+                let unapplied = self.unapplied.get(keyspace.name()).map(|operator| &**operator);
+                added.push(self.write_table(&dir, (&mut cursor, unapplied), &mut report, &mut |done| {
                     progress(done, all.max(done))
                 })?);
             }
@@ -192,7 +238,8 @@ impl Export {
         }
         edits.push(Edit {
             next_file: Some(OPTIONS + report.tables + 1),
-            last_seqno: Some(SEQNO),
+            // Each operand has taken a number in the store too.
+            last_seqno: Some(self.last_seqno),
             highest_family,
             ..Edit::default()
         });
@@ -204,7 +251,7 @@ impl Export {
     fn write_table(
         &self,
         dir: &Path,
-        cursor: &mut Cursor,
+        (cursor, unapplied): (&mut Cursor, Option<&Unapplied>),
         report: &mut ExportReport,
         progress: &mut dyn FnMut(u64),
     ) -> Result<TableRecord> {
@@ -221,10 +268,16 @@ impl Export {
             WriteOptions::default().with_compression(self.compression),
         );
         let mut writer = format.writer(Box::new(out), &options).map_err(in_file(&path))?;
+        let (mut first, mut last) = (None, Trailer::new(SEQNO - shift, Kind::Put));
         while cursor.valid() && writer.estimated_size() < TABLE_BYTES {
-            writer
-                .add(cursor.key(), Trailer::new(SEQNO, Kind::Put), cursor.value())
-                .map_err(in_file(&path))?;
+            let (plain, apart) =
+                ([(Kind::Put, cursor.value())], unapplied.and_then(|by| by.entries(cursor.value())));
+            for (age, &(kind, bytes)) in apart.as_deref().unwrap_or(&plain).iter().enumerate().rev() {
+                let seqno = SEQNO + age as u64;
+                writer.add(cursor.key(), Trailer::new(seqno, kind), bytes).map_err(in_file(&path))?;
+                last = Trailer::new(seqno - shift, kind);
+                first.get_or_insert(last);
+            }
             cursor.next()?;
             report.pairs += 1;
             if report.pairs.is_multiple_of(STEP) {
@@ -233,12 +286,10 @@ impl Export {
         }
         let summary = writer.finish(Vec::new()).map_err(in_file(&path))?;
         file.sync_all().map_err(io(&path, "sync"))?;
-        let (stored, seqnos) = (
-            Trailer::new(SEQNO - shift, Kind::Put),
-            (self.engine == Engine::RocksDb).then_some((SEQNO - shift, SEQNO - shift)),
-        );
+        let seqnos =
+            (self.engine == Engine::RocksDb).then_some((SEQNO - shift, summary.properties.max_seqno - shift));
         let (smallest, largest) =
-            ((summary.properties.smallest, stored), (summary.properties.largest, stored));
+            ((summary.properties.smallest, first.unwrap_or(last)), (summary.properties.largest, last));
         Ok(TableRecord {
             level: LEVEL,
             number,

@@ -75,6 +75,16 @@ impl Source {
         builder: Builder,
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<ImportReport> {
+        self.import_by(Staging::begin(to.as_ref(), [&*self.path])?, mode, builder, progress)
+    }
+
+    pub(crate) fn import_by(
+        &self,
+        staging: Staging,
+        mode: Mode,
+        builder: Builder,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<ImportReport> {
         let (mut rewritten, mut attached) = (Vec::new(), Vec::new());
         let has_operator = self.operators_in(&builder)?;
         for (keyspace, has_operator) in self.keyspaces.iter().zip(has_operator) {
@@ -86,7 +96,6 @@ impl Source {
             }
             attached.push(parts);
         }
-        let staging = Staging::begin(to.as_ref(), [&*self.path])?;
         let mut report = ImportReport {
             keyspaces: attached.iter().map(|parts| parts.name.clone()).collect(),
             ..ImportReport::default()

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | read such a directory or one of its files as it is | [`Source::db`], [`inspect()`] |
 //! | make a store of Esker from it | [`import()`], [`Source::import`] |
+//! | do that in the same directory | [`take_over`] |
 //! | go back | [`export()`], [`Export`] |
 //!
 //! ```
@@ -28,17 +29,21 @@ mod export;
 mod failure;
 mod files;
 mod import;
+mod in_place;
 mod inspect;
 mod operators;
 mod replay;
 mod source;
 mod staging;
 mod tables;
+mod unapplied;
 
 pub use engine::Engine;
 pub use export::{Export, ExportReport, export};
 #[doc(hidden)]
 pub use files::fuzz;
 pub use import::{ImportReport, Mode, import};
+pub use in_place::{OLD_STORE, finish_replacement, remove_store, replace, take_over};
 pub use inspect::inspect;
+pub use operators::built_in_operator;
 pub use source::{Source, SourceOptions};

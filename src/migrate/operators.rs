@@ -21,6 +21,15 @@ pub(crate) struct Operator {
     rule: Option<Rule>,
 }
 
+/// The operator that RocksDB makes of this value of its option `merge_operator`, such as `uint64add` or `{id=stringappend;delimiter=:}`.
+pub fn built_in_operator(option: &str) -> Option<std::sync::Arc<dyn MergeOperator>> {
+    let mut operator = Operator::of(Some(option), None);
+    if matches!(option, "stringappend" | "StringAppendOperator") {
+        operator.rule = Some(Rule::Append(b",".to_vec()));
+    }
+    operator.rule.is_some().then(|| std::sync::Arc::new(operator) as _)
+}
+
 impl Operator {
     /// `option` is the value of `merge_operator` in OPTIONS: a name, or `{id=NAME;...}`. Tables record only the name.
     pub(crate) fn of(option: Option<&str>, in_tables: Option<String>) -> Operator {
@@ -36,11 +45,13 @@ impl Operator {
         let delimiter =
             fields.filter(is_plain).and(field("delimiter")).map(|delimiter| unescape(delimiter).into_bytes());
         let rule = match name.as_deref() {
-            Some("UInt64AddOperator") => Some(Rule::Add),
-            Some("StringAppendOperator" | "StringAppendTESTOperator") => delimiter.map(Rule::Append),
-            Some("MaxOperator") => Some(Rule::Greatest),
-            Some("PutOperator") => Some(Rule::Last),
-            Some("BytesXOR") => Some(Rule::Xor),
+            Some("UInt64AddOperator" | "uint64add") => Some(Rule::Add),
+            Some("StringAppendOperator" | "StringAppendTESTOperator" | "stringappend") => {
+                delimiter.map(Rule::Append)
+            }
+            Some("MaxOperator" | "max") => Some(Rule::Greatest),
+            Some("PutOperator" | "put") => Some(Rule::Last),
+            Some("BytesXOR" | "bytesxor") => Some(Rule::Xor),
             _ => None,
         };
         Operator { name, rule }
@@ -63,6 +74,11 @@ impl Operator {
 impl MergeOperator for Operator {
     fn name(&self) -> &str {
         "an operator of RocksDB"
+    }
+
+    // All rules are associative.
+    fn combine(&self, key: &[u8], operands: &[&[u8]]) -> Option<Vec<u8>> {
+        self.merge(key, None, operands).ok()
     }
 
     fn merge(&self, _key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {

@@ -21,7 +21,7 @@ pub(crate) struct Replay<'a> {
     pub(crate) with_operands: BTreeSet<u64>,
     pub(crate) records: u64,
     pub(crate) first_seqno: Option<u64>,
-    next_seqno: u64,
+    pub(crate) next_seqno: u64,
     /// Logs whose ends are incomplete, with the offset.
     pub(crate) torn: Vec<(PathBuf, u64)>,
     /// Whether no record has followed the last of them.

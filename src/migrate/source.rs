@@ -91,7 +91,11 @@ impl Source {
     /// Those of [`open`](Source::open).
     pub fn open_with(path: impl AsRef<Path>, options: &SourceOptions) -> Result<Source> {
         let path = path.as_ref();
-        if path.is_file() { Source::of_file(path) } else { Source::of_directory(path, options) }
+        if path.is_file() {
+            Source::of_file(path)
+        } else {
+            Source::of_directory(path, options, LockMode::Shared)
+        }
     }
 
     fn of_file(path: &Path) -> Result<Source> {
@@ -103,13 +107,19 @@ impl Source {
         Source::of_parts(path, engine, BTreeMap::from([(0, tables)]), replay, &Options::default())
     }
 
-    fn of_directory(path: &Path, options: &SourceOptions) -> Result<Source> {
+    /// The names of the column families of a directory, in the order of their creation. Reads only the MANIFEST, and takes no lock.
+    ///
+    /// # Errors
+    /// Those of [`open`](Source::open), but never `Locked`.
+    pub fn family_names(path: impl AsRef<Path>) -> Result<Vec<String>> {
+        let path = Directory::list(path.as_ref())?.manifest()?;
+        let manifest = Manifest::read(&read(&path)?, &mut |_, _| ()).map_err(in_file(&path))?;
+        Ok(manifest.families.values().map(keyspace_name).collect())
+    }
+
+    pub(crate) fn of_directory(path: &Path, options: &SourceOptions, mode: LockMode) -> Result<Source> {
         Directory::list(path)?.check()?;
-        let lock =
-            LocalEnv.lock(&path.join("LOCK"), LockMode::Shared).map_err(|error| match error.kind() {
-                std::io::ErrorKind::WouldBlock => Error::Locked { path: path.to_owned() },
-                _ => io(&path.join("LOCK"), "lock")(error),
-            })?;
+        let lock = crate::directory::lock(path, mode)?;
         // The files may have changed up to the lock.
         let dir = Directory::list(path)?;
         let manifest_path = dir.manifest()?;
@@ -182,7 +192,9 @@ impl Source {
         theirs: &Options,
     ) -> Result<Source> {
         replay.check_end()?;
+        let last_seqno = replay.next_seqno.saturating_sub(1);
         let keyspace = |(id, mut parts): (u64, KeyspaceParts)| {
+            parts.last_seqno = last_seqno;
             let Tables { runs, has_operands, has_blobs, operator } = tables.remove(&id).unwrap_or_default();
             let option = theirs.get(&format!("CFOptions \"{}\"", escape(&parts.name)), "merge_operator");
             let operator = (has_operands || replay.with_operands.contains(&id))

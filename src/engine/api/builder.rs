@@ -75,6 +75,13 @@ impl Builder {
         self
     }
 
+    /// Whether a store may be created in a directory that holds other files. That of another engine is refused all the same. Default
+    /// false, which catches a mistyped path.
+    pub fn allow_other_files(mut self, yes: bool) -> Self {
+        self.settings.allow_other_files = yes;
+        self
+    }
+
     /// Opens the store for reading only, and locks writers out. The log is replayed in memory, and nothing on disk changes. Several
     /// programs may do so at once. To read beside a writer, use [`open_reader`](Builder::open_reader). Default false.
     ///

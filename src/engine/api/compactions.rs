@@ -1,10 +1,30 @@
-//! Pauses and resumes the compactions of background work.
+//! Steers the compactions of background work: pauses them, waits for them, and drops tables without one.
 
 use super::{Db, Keyspace};
+use crate::background;
 use crate::error::{Error, Result};
-use crate::sync::std_lock;
+use crate::read::KeyRange;
+use crate::sync::{std_lock, std_try_lock};
+use std::time::{Duration, Instant};
 
 impl Keyspace {
+    /// Drops the tables below L0 that lie wholly within a range, which frees their space at once. Which keys that deletes is not
+    /// specified, but no older value comes back. Snapshots lose those keys too, and neither feeds nor transactions learn of it. Use
+    /// [`delete_range`](Keyspace::delete_range) as well to delete all keys of the range.
+    ///
+    /// # Errors
+    /// `Invalid` in a keyspace with a fold, and in a store with a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.
+    pub fn drop_tables(&self, range: impl KeyRange) -> Result<()> {
+        self.check_open().and_then(|()| self.check_range_deletes())?;
+        if self.handle.has_limit() {
+            return Err(Error::invalid(
+                "drop_tables",
+                "a store with a size limit counts its keys; delete the range",
+            ));
+        }
+        background::drop_tables(self.core(), &self.state, &range.bounds())
+    }
+
     /// Stops the background compactions of this keyspace, until [`resume_compaction`](Keyspace::resume_compaction) or the close of the
     /// store. Waits for one that is running. Flushes go on, and so does [`compact`](Keyspace::compact). Writers do not wait for
     /// compactions meanwhile, so each flush adds a run that reads must search. This suits a bulk load.
@@ -52,6 +72,31 @@ impl Keyspace {
 }
 
 impl Db {
+    /// Helps with the flushes and compactions that are due, until none is due or running. Returns `false` if `timeout` has passed
+    /// first. A compaction that this thread has begun is finished all the same.
+    ///
+    /// # Errors
+    /// Those of [`step_background`](Db::step_background).
+    pub fn wait_for_compaction(&self, timeout: Duration) -> Result<bool> {
+        let (core, began) = (self.core(), Instant::now());
+        let is_running = || {
+            let all = core.all_keyspaces();
+            all.iter().any(|one| std_try_lock(&one.compacting).is_none() || !one.sealed().is_empty())
+        };
+        loop {
+            let was_running = is_running();
+            if !background::step(core)? {
+                if !was_running && !is_running() {
+                    return Ok(true);
+                }
+                std::thread::sleep(Duration::from_millis(2));
+            }
+            if began.elapsed() > timeout {
+                return Ok(false);
+            }
+        }
+    }
+
     /// [Pauses](Keyspace::pause_compaction) the compactions of all keyspaces that exist now.
     ///
     /// # Errors

@@ -147,11 +147,7 @@ impl Db {
             return core.store.health.check_writable();
         }
         let ops = batch.checked(core.id)?;
-        if batch.byte_len() > self.max_batch_bytes()
-            && batch.len() > 1
-            && !options.no_stall
-            && !self.handle.has_limit()
-        {
+        if self.handle.is_large(batch, options) {
             let mut spilled = Spilled::default();
             spilled.add(core, batch)?;
             return large::commit(core, &mut spilled, ops.count(), &mut ReadSet::default(), false).map(drop);
@@ -253,6 +249,12 @@ impl Db {
     pub fn barrier(&self, durability: Durability) -> Result<Commit> {
         self.core().store.health.check_writable()?;
         Ok(Commit::barrier(&self.core().committer, durability))
+    }
+
+    /// The sequence number of the newest write that reads see. Each operation takes one number, from 1 on.
+    #[inline]
+    pub fn seqno(&self) -> u64 {
+        self.core().seqno()
     }
 
     /// A snapshot of the whole store at this moment.

@@ -61,6 +61,14 @@ impl Handle {
         self.limit.is_some()
     }
 
+    /// Whether a batch is written as a [large commit](super::large).
+    pub(super) fn is_large(&self, batch: &crate::WriteBatch, options: WriteOptions) -> bool {
+        batch.byte_len() > self.core.committer.limits.batch_bytes
+            && batch.len() > 1
+            && !options.no_stall
+            && !self.has_limit()
+    }
+
     /// Sends operations through the [write path](crate::write::committer::Committer::write), within the limit if there is one.
     #[inline]
     pub(crate) fn write(

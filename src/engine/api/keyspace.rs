@@ -53,6 +53,17 @@ impl Keyspace {
         self.state.name()
     }
 
+    /// Its number: 0 for the default keyspace, and then ascending in the order of creation. It never changes, and a store does not use
+    /// it again after a drop.
+    pub fn id(&self) -> u32 {
+        self.state.id
+    }
+
+    /// The name of the [merge operator](KeyspaceOptions::merge_operator) that is recorded for it, even if this program lacks the operator.
+    pub fn operator_name(&self) -> Option<String> {
+        self.state.record_and_options().0.merge_operator.clone()
+    }
+
     /// Returns the *kind*, a label that the keyspace got when it was created; see
     /// [`KeyspaceOptions::kind`](crate::KeyspaceOptions::kind). Empty if there is none.
     ///
@@ -336,8 +347,16 @@ impl Keyspace {
     /// The released form of `cursor` in a [scope](crate::scope).
     #[doc(hidden)]
     pub fn cursor_with(&self, options: &ReadOptions) -> Result<Cursor> {
+        self.cursor_within(.., options)
+    }
+
+    /// A cursor that shows only the keys of a range, and does not step over deleted entries beyond it.
+    ///
+    /// # Errors
+    /// Those of [`get`](Keyspace::get).
+    pub fn cursor_within(&self, range: impl KeyRange, options: &ReadOptions) -> Result<Cursor> {
         let (state, point) = self.cursor_parts(options)?;
-        Ok(Cursor::at(state, point, Bounds::all(), options))
+        Ok(Cursor::at(state, point, range.bounds(), options))
     }
 
     /// Flushes the memtables of this keyspace to tables.

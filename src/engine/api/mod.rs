@@ -4,6 +4,7 @@
 
 mod builder;
 mod compactions;
+mod conditions;
 mod damaged;
 mod db;
 mod definitions;

@@ -93,6 +93,8 @@ pub struct KeyspaceStats {
     pub levels: Vec<LevelStats>,
     /// Entries in tables, including overwritten ones and deletes.
     pub entries: u64,
+    /// The bytes and the entries of each memtable: first the active one, then those that wait to be flushed.
+    pub memtables: Vec<(u64, u64)>,
     /// Memtables that wait to be flushed.
     pub sealed_memtables: u64,
     /// Tables that hold long values. They are in no level.
@@ -144,6 +146,11 @@ fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
         name: keyspace.name().to_owned(),
         levels,
         entries,
+        memtables: keyspace
+            .read_state()
+            .memtables()
+            .map(|one| (one.bytes_used() as u64, one.entries()))
+            .collect(),
         sealed_memtables,
         value_tables,
         dead_value_bytes,

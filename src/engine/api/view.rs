@@ -43,6 +43,8 @@ pub struct TableInfo {
     pub bytes: u64,
     /// Its entries, including deletes.
     pub entries: u64,
+    /// Its deletes, without range deletes.
+    pub deletes: u64,
     /// Its smallest user key or start of a range delete.
     pub smallest: Vec<u8>,
     /// Its largest user key, or the exclusive end of a range delete.
@@ -69,6 +71,7 @@ impl View {
                 level,
                 bytes: meta.size_with_values(),
                 entries: meta.entries,
+                deletes: meta.deletes,
                 smallest: meta.smallest.clone(),
                 largest: meta.largest.clone(),
                 seqno: meta.seqno_override,

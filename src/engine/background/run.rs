@@ -6,6 +6,7 @@ use super::space::droppable_in;
 use crate::compaction::{self, Choice, Pick, Reason, Report};
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::hook::CompactionInfo;
 use crate::manifest::FileMeta;
 use crate::store::Core;
 use crate::write::keyspace_state::KeyspaceState;
@@ -26,7 +27,16 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
         reason: pick.reason.words(),
     });
     let between = || serve_writers(core);
-    let context = job_context(core, keyspace, Some(&between));
+    let mut context = job_context(core, keyspace, Some(&between));
+    if let (Some(filter), Choice::Merge(merge)) = (context.options.filter.clone(), &pick.choice) {
+        let is_full = merge.tables().count() == keyspace.version().tables().count();
+        let info = CompactionInfo { is_manual: pick.reason == Reason::Manual, is_full };
+        if let Some(own) =
+            context.panics.call("the compaction filter", None, || filter.for_compaction(&info)).flatten()
+        {
+            Arc::make_mut(&mut context.options).filter = Some(own.into());
+        }
+    }
     let ended = || pick.choice.tables().map(|table| keyspace.droppable.ended(table)).sum::<u64>();
     let ended_before = ended();
     let done = match compaction::run(&context, &pick.choice) {

@@ -117,6 +117,16 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
     Ok(done > 0 || is_short && replace_given_up(core)?)
 }
 
+/// Drops the tables that lie within a range.
+pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
+    let _one = std_lock(&keyspace.compacting);
+    core.store.health.check_writable()?;
+    let pick = compaction::picker::tables_within(&keyspace.version(), |key| bounds.contains(key));
+    pick.map_or(Ok(()), |pick| run_pick(core, keyspace, &pick))?;
+    core.remove_replaced();
+    Ok(())
+}
+
 /// Merges the tables of a range down to the bottom level.
 pub(crate) fn compact_range(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
     let _one = std_lock(&keyspace.compacting);

@@ -40,6 +40,14 @@ pub(crate) fn is_side_file(name: &str) -> bool {
         || [CHANGES, CHECKSUMS, STORE_ID].contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }
 
+/// The folder in which `esker-migrate` builds a store that will replace the one around it.
+pub const NEW_STORE: &str = "esker-new";
+
+/// Whether a file or a folder of this name belongs to the store in its directory.
+pub fn is_store_file(name: &str) -> bool {
+    FileName::parse(name).is_some() || is_side_file(name)
+}
+
 /// The name of a file in a store's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileName {

@@ -56,7 +56,13 @@ const LOG_MAGIC: &[u8] = b"ESKERLOG";
 /// # Errors
 /// `NotEmpty`, with the name of the engine if it is known. `Io`.
 pub(crate) fn refuse(env: &dyn Env, dir: &Path, names: &[String]) -> Result<()> {
+    let is_being_replaced = names.iter().any(|name| name == super::filename::NEW_STORE)
+        && ends(env, &FileName::Current.path(dir)).is_ok_and(|(head, _)| head.starts_with(b"Esker is "));
     let what = match owner(env, dir, names)? {
+        _ if is_being_replaced => {
+            "a take-over or a restore has not finished; open the store with the program that began it"
+                .to_owned()
+        }
         Owner::Esker => return Ok(()),
         Owner::Other(engine) => {
             let import = if LEVELDB_FAMILY.contains(engine) {

@@ -20,6 +20,7 @@ use crate::write::keyspace_state::{KeyspaceState, Keyspaces};
 use esker_table::SeqNo;
 use std::fmt;
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 
 /// An open store. Shared by every handle and by the background threads.
@@ -68,6 +69,8 @@ pub(crate) struct Locks {
     /// How many checkpoints and verifications are reading the log. Segments are removed only while this is 0, under this
     /// lock.
     pub(crate) log_readers: Mutex<usize>,
+    /// How many [`KeptFiles`](crate::tools::KeptFiles) exist. Tables are removed only while this is 0.
+    pub(crate) table_keepers: AtomicUsize,
     /// Shared while background work looks at the tables of keyspaces that it is not compacting, and while it removes files.
     /// Meanwhile it may keep a replaced table on disk. Whoever holds it neither takes it again nor waits for a compaction.
     surveying: RwLock<()>,
@@ -94,6 +97,12 @@ impl Core {
         let shown = self.reader.as_ref().map(|reader| reader.shown.load());
         let fixed = shown.as_ref().map(|shown| shown.seqno);
         self.snapshots.add(&|| fixed.unwrap_or_else(|| self.committer.visible()), latest, shown)
+    }
+
+    /// The newest sequence number that reads see.
+    #[inline]
+    pub(crate) fn seqno(&self) -> SeqNo {
+        self.reader.as_ref().map_or_else(|| self.committer.visible(), |reader| reader.shown.load().seqno)
     }
 
     /// Keeps a reader from catching up until the guard is dropped.
@@ -192,6 +201,9 @@ impl Core {
     /// Removes the files of obsolete tables that no reader uses any more.
     pub(crate) fn remove_obsolete(&self) {
         let _survey = self.survey();
+        if self.locks.table_keepers.load(Ordering::SeqCst) > 0 {
+            return;
+        }
         for number in self.store.versions.reclaim() {
             let path = FileName::Table(number).path(&self.store.dir);
             match fs::remove_if_there(&*self.store.env, &path) {

@@ -125,7 +125,7 @@ fn prepare_dir(settings: &Settings, dir: &Path) -> Result<bool> {
         return Err(Error::NoStore { path: dir.to_owned() });
     }
     // Files from a crash during creation do not prevent another attempt.
-    let stranger = names.iter().find(|name| FileName::parse(name).is_none());
+    let stranger = names.iter().find(|name| !settings.allow_other_files && FileName::parse(name).is_none());
     if let Some(name) = stranger {
         let what =
             format!("it is no Esker store and not empty (it holds `{name}`); choose an empty directory");

@@ -24,6 +24,7 @@ pub(crate) struct Settings {
     pub(crate) env: Arc<dyn Env>,
     pub(crate) create_if_missing: bool,
     pub(crate) error_if_exists: bool,
+    pub(crate) allow_other_files: bool,
     pub(crate) read_only: bool,
     /// Whether a store that is read-only takes no lock.
     pub(crate) is_reader: bool,
@@ -60,6 +61,7 @@ impl Default for Settings {
             env: Arc::new(LocalEnv),
             create_if_missing: true,
             error_if_exists: false,
+            allow_other_files: false,
             read_only: false,
             is_reader: false,
             is_in_memory: false,

@@ -63,13 +63,21 @@ pub struct KeyspaceParts {
     pub runs: Vec<(usize, Vec<TablePart>)>,
     /// Its merge operator, unless the builder gives it one.
     pub merge_operator: Option<Arc<dyn MergeOperator>>,
+    /// The store numbers its writes from above this on, or from higher. Default 0.
+    pub last_seqno: u64,
     writes: Arc<WriteBatch>,
 }
 
 impl KeyspaceParts {
     /// An empty keyspace.
     pub fn new(name: impl Into<String>) -> KeyspaceParts {
-        KeyspaceParts { name: name.into(), runs: Vec::new(), merge_operator: None, writes: Arc::default() }
+        KeyspaceParts {
+            name: name.into(),
+            runs: Vec::new(),
+            merge_operator: None,
+            last_seqno: 0,
+            writes: Arc::default(),
+        }
     }
 
     /// Sets a key to a value. This and the other writes are newer than all tables, and apply in the order of their calls.
@@ -193,7 +201,7 @@ impl KeyspaceParts {
             runs_in[level] += 1;
             added.extend(tables.into_iter().map(|meta| AddedFile { level, run, meta: Arc::new(meta) }));
         }
-        let flushed_seqno = Some(newest + self.writes.len() as u64);
+        let flushed_seqno = Some((newest + self.writes.len() as u64).max(self.last_seqno.min(MAX_SEQNO / 2)));
         Ok(KeyspaceEdit { id, record: Some(record), added, flushed_seqno, ..KeyspaceEdit::default() })
     }
 }

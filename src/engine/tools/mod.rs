@@ -4,13 +4,17 @@ mod assembly;
 mod backup;
 mod checkpoint;
 mod inspect;
+mod kept_files;
 mod repair;
 mod table_writer;
 mod verify;
 
+#[doc(hidden)]
+pub use crate::fs::filename::{NEW_STORE, is_store_file};
 pub use crate::remains::DamagedTable;
 pub use assembly::{KeyspaceParts, TablePart};
 pub use backup::*;
 pub use inspect::{InspectOptions, Inspected, inspect};
+pub use kept_files::KeptFiles;
 pub use repair::{DamagedLog, RepairOptions, RepairReport, repair};
 pub use verify::VerifyReport;

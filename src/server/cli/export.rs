@@ -60,6 +60,7 @@ impl Export {
         let spinner = progress::spinner("looking for what would be lost");
         let (mut losses, mut sorted) = (Vec::new(), None);
         export.keep_out_of(&self.location.db);
+        export.keep_operands(&db)?;
         for name in if self.keyspace.is_empty() { keyspaces_of_users(&db)? } else { self.keyspace.clone() } {
             let source = PairSource::of(&db, &name)?;
             if source.is_stored_as_read() {

@@ -27,8 +27,10 @@ mod quiet;
 pub(crate) mod sketch;
 mod sought;
 mod tiered;
+mod within;
 
 pub(crate) use manual::ManualPlan;
+pub(crate) use within::tables_within;
 
 use super::{Expired, Moves};
 use crate::manifest::{FileMeta, Level, SortedRun, Version};

@@ -1,0 +1,73 @@
+//! Writes that happen only if some keys have not changed. A layer with its own rules for transactions builds on these.
+
+use super::{Keyspace, Snapshot, Spilled, large};
+use crate::error::{Error, Result};
+use crate::write::committer::Until;
+use crate::write::read_set::ReadSet;
+use crate::write::{WriteBatch, WriteOptions};
+
+impl Snapshot {
+    /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had.
+    ///
+    /// # Errors
+    /// `Invalid` if the keyspace belongs to another store. Those of [`Keyspace::get`].
+    pub fn has_changed(&self, keyspace: &Keyspace, key: impl AsRef<[u8]>) -> Result<bool> {
+        self.check(keyspace)?;
+        keyspace.newest()?.read_state().is_changed(key.as_ref(), self.seqno())
+    }
+
+    /// Writes the batch, unless one of `keys` has changed. Each comes with the [sequence number](crate::Db::seqno) after which changes
+    /// count. A number below the snapshot's counts as the snapshot's. The check and the write are one atomic step.
+    ///
+    /// ```
+    /// # let db = esker::Db::in_memory()?;
+    /// let (snapshot, options) = (db.snapshot(), esker::WriteOptions::default());
+    /// let mut batch = esker::WriteBatch::new();
+    /// batch.put("lease", "mine");
+    /// db.put("lease", "theirs")?;
+    /// assert!(snapshot.write_if_unchanged(&[(&db, b"lease", snapshot.seqno())], &batch, options).is_err());
+    /// snapshot.write_if_unchanged(&[(&db, b"lease", db.seqno())], &batch, options)?;
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// `Conflict`, even if the batch is empty: nothing was written. `Invalid` if a keyspace belongs to another store. Those of
+    /// [`Db::write_with`](crate::Db::write_with) and [`Keyspace::get`].
+    pub fn write_if_unchanged(
+        &self,
+        keys: &[(&Keyspace, &[u8], u64)],
+        batch: &WriteBatch,
+        options: WriteOptions,
+    ) -> Result<()> {
+        let (core, handle) = (self.default.core(), &self.default.handle);
+        // The commit checks all keys from one number on. Keys with older numbers are first checked up to there.
+        let mut reads = ReadSet::default();
+        reads.since = keys.iter().map(|key| key.2).fold(self.seqno(), u64::max).min(core.committer.visible());
+        for &(keyspace, key, since) in keys {
+            self.check(keyspace)?;
+            let since = since.max(self.seqno());
+            if since < reads.since && keyspace.state.read_state().is_changed(key, since)? {
+                return Err(Error::Conflict { keyspace: keyspace.name().to_owned(), key: key.to_vec() });
+            }
+            reads.add_key(&keyspace.state, key, true);
+        }
+        reads.earliest_instant = core.snapshots.earliest_millis().unwrap_or(u64::MAX);
+        let ops = batch.checked(core.id)?;
+        if batch.is_empty() {
+            return core.committer.check_reads(&mut reads, options.no_stall);
+        }
+        if handle.is_large(batch, options) {
+            let mut spilled = Spilled::default();
+            spilled.add(core, batch)?;
+            return large::commit(core, &mut spilled, ops.count(), &mut reads, false).map(drop);
+        }
+        handle.write(None, &ops, Some(&mut reads), options, Until::Durable).map(drop)
+    }
+
+    fn check(&self, keyspace: &Keyspace) -> Result<()> {
+        if keyspace.core().id != self.default.core().id {
+            return Err(Error::invalid("keyspace", "it belongs to another store than the snapshot"));
+        }
+        keyspace.check_open()
+    }
+}

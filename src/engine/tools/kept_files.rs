@@ -1,0 +1,35 @@
+//! [`KeptFiles`]: keeps a store from removing files while a program copies them.
+
+use crate::Db;
+use crate::sync::std_lock;
+use std::sync::atomic::Ordering;
+
+/// While this exists, the store removes no table and no segment of its log. It keeps the store open.
+#[derive(Debug)]
+#[must_use = "the store removes files again when this is dropped"]
+pub struct KeptFiles(Db);
+
+impl Db {
+    /// Stops the removal of replaced tables and of old log segments, so the directory only grows. To copy a whole store, use
+    /// [`checkpoint`](Db::checkpoint): the MANIFEST and the log still change.
+    pub fn keep_files(&self) -> KeptFiles {
+        let core = self.core();
+        *std_lock(&core.locks.log_readers) += 1;
+        core.locks.table_keepers.fetch_add(1, Ordering::SeqCst);
+        // Waits for a removal that has begun.
+        core.remove_replaced();
+        KeptFiles(self.clone())
+    }
+}
+
+impl Drop for KeptFiles {
+    fn drop(&mut self) {
+        let core = self.0.core();
+        *std_lock(&core.locks.log_readers) -= 1;
+        core.locks.table_keepers.fetch_sub(1, Ordering::SeqCst);
+        if core.store.health.check_writable().is_ok() {
+            core.remove_old_segments();
+            core.remove_obsolete();
+        }
+    }
+}
