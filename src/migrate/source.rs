@@ -2,7 +2,7 @@
 
 use crate::directory::{Directory, Options, escape, number_in, parent, read, unescape};
 use crate::engine::Engine;
-use crate::failure::{damaged, in_file, io, missing, refused};
+use crate::failure::{damaged, in_file, missing, refused};
 use crate::files::{Family, Manifest};
 use crate::operators::Operator;
 use crate::replay::Replay;

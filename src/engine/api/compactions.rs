@@ -8,6 +8,12 @@ use crate::sync::{std_lock, std_try_lock};
 use std::time::{Duration, Instant};
 
 impl Keyspace {
+    /// The bytes of the tables that the next compaction takes, if one is due or running. More may be due after it.
+    pub fn compaction_due(&self) -> Option<u64> {
+        let _survey = self.core().survey();
+        background::compaction_due(self.core(), &self.state)
+    }
+
     /// Drops the tables below L0 that lie wholly within a range, which frees their space at once. Which keys that deletes is not
     /// specified, but no older value comes back. Snapshots lose those keys too, and neither feeds nor transactions learn of it. Use
     /// [`delete_range`](Keyspace::delete_range) as well to delete all keys of the range.

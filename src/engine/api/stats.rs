@@ -63,6 +63,8 @@ pub struct Stats {
     pub cache_misses: u64,
     /// Bytes that the block cache holds.
     pub cache_bytes: u64,
+    /// Heap memory of the block cache's own tables, in bytes.
+    pub cache_overhead_bytes: u64,
     /// The capacity of the block cache in bytes.
     pub cache_capacity: u64,
     /// Tables that are open.
@@ -149,7 +151,7 @@ fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
         memtables: keyspace
             .read_state()
             .memtables()
-            .map(|one| (one.bytes_used() as u64, one.entries()))
+            .map(|one| (one.memory() as u64, one.entries()))
             .collect(),
         sealed_memtables,
         value_tables,
@@ -196,6 +198,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         cache_hits: read.sum(|read| &read.cache_hits),
         cache_misses: read.sum(|read| &read.cache_misses),
         cache_bytes: core.caches.blocks.bytes_used(),
+        cache_overhead_bytes: core.caches.blocks.overhead(),
         cache_capacity: core.caches.blocks.capacity(),
         open_tables: open_tables as u64,
         open_table_bytes: open_table_bytes as u64,

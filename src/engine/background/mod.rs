@@ -17,7 +17,7 @@ mod threads;
 pub(crate) use flush::{flush_keyspace, flush_unlogged};
 pub(crate) use new_tables::job_context;
 pub use pool::Pool;
-pub(crate) use scheduler::{compact_once, compact_range, drop_tables, is_compaction_due};
+pub(crate) use scheduler::{compact_once, compact_range, compaction_due, drop_tables, is_compaction_due};
 pub(crate) use space::{deletes_much, is_fifo};
 pub(crate) use steps::step;
 pub(crate) use threads::Threads;

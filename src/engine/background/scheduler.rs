@@ -53,9 +53,13 @@ fn with_pick_context<T>(
 
 /// Returns whether any keyspace needs a compaction. A compaction that is still running counts as needed.
 pub(crate) fn is_compaction_due(core: &Core) -> bool {
-    core.all_keyspaces().iter().any(|keyspace| {
-        with_pick_context(core, keyspace, |context| compaction::pick(&keyspace.version(), context)).is_some()
-    })
+    core.all_keyspaces().iter().any(|keyspace| compaction_due(core, keyspace).is_some())
+}
+
+/// The bytes of the tables of a keyspace's next compaction, if it needs one.
+pub(crate) fn compaction_due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<u64> {
+    let pick = with_pick_context(core, keyspace, |context| compaction::pick(&keyspace.version(), context))?;
+    Some(pick.choice.tables().map(|table| table.size).sum())
 }
 
 /// Replaces one damaged table that the program passed to `give_up_unreadable`, or else runs the most urgent compaction.

@@ -231,6 +231,11 @@ impl Memtable {
         self.arena.used() + self.tree.used() + self.range_deletes.bytes() - self.empty.0
     }
 
+    /// Like [`bytes_used`](Memtable::bytes_used), with what it takes while it is empty.
+    pub(crate) fn memory(&self) -> usize {
+        self.bytes_used() + self.empty.0 + size_of::<Memtable>()
+    }
+
     /// The number of entries, including range deletes.
     pub(crate) fn entries(&self) -> u64 {
         self.arena.nodes() - self.empty.1

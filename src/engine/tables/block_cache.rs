@@ -118,6 +118,11 @@ impl CachedBlocks {
         self.cache.weight()
     }
 
+    /// The heap memory of the cache itself, in bytes.
+    pub(crate) fn overhead(&self) -> u64 {
+        (self.cache.memory_used().total() + size_of_val(&*self.cache)) as u64
+    }
+
     /// The capacity in bytes.
     pub(crate) fn capacity(&self) -> u64 {
         self.cache.capacity()

@@ -1,0 +1,322 @@
+//! The program's callbacks, as the objects that a store takes.
+//!
+//! This file has `unsafe` code. It is sound for these reasons:
+//! - RocksDB calls these functions from any thread, and several at once. So the program has promised that its state bears that.
+//! - Each is called with the state that it was given with, and with pointers that live for the call.
+//! - A result is copied before it is freed, or before the next call could change it.
+//! - The destructor runs once, when the last user of the state is gone.
+
+use crate::boundary::{array, give, taken, text};
+use crate::handles::*;
+use esker::hooks::{CompactionFilter, CompactionInfo, FilterDecision};
+use esker::operator::MergeOperator;
+use esker_rocksdb::{Batch, Code, Logger, Prefix, Result, Write};
+use std::ffi::{c_char, c_int, c_uint, c_void};
+use std::ptr::{null, null_mut};
+use std::sync::Arc;
+
+type State = *mut c_void;
+type Bytes = *const c_char;
+pub(crate) type Destroy = Option<unsafe extern "C" fn(State)>;
+pub(crate) type Name = Option<unsafe extern "C" fn(State) -> Bytes>;
+type Compare = Option<unsafe extern "C" fn(State, Bytes, usize, Bytes, usize) -> c_int>;
+type CompareWithout = Option<unsafe extern "C" fn(State, Bytes, usize, u8, Bytes, usize, u8) -> c_int>;
+type FullMerge = Option<
+    unsafe extern "C" fn(
+        State,
+        Bytes,
+        usize,
+        Bytes,
+        usize,
+        *const Bytes,
+        *const usize,
+        c_int,
+        *mut u8,
+        *mut usize,
+    ) -> *mut c_char,
+>;
+type PartialMerge = Option<
+    unsafe extern "C" fn(
+        State,
+        Bytes,
+        usize,
+        *const Bytes,
+        *const usize,
+        c_int,
+        *mut u8,
+        *mut usize,
+    ) -> *mut c_char,
+>;
+type OnKey = Option<unsafe extern "C" fn(State, Bytes, usize)>;
+type OnPair = Option<unsafe extern "C" fn(State, Bytes, usize, Bytes, usize)>;
+type OnKeyIn = Option<unsafe extern "C" fn(State, u32, Bytes, usize)>;
+type OnPairIn = Option<unsafe extern "C" fn(State, u32, Bytes, usize, Bytes, usize)>;
+type Decide = Option<
+    unsafe extern "C" fn(
+        State,
+        c_int,
+        Bytes,
+        usize,
+        Bytes,
+        usize,
+        *mut *mut c_char,
+        *mut usize,
+        *mut u8,
+    ) -> u8,
+>;
+type MakeFilter = Option<
+    unsafe extern "C" fn(State, *mut rocksdb_compactionfiltercontext_t) -> *mut rocksdb_compactionfilter_t,
+>;
+type Log = Option<unsafe extern "C" fn(State, c_uint, *mut c_char, usize)>;
+pub(crate) type Transform = Option<unsafe extern "C" fn(State, Bytes, usize, *mut usize) -> *mut c_char>;
+pub(crate) type Test = Option<unsafe extern "C" fn(State, Bytes, usize) -> u8>;
+
+/// The state of some callbacks.
+pub(crate) struct Owned(State, Destroy);
+
+// SAFETY: See the head of this file.
+unsafe impl Send for Owned {}
+// SAFETY: See the head of this file.
+unsafe impl Sync for Owned {}
+
+impl Owned {
+    fn get(&self) -> State {
+        self.0
+    }
+}
+
+impl Drop for Owned {
+    fn drop(&mut self) {
+        // SAFETY: See the head of this file. So for all blocks below.
+        self.1.iter().for_each(|destroy| unsafe { destroy(self.0) });
+    }
+}
+
+fn start(bytes: &[u8]) -> Bytes {
+    bytes.as_ptr().cast()
+}
+
+struct Operator {
+    state: Owned,
+    full: FullMerge,
+    partial: PartialMerge,
+    free: OnKey,
+}
+
+impl Operator {
+    /// Passes the operands to `merge`, and takes its result if it reports success.
+    fn call(
+        &self,
+        operands: &[&[u8]],
+        merge: impl FnOnce(*const Bytes, *const usize, c_int, *mut u8, *mut usize) -> *mut c_char,
+    ) -> Option<Vec<u8>> {
+        let (starts, lens): (Vec<_>, Vec<_>) =
+            operands.iter().map(|operand| (start(operand), operand.len())).unzip();
+        let (mut has_succeeded, mut len) = (0, 0);
+        let merged = merge(
+            starts.as_ptr(),
+            lens.as_ptr(),
+            operands.len().try_into().ok()?,
+            &raw mut has_succeeded,
+            &raw mut len,
+        );
+        // SAFETY: As above.
+        unsafe {
+            let copy = (has_succeeded != 0).then(|| array(merged.cast::<u8>(), len).to_vec());
+            self.free.map_or_else(|| libc::free(merged.cast()), |free| free(self.state.0, merged, len));
+            copy
+        }
+    }
+}
+
+impl MergeOperator for Operator {
+    fn name(&self) -> &str {
+        "a callback"
+    }
+
+    fn merge(
+        &self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        operands: &[&[u8]],
+    ) -> std::result::Result<Vec<u8>, String> {
+        let (value, len) = value.map_or((null(), 0), |value| (start(value), value.len()));
+        let merged = self.full.and_then(|full| {
+            // SAFETY: As above.
+            self.call(operands, |starts, lens, count, success, out| unsafe {
+                full(self.state.0, start(key), key.len(), value, len, starts, lens, count, success, out)
+            })
+        });
+        merged.ok_or_else(|| "the program's operator has refused them".to_owned())
+    }
+
+    fn combine(&self, key: &[u8], operands: &[&[u8]]) -> Option<Vec<u8>> {
+        let partial = self.partial?;
+        // SAFETY: As above.
+        self.call(operands, |starts, lens, count, success, out| unsafe {
+            partial(self.state.0, start(key), key.len(), starts, lens, count, success, out)
+        })
+    }
+}
+
+pub(crate) struct Filter(Owned, Decide);
+
+impl CompactionFilter for Filter {
+    fn name(&self) -> &str {
+        "a callback"
+    }
+
+    fn filter_at(&self, level: usize, key: &[u8], value: &[u8]) -> FilterDecision {
+        let Filter(Owned(state, _), Some(decide)) = *self else { return FilterDecision::Keep };
+        let (mut new, mut len, mut is_changed) = (null_mut(), 0, 0);
+        // SAFETY: As above.
+        unsafe {
+            match decide(
+                state,
+                level as c_int,
+                start(key),
+                key.len(),
+                start(value),
+                value.len(),
+                &raw mut new,
+                &raw mut len,
+                &raw mut is_changed,
+            ) {
+                0 if is_changed == 0 => FilterDecision::Keep,
+                0 => FilterDecision::Replace(array(new.cast::<u8>(), len).to_vec()),
+                _ => FilterDecision::Remove,
+            }
+        }
+    }
+}
+
+struct Factory(Owned, MakeFilter);
+
+impl CompactionFilter for Factory {
+    fn name(&self) -> &str {
+        "a callback"
+    }
+
+    fn for_compaction(&self, compaction: &CompactionInfo) -> Option<Box<dyn CompactionFilter>> {
+        let mut context = *compaction;
+        // SAFETY: As above. The context is the Rust value of its handle, and the filter is new and ours.
+        let filter = unsafe { taken(self.1?(self.0.0, (&raw mut context).cast())) }?;
+        Some(Box::new(Arc::into_inner(*filter)?))
+    }
+}
+
+/// Only its name matters: an opening refuses it.
+pub(crate) struct Comparator {
+    pub(crate) name: String,
+    _state: Owned,
+}
+
+fn comparator(state: Owned, name: Name, addition: &str) -> *mut rocksdb_comparator_t {
+    // SAFETY: As above.
+    let name = name.map(|name| unsafe { text(name(state.0)) }).unwrap_or_default();
+    // The quotes keep any other name from reading as the default.
+    let name = if name == "leveldb.BytewiseComparator" {
+        format!("{name}{addition}")
+    } else {
+        format!("\"{name}\"{addition}")
+    };
+    give(Comparator { name, _state: state })
+}
+
+pub(crate) fn prefix(
+    state: State,
+    destroy: Destroy,
+    transform: Transform,
+    has_prefix: Test,
+) -> *mut rocksdb_slicetransform_t {
+    let state = Owned(state, destroy);
+    // SAFETY: As above.
+    give(Prefix::Custom(Arc::new(move |key| unsafe {
+        let (transform, mut len) = (
+            transform
+                .filter(|_| has_prefix.is_none_or(|has| has(state.get(), start(key), key.len()) != 0))?,
+            0,
+        );
+        let prefix = transform(state.get(), start(key), key.len(), &raw mut len);
+        Some(array(prefix.cast::<u8>(), len).to_vec())
+    })))
+}
+
+fn logger(least: c_int, log: Log, state: Owned) -> Logger {
+    Arc::new(move |level, line| {
+        let mut bytes = [line.as_bytes(), &[0]].concat();
+        // SAFETY: As above.
+        log.filter(|_| i64::from(level) >= least.into())
+            .into_iter()
+            .for_each(|log| unsafe { log(state.get(), level, bytes.as_mut_ptr().cast(), line.len()) });
+    })
+}
+
+/// Passes the operations of a batch to `each` for as long as that takes them. The C interface has no way to say that it has stopped.
+fn walk(batch: &Batch, each: impl Fn(Write, u32, (Bytes, usize), (Bytes, usize)) -> Option<()>) {
+    let _: Result<()> = batch.each(|op| match op.write {
+        Write::LogData | Write::SingleDelete if op.family == 0 => Ok(()),
+        write => each(write, op.family, (start(op.key), op.key.len()), (start(op.value), op.value.len()))
+            .ok_or_else(|| Code::Aborted.with("")),
+    });
+}
+
+functions! {
+    fn rocksdb_mergeoperator_create(state: State, destroy: Destroy, full: FullMerge, partial: PartialMerge, free: OnKey, _name: Name) -> *mut rocksdb_mergeoperator_t {
+        give(Arc::new(Operator { state: Owned(state, destroy), full, partial, free }) as Arc<dyn MergeOperator>)
+    }
+    fn rocksdb_mergeoperator_destroy(_operator: Box<rocksdb_mergeoperator_t>) {}
+
+    fn rocksdb_compactionfilter_create(state: State, destroy: Destroy, decide: Decide, _name: Name) -> *mut rocksdb_compactionfilter_t {
+        give(Arc::new(Filter(Owned(state, destroy), decide)))
+    }
+    fn rocksdb_compactionfilter_destroy(_filter: Box<rocksdb_compactionfilter_t>) {}
+    fn rocksdb_compactionfilterfactory_create(state: State, destroy: Destroy, make: MakeFilter, _name: Name) -> *mut rocksdb_compactionfilterfactory_t {
+        give(Arc::new(Factory(Owned(state, destroy), make)) as Arc<dyn CompactionFilter>)
+    }
+    fn rocksdb_compactionfilterfactory_destroy(_factory: Box<rocksdb_compactionfilterfactory_t>) {}
+    fn rocksdb_compactionfiltercontext_is_full_compaction(context: &rocksdb_compactionfiltercontext_t) -> u8 { context.is_full.into() }
+    fn rocksdb_compactionfiltercontext_is_manual_compaction(context: &rocksdb_compactionfiltercontext_t) -> u8 { context.is_manual.into() }
+
+    fn rocksdb_comparator_create(state: State, destroy: Destroy, _compare: Compare, name: Name) -> *mut rocksdb_comparator_t {
+        comparator(Owned(state, destroy), name, "")
+    }
+    fn rocksdb_comparator_with_ts_create(state: State, destroy: Destroy, _keys: Compare, _times: Compare, _without: CompareWithout, name: Name, _len: usize) -> *mut rocksdb_comparator_t {
+        comparator(Owned(state, destroy), name, " with user timestamps")
+    }
+    fn rocksdb_comparator_destroy(_comparator: Box<rocksdb_comparator_t>) {}
+
+    fn rocksdb_slicetransform_create(state: State, destroy: Destroy, transform: Transform, has_prefix: Test, _name: Name) -> *mut rocksdb_slicetransform_t {
+        prefix(state, destroy, transform, has_prefix)
+    }
+    fn rocksdb_slicetransform_create_fixed_prefix(len: usize) -> *mut rocksdb_slicetransform_t { give(Prefix::Fixed(len)) }
+    fn rocksdb_slicetransform_create_noop() -> *mut rocksdb_slicetransform_t { give(Prefix::Capped(usize::MAX)) }
+    fn rocksdb_slicetransform_destroy(_prefix: Box<rocksdb_slicetransform_t>) {}
+
+    fn rocksdb_logger_create_callback_logger(least: c_int, log: Log, state: State) -> *mut rocksdb_logger_t {
+        give(Some(logger(least, log, Owned(state, None))))
+    }
+
+    fn rocksdb_writebatch_iterate(batch: &rocksdb_writebatch_t, state: State, put: OnPair, delete: OnKey) {
+        // SAFETY: As above.
+        walk(batch, |write, family, key, value| unsafe {
+            match (write, family) {
+                (Write::Put, 0) => put.map(|put| put(state, key.0, key.1, value.0, value.1)),
+                (Write::Delete, 0) => delete.map(|delete| delete(state, key.0, key.1)),
+                (Write::Merge, 0) => Some(()),
+                _ => None,
+            }
+        })
+    }
+    fn rocksdb_writebatch_iterate_cf(batch: &rocksdb_writebatch_t, state: State, put: OnPairIn, delete: OnKeyIn, merge: OnPairIn) {
+        // SAFETY: As above.
+        walk(batch, |write, family, key, value| unsafe {
+            match write {
+                Write::Put => put.map(|put| put(state, family, key.0, key.1, value.0, value.1)),
+                Write::Merge => merge.map(|merge| merge(state, family, key.0, key.1, value.0, value.1)),
+                Write::Delete => delete.map(|delete| delete(state, family, key.0, key.1)),
+                _ => None,
+            }
+        })
+    }
+}

@@ -1,0 +1,39 @@
+//! RocksDB's C interface on Esker. The names and signatures are those of RocksDB 11, and the behaviour is that of [`esker_rocksdb`].
+//! `docs/from-rocksdb.md` in Esker's repository says how to use it.
+//!
+//! It has the functions that the crate `rocksdb` 0.22 to 0.25 calls, and the plain forms that C programs use in their place.
+//!
+//! # Safety
+//! Every function has the contract that RocksDB's header gives it: each pointer is to a living object of its type, or to as many
+//! bytes or elements as its length says, and no other thread uses an object that the function changes or destroys.
+//!
+//! No panic leaves a function. It becomes the function's error if there is a place for one, and else the result is null or 0.
+#![allow(non_camel_case_types, non_snake_case, non_upper_case_globals, reason = "the names are RocksDB's")]
+#![allow(missing_docs, clippy::missing_safety_doc, reason = "RocksDB's header documents them")]
+
+#[macro_use]
+mod boundary;
+mod backups;
+mod batches;
+mod call_options;
+mod callbacks;
+mod handles;
+mod iterators;
+mod named_options;
+pub mod older;
+mod opening;
+mod options;
+mod reads;
+mod reports;
+mod resources;
+mod table_files;
+mod transactions;
+mod upkeep;
+mod writes;
+
+pub use boundary::{rocksdb_free, rocksdb_list_column_families_destroy};
+pub use {
+    backups::*, batches::*, call_options::*, callbacks::*, handles::*, iterators::*, named_options::*,
+    opening::*, options::*, reads::*, reports::*, resources::*, table_files::*, transactions::*, upkeep::*,
+    writes::*,
+};

@@ -1,0 +1,142 @@
+//! [`Backups`]: RocksDB's backup engine. New backups are the engine's generations, in a folder of their own. Those that
+//! [RocksDB made](of_rocksdb) in the same directory keep their ids, and can still be restored and purged.
+
+mod of_rocksdb;
+
+use crate::options::Options;
+use crate::status::{Code, Result, Status};
+use crate::store::Store;
+use esker::tools;
+use of_rocksdb::OldBackup;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The start of the folder's name. The rest is RocksDB's last id, after which the ids of the generations go on.
+const FOLDER: &str = "esker-after-";
+
+/// A backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupInfo {
+    /// Its id. Later backups have higher ones.
+    pub id: u32,
+    /// When it was made, in seconds since 1970.
+    pub seconds: u64,
+    /// The size of its files, with those that it shares.
+    pub bytes: u64,
+    /// The number of its files.
+    pub files: u32,
+}
+
+/// A directory of backups.
+#[derive(Debug)]
+pub struct Backups {
+    dir: PathBuf,
+    /// A generation's id is its number plus this.
+    base: u32,
+}
+
+impl Backups {
+    /// Opens a directory of backups, and creates it if it is missing.
+    pub fn open(dir: &Path) -> Result<Backups> {
+        let entries =
+            fs::create_dir_all(dir).and_then(|()| fs::read_dir(dir)).map_err(Status::io(dir, "open"))?;
+        let base = entries
+            .flatten()
+            .find_map(|entry| entry.file_name().to_str()?.strip_prefix(FOLDER)?.parse().ok());
+        let last_old = OldBackup::ids(dir).pop().unwrap_or(0);
+        if base.is_some_and(|base| base < last_old) {
+            return Err(Code::InvalidArgument.with(format!(
+                "RocksDB has added backups to {} after Esker, so their ids clash; move the folder `{FOLDER}…` to a new directory",
+                dir.display()
+            )));
+        }
+        Ok(Backups { dir: dir.to_owned(), base: base.unwrap_or(last_old) })
+    }
+
+    fn folder(&self) -> PathBuf {
+        self.dir.join(format!("{FOLDER}{}", self.base))
+    }
+
+    fn generations(&self) -> Result<tools::Backups> {
+        Ok(tools::Backups::open(self.folder())?)
+    }
+
+    fn ids(&self) -> Result<Vec<u32>> {
+        let is_used = fs::read_dir(self.folder()).is_ok_and(|mut entries| entries.next().is_some());
+        let numbers = if is_used { self.generations()?.numbers()? } else { Vec::new() };
+        Ok(OldBackup::ids(&self.dir)
+            .into_iter()
+            .chain(numbers.into_iter().map(|number| self.base + number as u32))
+            .collect())
+    }
+
+    /// The number of the generation with this id. `None` for a backup of RocksDB.
+    fn number(&self, id: u32) -> Result<Option<u64>> {
+        if !self.ids()?.contains(&id) {
+            return Err(Code::NotFound.with(format!("{} has no backup {id}", self.dir.display())));
+        }
+        Ok((id > self.base).then(|| (id - self.base).into()))
+    }
+
+    /// Adds a backup. It has all writes, also those without a log. With `flush`, they are all in tables.
+    pub fn add(&self, store: &Store, flush: bool) -> Result<()> {
+        if flush && store.stats().read_only.is_none() {
+            store.db().flush()?;
+        }
+        Ok(store.db().backup(self.folder()).map(drop)?)
+    }
+
+    /// The backups whose descriptions can be read, oldest first.
+    pub fn list(&self) -> Vec<BackupInfo> {
+        let info = |id: u32| {
+            if id <= self.base {
+                return OldBackup::read(&self.dir, id).ok().map(|old| old.info());
+            }
+            let one = self.generations().ok()?.generation((id - self.base).into()).ok()?;
+            Some(BackupInfo {
+                id,
+                seconds: one.created_millis / 1000,
+                bytes: one.bytes,
+                files: one.files as u32,
+            })
+        };
+        self.ids().unwrap_or_default().into_iter().filter_map(info).collect()
+    }
+
+    /// Reads all files of a backup, and compares their checksums.
+    pub fn verify(&self, id: u32) -> Result<()> {
+        let Some(number) = self.number(id)? else { return Ok(OldBackup::read(&self.dir, id)?.copy(None)?) };
+        self.generations()?
+            .verify(Some(number))?
+            .problems
+            .into_iter()
+            .next()
+            .map_or(Ok(()), |problem| Err(problem.into()))
+    }
+
+    /// Removes all but the newest `count` backups.
+    pub fn purge(&self, count: usize) -> Result<()> {
+        let ids = self.ids()?;
+        ids[..ids.len().saturating_sub(count)].iter().try_for_each(|&id| match self.number(id)? {
+            Some(number) => Ok(self.generations()?.remove(number)?),
+            None => Ok(OldBackup::remove(&self.dir, id)?),
+        })
+    }
+
+    /// Restores a backup, or the newest one, in `to`. A store that is there is replaced once the backup has been read whole. A backup of
+    /// RocksDB becomes a store of RocksDB, which the next opening can take over.
+    pub fn restore(&self, id: Option<u32>, to: &Path) -> Result<()> {
+        let none = || Code::NotFound.with(format!("{} has no backup", self.dir.display()));
+        let id = id.or(self.ids()?.pop()).ok_or_else(none)?;
+        if to.join("CURRENT").exists() && esker_migrate::Source::recognizes(to) {
+            Options::default().check_take_over(to, "replace it")?;
+        }
+        match self.number(id)? {
+            Some(number) => {
+                let generations = self.generations()?;
+                Ok(esker_migrate::replace(to, |new| generations.restore(Some(number), new).map(drop))?)
+            }
+            None => Ok(esker_migrate::replace(to, |new| OldBackup::read(&self.dir, id)?.copy(Some(new)))?),
+        }
+    }
+}

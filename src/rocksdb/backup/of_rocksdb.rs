@@ -1,0 +1,122 @@
+//! [`OldBackup`]: a backup that RocksDB has made.
+//!
+//! The text file `meta/ID` has its time and a line for each file, such as `private/1/CURRENT crc32 123`. Backups share their tables,
+//! whose names have an addition after an underscore.
+
+use super::BackupInfo;
+use esker::env::{Env, LocalEnv};
+use esker::{Error, Result};
+use esker_table::codec::checksum::crc32c_append;
+use std::collections::HashSet;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+pub(super) struct OldBackup {
+    id: u32,
+    seconds: u64,
+    /// The path and the checksum of each.
+    files: Vec<(PathBuf, Option<u32>)>,
+}
+
+fn io(path: &Path, action: &'static str) -> impl Fn(io::Error) -> Error {
+    move |source| Error::Io { path: path.to_owned(), action, source: Arc::new(source) }
+}
+
+fn damaged(path: &Path, what: &str) -> Error {
+    Error::Corruption { path: path.to_owned(), offset: 0, what: format!("{what}; use another backup") }
+}
+
+impl OldBackup {
+    /// The ids in a directory of backups, ascending.
+    pub(super) fn ids(dir: &Path) -> Vec<u32> {
+        let mut ids = Vec::from_iter(
+            LocalEnv
+                .read_dir(&dir.join("meta"))
+                .unwrap_or_default()
+                .iter()
+                .filter_map(|name| name.parse::<u32>().ok()),
+        );
+        ids.sort_unstable();
+        ids
+    }
+
+    pub(super) fn read(dir: &Path, id: u32) -> Result<OldBackup> {
+        let path = dir.join("meta").join(id.to_string());
+        let text = fs::read_to_string(&path).map_err(io(&path, "read"))?;
+        let parse = || {
+            // The lines that are numbers give the time, the sequence number and the count of files.
+            let mut lines = text.lines();
+            let numbers = Vec::from_iter(lines.by_ref().filter_map(|line| line.parse::<u64>().ok()).take(3));
+            let file = |_| {
+                let words = Vec::from_iter(lines.next()?.split(' '));
+                let name = Path::new(words[0]);
+                let is_inside = name.components().all(|part| matches!(part, Component::Normal(_)));
+                let checksum =
+                    words.windows(2).find(|pair| pair[0] == "crc32").and_then(|pair| pair[1].parse().ok());
+                is_inside.then(|| (dir.join(name), checksum))
+            };
+            Some(OldBackup {
+                id,
+                seconds: *numbers.first()?,
+                files: (0..*numbers.get(2)?).map(file).collect::<Option<_>>()?,
+            })
+        };
+        parse().ok_or_else(|| damaged(&path, "it is no whole list of a backup's files"))
+    }
+
+    pub(super) fn info(&self) -> BackupInfo {
+        let bytes =
+            self.files.iter().filter_map(|(path, _)| path.metadata().ok()).map(|file| file.len()).sum();
+        BackupInfo { id: self.id, seconds: self.seconds, bytes, files: self.files.len() as u32 }
+    }
+
+    /// Reads and checks all files, and copies them durably into `to`, if that is given.
+    pub(super) fn copy(&self, to: Option<&Path>) -> Result<()> {
+        to.map_or(Ok(()), |to| fs::create_dir(to).map_err(io(to, "create")))?;
+        let mut buffer = vec![0; 1 << 20];
+        for (path, checksum) in &self.files {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            let name = name
+                .split_once('_')
+                .zip(name.rsplit_once('.'))
+                .map_or(name.to_string(), |((number, _), (_, ending))| format!("{number}.{ending}"));
+            let target = to.map(|to| to.join(name));
+            let failed = io(target.as_deref().unwrap_or(path), "write");
+            let mut copy = target.as_ref().map(File::create).transpose().map_err(&failed)?;
+            let (mut file, mut sum) = (File::open(path).map_err(io(path, "open"))?, 0);
+            while let len @ 1.. = file.read(&mut buffer).map_err(io(path, "read"))? {
+                sum = crc32c_append(sum, &buffer[..len]);
+                copy.iter_mut().try_for_each(|copy| copy.write_all(&buffer[..len])).map_err(&failed)?;
+            }
+            if checksum.is_some_and(|checksum| checksum != sum) {
+                return Err(damaged(path, "its checksum is wrong"));
+            }
+            copy.iter().try_for_each(File::sync_all).map_err(&failed)?;
+        }
+        to.map_or(Ok(()), |to| LocalEnv.sync_dir(to).map_err(io(to, "sync")))
+    }
+
+    /// Removes a backup, and the files that no other one needs.
+    pub(super) fn remove(dir: &Path, id: u32) -> Result<()> {
+        let others = OldBackup::ids(dir)
+            .into_iter()
+            .filter(|other| *other != id)
+            .map(|other| OldBackup::read(dir, other));
+        let others = others.collect::<Result<Vec<_>>>()?;
+        let needed: HashSet<_> = others.iter().flat_map(|other| &other.files).map(|(path, _)| path).collect();
+        let (files, meta) =
+            (OldBackup::read(dir, id).map(|own| own.files).unwrap_or_default(), dir.join("meta"));
+        fs::remove_file(meta.join(id.to_string()))
+            .and_then(|()| LocalEnv.sync_dir(&meta))
+            .map_err(io(&meta, "remove a file of"))?;
+        // The backup is gone now. What stays of it only takes space.
+        files
+            .iter()
+            .filter(|(path, _)| !needed.contains(path))
+            .for_each(|(path, _)| _ = fs::remove_file(path));
+        let _ = fs::remove_dir(dir.join("private").join(id.to_string()));
+        Ok(())
+    }
+}

@@ -1,0 +1,263 @@
+//! [`Iter`]: RocksDB's iterator. It is the engine's cursor, and in a transaction also a position among the transaction's writes.
+
+use crate::family::Family;
+use crate::options::ReadOptions;
+use crate::own_writes::OwnWrites;
+use crate::status::{Result, Status};
+use crate::{lock, ttl};
+use esker::{Cursor, Slice};
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+use std::sync::{Arc, Mutex};
+
+/// A position among the keys of a family. It has none at first. After an end or an error, only a seek gives it one again.
+#[derive(Debug)]
+pub struct Iter {
+    /// `None` if it could not be made.
+    cursor: Option<Cursor>,
+    is_valid: bool,
+    failed: Option<Status>,
+    /// `None` if the cursor alone decides.
+    rules: Option<Box<Rules>>,
+    family: Arc<Family>,
+    options: ReadOptions,
+}
+
+/// The state of an iterator with own writes, a prefix, stamps or a tail.
+#[derive(Debug, Default)]
+struct Rules {
+    writes: Option<Arc<Mutex<OwnWrites>>>,
+    /// The nearest key of the writes that is not passed yet.
+    own_key: Option<Slice>,
+    /// The value of that key, while the iterator stands on it.
+    own_value: Option<Slice>,
+    is_forward: bool,
+    prefix: Option<Vec<u8>>,
+    /// The store's sequence number when a tailing cursor was made.
+    seqno: u64,
+}
+
+impl Iter {
+    #[inline]
+    pub(crate) fn new(
+        family: &Arc<Family>,
+        options: &ReadOptions,
+        writes: Option<Arc<Mutex<OwnWrites>>>,
+    ) -> Iter {
+        let has_prefix = options.prefix_same_as_start && family.prefix.is_some();
+        let has_rules = writes.is_some() || has_prefix || options.tailing || family.ttl.is_some();
+        let rules = has_rules.then(|| Box::new(Rules { writes, ..Rules::default() }));
+        let mut iter = Iter {
+            cursor: None,
+            is_valid: false,
+            failed: None,
+            rules,
+            family: family.clone(),
+            options: options.clone(),
+        };
+        iter.failed = iter.open().err();
+        iter
+    }
+
+    #[inline]
+    fn open(&mut self) -> Result<()> {
+        let options = &self.options;
+        self.rules.iter_mut().for_each(|rules| rules.seqno = self.family.db.seqno());
+        self.cursor = Some(match (&options.lower_bound, &options.upper_bound) {
+            (None, None) => self.family.keyspace.cursor_with(options.checked()?),
+            (lower, upper) => {
+                let bounds =
+                    (lower.as_ref().map_or(Unbounded, Included), upper.as_ref().map_or(Unbounded, Excluded));
+                self.family.keyspace.cursor_within(bounds, options.checked()?)
+            }
+        }?);
+        Ok(())
+    }
+
+    /// Lets it see the newest data, even if it had a snapshot. It then has no position.
+    pub fn refresh(&mut self) -> Result<()> {
+        self.options.set_snapshot(None);
+        (self.is_valid, self.failed) = (false, None);
+        self.open()
+    }
+
+    /// Whether it stands on a key.
+    #[inline]
+    pub fn valid(&self) -> bool {
+        self.is_valid
+    }
+
+    /// The error that has ended it, if any.
+    #[inline]
+    pub fn status(&self) -> Result<()> {
+        self.failed.clone().map_or(Ok(()), Err)
+    }
+
+    /// The current key. Meaningless unless it is [valid](Iter::valid).
+    #[inline]
+    pub fn key(&self) -> &[u8] {
+        match self.rules.as_deref() {
+            Some(Rules { own_key: Some(key), own_value: Some(_), .. }) => key,
+            _ => self.cursor.as_ref().map_or(&[], Cursor::key),
+        }
+    }
+
+    /// The current value. Meaningless unless it is [valid](Iter::valid).
+    #[inline]
+    pub fn value(&self) -> &[u8] {
+        let stored = self.cursor.as_ref().map_or(&[][..], Cursor::value);
+        match self.rules.as_deref() {
+            None => stored,
+            Some(Rules { own_value: Some(value), .. }) => value,
+            Some(_) if self.family.ttl.is_some() => ttl::split(stored).map_or(stored, |(value, _)| value),
+            Some(_) => stored,
+        }
+    }
+
+    /// Goes to the first key at or after `target` if `forward`, and else to the last one at or before it. Without a target, it goes to
+    /// the first or the last key.
+    #[inline]
+    pub fn seek(&mut self, target: Option<&[u8]>, forward: bool) {
+        let Some(cursor) = &mut self.cursor else { return };
+        self.failed = None;
+        let moved = match self.rules {
+            None => seek(cursor, target, forward).map_err(|error| self.family.failure(error)),
+            Some(_) => self.seek_by_rules(target, forward),
+        };
+        self.arrive(moved);
+    }
+
+    /// Goes to the next or the previous key, if it is valid.
+    #[inline]
+    pub fn step(&mut self, forward: bool) {
+        match (&mut self.cursor, &self.rules) {
+            _ if !self.is_valid => {}
+            (Some(cursor), None) => match if forward { cursor.next() } else { cursor.prev() } {
+                Ok(is_valid) => self.is_valid = is_valid,
+                Err(error) => self.arrive(Err(self.family.failure(error))),
+            },
+            _ => {
+                let moved = self.step_by_rules(forward);
+                self.arrive(moved);
+            }
+        }
+    }
+
+    #[inline]
+    fn arrive(&mut self, moved: Result<bool>) {
+        self.is_valid = moved.unwrap_or_else(|status| {
+            self.failed = Some(status);
+            false
+        });
+    }
+
+    fn is_behind(&self) -> bool {
+        self.options.tailing && self.rules.as_ref().is_some_and(|rules| rules.seqno != self.family.db.seqno())
+    }
+
+    #[inline(never)]
+    fn seek_by_rules(&mut self, target: Option<&[u8]>, forward: bool) -> Result<bool> {
+        // A target beyond a bound counts as that bound.
+        let bound = if forward { &self.options.lower_bound } else { &self.options.upper_bound }.clone();
+        let bound = bound.as_deref().filter(|bound| target.is_none_or(|target| (target < *bound) == forward));
+        let from = match (bound, target) {
+            (Some(upper), _) if !forward => Excluded(upper),
+            (bound, target) => bound.or(target).map_or(Unbounded, Included),
+        };
+        self.place(from, forward)?;
+        let is_valid = self.settle()?;
+        let extractor = self.family.prefix.as_ref().filter(|_| self.options.prefix_same_as_start && is_valid);
+        let prefix =
+            extractor.and_then(|by| Some(by.of(target.or(bound).unwrap_or(self.key()))?.into_owned()));
+        self.rules.iter_mut().for_each(|rules| rules.prefix.clone_from(&prefix));
+        Ok(is_valid && self.has_prefix())
+    }
+
+    #[inline(never)]
+    fn step_by_rules(&mut self, forward: bool) -> Result<bool> {
+        if self.is_behind() || self.rules.as_ref().is_some_and(|rules| rules.is_forward != forward) {
+            let key = self.key().to_vec();
+            self.place(Excluded(&key), forward)?;
+        } else if let (Some(cursor), Some(rules)) = (&mut self.cursor, &mut self.rules) {
+            rules.pass(cursor, &self.family)?;
+        }
+        Ok(self.settle()? && self.has_prefix())
+    }
+
+    fn has_prefix(&self) -> bool {
+        let wanted =
+            self.rules.as_ref().and_then(|rules| rules.prefix.as_deref()).zip(self.family.prefix.as_ref());
+        wanted.is_none_or(|(wanted, extractor)| extractor.of(self.key()).as_deref() == Some(wanted))
+    }
+
+    /// Puts the cursor and the own position on their first keys from `from` on.
+    fn place(&mut self, from: Bound<&[u8]>, forward: bool) -> Result<()> {
+        if self.is_behind() {
+            self.open()?;
+        }
+        let (Some(cursor), Some(rules)) = (&mut self.cursor, &mut self.rules) else { return Ok(()) };
+        let failure = |error| self.family.failure(error);
+        let target = if let Included(key) | Excluded(key) = from { Some(key) } else { None };
+        if seek(cursor, target, forward).map_err(failure)? && from == Excluded(cursor.key()) {
+            if forward { cursor.next() } else { cursor.prev() }.map_err(failure)?;
+        }
+        rules.own_key =
+            rules.writes.as_ref().and_then(|writes| lock(writes).key_from(self.family.id(), from, forward));
+        (rules.is_forward, rules.own_value) = (forward, None);
+        Ok(())
+    }
+
+    /// Stands on the nearer of the two positions, and passes keys that the transaction has deleted. Returns whether there is a key.
+    fn settle(&mut self) -> Result<bool> {
+        let (Some(cursor), Some(rules)) = (&mut self.cursor, &mut self.rules) else { return Ok(false) };
+        let ReadOptions { lower_bound, upper_bound, .. } = &self.options;
+        loop {
+            rules.own_key.take_if(|key| {
+                lower_bound.as_ref().is_some_and(|lower| **key < **lower)
+                    || upper_bound.as_ref().is_some_and(|upper| **key >= **upper)
+            });
+            let is_nearest = |key: &&Slice| {
+                !cursor.valid() || **key == cursor.key() || (***key < *cursor.key()) == rules.is_forward
+            };
+            let (Some(key), Some(writes)) = (rules.own_key.as_ref().filter(is_nearest), &rules.writes) else {
+                break;
+            };
+            let stored = || Ok((cursor.valid() && *key == cursor.key()).then(|| cursor.value_slice()));
+            let value = lock(writes).value(&self.family, key, stored)?;
+            let is_deleted = value.is_none();
+            rules.own_value = Some(value.unwrap_or_default());
+            if !is_deleted {
+                return Ok(true);
+            }
+            rules.pass(cursor, &self.family)?;
+        }
+        if cursor.valid() && self.family.ttl.is_some() {
+            ttl::split(cursor.value())?;
+        }
+        Ok(cursor.valid())
+    }
+}
+
+impl Rules {
+    /// Moves on whichever of the two positions stand on the current key.
+    fn pass(&mut self, cursor: &mut Cursor, family: &Family) -> Result<()> {
+        let own = self.own_value.take().and_then(|_| self.own_key.take());
+        if cursor.valid() && own.as_ref().is_none_or(|own| *own == cursor.key()) {
+            if self.is_forward { cursor.next() } else { cursor.prev() }
+                .map_err(|error| family.failure(error))?;
+        }
+        if let (Some(own), Some(writes)) = (own, &self.writes) {
+            self.own_key = lock(writes).key_from(family.id(), Excluded(&own), self.is_forward);
+        }
+        Ok(())
+    }
+}
+
+#[inline]
+fn seek(cursor: &mut Cursor, target: Option<&[u8]>, forward: bool) -> esker::Result<bool> {
+    match (target, forward) {
+        (Some(key), true) => cursor.seek(key),
+        (Some(key), false) => cursor.seek_for_prev(key),
+        (None, true) => cursor.seek_first(),
+        (None, false) => cursor.seek_last(),
+    }
+}

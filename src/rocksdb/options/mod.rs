@@ -1,0 +1,132 @@
+//! [`Options`]: the options of a store, of a family and of its tables, by RocksDB's names.
+//!
+//! | part | what it is |
+//! |---|---|
+//! | [`treatment`] | whether an option is mapped, ignored or refused |
+//! | [`text`] | options as strings, and in a file |
+//! | [`mapping`] | the engine's options that follow from them |
+//! | [`calls`] | the options of single reads and writes |
+
+mod calls;
+mod mapping;
+mod text;
+mod treatment;
+
+pub use calls::{ReadOptions, WriteOptions};
+pub(crate) use mapping::builder;
+pub(crate) use text::OptionsFile;
+pub use treatment::Treatment;
+
+use crate::hooks::{Logger, Prefix};
+use crate::quota::Quota;
+use crate::statistics::Statistics;
+use esker::hooks::CompactionFilter;
+use esker::operator::MergeOperator;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+/// Keeps stores in memory, by their paths, until the last clone is dropped. Each has a flag that says whether it is open.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryEnv(pub(crate) Arc<Mutex<BTreeMap<PathBuf, (esker::Db, bool)>>>);
+
+/// Options. As in RocksDB's C interface, one type serves stores and families. The fields are the options that are no text.
+#[derive(Clone, Default)]
+pub struct Options {
+    /// The options that were set.
+    values: BTreeMap<String, String>,
+    /// Applies operands.
+    pub merge_operator: Option<Arc<dyn MergeOperator>>,
+    /// Decides about values in compactions.
+    pub compaction_filter: Option<Arc<dyn CompactionFilter>>,
+    /// Makes a filter for each compaction, by [`for_compaction`](CompactionFilter::for_compaction). A `compaction_filter` wins over it.
+    pub compaction_filter_factory: Option<Arc<dyn CompactionFilter>>,
+    pub(crate) prefix_extractor: Option<Prefix>,
+    /// Memory for blocks.
+    pub block_cache: Option<Quota>,
+    /// Memory for the memtables of all families.
+    pub write_buffer_manager: Option<Quota>,
+    /// Keeps the store in memory.
+    pub env: Option<MemoryEnv>,
+    /// Counts and times calls.
+    pub statistics: Option<Arc<Statistics>>,
+    /// Gets the messages in place of the file `LOG`.
+    pub info_log: Option<Logger>,
+}
+
+/// RocksDB's defaults, of the options that are ever read. Some programs read those of tables in `LOG`.
+const DEFAULTS: &[(&str, &str)] = &[
+    ("block_restart_interval", "16"),
+    ("block_size", "4096"),
+    ("cache_index_and_filter_blocks", "0"),
+    ("cache_index_and_filter_blocks_with_high_priority", "1"),
+    ("data_block_hash_table_util_ratio", "0.750000"),
+    ("data_block_index_type", "0"),
+    ("format_version", "7"),
+    ("index_block_restart_interval", "1"),
+    ("pin_l0_filter_and_index_blocks_in_cache", "0"),
+    ("level0_file_num_compaction_trigger", "4"),
+    ("max_background_jobs", "2"),
+    ("max_bytes_for_level_multiplier", "10"),
+    ("max_size_amplification_percent", "200"),
+    ("max_table_files_size", "1073741824"),
+    ("max_write_buffer_number", "2"),
+    ("write_buffer_size", "67108864"),
+    ("write_dbid_to_manifest", "true"),
+];
+
+impl Options {
+    /// Sets an option without checking it. [`with_text`](Options::with_text) checks.
+    pub fn set(&mut self, name: &str, value: impl ToString) {
+        debug_assert!(Treatment::of(name).is_some(), "{name} is not in the table of options");
+        self.values.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Sets the prefix of [`ReadOptions::prefix_same_as_start`].
+    pub fn set_prefix(&mut self, prefix: Option<Prefix>) {
+        match &prefix {
+            Some(Prefix::Fixed(len)) => self.set("prefix_extractor", format_args!("fixed:{len}")),
+            Some(Prefix::Capped(len)) => self.set("prefix_extractor", format_args!("capped:{len}")),
+            _ => drop(self.values.remove("prefix_extractor")),
+        }
+        self.prefix_extractor = prefix;
+    }
+
+    /// Adds the options that are set in a group, such as those of tables.
+    pub fn include(&mut self, group: &Options) {
+        self.values.extend(group.values.clone());
+        self.block_cache = group.block_cache.clone().or(self.block_cache.take());
+    }
+
+    /// The value of an option, if it is set or has a known default.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        let default = || DEFAULTS.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+        self.values.get(name).map(String::as_str).or_else(default)
+    }
+
+    /// Whether an option is true.
+    pub fn flag(&self, name: &str) -> bool {
+        self.text(name).and_then(text::flag) == Some(true)
+    }
+
+    /// The value of a numeric option. A negative one counts as 0.
+    pub fn number(&self, name: &str) -> Option<u64> {
+        self.text(name).and_then(text::number)
+    }
+
+    /// The options that were set, and then the known defaults of the others.
+    pub(crate) fn in_force(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values().chain(DEFAULTS.iter().copied().filter(|(name, _)| !self.values.contains_key(*name)))
+    }
+
+    /// The options that were set, by name.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.iter().map(|(name, value)| (&**name, &**value))
+    }
+}
+
+impl std::fmt::Debug for Options {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.values.fmt(f)
+    }
+}

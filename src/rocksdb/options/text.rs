@@ -1,0 +1,210 @@
+//! Options as text: `name=value; group={name=value}` in a string, and the same pairs under headings in an [`OptionsFile`].
+
+use super::{Options, Treatment};
+use crate::hooks::Prefix;
+use crate::quota::Quota;
+use crate::status::{Code, Result};
+use std::fmt::Write;
+
+/// Options whose value is more options.
+const GROUPS: [&str; 3] =
+    ["block_based_table_factory", "compaction_options_fifo", "compaction_options_universal"];
+
+/// The names of values. The position of each is its number in the C interface.
+const COMPRESSIONS: &str = "kNoCompression kSnappyCompression kZlibCompression kBZip2Compression kLZ4Compression kLZ4HCCompression kXpressCompression kZSTD";
+const STYLES: &str =
+    "kCompactionStyleLevel kCompactionStyleUniversal kCompactionStyleFIFO kCompactionStyleNone";
+const RECOVERIES: &str =
+    "kTolerateCorruptedTailRecords kAbsoluteConsistency kPointInTimeRecovery kSkipAnyCorruptedRecords";
+const LOG_LEVELS: &str = "DEBUG_LEVEL INFO_LEVEL WARN_LEVEL ERROR_LEVEL FATAL_LEVEL HEADER_LEVEL";
+
+/// The mapped and refused options that are true or false.
+const FLAGS: &str = "allow_2pc atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
+    disallow_memtable_writes error_if_exists esker_take_over no_block_cache";
+
+pub(super) fn flag(text: &str) -> Option<bool> {
+    match &*text.trim().to_ascii_lowercase() {
+        "true" | "yes" | "on" => Some(true),
+        "false" | "0" | "no" | "off" | "" => Some(false),
+        // In C, all but 0 is true.
+        other => other.parse::<i64>().ok().map(|number| number != 0),
+    }
+}
+
+/// A number, perhaps with a fraction, or with `k`, `m`, `g` or `t` for a power of 1024.
+pub(super) fn number(text: &str) -> Option<u64> {
+    let text = text.to_ascii_lowercase();
+    let unit = ["k", "m", "g", "t"]
+        .iter()
+        .zip(1..)
+        .find_map(|(unit, power)| Some((text.strip_suffix(unit)?, power)));
+    let (digits, power) = unit.unwrap_or((&text, 0));
+    let whole = digits.parse().ok().or_else(|| digits.parse::<f64>().ok().map(|number| number as u64))?;
+    Some(u64::saturating_mul(whole, 1 << (10 * power)))
+}
+
+/// Cuts a string into its pairs. Semicolons within braces belong to the value.
+fn pairs(text: &str) -> Result<Vec<(&str, &str)>> {
+    let mut depth = 0i64;
+    let is_end = |letter: char| {
+        depth += i64::from(letter == '{') - i64::from(letter == '}');
+        letter == ';' && depth == 0
+    };
+    let parts = Vec::from_iter(text.split(is_end).map(str::trim).filter(|part| !part.is_empty()));
+    let pair = |part| {
+        let pair = str::split_once(part, '=')
+            .filter(|_| depth == 0)
+            .map(|(name, value)| (name.trim(), value.trim()));
+        pair.ok_or_else(|| {
+            Code::InvalidArgument
+                .with(format!("`{part}` is no option; write `name=value`, and close all braces"))
+        })
+    };
+    parts.into_iter().map(pair).collect()
+}
+
+fn unbraced(value: &str) -> &str {
+    value.strip_prefix('{').and_then(|value| value.strip_suffix('}')).unwrap_or(value)
+}
+
+/// The number of a value that may be given by its name.
+fn choice(names: &str, value: &str) -> Option<String> {
+    let number = names.split(' ').position(|name| name.eq_ignore_ascii_case(value));
+    number
+        .or_else(|| (value == "kDisableCompressionOption").then_some(255))
+        .or(value.parse().ok())
+        .map(|number| number.to_string())
+}
+
+fn prefix(value: &str) -> Option<Prefix> {
+    match value.rsplit_once([':', '.'])? {
+        ("fixed" | "rocksdb.FixedPrefix", len) => len.parse().ok().map(Prefix::Fixed),
+        ("capped" | "rocksdb.CappedPrefix", len) => len.parse().ok().map(Prefix::Capped),
+        ("rocksdb", "Noop") => Some(Prefix::Capped(usize::MAX)),
+        _ => None,
+    }
+}
+
+impl Options {
+    /// These options, changed by a string such as `write_buffer_size=4M; compression=kZSTD`.
+    pub fn with_text(&self, text: &str) -> Result<Options> {
+        let mut options = self.clone();
+        pairs(text)?.into_iter().try_for_each(|(name, value)| options.set_checked(name, value))?;
+        Ok(options)
+    }
+
+    /// Sets an option. `InvalidArgument` if it is unknown, or is not ignored and cannot have this value.
+    pub fn set_checked(&mut self, name: &str, value: &str) -> Result<()> {
+        if GROUPS.contains(&name) {
+            let each =
+                |(name, value)| if GROUPS.contains(&name) { Ok(()) } else { self.set_checked(name, value) };
+            return pairs(unbraced(value))?.into_iter().try_for_each(each);
+        }
+        let name =
+            name.split_once('.').filter(|(group, _)| GROUPS.contains(group)).map_or(name, |(_, name)| name);
+        let unknown = || {
+            Code::InvalidArgument
+                .with(format!("there is no option `{name}`; docs/rocksdb-options.md of Esker lists all"))
+        };
+        let checked = match Treatment::of(name).ok_or_else(unknown)? {
+            Treatment::Ignored => Some(value.to_owned()),
+            _ => self.understand(name, value),
+        };
+        let wrong = || Code::InvalidArgument.with(format!("the option `{name}` cannot be `{value}`"));
+        self.set(name, checked.ok_or_else(wrong)?);
+        Ok(())
+    }
+
+    /// Returns the value in the form that the C interface gives it, and sets the object that it names.
+    fn understand(&mut self, name: &str, value: &str) -> Option<String> {
+        let given = Some(value).filter(|value| !["", "nullptr"].contains(value));
+        match name {
+            "compression" | "bottommost_compression" => return choice(COMPRESSIONS, value),
+            "compression_per_level" => {
+                let levels = value
+                    .split(':')
+                    .filter(|level| !level.is_empty())
+                    .map(|level| choice(COMPRESSIONS, level));
+                return levels.collect::<Option<Vec<_>>>().map(|levels| levels.join(":"));
+            }
+            "compression_opts" | "bottommost_compression_opts" => {
+                let by_name = pairs(unbraced(value))
+                    .ok()
+                    .and_then(|pairs| pairs.into_iter().find(|pair| pair.0 == "level"));
+                return Some(by_name.map_or(value.to_owned(), |(_, level)| format!("0:{level}")));
+            }
+            "compaction_style" => return choice(STYLES, value),
+            "wal_recovery_mode" => return choice(RECOVERIES, value),
+            "info_log_level" => return choice(LOG_LEVELS, value),
+            "merge_operator" => {
+                self.merge_operator =
+                    given.map_or(Some(None), |name| esker_migrate::built_in_operator(name).map(Some))?
+            }
+            "prefix_extractor" => {
+                self.prefix_extractor = given.map_or(Some(None), |name| prefix(name).map(Some))?
+            }
+            "block_cache" => {
+                let by_name = pairs(unbraced(value))
+                    .ok()
+                    .and_then(|pairs| pairs.into_iter().find(|pair| pair.0 == "capacity"));
+                self.block_cache = Some(Quota::new(number(by_name.map_or(value, |pair| pair.1))? as usize));
+            }
+            "compaction_filter"
+            | "compaction_filter_factory"
+            | "env"
+            | "statistics"
+            | "info_log"
+            | "write_buffer_manager" => given.is_none().then_some(())?,
+            "comparator" | "filter_policy" | "wal_dir" | "wal_filter" => {}
+            _ if FLAGS.split(' ').any(|flag| flag == name) => {
+                return flag(value).map(|flag| flag.to_string());
+            }
+            _ => drop(number(value)?),
+        }
+        Some(value.to_owned())
+    }
+}
+
+/// The options that a store was last opened with. RocksDB's files `OPTIONS-N` have this form too.
+#[derive(Debug, Default)]
+pub(crate) struct OptionsFile {
+    pub(crate) identity: String,
+    pub(crate) store: Options,
+    pub(crate) families: Vec<(String, Options)>,
+}
+
+impl OptionsFile {
+    /// Skips what it does not understand, such as the names of the program's own objects.
+    pub(crate) fn parse(text: &str) -> OptionsFile {
+        let mut file = OptionsFile::default();
+        for line in text.lines().map(str::trim) {
+            if let Some(name) = line.strip_prefix("[CFOptions \"").and_then(|rest| rest.strip_suffix("\"]")) {
+                let name = Vec::from_iter(name.split("\\\\").map(|part| part.replace('\\', ""))).join("\\");
+                file.families.push((name, Options::default()));
+            } else if let Some(identity) = line.strip_prefix("identity=") {
+                identity.clone_into(&mut file.identity);
+            } else if let Some((name, value)) = line.split_once('=') {
+                let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
+                let _ = options.set_checked(name, value);
+            }
+        }
+        file
+    }
+
+    pub(crate) fn text(&self) -> String {
+        let mut text = format!("identity={}\n", self.identity);
+        let families = self
+            .families
+            .iter()
+            .map(|(name, options)| (format!("CFOptions \"{}\"", name.replace('\\', "\\\\")), options));
+        for (heading, options) in [("DBOptions".to_owned(), &self.store)].into_iter().chain(families) {
+            let _ = writeln!(text, "[{heading}]");
+            for (name, value) in
+                options.values().filter(|(name, value)| *name != "esker_take_over" && !value.contains('\n'))
+            {
+                let _ = writeln!(text, "{name}={value}");
+            }
+        }
+        text
+    }
+}

@@ -1,0 +1,73 @@
+//! What is done to a store that is not open. A directory of RocksDB changes only with the same leave as for a take-over, because some
+//! programs destroy a store that they cannot open.
+
+use super::{Store, side_files};
+use crate::lock;
+use crate::options::Options;
+use crate::status::{Code, Result};
+use esker::{Db, Error};
+use esker_migrate::Source;
+use std::path::Path;
+
+impl Store {
+    /// The names of a store's families, in the order of their creation. The store may be open.
+    pub fn list_families(path: &Path, options: &Options) -> Result<Vec<String>> {
+        let db = match &options.env {
+            Some(env) => {
+                lock(&env.0).get(path).ok_or_else(|| Error::NoStore { path: path.to_owned() })?.0.clone()
+            }
+            None => {
+                esker_migrate::finish_replacement(path)?;
+                if Source::recognizes(path) {
+                    return Ok(Source::family_names(path)?);
+                }
+                Db::open_reader(path)?
+            }
+        };
+        let mut names = db.keyspaces();
+        names.sort_by_cached_key(|name| db.keyspace(name).map(|keyspace| keyspace.id()).ok());
+        Ok(names)
+    }
+
+    /// The options that a store was last opened with, and those of each family. They lack the program's own objects.
+    pub fn latest_options(path: &Path) -> Result<(Options, Vec<(String, Options)>)> {
+        let names = Store::list_families(path, &Options::default()).map_err(|status| {
+            if path.join("CURRENT").exists() { status } else { Code::NotFound.with(status.message) }
+        })?;
+        let file = side_files::read_options(path);
+        let recorded = |name: &String| {
+            file.families.iter().find(|(other, _)| other == name).map(|(_, options)| options.clone())
+        };
+        let families = names.iter().map(|name| (name.clone(), recorded(name).unwrap_or_default())).collect();
+        Ok((file.store, families))
+    }
+
+    /// Removes a store, if there is one. Other files in its directory stay.
+    pub fn destroy(path: &Path, options: &Options) -> Result<()> {
+        if let Some(env) = &options.env {
+            let mut stores = lock(&env.0);
+            if stores.get(path).is_some_and(|(_, is_open)| *is_open) {
+                return Err(Error::Locked { path: path.to_owned() }.into());
+            }
+            stores.remove(path);
+            return Ok(());
+        }
+        if path.join("CURRENT").exists() && Source::recognizes(path) {
+            options.check_take_over(path, "destroy it")?;
+        }
+        Ok(esker_migrate::remove_store(path)?)
+    }
+
+    /// Repairs a store of Esker. An intact one does not change.
+    pub fn repair(path: &Path, options: &Options) -> Result<()> {
+        options.check()?;
+        esker_migrate::finish_replacement(path)?;
+        if Source::recognizes(path) {
+            return Err(Code::NotSupported
+                .with(format!("{} is a store of RocksDB; repair it with RocksDB", path.display())));
+        }
+        let report = esker::tools::repair(path, Default::default())?;
+        side_files::logger(path, options)(side_files::INFO, &format!("repair: {report}"));
+        Ok(())
+    }
+}

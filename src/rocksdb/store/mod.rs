@@ -1,0 +1,185 @@
+//! [`Store`]: an open database.
+//!
+//! | part | what it is |
+//! |---|---|
+//! | this file | its families, and reads |
+//! | [`open`], [`directory`] | opening, with the take-over; what is done to a store that is not open |
+//! | [`writes`], [`upkeep`], [`properties`] | its other calls |
+//! | [`updates`], [`retention`] | reading the log, and keeping it for that |
+//! | [`side_files`] | `LOG` and `OPTIONS` |
+
+mod directory;
+mod open;
+mod properties;
+mod retention;
+mod side_files;
+mod updates;
+mod upkeep;
+mod writes;
+
+pub use open::Access;
+pub use properties::LiveFile;
+pub use updates::Updates;
+
+use crate::family::Family;
+use crate::iterator::Iter;
+use crate::lock;
+use crate::options::{Options, ReadOptions};
+use crate::statistics::Timed;
+use crate::status::{Code, Result};
+use esker::tools::KeptFiles;
+use esker::{Db, Slice, Snapshot};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::time::Instant;
+
+/// An open store. Dropping it closes it, even if families, iterators or snapshots are left.
+#[derive(Debug)]
+pub struct Store {
+    db: Arc<Db>,
+    path: PathBuf,
+    options: Options,
+    is_writable: bool,
+    /// Whether writes that ask for no log get one all the same.
+    logs_all: bool,
+    identity: String,
+    default: Arc<Family>,
+    /// By id.
+    families: RwLock<BTreeMap<u32, Arc<Family>>>,
+    kept_files: Mutex<Vec<KeptFiles>>,
+    retention: Option<retention::Retention>,
+}
+
+impl Store {
+    /// The family `default`.
+    #[inline]
+    pub fn default_family(&self) -> &Arc<Family> {
+        &self.default
+    }
+
+    /// Creates a family. In a store with a time to live, `ttl` is its own in seconds, or 0 for none.
+    pub fn create_family(&self, name: &str, options: &Options, ttl: u64) -> Result<Arc<Family>> {
+        self.check_writable().and_then(|()| options.check())?;
+        let ttl = self.default.ttl.and(Some(ttl));
+        let keyspace = self.db.create_keyspace(name, open::keyspace_options(options, ttl, true))?;
+        let family = Family::new(&self.db, keyspace, options, ttl);
+        family.change_options(|_| Ok(()))?;
+        self.families.write().unwrap_or_else(PoisonError::into_inner).insert(family.id(), family.clone());
+        self.record_options();
+        Ok(family)
+    }
+
+    /// Drops a family with its data.
+    pub fn drop_family(&self, family: &Family) -> Result<()> {
+        self.check_writable()?;
+        // A later family may have the same name.
+        if !self.families().contains_key(&family.id()) {
+            return Err(
+                Code::InvalidArgument.with(format!("column family `{}` is dropped already", family.name()))
+            );
+        }
+        self.db.drop_keyspace(family.name())?;
+        self.families.write().unwrap_or_else(PoisonError::into_inner).remove(&family.id());
+        self.record_options();
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn families(&self) -> RwLockReadGuard<'_, BTreeMap<u32, Arc<Family>>> {
+        self.families.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn db(&self) -> &Db {
+        &self.db
+    }
+
+    #[inline]
+    fn check_writable(&self) -> Result<()> {
+        if self.is_writable {
+            Ok(())
+        } else {
+            Err(Code::NotSupported.with("the store was opened in read only mode"))
+        }
+    }
+
+    /// The value of a key.
+    #[inline]
+    pub fn get(&self, options: &ReadOptions, family: &Family, key: &[u8]) -> Result<Option<Slice>> {
+        let began = self.options.statistics.as_ref().map(|statistics| (statistics, Instant::now()));
+        let value = family.shown(family.keyspace.get_with(key, options.checked()?))?;
+        if let Some((statistics, began)) = began {
+            statistics.count(
+                Timed::Get,
+                began,
+                value.is_some().into(),
+                value.as_ref().map_or(0, |value| value.len()),
+            );
+        }
+        Ok(value)
+    }
+
+    /// The values of several keys, all from the same moment.
+    pub fn multi_get(&self, options: &ReadOptions, keys: &[(&Family, &[u8])]) -> Vec<Result<Option<Slice>>> {
+        let is_same = |a: &(&Family, &[u8]), b: &(&Family, &[u8])| a.0.id() == b.0.id();
+        let engine = match options.checked() {
+            Ok(engine) if options.has_snapshot || keys.chunk_by(is_same).count() < 2 => engine.clone(),
+            Ok(engine) => engine.clone().snapshot(&self.snapshot()),
+            Err(status) => return vec![Err(status); keys.len()],
+        };
+        let mut values = Vec::with_capacity(keys.len());
+        for keys in keys.chunk_by(is_same) {
+            let found = keys[0].0.keyspace.multi_get_with(keys.iter().map(|(_, key)| key), &engine);
+            values.extend(found.into_iter().map(|stored| keys[0].0.shown(stored)));
+        }
+        values
+    }
+
+    /// An iterator over a family as it is now, or in the snapshot of the options.
+    #[inline]
+    pub fn iter(&self, options: &ReadOptions, family: &Arc<Family>) -> Iter {
+        Iter::new(family, options, None)
+    }
+
+    /// A snapshot of all families.
+    pub fn snapshot(&self) -> Snapshot {
+        self.db.snapshot()
+    }
+
+    /// The sequence number of the newest write.
+    pub fn seqno(&self) -> u64 {
+        self.db.seqno()
+    }
+
+    /// A text that tells this store and its checkpoints from all others.
+    pub fn identity(&self) -> &str {
+        &self.identity
+    }
+
+    /// Moves a store that was opened for reading to the present.
+    pub fn catch_up(&self) -> Result<()> {
+        match self.db.catch_up() {
+            Err(_) if self.is_writable => {
+                Err(Code::NotSupported.with("only a secondary instance can catch up"))
+            }
+            caught_up => Ok(caught_up.map(drop)?),
+        }
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        self.retention.take();
+        lock(&self.kept_files).clear();
+        self.options.statistics.iter().for_each(|statistics| statistics.remove(&self.db));
+        if let Some(env) = &self.options.env {
+            lock(&env.0).entry(self.path.clone()).and_modify(|(_, is_open)| *is_open &= !self.is_writable);
+        } else if let Err(error) = Db::clone(&self.db).close() {
+            // The C interface has no way to return this.
+            side_files::logger(&self.path, &self.options)(
+                side_files::ERROR,
+                &format!("closing has failed: {error}"),
+            );
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Opens a store: checks the options and the families, takes a directory of RocksDB over, and gives the engine its options.
+
+use super::retention::Retention;
+use super::{Store, side_files};
+use crate::family::Family;
+use crate::lock;
+use crate::options::{self, MemoryEnv, Options};
+use crate::status::{Code, Result};
+use esker::stats::Event;
+use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions};
+use esker_migrate::{Source, SourceOptions};
+use std::path::Path;
+use std::sync::Arc;
+
+/// How a store is opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access<'a> {
+    /// For writing. All families must be named.
+    Write,
+    /// For writing, with a time to live in seconds for each family. 0 means for ever.
+    WriteWithTtl(&'a [u64]),
+    /// For reading, also beside a writer: as a read-only or a secondary instance. Any of the families may be named.
+    Read,
+    /// The same, but only if all writes are in tables.
+    ReadWithoutLog,
+}
+
+pub(super) fn keyspace_options(options: &Options, ttl: Option<u64>, writes: bool) -> KeyspaceOptions {
+    let mut keyspace = if writes { options.keyspace(ttl) } else { KeyspaceOptions::new() };
+    keyspace.merge_operator = options.operator(ttl.is_some());
+    keyspace
+}
+
+/// What the program asks for.
+struct Opening<'a> {
+    path: &'a Path,
+    options: &'a Options,
+    families: &'a [(&'a str, &'a Options)],
+    writes: bool,
+}
+
+impl Store {
+    /// Opens a store, and returns the families in the order of `families`. One of them must be `default`.
+    ///
+    /// A directory of RocksDB is read in place. To be written it is taken over, if the option `esker_take_over` or the environment
+    /// variable `ESKER_TAKE_OVER` allows that.
+    pub fn open(
+        path: &Path,
+        options: &Options,
+        families: &[(&str, &Options)],
+        access: Access<'_>,
+    ) -> Result<(Store, Vec<Arc<Family>>)> {
+        let writes = matches!(access, Access::Write | Access::WriteWithTtl(_));
+        let ttl = |index: usize| {
+            if let Access::WriteWithTtl(all) = access {
+                Some(all.get(index).copied().unwrap_or(0))
+            } else {
+                None
+            }
+        };
+        families.iter().map(|(_, options)| *options).chain([options]).try_for_each(Options::check)?;
+        let default = families.iter().position(|(name, _)| *name == DEFAULT_KEYSPACE_NAME);
+        let default = default
+            .ok_or_else(|| Code::InvalidArgument.with("the column family `default` must be opened too"))?;
+
+        let (mut builder, quotas) = options::builder(options, families, writes)?;
+        for (index, (name, options)) in families.iter().enumerate() {
+            builder = builder.keyspace_options(*name, keyspace_options(options, ttl(index), writes));
+        }
+        let opening = Opening { path, options, families, writes };
+        let db = Arc::new(match &options.env {
+            Some(env) => opening.in_memory(env, builder)?,
+            None => opening.on_disk(builder)?,
+        });
+        if access == Access::ReadWithoutLog && db.recovery().replayed_records > 0 {
+            return Err(Code::Corruption
+                .with(format!("{} has writes that are only in its log; flush it first", path.display())));
+        }
+        opening.check_families(&db.keyspaces())?;
+        let open_family = |(index, (name, options)): (usize, &(&str, &Options))| {
+            let keyspace = match db.keyspace(name) {
+                Err(Error::NoSuchKeyspace { .. }) => {
+                    db.create_keyspace(name, keyspace_options(options, ttl(index), true))
+                }
+                found => found,
+            };
+            let family = Family::new(&db, keyspace?, options, ttl(index));
+            if writes { family.change_options(|_| Ok(())).map(|()| family) } else { Ok(family) }
+        };
+        let opened = families.iter().enumerate().map(open_family).collect::<Result<Vec<_>>>()?;
+        let store = Store {
+            retention: if writes { Retention::start(&db, path, options)? } else { None },
+            path: if options.env.is_some() {
+                path.to_owned()
+            } else {
+                std::path::absolute(path).unwrap_or(path.to_owned())
+            },
+            options: options.clone(),
+            is_writable: writes,
+            logs_all: options.flag("atomic_flush"),
+            identity: side_files::identity(path),
+            default: opened[default].clone(),
+            families: opened
+                .iter()
+                .map(|family| (family.id(), family.clone()))
+                .collect::<std::collections::BTreeMap<_, _>>()
+                .into(),
+            kept_files: Default::default(),
+            db,
+        };
+        quotas.iter().for_each(|quota| quota.add(&store.db));
+        options.statistics.iter().for_each(|statistics| statistics.add(&store.db));
+        if writes {
+            options.env.iter().for_each(|env| {
+                drop(lock(&env.0).entry(path.to_owned()).and_modify(|(_, is_open)| *is_open = true))
+            });
+            store.record_options();
+            store.begin_log();
+        }
+        Ok((store, opened))
+    }
+}
+
+impl Opening<'_> {
+    fn on_disk(&self, builder: Builder) -> Result<Db> {
+        let (path, options) = (self.path, self.options);
+        if !self.writes {
+            return Ok(match Source::recognizes(path) {
+                true => Source::open_with(path, &self.source_options())?.db(builder),
+                false => builder.open_reader(path),
+            }?);
+        }
+        esker_migrate::finish_replacement(path)?;
+        if Source::recognizes(path) {
+            // Whatever would fail the opening must do so before the directory changes.
+            self.check_existence(true)?;
+            self.check_families(&Source::family_names(path)?)?;
+            options
+                .check_take_over(path, "take it over, and keep the old files in its folder `before-esker`")?;
+            esker_migrate::take_over(path, &self.source_options(), builder.clone())?;
+        }
+        self.check_existence(path.join("CURRENT").exists())?;
+        let log = side_files::logger(path, options);
+        let listener = move |event: &Event| match event {
+            Event::BackgroundError { what } => log(side_files::ERROR, what),
+            Event::ReadOnly { reason } => {
+                log(side_files::ERROR, &format!("the store is read-only: {reason}"))
+            }
+            Event::FlushEnd { .. } | Event::CompactionEnd { .. } => {
+                log(side_files::INFO, &format!("{event:?}"))
+            }
+            Event::Writable => log(side_files::INFO, "the store accepts writes again"),
+            _ => {}
+        };
+        Ok(builder.listener(Arc::new(listener)).open(path)?)
+    }
+
+    fn in_memory(&self, env: &MemoryEnv, builder: Builder) -> Result<Db> {
+        let (mut stores, path) = (lock(&env.0), self.path.to_owned());
+        match stores.get(&path) {
+            Some((_, true)) if self.writes => Err(Error::Locked { path }.into()),
+            Some((db, _)) => self.check_existence(true).map(|()| db.clone()),
+            None if self.writes => {
+                self.check_existence(false)?;
+                Ok(stores.entry(path).or_insert((builder.in_memory()?, false)).0.clone())
+            }
+            None => Err(Error::NoStore { path }.into()),
+        }
+    }
+
+    fn source_options(&self) -> SourceOptions {
+        let mut options = SourceOptions::default();
+        options.log_dir = self.options.text("wal_dir").filter(|dir| !dir.is_empty()).map(Into::into);
+        options
+    }
+
+    fn check_existence(&self, exists: bool) -> Result<()> {
+        let wrong = match exists {
+            true if self.writes && self.options.flag("error_if_exists") => "exists (error_if_exists is true)",
+            false if !self.options.flag("create_if_missing") => "does not exist (create_if_missing is false)",
+            _ => return Ok(()),
+        };
+        Err(Code::InvalidArgument.with(format!("{}: {wrong}", self.path.join("CURRENT").display())))
+    }
+
+    /// Compares the families that the program names with those that exist. Programs search the errors for these words.
+    fn check_families(&self, existing: &[String]) -> Result<()> {
+        let unnamed = existing
+            .iter()
+            .map(String::as_str)
+            .filter(|name| self.families.iter().all(|family| family.0 != *name));
+        let unnamed = Vec::from_iter(unnamed);
+        if self.writes && !unnamed.is_empty() {
+            return Err(
+                Code::InvalidArgument.with(format!("Column families not opened: {}", unnamed.join(", ")))
+            );
+        }
+        let creates = self.writes && self.options.flag("create_missing_column_families");
+        match self.families.iter().find(|(name, _)| !creates && existing.iter().all(|other| other != name)) {
+            Some((name, _)) => Err(Code::InvalidArgument.with(format!("Column family not found: {name}"))),
+            None => Ok(()),
+        }
+    }
+}

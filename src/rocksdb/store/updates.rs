@@ -1,0 +1,100 @@
+//! [`Updates`]: the batches that were written since a sequence number, read from the engine's change feed.
+
+use super::Store;
+use crate::batch::{Batch, Write};
+use crate::status::{Code, Result, Status};
+use esker::changes::{ChangeKind, Changes};
+use esker::{Durability, Error};
+use std::collections::BTreeMap;
+
+/// A position among the batches in the log. Writes without a log are missing, as in RocksDB.
+#[derive(Debug)]
+pub struct Updates {
+    feed: Changes,
+    /// The id of each family, by its name.
+    ids: BTreeMap<String, u32>,
+    /// The newest sequence number when these were read. Later batches may be of other families.
+    last: u64,
+    current: Result<Option<(u64, Batch)>>,
+}
+
+impl Store {
+    /// The batches up to now, from the one with this sequence number on. If the log no longer has that one, they begin with its oldest.
+    pub fn updates_since(&self, seqno: u64) -> Result<Updates> {
+        let last = self.seqno();
+        if seqno > last {
+            return Err(Code::NotFound
+                .with(format!("the sequence number {seqno} is not written yet; the newest is {last}")));
+        }
+        // The feed can begin at `high`, and nowhere below `low`.
+        let (mut low, mut high, mut probe, mut feed) = (seqno, last + 1, seqno, None);
+        while low < high {
+            match self.db.changes(probe) {
+                Err(Error::ChangesGone { .. }) => low = probe + 1,
+                begun => (high, feed) = (probe, Some(begun?)),
+            }
+            probe = low.midpoint(high);
+        }
+        let feed = feed.map_or_else(|| self.db.changes(last + 1), Ok)?.durability(Durability::Buffered);
+        let ids = self.families().values().map(|family| (family.name().to_owned(), family.id())).collect();
+        let mut updates = Updates { feed, ids, last, current: Ok(None) };
+        updates.advance();
+        updates.status().map(|()| updates)
+    }
+}
+
+impl Updates {
+    /// The current batch, with the sequence number of its first operation. `None` after the last one, and after an error.
+    pub fn current(&self) -> Option<&(u64, Batch)> {
+        self.current.as_ref().ok()?.as_ref()
+    }
+
+    /// The error that has ended it, if any.
+    pub fn status(&self) -> Result<()> {
+        self.current.as_ref().map(drop).map_err(Status::clone)
+    }
+
+    /// Goes to the next batch.
+    pub fn advance(&mut self) {
+        if self.current.is_ok() {
+            self.current = self.read();
+        }
+    }
+
+    fn read(&mut self) -> Result<Option<(u64, Batch)>> {
+        while let Some(changes) = self.feed.try_next()?.map(|batch| batch.changes) {
+            let Some(seqno) = changes.first().map(|first| first.seqno).filter(|seqno| *seqno <= self.last)
+            else {
+                break;
+            };
+            let mut batch = Batch::default();
+            for change in &changes {
+                // The family of a write may be dropped by now. It gets an id that no family has.
+                let family = self.ids.get(&*change.keyspace).copied().unwrap_or(u32::MAX);
+                match &change.kind {
+                    ChangeKind::Put { key, value } | ChangeKind::PutExpiring { key, value, .. } => {
+                        batch.add(Write::Put, family, key, value)
+                    }
+                    ChangeKind::Merge { key, operand } => batch.add(Write::Merge, family, key, operand),
+                    ChangeKind::Delete { key } => batch.add(Write::Delete, family, key, &[]),
+                    ChangeKind::DeleteRange { start, end } => {
+                        batch.add(Write::DeleteRange, family, start, end)
+                    }
+                    ChangeKind::Ingested => {
+                        return Err(Code::Incomplete.with(format!(
+                            "number {} is an ingest or a batch above half of the memory budget, which the log does not have; read \
+                             column family `{}` whole, and go on from the next number",
+                            change.seqno, change.keyspace
+                        )));
+                    }
+                    _ => {}
+                }
+            }
+            if batch.count() > 0 {
+                batch.set_seqno(seqno);
+                return Ok(Some((seqno, batch)));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,124 @@
+//! The calls of a [`Store`] that concern its files: flushes, compactions, ingests and checkpoints.
+
+use super::{Store, side_files};
+use crate::family::Family;
+use crate::lock;
+use crate::status::{Code, Result, Status};
+use esker::Error;
+use std::ops::Bound::{self, Included, Unbounded};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Both ends count.
+fn closed<'a>(first: Option<&'a [u8]>, last: Option<&'a [u8]>) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
+    (first.map_or(Unbounded, Included), last.map_or(Unbounded, Included))
+}
+
+impl Store {
+    /// Writes the memtables of a family to tables, and waits for that.
+    pub fn flush(&self, family: &Family) -> Result<()> {
+        self.check_writable()?;
+        Ok(family.keyspace.flush()?)
+    }
+
+    /// With `sync`, makes all logged writes survive a power loss. The operating system has them anyway.
+    pub fn flush_log(&self, sync: bool) -> Result<()> {
+        Ok(if sync && self.is_writable { self.db.sync() } else { Ok(()) }?)
+    }
+
+    /// Compacts the keys from `first` to `last` into the last level. An error is also logged, because the C interface drops it.
+    pub fn compact(&self, family: &Family, first: Option<&[u8]>, last: Option<&[u8]>) -> Result<()> {
+        self.check_writable()?;
+        let log = |error: &Error| {
+            side_files::logger(&self.path, &self.options)(
+                side_files::ERROR,
+                &format!("a compaction has failed: {error}"),
+            )
+        };
+        Ok(family.keyspace.compact(closed(first, last)).inspect_err(log)?)
+    }
+
+    /// Drops the tables that lie between `first` and `last`; see [`esker::Keyspace::drop_tables`].
+    pub fn delete_files(&self, family: &Family, first: Option<&[u8]>, last: Option<&[u8]>) -> Result<()> {
+        self.check_writable()?;
+        Ok(family.keyspace.drop_tables(closed(first, last))?)
+    }
+
+    /// Waits until no flush or compaction is due. With `flush`, all memtables are.
+    pub fn wait_for_compaction(&self, flush: bool, timeout: Option<Duration>) -> Result<()> {
+        if !self.is_writable {
+            return Ok(());
+        }
+        if flush {
+            self.db.flush()?;
+        }
+        let is_done = self.db.wait_for_compaction(timeout.unwrap_or(Duration::MAX))?;
+        if is_done { Ok(()) } else { Err(Code::TimedOut.with("compactions are still running")) }
+    }
+
+    /// Waits for the running compactions, and begins no more.
+    pub fn stop_compaction(&self) -> Result<()> {
+        Ok(self.db.pause_compaction()?)
+    }
+
+    /// Stops the removal of files, or undoes one such call. Returns whether files are still kept.
+    pub fn keep_files(&self, yes: bool) -> Result<bool> {
+        self.check_writable()?;
+        let mut kept = lock(&self.kept_files);
+        if yes {
+            kept.push(self.db.keep_files())
+        } else {
+            drop(kept.pop())
+        }
+        Ok(!kept.is_empty())
+    }
+
+    /// Changes options of a family, until the store is closed.
+    pub fn set_options(&self, family: &Family, changes: &[(&str, &str)]) -> Result<()> {
+        self.check_writable()?;
+        if changes.is_empty() {
+            return Err(Code::InvalidArgument.with("no option was given"));
+        }
+        if let Some((name, _)) =
+            changes.iter().find(|(name, _)| ["merge_operator", "prefix_extractor"].contains(name))
+        {
+            return Err(Code::NotSupported
+                .with(format!("`{name}` cannot change while the store is open; open it again")));
+        }
+        family.change_options(|options| {
+            changes.iter().try_for_each(|(name, value)| options.set_checked(name.trim(), value.trim()))
+        })?;
+        self.record_options();
+        Ok(())
+    }
+
+    /// Adds table files, and with `moves` removes them afterwards. That is atomic unless they overlap. Then later files win.
+    pub fn ingest(&self, family: &Family, files: &[PathBuf], moves: bool) -> Result<()> {
+        self.check_writable()?;
+        if files.is_empty() {
+            return Err(Code::InvalidArgument.with("no table file was given"));
+        }
+        match family.keyspace.ingest_files(files) {
+            Err(Error::Invalid { option: "ingest", what }) if what.contains(" overlap; ") => {
+                files.iter().try_for_each(|file| family.keyspace.ingest_files([file]).map(drop))
+            }
+            ingested => ingested.map(drop),
+        }?;
+        // The entries are in the store, so the call has succeeded even if a file stays.
+        files.iter().filter(|_| moves).for_each(|file| _ = std::fs::remove_file(file));
+        Ok(())
+    }
+
+    /// Copies the store into a new directory, mostly by hard links. With `flush`, the copy needs no log.
+    pub fn checkpoint(&self, to: &Path, flush: bool) -> Result<()> {
+        if self.options.env.is_some() {
+            return Err(Status::refused("checkpoints of a store in memory"));
+        }
+        if flush && self.is_writable && !to.exists() {
+            self.db.flush()?;
+        }
+        self.db.checkpoint(to)?;
+        self.record_options_in(to);
+        Ok(())
+    }
+}
