@@ -43,23 +43,36 @@ const TOMBSTONES: &str = "rocksdb.range_del";
 #[derive(Clone, Default)]
 pub struct RocksDbFormat {
     blobs: Option<BlobFiles>,
-    is_external: bool,
+    purpose: Purpose,
+}
+
+/// What the written tables are for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// A store of Esker. They take no operands, because the format cannot hold all that the engine makes of them.
+    #[default]
+    Store,
+    /// A store of RocksDB. They take plain operands too.
+    Export,
+    /// The same, for RocksDB to ingest. Each key must have one entry, with the sequence number [`SEQNO_SHIFT`].
+    Ingest,
 }
 
 impl RocksDbFormat {
     /// The format. It refuses to read a value that is in a blob file.
     pub const fn new() -> RocksDbFormat {
-        RocksDbFormat { blobs: None, is_external: false }
+        RocksDbFormat { blobs: None, purpose: Purpose::Store }
     }
 
-    /// The format for files that RocksDB can ingest. Each key must have one entry, with the sequence number [`SEQNO_SHIFT`].
-    pub const fn external() -> RocksDbFormat {
-        RocksDbFormat { blobs: None, is_external: true }
+    /// The format that writes tables for this purpose.
+    pub const fn writing_for(purpose: Purpose) -> RocksDbFormat {
+        RocksDbFormat { blobs: None, purpose }
     }
 
     /// The format for the tables of one store, which has these blob files.
     pub fn with_blobs(blobs: BlobFiles) -> RocksDbFormat {
-        RocksDbFormat { blobs: Some(blobs), is_external: false }
+        RocksDbFormat { blobs: Some(blobs), purpose: Purpose::Store }
     }
 
     /// Opens a table, and also returns what it says about itself.
@@ -117,7 +130,7 @@ impl TableFormat for RocksDbFormat {
         out: Box<dyn Write + Send + 'a>,
         options: &WriteOptions,
     ) -> Result<Box<dyn TableWriter + 'a>> {
-        Ok(Box::new(writer::Writer::new(out, options, self.is_external)))
+        Ok(Box::new(writer::Writer::new(out, options, self.purpose)))
     }
 
     fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>> {

@@ -1,6 +1,6 @@
 //! [`Writer`]: writes a table that RocksDB reads.
 
-use crate::{SEQNO_SHIFT, TOMBSTONES, codecs, facts, filter, footer};
+use crate::{Purpose, SEQNO_SHIFT, TOMBSTONES, codecs, facts, filter, footer};
 use esker_format_leveldb::family::{BlockBuilder, Builder, Handle, Packing};
 use esker_format_leveldb::{Tail, bloom_hash};
 use esker_table::codec::{Compression, varint};
@@ -16,23 +16,26 @@ pub(crate) struct Writer<'a> {
     options: WriteOptions,
     hashes: Vec<u32>,
     tombstones: Tombstones,
-    is_external: bool,
+    purpose: Purpose,
+    operands: u64,
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(
         out: Box<dyn Write + Send + 'a>,
         options: &WriteOptions,
-        is_external: bool,
+        purpose: Purpose,
     ) -> Writer<'a> {
-        let table =
+        let mut table =
             Builder::new(out, options, Packing { compress: codecs::compress, seqno_shift: SEQNO_SHIFT });
+        table.takes_operands = purpose != Purpose::Store;
         Writer {
             table,
             options: options.clone(),
             hashes: Vec::new(),
             tombstones: Tombstones::default(),
-            is_external,
+            purpose,
+            operands: 0,
         }
     }
 
@@ -48,7 +51,7 @@ impl<'a> Writer<'a> {
             ("deleted.keys", own.deletes + own.range_tombstones),
             ("format.version", footer::WRITTEN.into()),
             ("index.size", index.len.into()),
-            ("merge.operands", 0),
+            ("merge.operands", self.operands),
             ("num.data.blocks", own.data_blocks),
             ("num.entries", own.entries + own.range_tombstones),
             ("num.range-deletions", own.range_tombstones),
@@ -65,7 +68,7 @@ impl<'a> Writer<'a> {
         for (name, number) in numbers {
             varint::put(all.entry(format!("rocksdb.{name}")).or_default(), number);
         }
-        if self.is_external {
+        if self.purpose == Purpose::Ingest {
             all.insert("rocksdb.external_sst_file.version".to_owned(), 2u32.to_le_bytes().into());
         }
         BlockBuilder::of(all)
@@ -75,6 +78,7 @@ impl<'a> Writer<'a> {
 impl TableWriter for Writer<'_> {
     fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.table.add(user_key, trailer, value)?;
+        self.operands += u64::from(trailer.kind() == Some(Kind::Merge));
         let hash = (self.options.filter_bits > 0).then(|| bloom_hash(user_key, Tail::Signed));
         self.hashes.extend(hash.filter(|hash| self.hashes.last() != Some(hash)));
         Ok(())

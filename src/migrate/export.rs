@@ -10,7 +10,7 @@ use crate::unapplied::Unapplied;
 use esker::options::Compression;
 use esker::{Cursor, DEFAULT_KEYSPACE_NAME, Db, Error, Keyspace, ReadOptions, Result};
 use esker_format_leveldb::LevelDbFormat;
-use esker_format_rocksdb::{BYTEWISE, RocksDbFormat, SEQNO_SHIFT};
+use esker_format_rocksdb::{BYTEWISE, Purpose, RocksDbFormat, SEQNO_SHIFT};
 use esker_table::{Kind, TableFormat, Trailer, WriteOptions};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -257,7 +257,7 @@ impl Export {
     ) -> Result<TableRecord> {
         let (format, ending, shift): (&dyn TableFormat, _, _) = match self.engine {
             Engine::LevelDb => (&LevelDbFormat::new(), "ldb", 0),
-            Engine::RocksDb => (&RocksDbFormat::new(), "sst", SEQNO_SHIFT),
+            Engine::RocksDb => (&RocksDbFormat::writing_for(Purpose::Export), "sst", SEQNO_SHIFT),
         };
         report.tables += 1;
         let number = OPTIONS + report.tables;

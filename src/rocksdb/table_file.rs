@@ -3,7 +3,7 @@
 use crate::batch::Write;
 use crate::options::Options;
 use crate::status::{Code, Result, Status};
-use esker_format_rocksdb::{RocksDbFormat, SEQNO_SHIFT};
+use esker_format_rocksdb::{Purpose, RocksDbFormat, SEQNO_SHIFT};
 use esker_table::{
     Fragments, Kind, RangeTombstone, TableError, TableFormat, TableWriter, Trailer, WriteOptions,
 };
@@ -51,7 +51,8 @@ impl TableFile {
         let out =
             Box::new(BufWriter::with_capacity(1 << 20, file.try_clone().map_err(Status::io(path, "open"))?));
         let options = WriteOptions::default().with_compression(self.options.compression_at(6));
-        let writer = RocksDbFormat::external().writer(out, &options).map_err(failure(path))?;
+        let writer =
+            RocksDbFormat::writing_for(Purpose::Ingest).writer(out, &options).map_err(failure(path))?;
         self.open = Some(Open { path: path.to_owned(), file, writer, ranges: Vec::new(), last_key: None });
         Ok(())
     }

@@ -85,6 +85,8 @@ pub struct Builder<'a> {
     named: BTreeMap<&'static str, Handle>,
     /// For a stored key, or a compressed block.
     scratch: Vec<u8>,
+    /// Whether merge operands are accepted. Default false.
+    pub takes_operands: bool,
 }
 
 impl<'a> Builder<'a> {
@@ -100,6 +102,7 @@ impl<'a> Builder<'a> {
             index: BlockBuilder::new(1),
             named: BTreeMap::new(),
             scratch: Vec::new(),
+            takes_operands: false,
         }
     }
 
@@ -129,7 +132,8 @@ impl<'a> Builder<'a> {
     /// Those of [`TableWriter::add`](esker_table::TableWriter::add).
     pub fn add(&mut self, user_key: &[u8], trailer: Trailer, value: &[u8]) -> Result<()> {
         self.entries.check(user_key, trailer, value)?;
-        if !matches!(trailer.kind(), Some(Kind::Put | Kind::Delete)) {
+        let is_operand = self.takes_operands && trailer.kind() == Some(Kind::Merge);
+        if !is_operand && !matches!(trailer.kind(), Some(Kind::Put | Kind::Delete)) {
             return Err(TableError::invalid(format!(
                 "an entry of kind {} cannot be held",
                 trailer.kind_number()
