@@ -12,11 +12,16 @@ type Info = rocksdb_backup_engine_info_t;
 create_and_destroy! { rocksdb_restore_options_t: rocksdb_restore_options_create, rocksdb_restore_options_destroy; }
 ignored! { rocksdb_backup_engine_options_t: rocksdb_backup_engine_options_set_max_background_operations(c_int) }
 
-fn restore(backups: &Backups, id: Option<u32>, to: &Path, options: &RestoreOptions) -> Result<()> {
+fn restore(
+    backups: &Backups,
+    id: Option<u32>,
+    [to, logs]: [&Path; 2],
+    options: &RestoreOptions,
+) -> Result<()> {
     if options.keeps_logs {
         Err(Status::refused("the option `keep_log_files`"))
     } else {
-        backups.restore(id, to)
+        backups.restore(id, to, logs)
     }
 }
 
@@ -36,11 +41,11 @@ functions! {
     fn rocksdb_backup_engine_create_new_backup_flush(backups: &Engine, db: &rocksdb_t, flush: u8), fails { backups.add(db, flush != 0) }
     fn rocksdb_backup_engine_purge_old_backups(backups: &Engine, count: u32), fails { backups.purge(count as usize) }
     fn rocksdb_backup_engine_verify_backup(backups: &Engine, id: u32), fails { backups.verify(id) }
-    fn rocksdb_backup_engine_restore_db_from_latest_backup(backups: &Engine, to: path, _logs: path, options: &rocksdb_restore_options_t), fails {
-        restore(backups, None, &to, options)
+    fn rocksdb_backup_engine_restore_db_from_latest_backup(backups: &Engine, to: path, logs: path, options: &rocksdb_restore_options_t), fails {
+        restore(backups, None, [&to, &logs], options)
     }
-    fn rocksdb_backup_engine_restore_db_from_backup(backups: &Engine, to: path, _logs: path, options: &rocksdb_restore_options_t, id: u32), fails {
-        restore(backups, Some(id), &to, options)
+    fn rocksdb_backup_engine_restore_db_from_backup(backups: &Engine, to: path, logs: path, options: &rocksdb_restore_options_t, id: u32), fails {
+        restore(backups, Some(id), [&to, &logs], options)
     }
 
     fn rocksdb_backup_engine_get_backup_info(backups: &Engine) -> *const Info { give::<Info>(backups.list()).cast_const() }

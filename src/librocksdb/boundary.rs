@@ -386,10 +386,11 @@ pub unsafe extern "C" fn rocksdb_list_column_families_destroy(names: *mut *mut c
 
 #[cfg(test)]
 mod tests {
+    #![allow(unreachable_pub, reason = "the macro makes its functions public")]
     use super::*;
 
     functions! {
-        fn panics_with_a_place_for_it(text: text) -> u32, fails { if text.is_empty() { Ok(1) } else { panic!("{text}") } }
+        fn panics_with_a_place_for_it(why: text) -> u32, fails { if why.is_empty() { Ok(1) } else { panic!("{why}") } }
         fn panics_without_one(divisor: u32) -> u32 { 6 / divisor }
     }
 

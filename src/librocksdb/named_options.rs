@@ -5,18 +5,26 @@ use std::ffi::{c_char, c_int, c_uint};
 
 /// The option has the name that follows `_set_` in its function, unless `as` gives another.
 macro_rules! by_name {
-    ($handle:ty: $($function:ident($kind:ty) $(as $name:ident)?;)*) => {$(
-        functions! {
+    ($test:ident, $handle:ty: $($function:ident($kind:ty) $(as $name:ident)?;)*) => {
+        functions! {$(
             fn $function(options: &mut $handle, value: $kind) {
-                let own = stringify!($function).split_once("_set_").unwrap_or_default().1;
-                options.set([$(stringify!($name),)? own][0], format_args!("{value:.6}"))
+                options.set(name(&[stringify!($function), $(stringify!($name))?]), format_args!("{value:.6}"))
             }
+        )*}
+
+        #[test]
+        fn $test() {
+            $(assert!(esker_rocksdb::Treatment::of(name(&[stringify!($function), $(stringify!($name))?])).is_some(), stringify!($function));)*
         }
-    )*};
+    };
+}
+
+fn name(names: &[&'static str]) -> &'static str {
+    names.last().and_then(|last| last.rsplit("_set_").next()).unwrap_or_default()
 }
 
 by_name! {
-    rocksdb_options_t:
+    the_manual_lists_the_options_of_stores, rocksdb_options_t:
     rocksdb_options_set_WAL_size_limit_MB(u64);
     rocksdb_options_set_WAL_ttl_seconds(u64);
     rocksdb_options_set_access_hint_on_compaction_start(c_int);
@@ -116,7 +124,7 @@ by_name! {
 }
 
 by_name! {
-    rocksdb_block_based_table_options_t:
+    the_manual_lists_the_options_of_tables, rocksdb_block_based_table_options_t:
     rocksdb_block_based_options_set_block_restart_interval(c_int);
     rocksdb_block_based_options_set_block_size(usize);
     rocksdb_block_based_options_set_cache_index_and_filter_blocks(u8);
@@ -140,12 +148,12 @@ by_name! {
 }
 
 by_name! {
-    rocksdb_fifo_compaction_options_t:
+    the_manual_lists_the_options_of_fifo, rocksdb_fifo_compaction_options_t:
     rocksdb_fifo_compaction_options_set_max_table_files_size(u64);
 }
 
 by_name! {
-    rocksdb_universal_compaction_options_t:
+    the_manual_lists_the_options_of_universal, rocksdb_universal_compaction_options_t:
     rocksdb_universal_compaction_options_set_compression_size_percent(c_int);
     rocksdb_universal_compaction_options_set_max_merge_width(c_int);
     rocksdb_universal_compaction_options_set_max_size_amplification_percent(c_int);

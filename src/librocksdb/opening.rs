@@ -87,11 +87,11 @@ functions! {
         Ok(give(Locking::new(open_families(&dir, options, (names, all, handles), Access::Write)?, *locks)))
     }
 
-    fn rocksdb_close(_db: Box<rocksdb_t>) {}
-    fn rocksdb_transactiondb_close(_db: Box<rocksdb_transactiondb_t>) {}
+    fn rocksdb_close(db: Box<rocksdb_t>) { db.iter().for_each(|db| db.close()) }
+    fn rocksdb_transactiondb_close(db: Box<rocksdb_transactiondb_t>) { db.iter().for_each(|db| db.store.close()) }
     fn rocksdb_transactiondb_get_base_db(db: &rocksdb_transactiondb_t) -> *mut rocksdb_t { give(db.store.clone()) }
     fn rocksdb_transactiondb_close_base_db(_db: Box<rocksdb_t>) {}
-    fn rocksdb_optimistictransactiondb_close(_db: Box<rocksdb_optimistictransactiondb_t>) {}
+    fn rocksdb_optimistictransactiondb_close(db: Box<rocksdb_optimistictransactiondb_t>) { db.iter().for_each(|db| db.close()) }
     fn rocksdb_optimistictransactiondb_get_base_db(db: &rocksdb_optimistictransactiondb_t) -> *mut rocksdb_t { give(Arc::clone(db)) }
     fn rocksdb_optimistictransactiondb_close_base_db(_db: Box<rocksdb_t>) {}
     fn rocksdb_try_catch_up_with_primary(db: &rocksdb_t), fails { db.catch_up() }

@@ -31,7 +31,7 @@ functions! {
     fn rocksdb_compact_range_opt(db: &rocksdb_t, _how: ?&rocksdb_compactoptions_t, first: ?bytes, last: ?bytes) { _ = db.compact(db.default_family(), first, last) }
     fn rocksdb_compact_range_cf_opt(db: &rocksdb_t, family: &Cf, _how: ?&rocksdb_compactoptions_t, first: ?bytes, last: ?bytes) { _ = db.compact(family, first, last) }
     fn rocksdb_wait_for_compact(db: &rocksdb_t, how: &rocksdb_wait_for_compact_options_t), fails { db.wait_for_compaction(how.flush, how.timeout) }
-    fn rocksdb_cancel_all_background_work(db: &rocksdb_t, _waits: u8) { _ = db.stop_compaction() }
+    fn rocksdb_cancel_all_background_work(db: &rocksdb_t, waits: u8) { _ = db.stop_background_work(waits != 0) }
 
     fn rocksdb_delete_file_in_range(db: &rocksdb_t, first: ?bytes, last: ?bytes), fails { db.delete_files(db.default_family(), first, last) }
     fn rocksdb_delete_file_in_range_cf(db: &rocksdb_t, family: &Cf, first: ?bytes, last: ?bytes), fails { db.delete_files(family, first, last) }

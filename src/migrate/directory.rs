@@ -62,15 +62,25 @@ impl Directory {
     /// Whether the names are those of LevelDB or RocksDB, and not of Esker or Pebble.
     pub(crate) fn is_known(&self) -> bool {
         let is_of_others = |name: &String| {
-            name.ends_with(".wal") || name.starts_with("marker.") || name.starts_with("unfinished-")
+            let marks = [
+                "marker.manifest.",
+                "marker.format-version.",
+                "unfinished-checkpoint",
+                "unfinished-restore",
+                "unfinished-move",
+            ];
+            number_in(name, "", ".wal").is_some() || marks.iter().any(|mark| name.starts_with(mark))
         };
-        let has_own_current = || {
-            self.current_line()
-                .is_ok_and(|line| line.trim().split(' ').count() == 2 && line.starts_with("MANIFEST-"))
-        };
+
         (self.names.contains("CURRENT") || !self.numbered("MANIFEST-", "").is_empty())
             && !self.names.iter().any(is_of_others)
-            && !has_own_current()
+            && !self.has_own_current()
+    }
+
+    /// Whether CURRENT has the form that Esker gives it.
+    pub(crate) fn has_own_current(&self) -> bool {
+        self.current_line()
+            .is_ok_and(|line| line.trim().split(' ').count() == 2 && line.starts_with("MANIFEST-"))
     }
 
     /// Refuses a directory that is not [known](Directory::is_known). Programs often keep their store in a folder below the one that

@@ -18,8 +18,8 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The last of the seven levels that both engines have by default.
-const LEVEL: u64 = 6;
+/// The number of levels that both engines have by default.
+const LEVELS: u8 = 7;
 
 /// The size at which a table ends.
 const TABLE_BYTES: u64 = 32 << 20;
@@ -36,6 +36,7 @@ const OPTIONS: u64 = 2;
 pub struct Export {
     engine: Engine,
     compression: Compression,
+    levels: u8,
     keyspaces: Vec<(Keyspace, ReadOptions)>,
     /// The directories of the stores that are read.
     sources: Vec<PathBuf>,
@@ -79,6 +80,7 @@ impl Export {
         Export {
             engine,
             compression: Compression::Lz4,
+            levels: LEVELS,
             keyspaces: Vec::new(),
             sources: Vec::new(),
             unapplied: BTreeMap::new(),
@@ -90,6 +92,12 @@ impl Export {
     #[must_use]
     pub fn compression(self, compression: Compression) -> Export {
         Export { compression, ..self }
+    }
+
+    /// Sets the `num_levels` of the program that will open it. The tables go into the last level. Default 7.
+    #[must_use]
+    pub fn levels(self, levels: u8) -> Export {
+        Export { levels, ..self }
     }
 
     /// Adds keyspaces of a store, all as they are now. Later writes do not concern the export.
@@ -105,7 +113,10 @@ impl Export {
             self.keyspaces.push((db.keyspace(name)?, options.clone()));
         }
         // Both engines give the default keyspace the id 0.
-        self.keyspaces.sort_by_key(|(keyspace, _)| keyspace.name() != DEFAULT_KEYSPACE_NAME);
+        let is_rocksdb = self.engine == Engine::RocksDb;
+        self.keyspaces.sort_by_key(|(keyspace, _)| {
+            (keyspace.name() != DEFAULT_KEYSPACE_NAME, is_rocksdb.then_some(keyspace.id()))
+        });
         self.keep_out_of(db.path());
         self.last_seqno = self.last_seqno.max(db.seqno());
         Ok(())
@@ -222,7 +233,9 @@ impl Export {
         for (keyspace, options) in written {
             let mut family = 0;
             if self.engine == Engine::RocksDb && keyspace.name() != DEFAULT_KEYSPACE_NAME {
-                (family, highest_family) = (highest_family + 1, highest_family + 1);
+                // Stored batches name families by their ids.
+                highest_family = u64::max(highest_family + 1, keyspace.id().into());
+                family = highest_family;
                 edits.push(new_family(family, Some(keyspace.name().into())));
             }
             let (mut cursor, mut added) = (keyspace.cursor_with(options)?, Vec::new());
@@ -291,7 +304,7 @@ impl Export {
         let (smallest, largest) =
             ((summary.properties.smallest, first.unwrap_or(last)), (summary.properties.largest, last));
         Ok(TableRecord {
-            level: LEVEL,
+            level: (self.levels.clamp(1, LEVELS) - 1).into(),
             number,
             size: summary.file_size,
             smallest,

@@ -9,16 +9,16 @@
 //! | [`KEEP`], [`REMOVE`] | the old files move to the folder [`OLD_STORE`], or are removed |
 //! | [`MOVE_IN`] | the new files move in, CURRENT last |
 
-use crate::directory::number_in;
+use crate::directory::{Directory, number_in, read};
 use crate::failure::io;
 use crate::staging::Staging;
 use crate::{ImportReport, Mode, Source, SourceOptions};
 use esker::env::{DirLock, Env, LocalEnv, LockMode};
 use esker::tools::{NEW_STORE, is_store_file};
-use esker::{Builder, Error, Result};
+use esker::{Builder, Result};
 use std::fs;
 use std::io::{ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The folder in which [`take_over`] leaves the old store.
 pub const OLD_STORE: &str = "before-esker";
@@ -28,11 +28,11 @@ const REMOVE: &[u8] = b"Esker is removing the old files; open the store with the
 const MOVE_IN: &[u8] = b"Esker is moving the new files in; open the store with the same program again\n";
 
 /// Makes a directory of LevelDB or RocksDB a store of Esker, by [attaching](Mode::Attach) its tables. The old store moves whole into
-/// the folder [`OLD_STORE`]. Other files stay. After an error or a crash, call [`finish_replacement`], and then this again if the
+/// the folder [`OLD_STORE`]. An earlier one there gets a number. Other files stay. After an error or a crash, call [`finish_replacement`], and then this again if the
 /// directory is still the other engine's.
 ///
 /// # Errors
-/// `NotEmpty` if that folder exists. Those of [`Source::open`] and [`Source::import`].
+/// Those of [`Source::open`] and [`Source::import`].
 pub fn take_over(dir: impl AsRef<Path>, options: &SourceOptions, builder: Builder) -> Result<ImportReport> {
     take_over_in_steps(dir.as_ref(), options, builder, &mut || ())
 }
@@ -45,20 +45,63 @@ fn take_over_in_steps(
     step: &mut dyn FnMut(),
 ) -> Result<ImportReport> {
     let (source, old) = (Source::of_directory(dir, options, LockMode::Exclusive)?, dir.join(OLD_STORE));
-    if LocalEnv.read_dir(&old).is_ok_and(|names| names.iter().any(|name| name != "CURRENT")) {
-        let what = "the old store would be kept here; move or remove what is there".to_owned();
-        return Err(Error::NotEmpty { path: old, what });
-    }
     remove(&dir.join(NEW_STORE))?;
     let report =
         source.import_by(Staging::begin(&dir.join(NEW_STORE), [])?, Mode::Attach, builder, &mut |_, _| ())?;
     step();
+    // Without a MANIFEST, the folder has only the copies of an attempt that was interrupted.
+    if old.exists() && !Directory::list(&old)?.numbered("MANIFEST-", "").is_empty() {
+        let free = (1..).map(|number| dir.join(format!("{OLD_STORE}-{number}"))).find(|path| !path.exists());
+        fs::rename(&old, free.unwrap_or_default()).map_err(io(&old, "rename"))?;
+    }
     fs::create_dir_all(&old).map_err(io(&old, "create"))?;
-    write(&old.join("CURRENT"), &crate::directory::read(&dir.join("CURRENT"))?)?;
+    for path in logs_apart(dir, options)?.into_iter().chain([dir.join("CURRENT")]) {
+        write(&old.join(path.file_name().unwrap_or_default()), &read(&path)?)?;
+    }
     sync(&old)?;
     step();
     set_current(dir, KEEP, step)?;
-    exchange(dir, step).map(|()| report)
+    exchange(dir, step).and_then(|()| remove_old_logs(dir, options)).map(|()| report)
+}
+
+/// RocksDB's logs, if they are in another directory than the store.
+fn logs_apart(dir: &Path, options: &SourceOptions) -> Result<Vec<PathBuf>> {
+    let apart = options
+        .log_dir
+        .as_ref()
+        .filter(|logs| logs.is_dir() && logs.canonicalize().ok() != dir.canonicalize().ok());
+    let logs = apart.map(|logs| Directory::list(logs)).transpose()?;
+    Ok(logs.iter().flat_map(|logs| logs.numbered("", ".log")).map(|(_, path)| path).collect())
+}
+
+/// Removes the logs in the [directory of logs](SourceOptions::log_dir) that a [`take_over`] has copied to the old store. RocksDB would
+/// replay them over an export. A take-over does this last, so call it after one that was interrupted.
+///
+/// # Errors
+/// `Io`.
+pub fn remove_old_logs(dir: impl AsRef<Path>, options: &SourceOptions) -> Result<()> {
+    for log in logs_apart(dir.as_ref(), options)? {
+        let copy = dir.as_ref().join(OLD_STORE).join(log.file_name().unwrap_or_default());
+        if copy.exists() && read(&copy)? == read(&log)? {
+            remove(&log).and_then(|()| sync(crate::directory::parent(&log)))?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether [`replace`] or [`remove_store`] would remove files of another engine's store, even of a damaged one.
+///
+/// # Errors
+/// `Io`.
+pub fn holds_other_store(dir: impl AsRef<Path>) -> Result<bool> {
+    let dir = dir.as_ref();
+    if !dir.try_exists().map_err(io(dir, "find"))? {
+        return Ok(false);
+    }
+    let names = Directory::list(dir)?;
+    let has_logs_or_tables = [".log", ".ldb"].iter().any(|ending| !names.numbered("", ending).is_empty());
+    let is_whole = names.is_known() && dir.join("CURRENT").exists();
+    Ok(!names.has_own_current() && (is_whole || names.is_of_rocksdb() || has_logs_or_tables))
 }
 
 /// Replaces the store in `dir`, of either engine or none, by the one that `fill` makes. `fill` gets a directory that does not exist,
@@ -203,13 +246,13 @@ fn remove(path: &Path) -> Result<()> {
 mod tests {
     use super::*;
     use crate::{Engine, export};
-    use esker::Db;
+    use esker::{Db, Error};
 
     fn copy(from: &Path, to: &Path) {
         fs::create_dir_all(to).unwrap();
         for name in LocalEnv.read_dir(from).unwrap().iter().filter(|name| *name != "LOCK") {
             let (from, to) = (from.join(name), to.join(name));
-            if from.is_dir() { copy(&from, &to) } else { drop(fs::copy(from, to).unwrap()) }
+            if from.is_dir() { copy(&from, &to) } else { _ = fs::copy(from, to).unwrap() }
         }
     }
 

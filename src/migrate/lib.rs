@@ -43,7 +43,9 @@ pub use export::{Export, ExportReport, export};
 #[doc(hidden)]
 pub use files::fuzz;
 pub use import::{ImportReport, Mode, import};
-pub use in_place::{OLD_STORE, finish_replacement, remove_store, replace, take_over};
+pub use in_place::{
+    OLD_STORE, finish_replacement, holds_other_store, remove_old_logs, remove_store, replace, take_over,
+};
 pub use inspect::inspect;
 pub use operators::built_in_operator;
 pub use source::{Source, SourceOptions};

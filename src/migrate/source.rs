@@ -194,7 +194,7 @@ impl Source {
         replay.check_end()?;
         let last_seqno = replay.next_seqno.saturating_sub(1);
         let keyspace = |(id, mut parts): (u64, KeyspaceParts)| {
-            parts.last_seqno = last_seqno;
+            (parts.id, parts.last_seqno) = (id.try_into().unwrap_or(0), last_seqno);
             let Tables { runs, has_operands, has_blobs, operator } = tables.remove(&id).unwrap_or_default();
             let option = theirs.get(&format!("CFOptions \"{}\"", escape(&parts.name)), "merge_operator");
             let operator = (has_operands || replay.with_operands.contains(&id))

@@ -53,11 +53,7 @@ impl Family {
         let mut options = current.clone();
         change(&mut options).and_then(|()| options.check())?;
         self.keyspace.set_options(options.keyspace(self.ttl))?;
-        if options.pauses_compaction() {
-            self.keyspace.pause_compaction()
-        } else {
-            self.keyspace.resume_compaction()
-        }?;
+        self.keyspace.set_compaction_paused(options.pauses_compaction())?;
         *current = options;
         Ok(())
     }

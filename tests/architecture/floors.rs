@@ -19,7 +19,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/in_memory", "usage < sizes < limit"),
     (
         "src/engine/api",
-        "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < db < builder \
+        "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < db < builder conditions \
          compactions definitions table_files < in_memory reader",
     ),
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
@@ -27,7 +27,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
     ("src/engine/typed", "value < json key < pairs prefix < keyspace < changes"),
     ("src/engine/image", "frozen < capture"),
-    ("src/engine/tools", "table_writer < assembly checkpoint inspect repair < verify < backup"),
+    ("src/engine/tools", "table_writer < assembly checkpoint inspect kept_files repair < verify < backup"),
     (
         "src/engine/tools/backup",
         "digest identity < checksums pool < catalog < in_place restore < generations < adding < create < \
@@ -82,8 +82,15 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     (
         "src/migrate",
-        "engine failure files < directory < operators replay staging tables < source < import inspect < export",
+        "engine failure files < directory < operators replay staging tables unapplied < source < import inspect < export in_place",
     ),
+    (
+        "src/rocksdb",
+        "statistics status < batch quota ttl < hooks < options < family table_file < own_writes < iterator < store < backup transaction",
+    ),
+    ("src/rocksdb/options", "calls treatment < text < mapping"),
+    ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < open"),
+    ("src/rocksdb/transaction", "locks < locking_store"),
     ("src/migrate/files", "batch edit log < manifest"),
     ("src/tools", "pairs size < bench"),
     (

@@ -31,6 +31,8 @@ const CRATES: &[(&str, &[&str])] = &[
         ],
     ),
     ("src/migrate", &["esker", "esker-table", "esker-format-leveldb", "esker-format-rocksdb"]),
+    ("src/rocksdb", &["esker", "esker-table", "esker-format-rocksdb", "esker-migrate"]),
+    ("src/librocksdb", &["esker", "esker-rocksdb"]),
     ("src/cluster", &["esker"]),
     ("src/server", &["esker", "esker-cluster", "esker-migrate", "esker-redis", "esker-tools"]),
     ("src/redis", &["esker"]),
@@ -48,6 +50,8 @@ const UNSAFE_FILES: &[&str] = &[
     "src/engine/fs/system.rs",
     "src/engine/memtable/arena.rs",
     "src/engine/pin.rs",
+    "src/librocksdb/boundary.rs",
+    "src/librocksdb/callbacks.rs",
 ];
 
 /// Tests and benchmarks with `unsafe` code. Each has its own reason.

@@ -312,3 +312,79 @@ fn a_store_that_cannot_flush_does_not_stop_its_pool() {
     assert!((0..100_000).any(|i| broken.put(key(i), [0; 1000]).is_err()));
     (0..3000).for_each(|i| sound.put(key(i), [0; 1000]).unwrap());
 }
+
+#[test]
+fn each_key_of_a_conditional_write_counts_from_its_own_number() {
+    let db = open(&SimEnv::new(0));
+    db.put("b", "").unwrap();
+    let (snapshot, options, mut batch) = (db.snapshot(), WriteOptions::default(), WriteBatch::new());
+    db.put("a", "").unwrap();
+    let between = db.seqno();
+    db.delete("b").unwrap();
+    db.compact(..).unwrap();
+    batch.put("c", "");
+    assert_eq!([b"a", b"b", b"c"].map(|key| snapshot.has_changed(&db, key).unwrap()), [true, true, false]);
+    for (a, b) in [(0, db.seqno()), (between, between), (db.seqno(), 0)] {
+        for batch in [&batch, &WriteBatch::new()] {
+            let written = snapshot.write_if_unchanged(&[(&db, b"a", a), (&db, b"b", b)], batch, options);
+            assert!(matches!(written, Err(Error::Conflict { .. })), "{a} {b}: {written:?}");
+        }
+    }
+    assert_eq!(db.get("c").unwrap(), None);
+    snapshot.write_if_unchanged(&[(&db, b"a", between), (&db, b"b", db.seqno())], &batch, options).unwrap();
+    assert!(db.contains_key("c").unwrap());
+}
+
+#[test]
+fn dropped_tables_uncover_no_older_value_and_kept_files_stay() {
+    let env = SimEnv::new(0);
+    let db = open(&env);
+    let small = esker::options::CompactionStrategy::Leveled { l0_trigger: 1, ratio: 2, table_bytes: 4096 };
+    db.set_options(KeyspaceOptions::new().compaction(small).compression(ByLevel::all(Default::default())))
+        .unwrap();
+    let newest = |n: u64| if n.is_multiple_of(4) { [2; 100] } else { [1; 100] };
+    (0..4000).for_each(|n| db.put(key(n), [1; 100]).unwrap());
+    db.compact(..).unwrap();
+    (0..4000).step_by(4).for_each(|n| db.put(key(n), [2; 100]).unwrap());
+    db.flush().unwrap();
+    assert!(db.wait_for_compaction(HOUR).unwrap() && db.compaction_due().is_none());
+
+    let tables =
+        || env.read_dir("/db".as_ref()).unwrap().iter().filter(|name| name.ends_with(".sst")).count();
+    let (kept, before) = (db.keep_files(), tables());
+    db.drop_tables(key(1000)..key(3000)).unwrap();
+    assert_eq!(tables(), before);
+    drop(kept);
+    assert!(tables() < before * 3 / 4, "{} of {before}", tables());
+    for n in 0..4000 {
+        let value = db.get(key(n)).unwrap();
+        assert!(value.map_or((1000..3000).contains(&n), |value| value == newest(n)), "{n}");
+    }
+}
+
+#[test]
+fn a_filter_may_have_a_state_for_each_compaction() {
+    /// Keeps this many more entries.
+    struct First(Mutex<u32>);
+    impl CompactionFilter for First {
+        fn name(&self) -> &str {
+            "first"
+        }
+        fn for_compaction(&self, info: &esker::hooks::CompactionInfo) -> Option<Box<dyn CompactionFilter>> {
+            (info.is_manual && info.is_full).then(|| Box::new(First(Mutex::new(2))) as _)
+        }
+        fn filter(&self, _: &[u8], _: &[u8]) -> FilterDecision {
+            let mut left = self.0.lock().unwrap();
+            left.checked_sub(1)
+                .map(|fewer| *left = fewer)
+                .map_or(FilterDecision::Remove, |()| FilterDecision::Keep)
+        }
+    }
+    let db = open(&SimEnv::new(0));
+    db.set_options(KeyspaceOptions::new().filter(Arc::new(First(Mutex::new(u32::MAX))))).unwrap();
+    for _ in 0..2 {
+        (0..5).for_each(|n| db.put(key(n), "").unwrap());
+        db.compact(..).unwrap();
+        assert_eq!(db.len().unwrap(), 2);
+    }
+}

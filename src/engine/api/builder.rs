@@ -230,6 +230,12 @@ impl Builder {
         self
     }
 
+    /// Opens the keyspace `name` with its compactions [paused](crate::Keyspace::pause_compaction), if it exists.
+    pub fn pause_compaction(mut self, name: impl Into<String>) -> Self {
+        self.settings.paused.push(name.into());
+        self
+    }
+
     /// Chooses the options of keyspaces by name, for keyspaces without
     /// [`keyspace_options`](Builder::keyspace_options). If `choose` returns `None`, the
     /// [defaults](Builder::keyspace_defaults) apply. This is meant for layers that create keyspaces by a naming scheme

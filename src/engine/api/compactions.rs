@@ -47,13 +47,7 @@ impl Keyspace {
     /// # Ok::<(), esker::Error>(())
     /// ```
     pub fn pause_compaction(&self) -> Result<()> {
-        if self.handle.has_limit() {
-            return Err(Error::invalid(
-                "pause_compaction",
-                "a store with a size limit needs its compactions",
-            ));
-        }
-        self.set_paused(true)?;
+        self.set_compaction_paused(true)?;
         drop(std_lock(&self.state.compacting));
         Ok(())
     }
@@ -63,10 +57,20 @@ impl Keyspace {
     /// # Errors
     /// `NoSuchKeyspace`, `Closed`.
     pub fn resume_compaction(&self) -> Result<()> {
-        self.set_paused(false)
+        self.set_compaction_paused(false)
     }
 
-    fn set_paused(&self, yes: bool) -> Result<()> {
+    /// Pauses or resumes compactions, and does not wait for one that is running.
+    ///
+    /// # Errors
+    /// Those of [`pause_compaction`](Keyspace::pause_compaction).
+    pub fn set_compaction_paused(&self, yes: bool) -> Result<()> {
+        if yes && self.handle.has_limit() {
+            return Err(Error::invalid(
+                "pause_compaction",
+                "a store with a size limit needs its compactions",
+            ));
+        }
         self.check_open()?;
         let core = self.core();
         let _ddl = std_lock(&core.locks.ddl);

@@ -7,7 +7,8 @@ use crate::write::read_set::ReadSet;
 use crate::write::{WriteBatch, WriteOptions};
 
 impl Snapshot {
-    /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had.
+    /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had. Only if the key
+    /// had no value and has none again, a flush or a compaction may have removed all traces of that.
     ///
     /// # Errors
     /// `Invalid` if the keyspace belongs to another store. Those of [`Keyspace::get`].

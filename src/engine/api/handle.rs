@@ -43,6 +43,8 @@ impl Handle {
         if !core.read_only {
             shorten_log(&core, replayed);
         }
+        let paused = core.settings.paused.iter().filter(|_| limit.is_none());
+        paused.filter_map(|name| core.keyspace(name).ok()).for_each(|keyspace| keyspace.pause(true));
         let threads = Threads::start(&core)?;
         if !core.read_only {
             pool.iter().for_each(|pool| pool.join(&core));

@@ -434,6 +434,14 @@ impl Keyspace {
         self.newest()?.read_state().approximate_size(&range.bounds())
     }
 
+    /// Its part of the store's [statistics](crate::Db::stats).
+    ///
+    /// # Errors
+    /// `NoSuchKeyspace`, `Closed`.
+    pub fn keyspace_stats(&self) -> Result<super::KeyspaceStats> {
+        Ok(super::stats::keyspace_stats(&*self.newest()?))
+    }
+
     /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put and delete that is
     /// in no table yet.
     ///

@@ -129,7 +129,7 @@ fn ratio(a: u64, b: u64) -> f64 {
     if b == 0 { 0.0 } else { a as f64 / b as f64 }
 }
 
-fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
+pub(super) fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
     let version = keyspace.version();
     let used = &version.levels[..version.bottom().map_or(0, |bottom| bottom + 1)];
     let levels = Vec::from_iter(used.iter().enumerate().map(|(number, level)| LevelStats {

@@ -25,6 +25,7 @@ pub(crate) struct Settings {
     pub(crate) create_if_missing: bool,
     pub(crate) error_if_exists: bool,
     pub(crate) allow_other_files: bool,
+    pub(crate) paused: Vec<String>,
     pub(crate) read_only: bool,
     /// Whether a store that is read-only takes no lock.
     pub(crate) is_reader: bool,
@@ -62,6 +63,7 @@ impl Default for Settings {
             create_if_missing: true,
             error_if_exists: false,
             allow_other_files: false,
+            paused: Vec::new(),
             read_only: false,
             is_reader: false,
             is_in_memory: false,

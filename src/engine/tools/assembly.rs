@@ -63,6 +63,8 @@ pub struct KeyspaceParts {
     pub runs: Vec<(usize, Vec<TablePart>)>,
     /// Its merge operator, unless the builder gives it one.
     pub merge_operator: Option<Arc<dyn MergeOperator>>,
+    /// Its [id](crate::Keyspace::id), if that is above the id of the keyspace before it. Default 0.
+    pub id: u32,
     /// The store numbers its writes from above this on, or from higher. Default 0.
     pub last_seqno: u64,
     writes: Arc<WriteBatch>,
@@ -75,6 +77,7 @@ impl KeyspaceParts {
             name: name.into(),
             runs: Vec::new(),
             merge_operator: None,
+            id: 0,
             last_seqno: 0,
             writes: Arc::default(),
         }
@@ -235,9 +238,12 @@ impl Builder {
         if all.first().is_none_or(|first| first.name != DEFAULT_KEYSPACE_NAME) {
             all.insert(0, &empty);
         }
-        let mut state =
-            VersionEdit { next_keyspace: Some(all.len() as KeyspaceId), ..VersionEdit::default() };
-        for (parts, id) in all.into_iter().zip(DEFAULT_KEYSPACE..) {
+        let mut state = VersionEdit::default();
+        for parts in all {
+            let id = state
+                .next_keyspace
+                .map_or(DEFAULT_KEYSPACE, |next| next.max(parts.id.min(KeyspaceId::MAX / 2)));
+            state.next_keyspace = Some(id + 1);
             let edit = parts.edit(&output, id, parts.record(&mut self.settings)?)?;
             state.last_seqno = state.last_seqno.max(edit.flushed_seqno);
             state.keyspaces.push(edit);

@@ -7,7 +7,7 @@ use crate::options::Options;
 use crate::status::{Code, Result, Status};
 use crate::store::Store;
 use esker::tools;
-use of_rocksdb::OldBackup;
+use of_rocksdb::{OldBackup, names_in};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -38,12 +38,9 @@ pub struct Backups {
 impl Backups {
     /// Opens a directory of backups, and creates it if it is missing.
     pub fn open(dir: &Path) -> Result<Backups> {
-        let entries =
-            fs::create_dir_all(dir).and_then(|()| fs::read_dir(dir)).map_err(Status::io(dir, "open"))?;
-        let base = entries
-            .flatten()
-            .find_map(|entry| entry.file_name().to_str()?.strip_prefix(FOLDER)?.parse().ok());
-        let last_old = OldBackup::ids(dir).pop().unwrap_or(0);
+        fs::create_dir_all(dir).map_err(Status::io(dir, "create"))?;
+        let base = names_in(dir)?.iter().find_map(|name| name.strip_prefix(FOLDER)?.parse().ok());
+        let last_old = OldBackup::ids(dir)?.pop().unwrap_or(0);
         if base.is_some_and(|base| base < last_old) {
             return Err(Code::InvalidArgument.with(format!(
                 "RocksDB has added backups to {} after Esker, so their ids clash; move the folder `{FOLDER}…` to a new directory",
@@ -62,9 +59,9 @@ impl Backups {
     }
 
     fn ids(&self) -> Result<Vec<u32>> {
-        let is_used = fs::read_dir(self.folder()).is_ok_and(|mut entries| entries.next().is_some());
+        let is_used = !names_in(&self.folder())?.is_empty();
         let numbers = if is_used { self.generations()?.numbers()? } else { Vec::new() };
-        Ok(OldBackup::ids(&self.dir)
+        Ok(OldBackup::ids(&self.dir)?
             .into_iter()
             .chain(numbers.into_iter().map(|number| self.base + number as u32))
             .collect())
@@ -125,10 +122,22 @@ impl Backups {
 
     /// Restores a backup, or the newest one, in `to`. A store that is there is replaced once the backup has been read whole. A backup of
     /// RocksDB becomes a store of RocksDB, which the next opening can take over.
-    pub fn restore(&self, id: Option<u32>, to: &Path) -> Result<()> {
+    pub fn restore(&self, id: Option<u32>, to: &Path, log_dir: &Path) -> Result<()> {
         let none = || Code::NotFound.with(format!("{} has no backup", self.dir.display()));
         let id = id.or(self.ids()?.pop()).ok_or_else(none)?;
-        if to.join("CURRENT").exists() && esker_migrate::Source::recognizes(to) {
+        let is_apart = log_dir.canonicalize().ok() != to.canonicalize().ok();
+        if is_apart
+            && names_in(log_dir)?
+                .iter()
+                .any(|name| name.strip_suffix(".log").is_some_and(|number| number.parse::<u64>().is_ok()))
+        {
+            return Err(Code::InvalidArgument.with(format!(
+                "{} has logs of RocksDB, which are not the backup's; move them away",
+                log_dir.display()
+            )));
+        }
+        esker_migrate::finish_replacement(to)?;
+        if esker_migrate::holds_other_store(to)? {
             Options::default().check_take_over(to, "replace it")?;
         }
         match self.number(id)? {

@@ -28,18 +28,21 @@ fn damaged(path: &Path, what: &str) -> Error {
     Error::Corruption { path: path.to_owned(), offset: 0, what: format!("{what}; use another backup") }
 }
 
+/// A missing directory has no names. Any other failure must not read as "no backups".
+pub(super) fn names_in(dir: &Path) -> Result<Vec<String>> {
+    match LocalEnv.read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        names => names.map_err(io(dir, "list")),
+    }
+}
+
 impl OldBackup {
     /// The ids in a directory of backups, ascending.
-    pub(super) fn ids(dir: &Path) -> Vec<u32> {
-        let mut ids = Vec::from_iter(
-            LocalEnv
-                .read_dir(&dir.join("meta"))
-                .unwrap_or_default()
-                .iter()
-                .filter_map(|name| name.parse::<u32>().ok()),
-        );
+    pub(super) fn ids(dir: &Path) -> Result<Vec<u32>> {
+        let mut ids =
+            Vec::from_iter(names_in(&dir.join("meta"))?.iter().filter_map(|name| name.parse::<u32>().ok()));
         ids.sort_unstable();
-        ids
+        Ok(ids)
     }
 
     pub(super) fn read(dir: &Path, id: u32) -> Result<OldBackup> {
@@ -100,7 +103,7 @@ impl OldBackup {
 
     /// Removes a backup, and the files that no other one needs.
     pub(super) fn remove(dir: &Path, id: u32) -> Result<()> {
-        let others = OldBackup::ids(dir)
+        let others = OldBackup::ids(dir)?
             .into_iter()
             .filter(|other| *other != id)
             .map(|other| OldBackup::read(dir, other));

@@ -68,12 +68,13 @@ pub(crate) fn builder(
 impl Options {
     /// Fails with the name of the first refused option.
     pub(crate) fn check(&self) -> Result<()> {
-        let is_default = |value: &str| {
-            ["nullptr", esker_format_rocksdb::BYTEWISE].contains(&value) || text::flag(value) == Some(false)
+        let is_default = |name: &str, value: &str| {
+            ["nullptr", esker_format_rocksdb::BYTEWISE].contains(&value)
+                || text::flag(value) == Some(name == "use_delta_encoding")
         };
-        let refused = self
-            .values()
-            .find(|(name, value)| Treatment::of(name) == Some(Treatment::Refused) && !is_default(value));
+        let refused = self.values().find(|(name, value)| {
+            Treatment::of(name) == Some(Treatment::Refused) && !is_default(name, value)
+        });
         refused.map_or(Ok(()), |(name, value)| Err(Status::refused(&format!("the option `{name}={value}`"))))
     }
 
@@ -85,7 +86,7 @@ impl Options {
         }
         Err(Code::NotSupported.with(format!(
             "{} is a store of RocksDB, and this program runs on Esker. Nothing was changed. To let Esker {change}, set the \
-             environment variable {TAKE_OVER}=1, or the option `esker_take_over=true`",
+             environment variable {TAKE_OVER}=1",
             path.display()
         )))
     }

@@ -20,7 +20,7 @@ const LOG_LEVELS: &str = "DEBUG_LEVEL INFO_LEVEL WARN_LEVEL ERROR_LEVEL FATAL_LE
 
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
-    disallow_memtable_writes error_if_exists esker_take_over no_block_cache";
+    disallow_memtable_writes error_if_exists esker_take_over no_block_cache use_delta_encoding";
 
 pub(super) fn flag(text: &str) -> Option<bool> {
     match &*text.trim().to_ascii_lowercase() {

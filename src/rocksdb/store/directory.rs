@@ -52,7 +52,8 @@ impl Store {
             stores.remove(path);
             return Ok(());
         }
-        if path.join("CURRENT").exists() && Source::recognizes(path) {
+        esker_migrate::finish_replacement(path)?;
+        if esker_migrate::holds_other_store(path)? {
             options.check_take_over(path, "destroy it")?;
         }
         Ok(esker_migrate::remove_store(path)?)

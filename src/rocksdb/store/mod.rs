@@ -31,6 +31,7 @@ use esker::tools::KeptFiles;
 use esker::{Db, Slice, Snapshot};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Instant;
 
@@ -48,7 +49,13 @@ pub struct Store {
     /// By id.
     families: RwLock<BTreeMap<u32, Arc<Family>>>,
     kept_files: Mutex<Vec<KeptFiles>>,
-    retention: Option<retention::Retention>,
+    /// Whether the options ask to keep the log for its readers.
+    keeps_log: bool,
+    retention: Mutex<Option<retention::Retention>>,
+    has_unlogged: AtomicBool,
+    is_closed: AtomicBool,
+    /// Held while a family is created, dropped or changed.
+    definitions: Mutex<()>,
 }
 
 impl Store {
@@ -61,6 +68,7 @@ impl Store {
     /// Creates a family. In a store with a time to live, `ttl` is its own in seconds, or 0 for none.
     pub fn create_family(&self, name: &str, options: &Options, ttl: u64) -> Result<Arc<Family>> {
         self.check_writable().and_then(|()| options.check())?;
+        let _one = lock(&self.definitions);
         let ttl = self.default.ttl.and(Some(ttl));
         let keyspace = self.db.create_keyspace(name, open::keyspace_options(options, ttl, true))?;
         let family = Family::new(&self.db, keyspace, options, ttl);
@@ -73,6 +81,7 @@ impl Store {
     /// Drops a family with its data.
     pub fn drop_family(&self, family: &Family) -> Result<()> {
         self.check_writable()?;
+        let _one = lock(&self.definitions);
         // A later family may have the same name.
         if !self.families().contains_key(&family.id()) {
             return Err(
@@ -162,14 +171,21 @@ impl Store {
             Err(_) if self.is_writable => {
                 Err(Code::NotSupported.with("only a secondary instance can catch up"))
             }
+            Err(esker::Error::Invalid { .. }) if esker_migrate::Source::recognizes(&self.path) => {
+                Err(Code::NotSupported.with(
+                    "the store is still RocksDB's; close this instance, and let the primary take it over",
+                ))
+            }
             caught_up => Ok(caught_up.map(drop)?),
         }
     }
-}
 
-impl Drop for Store {
-    fn drop(&mut self) {
-        self.retention.take();
+    /// Makes all writes durable, and releases the directory. Later calls fail with `Shutdown`.
+    pub fn close(&self) {
+        if self.is_closed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        lock(&self.retention).take();
         lock(&self.kept_files).clear();
         self.options.statistics.iter().for_each(|statistics| statistics.remove(&self.db));
         if let Some(env) = &self.options.env {
@@ -181,5 +197,11 @@ impl Drop for Store {
                 &format!("closing has failed: {error}"),
             );
         }
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        self.close();
     }
 }

@@ -66,7 +66,10 @@ impl Store {
         let (mut builder, quotas) = options::builder(options, families, writes)?;
         for (index, (name, options)) in families.iter().enumerate() {
             builder = builder.keyspace_options(*name, keyspace_options(options, ttl(index), writes));
+            builder = if options.pauses_compaction() { builder.pause_compaction(*name) } else { builder };
         }
+        // A take-over moves RocksDB's file with the identity away.
+        let identity = side_files::identity(path);
         let opening = Opening { path, options, families, writes };
         let db = Arc::new(match &options.env {
             Some(env) => opening.in_memory(env, builder)?,
@@ -88,8 +91,8 @@ impl Store {
             if writes { family.change_options(|_| Ok(())).map(|()| family) } else { Ok(family) }
         };
         let opened = families.iter().enumerate().map(open_family).collect::<Result<Vec<_>>>()?;
+        let retention = if writes { Retention::start(&db, path, options)? } else { None };
         let store = Store {
-            retention: if writes { Retention::start(&db, path, options)? } else { None },
             path: if options.env.is_some() {
                 path.to_owned()
             } else {
@@ -98,7 +101,12 @@ impl Store {
             options: options.clone(),
             is_writable: writes,
             logs_all: options.flag("atomic_flush"),
-            identity: side_files::identity(path),
+            identity,
+            has_unlogged: Default::default(),
+            is_closed: Default::default(),
+            definitions: Default::default(),
+            keeps_log: retention.is_some(),
+            retention: retention.into(),
             default: opened[default].clone(),
             families: opened
                 .iter()
@@ -140,6 +148,7 @@ impl Opening<'_> {
             esker_migrate::take_over(path, &self.source_options(), builder.clone())?;
         }
         self.check_existence(path.join("CURRENT").exists())?;
+        esker_migrate::remove_old_logs(path, &self.source_options())?;
         let log = side_files::logger(path, options);
         let listener = move |event: &Event| match event {
             Event::BackgroundError { what } => log(side_files::ERROR, what),

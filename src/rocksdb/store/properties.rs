@@ -48,16 +48,15 @@ impl Store {
 
     /// The value of a property, such as `rocksdb.estimate-num-keys`. `None` if Esker has no such thing.
     pub fn property(&self, family: &Family, name: &str) -> Option<String> {
-        let (name, stats) = (name.strip_prefix("rocksdb.")?, self.stats());
-        let own = stats.keyspaces.iter().find(|keyspace| keyspace.name == family.name())?;
+        let (name, own) = (name.strip_prefix("rocksdb.")?, &family.keyspace.keyspace_stats().ok()?);
         let level = |prefix| name.strip_prefix(prefix)?.parse::<usize>().ok().filter(|level| *level < 7);
         if let Some(level) = level("num-files-at-level") {
             return Some(own.levels.get(level).map_or(0, |level| level.tables).to_string());
         }
         Some(match name {
-            "stats" => format!("{}\n{}", levels(own), totals(&stats)),
+            "stats" => format!("{}\n{}", levels(own), totals(&self.stats())),
             "cfstats" | "cfstats-no-file-histogram" | "levelstats" => levels(own),
-            "dbstats" => totals(&stats),
+            "dbstats" => totals(&self.stats()),
             "sstables" => {
                 let line = |LiveFile { name, table, .. }| {
                     format!("level {}: {name}, {} bytes\n", table.level, table.bytes)
@@ -65,11 +64,11 @@ impl Store {
                 self.live_files(Some(family)).ok()?.into_iter().map(line).collect()
             }
             "options-statistics" => self.options.statistics.as_ref()?.to_string(),
-            _ => self.number(family, name, &stats, own)?.to_string(),
+            _ => self.number(family, name, own)?.to_string(),
         })
     }
 
-    fn number(&self, family: &Family, name: &str, stats: &Stats, own: &KeyspaceStats) -> Option<u64> {
+    fn number(&self, family: &Family, name: &str, own: &KeyspaceStats) -> Option<u64> {
         let ((active_bytes, active_entries), sealed) = own.memtables.split_first()?;
         let table_bytes: u64 = own.levels.iter().map(|level| level.bytes).sum();
         Some(match name {
@@ -84,7 +83,7 @@ impl Store {
             "num-entries-imm-mem-tables" => sealed.iter().map(|(_, entries)| entries).sum(),
             "num-immutable-mem-table" => own.sealed_memtables,
             "mem-table-flush-pending" => (own.sealed_memtables > 0).into(),
-            "num-running-flushes" => stats.keyspaces.iter().any(|one| one.sealed_memtables > 0).into(),
+            "num-running-flushes" => self.stats().keyspaces.iter().any(|one| one.sealed_memtables > 0).into(),
             "num-running-compactions" => {
                 let families = Vec::from_iter(self.families().values().cloned());
                 let is_running = |one: &&std::sync::Arc<Family>| {
@@ -94,11 +93,11 @@ impl Store {
             }
             "compaction-pending" => family.keyspace.compaction_due().is_some().into(),
             "estimate-pending-compaction-bytes" => family.keyspace.compaction_due().unwrap_or(0),
-            "estimate-table-readers-mem" => stats.open_table_bytes,
-            "block-cache-capacity" => stats.cache_capacity,
-            "block-cache-usage" => stats.cache_bytes,
-            "num-snapshots" => stats.snapshots,
-            "background-errors" => (self.is_writable && stats.read_only.is_some()).into(),
+            "estimate-table-readers-mem" => self.stats().open_table_bytes,
+            "block-cache-capacity" => self.stats().cache_capacity,
+            "block-cache-usage" => self.stats().cache_bytes,
+            "num-snapshots" => self.stats().snapshots,
+            "background-errors" => (self.is_writable && self.stats().read_only.is_some()).into(),
             "is-write-stopped" => self.db.is_stalled().into(),
             "is-file-deletions-enabled" => lock(&self.kept_files).is_empty().into(),
             "base-level" => {

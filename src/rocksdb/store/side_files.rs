@@ -56,8 +56,7 @@ pub(super) fn read_options(dir: &Path) -> OptionsFile {
 
 /// The recorded identity, or the one that RocksDB gave the store, or a new one.
 pub(super) fn identity(dir: &Path) -> String {
-    let theirs = [dir.to_owned(), dir.join(esker_migrate::OLD_STORE)]
-        .map(|dir| fs::read_to_string(dir.join("IDENTITY")).unwrap_or_default());
+    let theirs = fs::read_to_string(dir.join("IDENTITY"));
     let known =
         [read_options(dir).identity].into_iter().chain(theirs).find(|identity| !identity.trim().is_empty());
     known.map(|identity| identity.trim().to_owned()).unwrap_or_else(|| {

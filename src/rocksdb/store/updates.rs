@@ -7,7 +7,7 @@ use esker::changes::{ChangeKind, Changes};
 use esker::{Durability, Error};
 use std::collections::BTreeMap;
 
-/// A position among the batches in the log. Writes without a log are missing, as in RocksDB.
+/// A position among the batches in the log. Ingests and writes without a log are missing, as in RocksDB, and leave a gap in the numbers.
 #[derive(Debug)]
 pub struct Updates {
     feed: Changes,
@@ -79,13 +79,6 @@ impl Updates {
                     ChangeKind::Delete { key } => batch.add(Write::Delete, family, key, &[]),
                     ChangeKind::DeleteRange { start, end } => {
                         batch.add(Write::DeleteRange, family, start, end)
-                    }
-                    ChangeKind::Ingested => {
-                        return Err(Code::Incomplete.with(format!(
-                            "number {} is an ingest or a batch above half of the memory budget, which the log does not have; read \
-                             column family `{}` whole, and go on from the next number",
-                            change.seqno, change.keyspace
-                        )));
                     }
                     _ => {}
                 }

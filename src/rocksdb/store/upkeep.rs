@@ -56,9 +56,14 @@ impl Store {
         if is_done { Ok(()) } else { Err(Code::TimedOut.with("compactions are still running")) }
     }
 
-    /// Waits for the running compactions, and begins no more.
-    pub fn stop_compaction(&self) -> Result<()> {
-        Ok(self.db.pause_compaction()?)
+    /// Prepares the end of a program that may not close the store. Flushes the writes that have no log, and begins no more compactions.
+    pub fn stop_background_work(&self, waits: bool) -> Result<()> {
+        let families = Vec::from_iter(self.families().values().cloned());
+        families.iter().try_for_each(|family| family.keyspace.set_compaction_paused(true))?;
+        if self.has_unlogged.load(std::sync::atomic::Ordering::Relaxed) {
+            self.db.flush()?;
+        }
+        Ok(if waits { self.db.pause_compaction() } else { Ok(()) }?)
     }
 
     /// Stops the removal of files, or undoes one such call. Returns whether files are still kept.
@@ -85,6 +90,7 @@ impl Store {
             return Err(Code::NotSupported
                 .with(format!("`{name}` cannot change while the store is open; open it again")));
         }
+        let _one = lock(&self.definitions);
         family.change_options(|options| {
             changes.iter().try_for_each(|(name, value)| options.set_checked(name.trim(), value.trim()))
         })?;

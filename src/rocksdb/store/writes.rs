@@ -7,6 +7,7 @@ use crate::options::WriteOptions;
 use crate::statistics::Timed;
 use crate::status::{Code, Result, Status};
 use esker::{Durability, WriteBatch};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 impl Store {
@@ -62,6 +63,12 @@ impl Store {
     ) -> Result<()> {
         self.commit(options, (batch.count().into(), batch.data().len()), |engine| {
             let translated = self.translate(batch, options.ignore_missing_column_families)?;
+            let (len, limit) = (translated.byte_len(), self.db.max_batch_bytes());
+            if self.keeps_log && len > limit && translated.len() > 1 && !options.disable_wal {
+                return Err(Code::InvalidArgument.with(format!(
+                    "a batch of {len} bytes would pass the log by, whose readers would miss it; split it at {limit}, or raise `write_buffer_size`"
+                )));
+            }
             write(&translated, engine)?;
             Ok(if translated.is_empty() && options.sync { self.db.sync() } else { Ok(()) }?)
         })
@@ -105,6 +112,9 @@ impl Store {
         }
         let engine =
             esker::WriteOptions::new(if options.sync { Durability::Synced } else { Durability::Buffered });
+        if options.disable_wal && !self.has_unlogged.load(Relaxed) {
+            self.has_unlogged.store(true, Relaxed);
+        }
         let began = self.options.statistics.as_ref().map(|statistics| (statistics, Instant::now()));
         write(engine.unlogged(options.disable_wal && !self.logs_all).no_stall(options.no_slowdown))?;
         began.into_iter().for_each(|(statistics, began)| statistics.count(Timed::Write, began, keys, bytes));

@@ -1,1 +1,325 @@
-//! x
+//! What the seeded comparison with RocksDB cannot show: threads, time, refusals, and directories of the other engine.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+
+use esker_migrate::{Engine, Export, Source};
+use esker_rocksdb::Write::{Delete, Merge, Put};
+use esker_rocksdb::*;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn options(text: &str) -> Options {
+    Options::default()
+        .with_text("create_if_missing=true; write_buffer_size=1M")
+        .unwrap()
+        .with_text(text)
+        .unwrap()
+}
+
+fn try_open(dir: &Path, text: &str) -> Result<Arc<Store>> {
+    let options = options(text);
+    Ok(Arc::new(Store::open(dir, &options, &[("default", &options)], Access::Write)?.0))
+}
+
+fn open(dir: &Path, text: &str) -> Arc<Store> {
+    try_open(dir, text).unwrap()
+}
+
+fn write(store: &Store, write: Write, key: &str, value: &str) {
+    store
+        .write_one(&WriteOptions::default(), write, store.default_family(), key.as_bytes(), value.as_bytes())
+        .unwrap();
+}
+
+/// All pairs, as `key=value` with spaces between them.
+fn pairs(store: &Store) -> String {
+    let (mut iter, mut all) = (store.iter(&ReadOptions::default(), store.default_family()), Vec::new());
+    iter.seek(None, true);
+    while iter.valid() {
+        all.push(format!("{}={}", iter.key().escape_ascii(), iter.value().escape_ascii()));
+        iter.step(true);
+    }
+    iter.status().unwrap();
+    all.join(" ")
+}
+
+fn names(dir: &Path) -> Vec<std::ffi::OsString> {
+    let mut names = Vec::from_iter(std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name()));
+    names.sort();
+    names
+}
+
+fn code<T>(result: Result<T>) -> Option<Code> {
+    result.err().map(|status| status.code)
+}
+
+#[test]
+fn a_store_goes_to_rocksdb_with_its_operands_and_comes_back_only_with_leave() {
+    let root = tempfile::tempdir().unwrap();
+    let (first, dir) = (root.path().join("first"), root.path().join("second"));
+    let store = open(&first, "merge_operator=stringappend");
+    [
+        (Put, "a", "1"),
+        (Merge, "a", "2"),
+        (Merge, "a", "3"),
+        (Merge, "b", ""),
+        (Put, "c", "4"),
+        (Put, "d", "5"),
+        (Delete, "d", ""),
+    ]
+    .into_iter()
+    .for_each(|(kind, key, value)| write(&store, kind, key, value));
+    let (reader, mut export) = (esker::Db::open_reader(&first).unwrap(), Export::new(Engine::RocksDb));
+    export.keep_operands(&reader).and_then(|()| export.add(&reader, &["default"])).unwrap();
+    export.write(&dir, &mut |_, _| ()).unwrap();
+
+    let before = names(&dir);
+    assert!(try_open(&dir, "").unwrap_err().message.contains("ESKER_TAKE_OVER=1"));
+    assert_eq!(code(Store::destroy(&dir, &options(""))), Some(Code::NotSupported));
+    assert_eq!(code(Store::repair(&dir, &options(""))), Some(Code::NotSupported));
+    assert_eq!(
+        code(try_open(&dir, "esker_take_over=true; error_if_exists=true")),
+        Some(Code::InvalidArgument)
+    );
+    assert_eq!(Store::list_families(&dir, &options("")).unwrap(), ["default"]);
+    let appends = options("merge_operator=stringappend");
+    assert_eq!(
+        pairs(&Store::open(&dir, &appends, &[("default", &appends)], Access::Read).unwrap().0),
+        "a=1,2,3 b= c=4"
+    );
+    assert_eq!(names(&dir), before);
+    assert!(try_open(&dir, "esker_take_over=true").unwrap_err().message.contains("merge operands"));
+    assert!(Source::recognizes(&dir));
+
+    let taken = open(&dir, "esker_take_over=yes; merge_operator={id=stringappend;delimiter=+}");
+    assert_eq!((pairs(&taken), taken.seqno()), ("a=1+2+3 b= c=4".to_owned(), store.seqno()));
+    assert!(Source::recognizes(dir.join("before-esker")));
+}
+
+#[test]
+fn options_are_checked_and_not_remembered() {
+    let dir = tempfile::tempdir().unwrap();
+    for refused in ["comparator=rocksdb.ReverseBytewiseComparator", "allow_2pc=true"] {
+        let status = try_open(dir.path(), refused).unwrap_err();
+        assert!(status.code == Code::NotSupported && status.message.contains(refused), "{status}");
+    }
+    for wrong in [
+        "no_such=1",
+        "write_buffer_size=big",
+        "compression=kFast",
+        "create_if_missing",
+        "a={b=1",
+        "merge_operator=mine",
+    ] {
+        assert_eq!(code(Options::default().with_text(wrong)), Some(Code::InvalidArgument), "{wrong}");
+    }
+    assert!(names(dir.path()).is_empty());
+    let nested = options(
+        " block_based_table_factory = { block_cache=2M; block_size=4k; };;compaction_options_fifo.max_table_files_size=1K",
+    );
+    assert_eq!(
+        (nested.block_cache.as_ref().unwrap().bytes(), nested.number("max_table_files_size")),
+        (2 << 20, Some(1024))
+    );
+
+    // A limit that an earlier run has set must not delete what a later one writes.
+    let store = open(dir.path(), "");
+    let fifo = [("compaction_style", "kCompactionStyleFIFO"), ("max_table_files_size", "1")];
+    store.set_options(store.default_family(), &fifo).unwrap();
+    write(&store, Put, "old", "");
+    store.wait_for_compaction(true, None).unwrap();
+    assert_eq!(pairs(&store), "");
+    drop(store);
+    assert_eq!(Store::latest_options(dir.path()).unwrap().1[0].1.number("compaction_style"), Some(2));
+    let store = open(dir.path(), "");
+    write(&store, Put, "new", "");
+    store.wait_for_compaction(true, None).unwrap();
+    assert_eq!(pairs(&store), "new=");
+}
+
+#[test]
+fn transactions_of_many_threads_lose_no_update() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    let patient = LockOptions { transaction_lock_timeout: None, ..LockOptions::default() };
+    let (locking, family) = (Arc::new(LockingStore::new(store.clone(), patient)), store.default_family());
+    let add = |mut txn: Transaction, keys: [String; 2]| {
+        for key in keys.iter().map(String::as_bytes) {
+            let old = txn.get_for_update(&ReadOptions::default(), family, key, false)?;
+            let old: u32 = old.map_or(0, |old| str::from_utf8(&old).unwrap().parse().unwrap());
+            txn.write(Put, family, key, (old + 1).to_string().as_bytes())?;
+        }
+        txn.commit()
+    };
+    std::thread::scope(|scope| {
+        for thread in 0..8 {
+            let (store, locking, add) = (&store, &locking, &add);
+            let options = TransactionOptions {
+                set_snapshot: thread & 2 == 0,
+                deadlock_detect: true,
+                ..Default::default()
+            };
+            // Both orders of keys occur, and shared locks become exclusive, so there are deadlocks.
+            let keys = move |kind| [thread & 1, !thread & 1].map(|key| format!("{kind}{key}"));
+            let attempt = move || match thread & 4 {
+                0 => {
+                    add(Transaction::optimistic(store, WriteOptions::default(), options), keys("optimistic"))
+                }
+                _ => add(Transaction::locking(locking, WriteOptions::default(), options), keys("locking")),
+            };
+            scope.spawn(move || {
+                for _ in 0..100 {
+                    while let Err(status) = attempt() {
+                        assert_eq!(status.code, Code::Busy, "{status}");
+                        std::thread::yield_now();
+                    }
+                }
+            });
+        }
+    });
+    assert_eq!(pairs(&store), "locking0=400 locking1=400 optimistic0=400 optimistic1=400");
+}
+
+#[test]
+fn a_conflict_is_found_after_a_compaction_and_in_a_batch_above_the_budget() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, value) = (open(dir.path(), "no_block_cache=true"), vec![7; 1 << 20]);
+    let family = store.default_family();
+    write(&store, Put, "\x03", "");
+    for has_conflict in [true, false] {
+        let mut txn = Transaction::optimistic(&store, WriteOptions::default(), TransactionOptions::default());
+        (0..6).for_each(|key| txn.write(Put, family, &[key], &value).unwrap());
+        let other = if has_conflict { "\x03" } else { "other" };
+        write(&store, Delete, other, "");
+        store.compact(family, None, None).unwrap();
+        assert_eq!(code(txn.commit()), has_conflict.then_some(Code::Busy));
+        assert_eq!(store.get(&ReadOptions::default(), family, &[5]).unwrap().is_none(), has_conflict);
+    }
+}
+
+#[test]
+fn locks_expire_and_have_a_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    let limits = LockOptions { default_lock_timeout: None, max_num_locks: Some(1), ..LockOptions::default() };
+    let (locking, family) = (Arc::new(LockingStore::new(store.clone(), limits)), store.default_family());
+    let brief = TransactionOptions { expiration: Some(Duration::from_millis(20)), ..Default::default() };
+    let mut txn = Transaction::locking(&locking, WriteOptions::default(), brief);
+    txn.write(Put, family, b"a", b"late").unwrap();
+    assert_eq!(code(txn.write(Put, family, b"b", b"")), Some(Code::Aborted));
+    locking.write_one(&WriteOptions::default(), Put, family, b"a", b"waited").unwrap();
+    assert_eq!((code(txn.commit()), pairs(&store)), (Some(Code::Expired), "a=waited".to_owned()));
+}
+
+#[test]
+fn only_a_compaction_removes_what_has_outlived_its_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    // The stamps are of 2020 and of 2088.
+    for (key, value) in [(b"new", &b"n\0\0\0\xe0"[..]), (b"old", b"o\0\0\0\x60"), (b"raw", b"r")] {
+        store.put(&WriteOptions::default(), store.default_family(), key, value).unwrap();
+    }
+    drop(store);
+    let (store, _) =
+        Store::open(dir.path(), &options(""), &[("default", &options(""))], Access::WriteWithTtl(&[3600]))
+            .unwrap();
+    let get = |key: &[u8]| store.get(&ReadOptions::default(), store.default_family(), key);
+    assert_eq!(get(b"old").unwrap().unwrap(), "o");
+    store.compact(store.default_family(), None, None).unwrap();
+    assert_eq!(
+        (get(b"old"), get(b"new"), code(get(b"raw"))),
+        (Ok(None), Ok(Some("n".into())), Some(Code::Corruption))
+    );
+}
+
+#[test]
+fn the_log_is_kept_only_if_the_options_ask_for_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let first_update = |text| {
+        let store = open(dir.path(), text);
+        write(&store, Put, "flushed", "");
+        store.flush(store.default_family()).unwrap();
+        write(&store, Put, "logged", "");
+        store.updates_since(0).unwrap().current().unwrap().0
+    };
+    assert_eq!([first_update("WAL_ttl_seconds=3600"), first_update("WAL_size_limit_MB=100")], [1, 1]);
+    // These marks say that the first two writes are of 1970.
+    std::fs::write(dir.path().join("LOG-TIMES"), "1 3\n").unwrap();
+    drop(open(dir.path(), "WAL_ttl_seconds=3600"));
+    assert_eq!(first_update("WAL_ttl_seconds=3600"), 3);
+    assert!(first_update("") > 6);
+}
+
+#[test]
+fn a_restore_replaces_a_store_and_a_damaged_backup_does_not() {
+    let root = tempfile::tempdir().unwrap();
+    let (dir, backups) =
+        (root.path().join("store"), Backups::open(&root.path().join("store/backups")).unwrap());
+    let store = open(&dir, "");
+    for key in ["a", "b", "c"] {
+        write(&store, Put, key, "");
+        backups.add(&store, key == "b").unwrap();
+    }
+    assert_eq!(code(backups.restore(None, &dir, &dir)), Some(Code::Io));
+    drop(store);
+    backups.purge(2).unwrap();
+    assert_eq!(Vec::from_iter(backups.list().iter().map(|info| info.id)), [2, 3]);
+    assert_eq!(code(backups.restore(Some(1), &dir, &dir)), Some(Code::NotFound));
+    backups.restore(Some(2), &dir, &dir).unwrap();
+    assert_eq!(pairs(&open(&dir, "")), "a= b=");
+
+    let mut folders = vec![dir.join("backups/esker-after-0")];
+    while let Some(folder) = folders.pop() {
+        for path in names(&folder).iter().map(|name| folder.join(name)) {
+            if path.is_dir() {
+                folders.push(path)
+            } else {
+                std::fs::write(path, "damage").unwrap_or_default()
+            }
+        }
+    }
+    assert!(backups.verify(3).is_err() && backups.restore(None, &dir, &dir).is_err());
+    assert_eq!(pairs(&open(&dir, "")), "a= b=");
+    Store::destroy(&dir, &options("")).unwrap();
+    assert_eq!(names(&dir), ["backups"]);
+}
+
+#[test]
+fn a_batch_with_any_byte_changed_is_written_whole_or_not_at_all() {
+    let mut in_memory = options("merge_operator=max");
+    in_memory.env = Some(MemoryEnv::default());
+    let (store, _) =
+        Store::open(Path::new("nowhere"), &in_memory, &[("default", &in_memory)], Access::Write).unwrap();
+    let mut batch = Batch::default();
+    [Put, Merge, Delete, Write::SingleDelete]
+        .into_iter()
+        .for_each(|kind| batch.add(kind, 0, b"key", b"value"));
+    let (whole, mut refused) = (batch.data(), 0);
+    let changed =
+        (0..whole.len() * 256).map(|n| [&whole[..n / 256], &[n as u8], &whole[n / 256 + 1..]].concat());
+    for bytes in changed.chain((0..whole.len()).map(|len| whole[..len].to_vec())) {
+        let (before, written) =
+            (store.seqno(), store.write(&WriteOptions::default(), &Batch::from_data(&bytes)));
+        assert_eq!(store.seqno() - before, if written.is_ok() { 4 } else { 0 }, "{bytes:?}");
+        refused += usize::from(written.is_err());
+    }
+    assert!(refused > 3000 && !Path::new("nowhere").exists(), "{refused}");
+}
+
+#[test]
+fn stores_with_one_cache_share_their_memory() {
+    let (root, shared) = (tempfile::tempdir().unwrap(), options("block_cache=6M"));
+    let open = |n: u32| {
+        Store::open(&root.path().join(n.to_string()), &shared, &[("default", &shared)], Access::Write)
+            .unwrap()
+            .0
+    };
+    let stores = Vec::from_iter((0..12).map(open));
+    for (n, store) in (0..240).flat_map(|n| stores.iter().map(move |store| (n, store))) {
+        write(store, Put, &n.to_string(), &"v".repeat(4000));
+    }
+    // Alone, none would have flushed yet.
+    stores.iter().for_each(|store| store.wait_for_compaction(false, None).unwrap());
+    assert!(shared.block_cache.unwrap().memtable_bytes() < 6 << 20);
+    assert!(stores.iter().all(|store| pairs(store).len() > 240 * 4000));
+}

@@ -263,8 +263,12 @@ impl Transaction {
             (None, Some(snapshot)) => {
                 // The lock on the families must not be held while the write waits.
                 let families = self.families_of_tracked()?;
-                let keyspace =
-                    |id: u32| families.iter().find(|family| family.id() == id).map(|family| &family.keyspace);
+                let keyspace = |id: u32| {
+                    families
+                        .binary_search_by_key(&id, |family| family.id())
+                        .map(|at| &families[at].keyspace)
+                        .ok()
+                };
                 let keys = self
                     .tracked
                     .iter()
