@@ -82,6 +82,13 @@ impl Builder {
         self
     }
 
+    /// Whether the store becomes read-only when somebody removes its log or its directory. If not, writes succeed until it needs a new
+    /// file, and are lost when it is closed. Default true.
+    pub fn stop_if_removed(mut self, yes: bool) -> Self {
+        self.settings.stop_if_removed = yes;
+        self
+    }
+
     /// Opens the store for reading only, and locks writers out. The log is replayed in memory, and nothing on disk changes. Several
     /// programs may do so at once. To read beside a writer, use [`open_reader`](Builder::open_reader). Default false.
     ///

@@ -20,7 +20,7 @@ pub(crate) fn step(core: &Core) -> Result<bool> {
 /// Does one piece of the work that writers may wait for: prepares the next log segment if necessary, and flushes
 /// memtables. Returns whether there was a flush.
 pub(super) fn flush_step(core: &Core) -> Result<bool> {
-    core.directory.watch(&core.committer);
+    core.directory.watch(&core.committer, core.settings.stop_if_removed);
     core.store.health.check_writable()?;
     core.share_memory(false);
     core.committer.rotate_early()?;

@@ -190,7 +190,7 @@ impl Directory {
 
     /// Checks the free disk space, the current log file and the directory lock, at most once per `LOOK_EVERY`. Called by
     /// background work.
-    pub(crate) fn watch(&self, committer: &Committer) {
+    pub(crate) fn watch(&self, committer: &Committer, stop_if_removed: bool) {
         let before = {
             let watch = &mut *std_lock(&self.last);
             let now = committer.store.env.monotonic();
@@ -201,8 +201,10 @@ impl Directory {
             watch.1
         };
         committer.look_for_space();
-        Directory::watch_log(committer);
-        self.watch_lock(committer, before);
+        if stop_if_removed {
+            Directory::watch_log(committer);
+        }
+        self.watch_lock(committer, before, stop_if_removed);
     }
 
     /// Makes the store read-only if the current log file was removed, because its records are lost when the process ends.
@@ -221,11 +223,12 @@ impl Directory {
         }
     }
 
-    fn watch_lock(&self, committer: &Committer, before: LockState) {
+    fn watch_lock(&self, committer: &Committer, before: LockState, stop_if_removed: bool) {
         let StoreContext { dir, versions, events, .. } = &*committer.store;
         let Some(found) = std_lock(&self.lock).as_ref().map(|lock| lock.check()) else { return };
         let found = match found {
             Ok(found) => found,
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !stop_if_removed => return,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // No files can be created in a removed directory. New data would be lost when its file is closed.
                 return committer.fail(&Error::io(dir, "find", error));

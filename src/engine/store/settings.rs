@@ -26,6 +26,7 @@ pub(crate) struct Settings {
     pub(crate) error_if_exists: bool,
     pub(crate) allow_other_files: bool,
     pub(crate) paused: Vec<String>,
+    pub(crate) stop_if_removed: bool,
     pub(crate) read_only: bool,
     /// Whether a store that is read-only takes no lock.
     pub(crate) is_reader: bool,
@@ -64,6 +65,7 @@ impl Default for Settings {
             error_if_exists: false,
             allow_other_files: false,
             paused: Vec::new(),
+            stop_if_removed: true,
             read_only: false,
             is_reader: false,
             is_in_memory: false,

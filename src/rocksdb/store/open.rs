@@ -161,7 +161,8 @@ impl Opening<'_> {
             Event::Writable => log(side_files::INFO, "the store accepts writes again"),
             _ => {}
         };
-        Ok(builder.listener(Arc::new(listener)).open(path)?)
+        // RocksDB does not notice a removal, and the tests of many programs drop their temporary directory too early.
+        Ok(builder.stop_if_removed(false).listener(Arc::new(listener)).open(path)?)
     }
 
     fn in_memory(&self, env: &MemoryEnv, builder: Builder) -> Result<Db> {
