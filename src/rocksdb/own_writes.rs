@@ -22,6 +22,12 @@ impl OwnWrites {
         self.batch.add(write, family, key, value);
     }
 
+    pub(crate) fn clear(&mut self) {
+        self.batch.clear();
+        self.offsets.clear();
+        (self.index, self.indexed) = Default::default();
+    }
+
     /// Undoes the writes since the batch's newest savepoint.
     pub(crate) fn roll_back(&mut self) -> Result<()> {
         let end = self.batch.savepoint().unwrap_or(usize::MAX);

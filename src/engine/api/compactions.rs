@@ -82,13 +82,14 @@ impl Keyspace {
 }
 
 impl Db {
-    /// Helps with the flushes and compactions that are due, until none is due or running. Returns `false` if `timeout` has passed
-    /// first. A compaction that this thread has begun is finished all the same.
+    /// Helps with the flushes and compactions that are due, until none is due or running. That includes those which otherwise wait for
+    /// a pause in the writes. Returns `false` if `timeout` has passed first. A compaction that this thread has begun is finished all the same.
     ///
     /// # Errors
     /// Those of [`step_background`](Db::step_background).
     pub fn wait_for_compaction(&self, timeout: Duration) -> Result<bool> {
         let (core, began) = (self.core(), Instant::now());
+        core.all_keyspaces().iter().for_each(|keyspace| keyspace.note_rest(core.store.env.monotonic()));
         let is_running = || {
             let all = core.all_keyspaces();
             all.iter().any(|one| std_try_lock(&one.compacting).is_none() || !one.sealed().is_empty())

@@ -119,7 +119,7 @@ struct Activity {
     filled_at: AtomicU64,
     /// The sequence number of the newest write that background work has seen.
     newest: AtomicU64,
-    /// When background work first saw that write.
+    /// When background work first saw that write. The greatest number stands for long ago.
     written_at: AtomicU64,
 }
 
@@ -315,6 +315,13 @@ impl KeyspaceState {
         self.activity.filled_at.store(now.as_millis() as u64 + 1, Ordering::Relaxed);
     }
 
+    /// Lets it count as quiet and not filling, until the next write.
+    pub(crate) fn note_rest(&self, now: Duration) {
+        self.note_writes(now);
+        self.activity.filled_at.store(0, Ordering::Relaxed);
+        self.activity.written_at.store(u64::MAX, Ordering::Relaxed);
+    }
+
     /// Checks for writes since the last check. Background work calls this from time to time.
     pub(crate) fn note_writes(&self, now: Duration) {
         let newest = {
@@ -334,6 +341,7 @@ impl KeyspaceState {
     pub(crate) fn quiet_for(&self, now: Duration) -> Duration {
         match self.activity.written_at.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
+            u64::MAX => Duration::MAX,
             at => Duration::from_millis((now.as_millis() as u64 + 1).saturating_sub(at)),
         }
     }

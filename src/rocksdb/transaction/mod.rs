@@ -19,7 +19,7 @@ use crate::status::{Code, Result, Status};
 use crate::store::Store;
 use esker::{Slice, Snapshot};
 use locks::{Key, Owner};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -54,8 +54,8 @@ pub struct Transaction {
     writes: Arc<Mutex<OwnWrites>>,
     /// In the order in which they were first tracked.
     tracked: Vec<Tracked>,
-    /// Whether the lock on each tracked key is exclusive.
-    is_exclusive: HashMap<Key, bool>,
+    /// Whether the lock on each tracked key is exclusive, by family.
+    is_exclusive: BTreeMap<u32, BTreeMap<Slice, bool>>,
     /// The number of tracked keys at each savepoint.
     savepoints: Vec<usize>,
     name: Vec<u8>,
@@ -84,7 +84,7 @@ impl Transaction {
             snapshot: options.set_snapshot.then(|| store.snapshot()),
             writes: Arc::default(),
             tracked: Vec::new(),
-            is_exclusive: HashMap::new(),
+            is_exclusive: BTreeMap::new(),
             savepoints: Vec::new(),
             name: Vec::new(),
             is_committed: false,
@@ -168,15 +168,16 @@ impl Transaction {
     }
 
     fn track(&mut self, family: &Family, key: &[u8], exclusive: bool) -> Result<()> {
+        let was_exclusive = self.is_exclusive.get(&family.id()).and_then(|keys| keys.get(key)).copied();
+        if was_exclusive >= Some(exclusive && self.locking.is_some()) {
+            return Ok(());
+        }
         let key: Key = (family.id(), key.into());
-        let was_exclusive = self.is_exclusive.get(&key).copied();
         let since = match &self.locking {
-            None if was_exclusive.is_some() => return Ok(()),
             None => {
                 let first = self.snapshot.get_or_insert_with(|| self.store.snapshot()).seqno();
                 if self.options.set_snapshot { first } else { self.store.seqno() }
             }
-            Some(_) if was_exclusive >= Some(exclusive) => return Ok(()),
             Some((store, owner)) => {
                 store.locks.acquire(owner, &key, exclusive)?;
                 let unchecked = self.snapshot.as_ref().filter(|_| was_exclusive.is_none());
@@ -194,7 +195,7 @@ impl Transaction {
             }
         };
         self.tracked.extend(was_exclusive.is_none().then(|| Tracked { key: key.clone(), since }));
-        self.is_exclusive.insert(key, exclusive);
+        self.is_exclusive.entry(key.0).or_default().insert(key.1, exclusive);
         Ok(())
     }
 
@@ -206,10 +207,9 @@ impl Transaction {
         if count == 0 {
             self.is_exclusive.clear();
         }
-        self.tracked
-            .drain(count..)
-            .filter(|_| count > 0)
-            .for_each(|tracked| _ = self.is_exclusive.remove(&tracked.key));
+        for Tracked { key: (family, key), .. } in self.tracked.drain(count..) {
+            self.is_exclusive.get_mut(&family).map(|keys| keys.remove(&key));
+        }
     }
 
     /// Sets a savepoint.
@@ -232,7 +232,7 @@ impl Transaction {
     }
 
     fn clear(&mut self) {
-        *lock(&self.writes) = OwnWrites::default();
+        lock(&self.writes).clear();
         self.savepoints.clear();
         self.untrack(0);
         self.snapshot.take_if(|_| !self.options.set_snapshot);
