@@ -20,6 +20,7 @@ mod callbacks;
 mod handles;
 mod iterators;
 mod named_options;
+#[cfg(not(feature = "symbols"))]
 pub mod older;
 mod opening;
 mod options;
