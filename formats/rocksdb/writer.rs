@@ -70,7 +70,7 @@ impl<'a> Writer<'a> {
         }
         if self.purpose == Purpose::Ingest {
             all.insert("rocksdb.external_sst_file.version".to_owned(), 2u32.to_le_bytes().into());
-all.insert("rocksdb.external_sst_file.global_seqno".to_owned(), 0u64.to_le_bytes().into());
+            all.insert("rocksdb.external_sst_file.global_seqno".to_owned(), 0u64.to_le_bytes().into());
         }
         BlockBuilder::of(all)
     }

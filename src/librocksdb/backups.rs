@@ -26,25 +26,39 @@ fn restore(
 }
 
 functions! {
-    fn rocksdb_backup_engine_options_create(dir: path) -> *mut rocksdb_backup_engine_options_t { give(BackupOptions { dir, sync: 1 }) }
+    fn rocksdb_backup_engine_options_create(dir: path) -> *mut rocksdb_backup_engine_options_t {
+        give(BackupOptions { dir, sync: 1 })
+    }
     fn rocksdb_backup_engine_options_destroy(_options: Box<rocksdb_backup_engine_options_t>) {}
     fn rocksdb_backup_engine_options_set_sync(options: &mut rocksdb_backup_engine_options_t, yes: u8) { options.sync = yes }
     fn rocksdb_backup_engine_options_get_sync(options: &rocksdb_backup_engine_options_t) -> u8 { options.sync }
-    fn rocksdb_restore_options_set_keep_log_files(options: &mut rocksdb_restore_options_t, yes: c_int) { options.keeps_logs = yes != 0 }
+    fn rocksdb_restore_options_set_keep_log_files(options: &mut rocksdb_restore_options_t, yes: c_int) {
+        options.keeps_logs = yes != 0
+    }
 
-    fn rocksdb_backup_engine_open(_options: ?&rocksdb_options_t, dir: path) -> *mut Engine, fails { Backups::open(&dir).map(give) }
-    fn rocksdb_backup_engine_open_opts(options: &rocksdb_backup_engine_options_t, env: ?&rocksdb_env_t) -> *mut Engine, fails {
+    fn rocksdb_backup_engine_open(_options: ?&rocksdb_options_t, dir: path) -> *mut Engine, fails {
+        Backups::open(&dir).map(give)
+    }
+    fn rocksdb_backup_engine_open_opts(
+        options: &rocksdb_backup_engine_options_t, env: ?&rocksdb_env_t
+    ) -> *mut Engine, fails {
         if env.is_some_and(Option::is_some) { Err(Status::refused("backups in a memory environment")) } else { Backups::open(&options.dir).map(give) }
     }
     fn rocksdb_backup_engine_close(_backups: Box<Engine>) {}
     fn rocksdb_backup_engine_create_new_backup(backups: &Engine, db: &rocksdb_t), fails { backups.add(db, false) }
-    fn rocksdb_backup_engine_create_new_backup_flush(backups: &Engine, db: &rocksdb_t, flush: u8), fails { backups.add(db, flush != 0) }
+    fn rocksdb_backup_engine_create_new_backup_flush(backups: &Engine, db: &rocksdb_t, flush: u8), fails {
+        backups.add(db, flush != 0)
+    }
     fn rocksdb_backup_engine_purge_old_backups(backups: &Engine, count: u32), fails { backups.purge(count as usize) }
     fn rocksdb_backup_engine_verify_backup(backups: &Engine, id: u32), fails { backups.verify(id) }
-    fn rocksdb_backup_engine_restore_db_from_latest_backup(backups: &Engine, to: path, logs: path, options: &rocksdb_restore_options_t), fails {
+    fn rocksdb_backup_engine_restore_db_from_latest_backup(
+        backups: &Engine, to: path, logs: path, options: &rocksdb_restore_options_t
+    ), fails {
         restore(backups, None, [&to, &logs], options)
     }
-    fn rocksdb_backup_engine_restore_db_from_backup(backups: &Engine, to: path, logs: path, options: &rocksdb_restore_options_t, id: u32), fails {
+    fn rocksdb_backup_engine_restore_db_from_backup(
+        backups: &Engine, to: path, logs: path, options: &rocksdb_restore_options_t, id: u32
+    ), fails {
         restore(backups, Some(id), [&to, &logs], options)
     }
 

@@ -12,7 +12,9 @@ create_and_destroy! { rocksdb_writebatch_t: rocksdb_writebatch_create, rocksdb_w
 
 functions! {
     fn rocksdb_writebatch_create_from(data: bytes) -> *mut rocksdb_writebatch_t { give(Batch::from_data(data)) }
-    fn rocksdb_writebatch_create_with_params(reserved: usize, limit: usize, _protection: usize, timestamp_len: usize) -> *mut rocksdb_writebatch_t {
+    fn rocksdb_writebatch_create_with_params(
+        reserved: usize, limit: usize, _protection: usize, timestamp_len: usize
+    ) -> *mut rocksdb_writebatch_t {
         let mut batch = Batch::with_capacity(reserved);
         if limit > 0 || timestamp_len > 0 {
             batch.refuse(Status::refused("batches with `max_bytes` or user timestamps"));
@@ -27,18 +29,40 @@ functions! {
     fn rocksdb_writebatch_rollback_to_save_point(batch: &mut rocksdb_writebatch_t), fails { batch.pop_savepoint(true) }
 
     fn rocksdb_writebatch_put(batch: &mut rocksdb_writebatch_t, key: bytes, value: bytes) { batch.add(Put, 0, key, value) }
-    fn rocksdb_writebatch_put_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes, value: bytes) { batch.add(Put, family.id(), key, value) }
-    fn rocksdb_writebatch_merge(batch: &mut rocksdb_writebatch_t, key: bytes, value: bytes) { batch.add(Merge, 0, key, value) }
-    fn rocksdb_writebatch_merge_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes, value: bytes) { batch.add(Merge, family.id(), key, value) }
+    fn rocksdb_writebatch_put_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes, value: bytes) {
+        batch.add(Put, family.id(), key, value)
+    }
+    fn rocksdb_writebatch_merge(batch: &mut rocksdb_writebatch_t, key: bytes, value: bytes) {
+        batch.add(Merge, 0, key, value)
+    }
+    fn rocksdb_writebatch_merge_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes, value: bytes) {
+        batch.add(Merge, family.id(), key, value)
+    }
     fn rocksdb_writebatch_delete(batch: &mut rocksdb_writebatch_t, key: bytes) { batch.add(Delete, 0, key, &[]) }
-    fn rocksdb_writebatch_delete_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes) { batch.add(Delete, family.id(), key, &[]) }
+    fn rocksdb_writebatch_delete_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes) {
+        batch.add(Delete, family.id(), key, &[])
+    }
     fn rocksdb_writebatch_singledelete(batch: &mut rocksdb_writebatch_t, key: bytes) { batch.add(SingleDelete, 0, key, &[]) }
-    fn rocksdb_writebatch_singledelete_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes) { batch.add(SingleDelete, family.id(), key, &[]) }
-    fn rocksdb_writebatch_delete_range(batch: &mut rocksdb_writebatch_t, start: bytes, end: bytes) { batch.add(DeleteRange, 0, start, end) }
-    fn rocksdb_writebatch_delete_range_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, start: bytes, end: bytes) { batch.add(DeleteRange, family.id(), start, end) }
+    fn rocksdb_writebatch_singledelete_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, key: bytes) {
+        batch.add(SingleDelete, family.id(), key, &[])
+    }
+    fn rocksdb_writebatch_delete_range(batch: &mut rocksdb_writebatch_t, start: bytes, end: bytes) {
+        batch.add(DeleteRange, 0, start, end)
+    }
+    fn rocksdb_writebatch_delete_range_cf(batch: &mut rocksdb_writebatch_t, family: &Cf, start: bytes, end: bytes) {
+        batch.add(DeleteRange, family.id(), start, end)
+    }
     fn rocksdb_writebatch_put_log_data(batch: &mut rocksdb_writebatch_t, data: bytes) { batch.add(LogData, 0, data, &[]) }
-    fn rocksdb_writebatch_put_cf_with_ts(batch: &mut rocksdb_writebatch_t, _family: &Cf, _key: bytes, _time: bytes, _value: bytes) { batch.refuse(Status::refused("user timestamps")) }
-    fn rocksdb_writebatch_delete_cf_with_ts(batch: &mut rocksdb_writebatch_t, _family: &Cf, _key: bytes, _time: bytes) { batch.refuse(Status::refused("user timestamps")) }
+    fn rocksdb_writebatch_put_cf_with_ts(
+        batch: &mut rocksdb_writebatch_t, _family: &Cf, _key: bytes, _time: bytes, _value: bytes
+    ) {
+        batch.refuse(Status::refused("user timestamps"))
+    }
+    fn rocksdb_writebatch_delete_cf_with_ts(batch: &mut rocksdb_writebatch_t, _family: &Cf, _key: bytes, _time: bytes) {
+        batch.refuse(Status::refused("user timestamps"))
+    }
 
-    fn rocksdb_writebatch_wi_data(batch: &rocksdb_writebatch_wi_t, len: out usize) -> *const c_char { len.lend(batch.get().map_or(&[], Batch::data)) }
+    fn rocksdb_writebatch_wi_data(batch: &rocksdb_writebatch_wi_t, len: out usize) -> *const c_char {
+        len.lend(batch.get().map_or(&[], Batch::data))
+    }
 }

@@ -79,20 +79,36 @@ macro_rules! function {
             let $p = unsafe { use $crate::boundary::*; $value };
         ] ($($rest)*) }
     };
-    ($h:tt $c:tt $v:tt ($p:ident: &mut $t:ty $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *mut $t) $p => exclusive($p)? } };
-    ($h:tt $c:tt $v:tt ($p:ident: &$t:ty $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => borrowed($p).ok_or_else(is_null)? } };
-    ($h:tt $c:tt $v:tt ($p:ident: ?&$t:ty $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => borrowed($p) } };
-    ($h:tt $c:tt $v:tt ($p:ident: Clone<$t:ty> $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => borrowed($p).ok_or_else(is_null)?.clone() } };
-    ($h:tt $c:tt $v:tt ($p:ident: Box<$t:ty> $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => taken($p) } };
+    ($h:tt $c:tt $v:tt ($p:ident: &mut $t:ty $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *mut $t) $p => exclusive($p)? }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: &$t:ty $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => borrowed($p).ok_or_else(is_null)? }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: ?&$t:ty $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => borrowed($p) }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: Clone<$t:ty> $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => borrowed($p).ok_or_else(is_null)?.clone() }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: Box<$t:ty> $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => taken($p) }
+    };
     ($h:tt $c:tt $v:tt ($p:ident: bytes $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char, len: usize) $p => array($p.cast::<u8>(), len) }
     };
     ($h:tt $c:tt $v:tt ($p:ident: ?bytes $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char, len: usize) $p => (!$p.is_null()).then_some(array($p.cast::<u8>(), len)) }
     };
-    ($h:tt $c:tt $v:tt ($p:ident: text $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char) $p => text($p) } };
-    ($h:tt $c:tt $v:tt ($p:ident: path $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char) $p => path($p) } };
-    ($h:tt $c:tt $v:tt ($p:ident: out $t:ty $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *mut $t) $p => Out::new($p, 1) } };
+    ($h:tt $c:tt $v:tt ($p:ident: text $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char) $p => text($p) }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: path $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char) $p => path($p) }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: out $t:ty $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *mut $t) $p => Out::new($p, 1) }
+    };
     ($h:tt $c:tt $v:tt ($p:ident: [out $t:ty; $n:ident] $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *mut $t) $p => Out::new($p, length($n)) }
     };
@@ -111,7 +127,9 @@ macro_rules! function {
     ($h:tt $c:tt $v:tt ($p:ident: [&$t:ty; $n:ident] $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const *const $t) $p => all_borrowed($p, length($n))? }
     };
-    ($h:tt $c:tt $v:tt ($p:ident: [$t:ty; $n:ident] $(, $($r:tt)*)?)) => { function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => array($p, length($n)) } };
+    ($h:tt $c:tt $v:tt ($p:ident: [$t:ty; $n:ident] $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => array($p, length($n)) }
+    };
     ($h:tt [$($c:tt)*] $v:tt ($p:ident: $t:ty $(, $($r:tt)*)?)) => { function! { $h [$($c)* $p: $t,] $v ($($($r)*)?) } };
 }
 

@@ -24,10 +24,18 @@ functions! {
     fn rocksdb_readoptions_set_snapshot(options: &mut rocksdb_readoptions_t, snapshot: ?&rocksdb_snapshot_t) {
         options.set_snapshot(snapshot.and_then(|snapshot| snapshot.get()))
     }
-    fn rocksdb_readoptions_set_iterate_lower_bound(options: &mut rocksdb_readoptions_t, key: ?bytes) { options.lower_bound = key.map(Into::into) }
-    fn rocksdb_readoptions_set_iterate_upper_bound(options: &mut rocksdb_readoptions_t, key: ?bytes) { options.upper_bound = key.map(Into::into) }
-    fn rocksdb_readoptions_set_timestamp(options: &mut rocksdb_readoptions_t, time: ?bytes) { options.has_timestamp = time.is_some() }
-    fn rocksdb_readoptions_set_iter_start_ts(options: &mut rocksdb_readoptions_t, time: ?bytes) { options.has_timestamp |= time.is_some() }
+    fn rocksdb_readoptions_set_iterate_lower_bound(options: &mut rocksdb_readoptions_t, key: ?bytes) {
+        options.lower_bound = key.map(Into::into)
+    }
+    fn rocksdb_readoptions_set_iterate_upper_bound(options: &mut rocksdb_readoptions_t, key: ?bytes) {
+        options.upper_bound = key.map(Into::into)
+    }
+    fn rocksdb_readoptions_set_timestamp(options: &mut rocksdb_readoptions_t, time: ?bytes) {
+        options.has_timestamp = time.is_some()
+    }
+    fn rocksdb_readoptions_set_iter_start_ts(options: &mut rocksdb_readoptions_t, time: ?bytes) {
+        options.has_timestamp |= time.is_some()
+    }
 }
 
 setters! {

@@ -262,31 +262,47 @@ fn walk(batch: &Batch, each: impl Fn(Write, u32, (Bytes, usize), (Bytes, usize))
 }
 
 functions! {
-    fn rocksdb_mergeoperator_create(state: State, destroy: Destroy, full: FullMerge, partial: PartialMerge, free: OnKey, _name: Name) -> *mut rocksdb_mergeoperator_t {
+    fn rocksdb_mergeoperator_create(
+        state: State, destroy: Destroy, full: FullMerge, partial: PartialMerge, free: OnKey, _name: Name
+    ) -> *mut rocksdb_mergeoperator_t {
         give(Arc::new(Operator { state: Owned(state, destroy), full, partial, free }) as Arc<dyn MergeOperator>)
     }
     fn rocksdb_mergeoperator_destroy(_operator: Box<rocksdb_mergeoperator_t>) {}
 
-    fn rocksdb_compactionfilter_create(state: State, destroy: Destroy, decide: Decide, _name: Name) -> *mut rocksdb_compactionfilter_t {
+    fn rocksdb_compactionfilter_create(
+        state: State, destroy: Destroy, decide: Decide, _name: Name
+    ) -> *mut rocksdb_compactionfilter_t {
         give(Arc::new(Filter(Owned(state, destroy), decide)))
     }
     fn rocksdb_compactionfilter_destroy(_filter: Box<rocksdb_compactionfilter_t>) {}
-    fn rocksdb_compactionfilterfactory_create(state: State, destroy: Destroy, make: MakeFilter, _name: Name) -> *mut rocksdb_compactionfilterfactory_t {
+    fn rocksdb_compactionfilterfactory_create(
+        state: State, destroy: Destroy, make: MakeFilter, _name: Name
+    ) -> *mut rocksdb_compactionfilterfactory_t {
         give(Arc::new(Factory(Owned(state, destroy), make)) as Arc<dyn CompactionFilter>)
     }
     fn rocksdb_compactionfilterfactory_destroy(_factory: Box<rocksdb_compactionfilterfactory_t>) {}
-    fn rocksdb_compactionfiltercontext_is_full_compaction(context: &rocksdb_compactionfiltercontext_t) -> u8 { context.is_full.into() }
-    fn rocksdb_compactionfiltercontext_is_manual_compaction(context: &rocksdb_compactionfiltercontext_t) -> u8 { context.is_manual.into() }
+    fn rocksdb_compactionfiltercontext_is_full_compaction(context: &rocksdb_compactionfiltercontext_t) -> u8 {
+        context.is_full.into()
+    }
+    fn rocksdb_compactionfiltercontext_is_manual_compaction(context: &rocksdb_compactionfiltercontext_t) -> u8 {
+        context.is_manual.into()
+    }
 
-    fn rocksdb_comparator_create(state: State, destroy: Destroy, _compare: Compare, name: Name) -> *mut rocksdb_comparator_t {
+    fn rocksdb_comparator_create(
+        state: State, destroy: Destroy, _compare: Compare, name: Name
+    ) -> *mut rocksdb_comparator_t {
         comparator(Owned(state, destroy), name, "")
     }
-    fn rocksdb_comparator_with_ts_create(state: State, destroy: Destroy, _keys: Compare, _times: Compare, _without: CompareWithout, name: Name, _len: usize) -> *mut rocksdb_comparator_t {
+    fn rocksdb_comparator_with_ts_create(
+        state: State, destroy: Destroy, _keys: Compare, _times: Compare, _without: CompareWithout, name: Name, _len: usize
+    ) -> *mut rocksdb_comparator_t {
         comparator(Owned(state, destroy), name, " with user timestamps")
     }
     fn rocksdb_comparator_destroy(_comparator: Box<rocksdb_comparator_t>) {}
 
-    fn rocksdb_slicetransform_create(state: State, destroy: Destroy, transform: Transform, has_prefix: Test, _name: Name) -> *mut rocksdb_slicetransform_t {
+    fn rocksdb_slicetransform_create(
+        state: State, destroy: Destroy, transform: Transform, has_prefix: Test, _name: Name
+    ) -> *mut rocksdb_slicetransform_t {
         prefix(state, destroy, transform, has_prefix)
     }
     fn rocksdb_slicetransform_create_fixed_prefix(len: usize) -> *mut rocksdb_slicetransform_t { give(Prefix::Fixed(len)) }
@@ -308,7 +324,9 @@ functions! {
             }
         })
     }
-    fn rocksdb_writebatch_iterate_cf(batch: &rocksdb_writebatch_t, state: State, put: OnPairIn, delete: OnKeyIn, merge: OnPairIn) {
+    fn rocksdb_writebatch_iterate_cf(
+        batch: &rocksdb_writebatch_t, state: State, put: OnPairIn, delete: OnKeyIn, merge: OnPairIn
+    ) {
         // SAFETY: As above.
         walk(batch, |write, family, key, value| unsafe {
             match write {

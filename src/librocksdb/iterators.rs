@@ -16,12 +16,20 @@ fn seek(iter: &mut esker_rocksdb::Iter, key: &[u8], forward: bool) {
 }
 
 functions! {
-    fn rocksdb_create_iterator(db: &rocksdb_t, options: &rocksdb_readoptions_t) -> *mut rocksdb_iterator_t { give(db.iter(options, db.default_family())) }
-    fn rocksdb_create_iterator_cf(db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf) -> *mut rocksdb_iterator_t { give(db.iter(options, family)) }
-    fn rocksdb_transactiondb_create_iterator(db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t) -> *mut rocksdb_iterator_t {
+    fn rocksdb_create_iterator(db: &rocksdb_t, options: &rocksdb_readoptions_t) -> *mut rocksdb_iterator_t {
+        give(db.iter(options, db.default_family()))
+    }
+    fn rocksdb_create_iterator_cf(db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf) -> *mut rocksdb_iterator_t {
+        give(db.iter(options, family))
+    }
+    fn rocksdb_transactiondb_create_iterator(
+        db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t
+    ) -> *mut rocksdb_iterator_t {
         give(db.store.iter(options, db.store.default_family()))
     }
-    fn rocksdb_transactiondb_create_iterator_cf(db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, family: &Cf) -> *mut rocksdb_iterator_t {
+    fn rocksdb_transactiondb_create_iterator_cf(
+        db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, family: &Cf
+    ) -> *mut rocksdb_iterator_t {
         give(db.store.iter(options, family))
     }
     fn rocksdb_iter_destroy(_iter: Box<rocksdb_iterator_t>) {}
@@ -39,7 +47,11 @@ functions! {
     fn rocksdb_iter_timestamp(_iter: &rocksdb_iterator_t, len: out usize) -> *const c_char { len.lend(&[]) }
     fn rocksdb_iter_get_error(iter: &rocksdb_iterator_t), fails { iter.status() }
 
-    fn rocksdb_get_updates_since(db: &rocksdb_t, seqno: u64, _options: ?&rocksdb_wal_readoptions_t) -> *mut rocksdb_wal_iterator_t, fails { db.updates_since(seqno).map(give) }
+    fn rocksdb_get_updates_since(
+        db: &rocksdb_t, seqno: u64, _options: ?&rocksdb_wal_readoptions_t
+    ) -> *mut rocksdb_wal_iterator_t, fails {
+        db.updates_since(seqno).map(give)
+    }
     fn rocksdb_wal_iter_destroy(_updates: Box<rocksdb_wal_iterator_t>) {}
     fn rocksdb_wal_iter_next(updates: &mut rocksdb_wal_iterator_t) { updates.advance() }
     fn rocksdb_wal_iter_valid(updates: &rocksdb_wal_iterator_t) -> u8 { updates.current().is_some().into() }

@@ -6,7 +6,9 @@ use crate::reports::ticker_count;
 use std::ffi::c_void;
 
 functions! {
-    fn slicetransform_create_10(state: *mut c_void, destroy: Destroy, transform: Transform, has_prefix: Test, _in_range: Test, _name: Name) -> *mut rocksdb_slicetransform_t {
+    fn slicetransform_create_10(
+        state: *mut c_void, destroy: Destroy, transform: Transform, has_prefix: Test, _in_range: Test, _name: Name
+    ) -> *mut rocksdb_slicetransform_t {
         prefix(state, destroy, transform, has_prefix)
     }
     fn enable_file_deletions_8(db: &rocksdb_t, force: u8), fails {

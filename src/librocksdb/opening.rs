@@ -40,49 +40,63 @@ fn copies<'a>(names: impl Iterator<Item = &'a String>) -> *mut *mut c_char {
 }
 
 functions! {
-    fn rocksdb_open(options: &rocksdb_options_t, dir: path) -> *mut rocksdb_t, fails { Ok(give(open(&dir, options, Access::Write)?.into())) }
+    fn rocksdb_open(options: &rocksdb_options_t, dir: path) -> *mut rocksdb_t, fails {
+        Ok(give(open(&dir, options, Access::Write)?.into()))
+    }
     fn rocksdb_open_with_ttl(options: &rocksdb_options_t, dir: path, ttl: c_int) -> *mut rocksdb_t, fails {
         Ok(give(open(&dir, options, Access::WriteWithTtl(&[seconds(ttl)]))?.into()))
     }
     fn rocksdb_open_for_read_only(options: &rocksdb_options_t, dir: path, needs_no_log: u8) -> *mut rocksdb_t, fails {
         Ok(give(open(&dir, options, reading(needs_no_log))?.into()))
     }
-    fn rocksdb_open_as_secondary(options: &rocksdb_options_t, dir: path, _own_dir: path) -> *mut rocksdb_t, fails { Ok(give(open(&dir, options, Access::Read)?.into())) }
-    fn rocksdb_optimistictransactiondb_open(options: &rocksdb_options_t, dir: path) -> *mut rocksdb_optimistictransactiondb_t, fails {
+    fn rocksdb_open_as_secondary(options: &rocksdb_options_t, dir: path, _own_dir: path) -> *mut rocksdb_t, fails {
+        Ok(give(open(&dir, options, Access::Read)?.into()))
+    }
+    fn rocksdb_optimistictransactiondb_open(
+        options: &rocksdb_options_t, dir: path
+    ) -> *mut rocksdb_optimistictransactiondb_t, fails {
         Ok(give(open(&dir, options, Access::Write)?.into()))
     }
-    fn rocksdb_transactiondb_open(options: &rocksdb_options_t, locks: &rocksdb_transactiondb_options_t, dir: path) -> *mut rocksdb_transactiondb_t, fails {
+    fn rocksdb_transactiondb_open(
+        options: &rocksdb_options_t, locks: &rocksdb_transactiondb_options_t, dir: path
+    ) -> *mut rocksdb_transactiondb_t, fails {
         Ok(give(Locking::new(open(&dir, options, Access::Write)?, *locks)))
     }
 
     fn rocksdb_open_column_families(
-        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n], handles: [out *mut Cf; n]
+        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
+        handles: [out *mut Cf; n]
     ) -> *mut rocksdb_t, fails {
         Ok(give(open_families(&dir, options, (names, all, handles), Access::Write)?.into()))
     }
     fn rocksdb_open_column_families_with_ttl(
-        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n], handles: [out *mut Cf; n], ttls: [c_int; n]
+        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
+        handles: [out *mut Cf; n], ttls: [c_int; n]
     ) -> *mut rocksdb_t, fails {
         let ttls = Vec::from_iter(ttls.iter().copied().map(seconds));
         Ok(give(open_families(&dir, options, (names, all, handles), Access::WriteWithTtl(&ttls))?.into()))
     }
     fn rocksdb_open_for_read_only_column_families(
-        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n], handles: [out *mut Cf; n], needs_no_log: u8
+        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
+        handles: [out *mut Cf; n], needs_no_log: u8
     ) -> *mut rocksdb_t, fails {
         Ok(give(open_families(&dir, options, (names, all, handles), reading(needs_no_log))?.into()))
     }
     fn rocksdb_open_as_secondary_column_families(
-        options: &rocksdb_options_t, dir: path, _own_dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n], handles: [out *mut Cf; n]
+        options: &rocksdb_options_t, dir: path, _own_dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
+        handles: [out *mut Cf; n]
     ) -> *mut rocksdb_t, fails {
         Ok(give(open_families(&dir, options, (names, all, handles), Access::Read)?.into()))
     }
     fn rocksdb_optimistictransactiondb_open_column_families(
-        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n], handles: [out *mut Cf; n]
+        options: &rocksdb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n],
+        handles: [out *mut Cf; n]
     ) -> *mut rocksdb_optimistictransactiondb_t, fails {
         Ok(give(open_families(&dir, options, (names, all, handles), Access::Write)?.into()))
     }
     fn rocksdb_transactiondb_open_column_families(
-        options: &rocksdb_options_t, locks: &rocksdb_transactiondb_options_t, dir: path, n: c_int, names: [text; n], all: [&rocksdb_options_t; n], handles: [out *mut Cf; n]
+        options: &rocksdb_options_t, locks: &rocksdb_transactiondb_options_t, dir: path, n: c_int, names: [text; n],
+        all: [&rocksdb_options_t; n], handles: [out *mut Cf; n]
     ) -> *mut rocksdb_transactiondb_t, fails {
         Ok(give(Locking::new(open_families(&dir, options, (names, all, handles), Access::Write)?, *locks)))
     }
@@ -91,8 +105,12 @@ functions! {
     fn rocksdb_transactiondb_close(db: Box<rocksdb_transactiondb_t>) { db.iter().for_each(|db| db.store.close()) }
     fn rocksdb_transactiondb_get_base_db(db: &rocksdb_transactiondb_t) -> *mut rocksdb_t { give(db.store.clone()) }
     fn rocksdb_transactiondb_close_base_db(_db: Box<rocksdb_t>) {}
-    fn rocksdb_optimistictransactiondb_close(db: Box<rocksdb_optimistictransactiondb_t>) { db.iter().for_each(|db| db.close()) }
-    fn rocksdb_optimistictransactiondb_get_base_db(db: &rocksdb_optimistictransactiondb_t) -> *mut rocksdb_t { give(Arc::clone(db)) }
+    fn rocksdb_optimistictransactiondb_close(db: Box<rocksdb_optimistictransactiondb_t>) {
+        db.iter().for_each(|db| db.close())
+    }
+    fn rocksdb_optimistictransactiondb_get_base_db(db: &rocksdb_optimistictransactiondb_t) -> *mut rocksdb_t {
+        give(Arc::clone(db))
+    }
     fn rocksdb_optimistictransactiondb_close_base_db(_db: Box<rocksdb_t>) {}
     fn rocksdb_try_catch_up_with_primary(db: &rocksdb_t), fails { db.catch_up() }
 
@@ -104,7 +122,8 @@ functions! {
         Ok(copies(names?.iter()))
     }
     fn rocksdb_load_latest_options(
-        dir: path, _env: ?&rocksdb_env_t, _skips_unknown: bool, cache: ?&rocksdb_cache_t, options: out *mut rocksdb_options_t, count: out usize,
+        dir: path, _env: ?&rocksdb_env_t, _skips_unknown: bool, cache: ?&rocksdb_cache_t,
+        options: out *mut rocksdb_options_t, count: out usize,
         names: out *mut *mut c_char, all: out *mut *mut rocksdb_options_t
     ), fails {
         let (store, mut families) = Store::latest_options(&dir)?;
@@ -116,16 +135,24 @@ functions! {
         Ok(())
     }
 
-    fn rocksdb_create_column_family(db: &rocksdb_t, options: &rocksdb_options_t, name: text) -> *mut Cf, fails { db.create_family(&name, options, 0).map(give) }
-    fn rocksdb_create_column_family_with_ttl(db: &rocksdb_t, options: &rocksdb_options_t, name: text, ttl: c_int) -> *mut Cf, fails {
+    fn rocksdb_create_column_family(db: &rocksdb_t, options: &rocksdb_options_t, name: text) -> *mut Cf, fails {
+        db.create_family(&name, options, 0).map(give)
+    }
+    fn rocksdb_create_column_family_with_ttl(
+        db: &rocksdb_t, options: &rocksdb_options_t, name: text, ttl: c_int
+    ) -> *mut Cf, fails {
         db.create_family(&name, options, seconds(ttl)).map(give)
     }
-    fn rocksdb_transactiondb_create_column_family(db: &rocksdb_transactiondb_t, options: &rocksdb_options_t, name: text) -> *mut Cf, fails {
+    fn rocksdb_transactiondb_create_column_family(
+        db: &rocksdb_transactiondb_t, options: &rocksdb_options_t, name: text
+    ) -> *mut Cf, fails {
         db.store.create_family(&name, options, 0).map(give)
     }
     fn rocksdb_drop_column_family(db: &rocksdb_t, family: &Cf), fails { db.drop_family(family) }
     fn rocksdb_get_default_column_family_handle(db: &rocksdb_t) -> *mut Cf { give(db.default_family().clone()) }
     fn rocksdb_column_family_handle_destroy(_family: Box<Cf>) {}
     fn rocksdb_column_family_handle_get_id(family: &Cf) -> u32 { family.id() }
-    fn rocksdb_column_family_handle_get_name(family: &Cf, len: out usize) -> *mut c_char { len.copy(Some(family.name().as_bytes())) }
+    fn rocksdb_column_family_handle_get_name(family: &Cf, len: out usize) -> *mut c_char {
+        len.copy(Some(family.name().as_bytes()))
+    }
 }

@@ -47,14 +47,22 @@ fn size_memtables(options: &mut Options, bytes: u64) {
 
 functions! {
     fn rocksdb_options_create_copy(options: &rocksdb_options_t) -> *mut rocksdb_options_t { give(options.clone()) }
-    fn rocksdb_get_options_from_string(base: Clone<rocksdb_options_t>, changes: text, changed: &mut rocksdb_options_t), fails {
+    fn rocksdb_get_options_from_string(
+        base: Clone<rocksdb_options_t>, changes: text, changed: &mut rocksdb_options_t
+    ), fails {
         base.with_text(&changes).map(|new| *changed = new)
     }
     fn rocksdb_options_get_use_fsync(options: &rocksdb_options_t) -> c_int { options.flag("use_fsync").into() }
-    fn rocksdb_options_get_write_dbid_to_manifest(options: &rocksdb_options_t) -> u8 { options.flag("write_dbid_to_manifest").into() }
-    fn rocksdb_options_get_track_and_verify_wals_in_manifest(options: &rocksdb_options_t) -> u8 { options.flag("track_and_verify_wals_in_manifest").into() }
+    fn rocksdb_options_get_write_dbid_to_manifest(options: &rocksdb_options_t) -> u8 {
+        options.flag("write_dbid_to_manifest").into()
+    }
+    fn rocksdb_options_get_track_and_verify_wals_in_manifest(options: &rocksdb_options_t) -> u8 {
+        options.flag("track_and_verify_wals_in_manifest").into()
+    }
 
-    fn rocksdb_options_increase_parallelism(options: &mut rocksdb_options_t, threads: c_int) { options.set("max_background_jobs", threads) }
+    fn rocksdb_options_increase_parallelism(options: &mut rocksdb_options_t, threads: c_int) {
+        options.set("max_background_jobs", threads)
+    }
     fn rocksdb_options_optimize_level_style_compaction(options: &mut rocksdb_options_t, bytes: u64) {
         size_memtables(options, bytes);
         options.set("compaction_style", rocksdb_level_compaction)
@@ -71,65 +79,128 @@ functions! {
         options.set("max_write_buffer_number", 6)
     }
 
-    fn rocksdb_options_set_merge_operator(options: &mut rocksdb_options_t, operator: Box<rocksdb_mergeoperator_t>) { options.merge_operator = operator.map(|one| *one) }
-    fn rocksdb_options_set_uint64add_merge_operator(options: &mut rocksdb_options_t) { _ = options.set_checked("merge_operator", "uint64add") }
-    fn rocksdb_options_set_prefix_extractor(options: &mut rocksdb_options_t, prefix: Box<rocksdb_slicetransform_t>) { options.set_prefix(prefix.map(|one| *one)) }
-    fn rocksdb_options_set_comparator(options: &mut rocksdb_options_t, comparator: &rocksdb_comparator_t) { options.set("comparator", &comparator.name) }
+    fn rocksdb_options_set_merge_operator(options: &mut rocksdb_options_t, operator: Box<rocksdb_mergeoperator_t>) {
+        options.merge_operator = operator.map(|one| *one)
+    }
+    fn rocksdb_options_set_uint64add_merge_operator(options: &mut rocksdb_options_t) {
+        _ = options.set_checked("merge_operator", "uint64add")
+    }
+    fn rocksdb_options_set_prefix_extractor(options: &mut rocksdb_options_t, prefix: Box<rocksdb_slicetransform_t>) {
+        options.set_prefix(prefix.map(|one| *one))
+    }
+    fn rocksdb_options_set_comparator(options: &mut rocksdb_options_t, comparator: &rocksdb_comparator_t) {
+        options.set("comparator", &comparator.name)
+    }
     fn rocksdb_options_set_compaction_filter(options: &mut rocksdb_options_t, filter: ?&rocksdb_compactionfilter_t) {
         options.compaction_filter = filter.map(|filter| filter.clone() as _)
     }
-    fn rocksdb_options_set_compaction_filter_factory(options: &mut rocksdb_options_t, factory: Box<rocksdb_compactionfilterfactory_t>) {
+    fn rocksdb_options_set_compaction_filter_factory(
+        options: &mut rocksdb_options_t, factory: Box<rocksdb_compactionfilterfactory_t>
+    ) {
         options.compaction_filter_factory = factory.map(|one| *one)
     }
-    fn rocksdb_options_set_env(options: &mut rocksdb_options_t, env: ?&rocksdb_env_t) { options.env = env.cloned().flatten() }
-    fn rocksdb_options_set_info_log(options: &mut rocksdb_options_t, logger: ?&rocksdb_logger_t) { options.info_log = logger.cloned().flatten() }
+    fn rocksdb_options_set_env(options: &mut rocksdb_options_t, env: ?&rocksdb_env_t) {
+        options.env = env.cloned().flatten()
+    }
+    fn rocksdb_options_set_info_log(options: &mut rocksdb_options_t, logger: ?&rocksdb_logger_t) {
+        options.info_log = logger.cloned().flatten()
+    }
     fn rocksdb_options_get_info_log(options: &rocksdb_options_t) -> *mut rocksdb_logger_t { give(options.info_log.clone()) }
     fn rocksdb_options_enable_statistics(options: &mut rocksdb_options_t) { options.statistics = Some(Default::default()) }
     fn rocksdb_options_set_write_buffer_manager(options: &mut rocksdb_options_t, quota: ?&rocksdb_write_buffer_manager_t) {
         options.write_buffer_manager = quota.cloned()
     }
 
-    fn rocksdb_options_set_block_based_table_factory(options: &mut rocksdb_options_t, group: &rocksdb_block_based_table_options_t) { options.include(group) }
-    fn rocksdb_options_set_fifo_compaction_options(options: &mut rocksdb_options_t, group: &rocksdb_fifo_compaction_options_t) { options.include(group) }
-    fn rocksdb_options_set_universal_compaction_options(options: &mut rocksdb_options_t, group: &rocksdb_universal_compaction_options_t) { options.include(group) }
-    fn rocksdb_block_based_options_set_block_cache(options: &mut rocksdb_block_based_table_options_t, cache: &rocksdb_cache_t) { options.block_cache = Some(cache.clone()) }
-    fn rocksdb_block_based_options_set_filter_policy(options: &mut rocksdb_block_based_table_options_t, bits: Box<rocksdb_filterpolicy_t>) {
+    fn rocksdb_options_set_block_based_table_factory(
+        options: &mut rocksdb_options_t, group: &rocksdb_block_based_table_options_t
+    ) {
+        options.include(group)
+    }
+    fn rocksdb_options_set_fifo_compaction_options(
+        options: &mut rocksdb_options_t, group: &rocksdb_fifo_compaction_options_t
+    ) {
+        options.include(group)
+    }
+    fn rocksdb_options_set_universal_compaction_options(
+        options: &mut rocksdb_options_t, group: &rocksdb_universal_compaction_options_t
+    ) {
+        options.include(group)
+    }
+    fn rocksdb_block_based_options_set_block_cache(
+        options: &mut rocksdb_block_based_table_options_t, cache: &rocksdb_cache_t
+    ) {
+        options.block_cache = Some(cache.clone())
+    }
+    fn rocksdb_block_based_options_set_filter_policy(
+        options: &mut rocksdb_block_based_table_options_t, bits: Box<rocksdb_filterpolicy_t>
+    ) {
         options.set("filter_policy", bits.map_or("nullptr".to_owned(), |bits| format!("bloomfilter:{bits}")))
     }
 
-    fn rocksdb_options_set_compression_per_level(options: &mut rocksdb_options_t, kinds: [c_int; count], count: usize) { options.set("compression_per_level", joined(kinds)) }
+    fn rocksdb_options_set_compression_per_level(options: &mut rocksdb_options_t, kinds: [c_int; count], count: usize) {
+        options.set("compression_per_level", joined(kinds))
+    }
     fn rocksdb_options_set_min_level_to_compress(options: &mut rocksdb_options_t, first: c_int) {
         let kind = options.number("compression").unwrap_or(rocksdb_lz4_compression.into());
         options.set("compression_per_level", joined((0..7).filter(|_| first >= 0).map(|level| if level < first { 0 } else { kind })))
     }
-    fn rocksdb_options_set_compression_options(options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int) {
+    fn rocksdb_options_set_compression_options(
+        options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int
+    ) {
         options.set("compression_opts", joined([window, level, strategy, dictionary]))
     }
-    fn rocksdb_options_set_bottommost_compression_options(options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int, is_on: u8) {
+    fn rocksdb_options_set_bottommost_compression_options(
+        options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int, is_on: u8
+    ) {
         options.set("bottommost_compression_opts", joined([window, level, strategy, dictionary].into_iter().filter(|_| is_on != 0)))
     }
     fn rocksdb_options_set_wal_dir(options: &mut rocksdb_options_t, dir: text) { options.set("wal_dir", dir) }
 
     // The rest is ignored. It is recorded only so that `LOG` can say so.
-    fn rocksdb_options_compaction_readahead_size(options: &mut rocksdb_options_t, bytes: usize) { options.set("compaction_readahead_size", bytes) }
+    fn rocksdb_options_compaction_readahead_size(options: &mut rocksdb_options_t, bytes: usize) {
+        options.set("compaction_readahead_size", bytes)
+    }
     fn rocksdb_options_set_db_log_dir(options: &mut rocksdb_options_t, dir: text) { options.set("db_log_dir", dir) }
-    fn rocksdb_options_set_db_paths(options: &mut rocksdb_options_t, all: [&rocksdb_dbpath_t; count], count: usize) { options.set("db_paths", paths(&all)) }
-    fn rocksdb_options_set_cf_paths(options: &mut rocksdb_options_t, all: [&rocksdb_dbpath_t; count], count: usize) { options.set("cf_paths", paths(&all)) }
-    fn rocksdb_options_set_row_cache(options: &mut rocksdb_options_t, cache: &rocksdb_cache_t) { options.set("row_cache", cache.bytes()) }
-    fn rocksdb_options_set_blob_cache(options: &mut rocksdb_options_t, cache: &rocksdb_cache_t) { options.set("blob_cache", cache.bytes()) }
-    fn rocksdb_options_set_ratelimiter(options: &mut rocksdb_options_t, rate: &rocksdb_ratelimiter_t) { options.set("rate_limiter_bytes_per_sec", rate) }
-    fn rocksdb_options_set_max_bytes_for_level_multiplier_additional(options: &mut rocksdb_options_t, factors: [c_int; count], count: usize) {
+    fn rocksdb_options_set_db_paths(options: &mut rocksdb_options_t, all: [&rocksdb_dbpath_t; count], count: usize) {
+        options.set("db_paths", paths(&all))
+    }
+    fn rocksdb_options_set_cf_paths(options: &mut rocksdb_options_t, all: [&rocksdb_dbpath_t; count], count: usize) {
+        options.set("cf_paths", paths(&all))
+    }
+    fn rocksdb_options_set_row_cache(options: &mut rocksdb_options_t, cache: &rocksdb_cache_t) {
+        options.set("row_cache", cache.bytes())
+    }
+    fn rocksdb_options_set_blob_cache(options: &mut rocksdb_options_t, cache: &rocksdb_cache_t) {
+        options.set("blob_cache", cache.bytes())
+    }
+    fn rocksdb_options_set_ratelimiter(options: &mut rocksdb_options_t, rate: &rocksdb_ratelimiter_t) {
+        options.set("rate_limiter_bytes_per_sec", rate)
+    }
+    fn rocksdb_options_set_max_bytes_for_level_multiplier_additional(
+        options: &mut rocksdb_options_t, factors: [c_int; count], count: usize
+    ) {
         options.set("max_bytes_for_level_multiplier_additional", joined(factors))
     }
-    fn rocksdb_options_add_compact_on_deletion_collector_factory_del_ratio(options: &mut rocksdb_options_t, window: usize, deletes: usize, ratio: f64) {
+    fn rocksdb_options_add_compact_on_deletion_collector_factory_del_ratio(
+        options: &mut rocksdb_options_t, window: usize, deletes: usize, ratio: f64
+    ) {
         options.set("compact_on_deletion", format_args!("{window}:{deletes}:{ratio}"))
     }
     fn rocksdb_options_set_memtable_vector_rep(options: &mut rocksdb_options_t) { options.set("memtable", "vector") }
-    fn rocksdb_options_set_hash_link_list_rep(options: &mut rocksdb_options_t, _buckets: usize) { options.set("memtable", "hash_linkedlist") }
-    fn rocksdb_options_set_hash_skip_list_rep(options: &mut rocksdb_options_t, _buckets: usize, _height: i32, _branching: i32) { options.set("memtable", "prefix_hash") }
-    fn rocksdb_options_set_cuckoo_table_factory(options: &mut rocksdb_options_t, _group: ?&rocksdb_cuckoo_table_options_t) { options.set("table_factory", "CuckooTable") }
+    fn rocksdb_options_set_hash_link_list_rep(options: &mut rocksdb_options_t, _buckets: usize) {
+        options.set("memtable", "hash_linkedlist")
+    }
+    fn rocksdb_options_set_hash_skip_list_rep(
+        options: &mut rocksdb_options_t, _buckets: usize, _height: i32, _branching: i32
+    ) {
+        options.set("memtable", "prefix_hash")
+    }
+    fn rocksdb_options_set_cuckoo_table_factory(options: &mut rocksdb_options_t, _group: ?&rocksdb_cuckoo_table_options_t) {
+        options.set("table_factory", "CuckooTable")
+    }
     fn rocksdb_options_set_plain_table_factory(
-        options: &mut rocksdb_options_t, _key_len: u32, _bits: c_int, _ratio: f64, _sparseness: usize, _huge_page: usize, _encoding: c_char, _scans: u8, _stores_index: u8
+        options: &mut rocksdb_options_t, _key_len: u32, _bits: c_int, _ratio: f64, _sparseness: usize, _huge_page: usize,
+        _encoding: c_char, _scans: u8, _stores_index: u8
     ) {
         options.set("table_factory", "PlainTable")
     }

@@ -52,20 +52,42 @@ fn may_exist(found: Found, value: Out<'_, *mut c_char>, len: Out<'_, usize>, is_
 }
 
 functions! {
-    fn rocksdb_get(db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes, len: out usize) -> *mut c_char, fails { copied(db.get(options, db.default_family(), key), len) }
-    fn rocksdb_get_cf(db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, len: out usize) -> *mut c_char, fails { copied(db.get(options, family, key), len) }
-    fn rocksdb_get_pinned(db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes) -> *mut rocksdb_pinnableslice_t, fails { pinned(db.get(options, db.default_family(), key)) }
-    fn rocksdb_get_pinned_cf(db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes) -> *mut rocksdb_pinnableslice_t, fails { pinned(db.get(options, family, key)) }
-    fn rocksdb_transactiondb_get(db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, key: bytes, len: out usize) -> *mut c_char, fails {
+    fn rocksdb_get(db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes, len: out usize) -> *mut c_char, fails {
+        copied(db.get(options, db.default_family(), key), len)
+    }
+    fn rocksdb_get_cf(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, len: out usize
+    ) -> *mut c_char, fails {
+        copied(db.get(options, family, key), len)
+    }
+    fn rocksdb_get_pinned(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes
+    ) -> *mut rocksdb_pinnableslice_t, fails {
+        pinned(db.get(options, db.default_family(), key))
+    }
+    fn rocksdb_get_pinned_cf(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes
+    ) -> *mut rocksdb_pinnableslice_t, fails {
+        pinned(db.get(options, family, key))
+    }
+    fn rocksdb_transactiondb_get(
+        db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, key: bytes, len: out usize
+    ) -> *mut c_char, fails {
         copied(db.store.get(options, db.store.default_family(), key), len)
     }
-    fn rocksdb_transactiondb_get_cf(db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, len: out usize) -> *mut c_char, fails {
+    fn rocksdb_transactiondb_get_cf(
+        db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, len: out usize
+    ) -> *mut c_char, fails {
         copied(db.store.get(options, family, key), len)
     }
-    fn rocksdb_transactiondb_get_pinned(db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, key: bytes) -> *mut rocksdb_pinnableslice_t, fails {
+    fn rocksdb_transactiondb_get_pinned(
+        db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, key: bytes
+    ) -> *mut rocksdb_pinnableslice_t, fails {
         pinned(db.store.get(options, db.store.default_family(), key))
     }
-    fn rocksdb_transactiondb_get_pinned_cf(db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes) -> *mut rocksdb_pinnableslice_t, fails {
+    fn rocksdb_transactiondb_get_pinned_cf(
+        db: &rocksdb_transactiondb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes
+    ) -> *mut rocksdb_pinnableslice_t, fails {
         pinned(db.store.get(options, family, key))
     }
     fn rocksdb_pinnableslice_value(value: ?&rocksdb_pinnableslice_t, len: out usize) -> *const c_char {
@@ -75,7 +97,8 @@ functions! {
     fn rocksdb_pinnableslice_destroy(_value: Box<rocksdb_pinnableslice_t>) {}
 
     fn rocksdb_multi_get(
-        db: &rocksdb_t, options: &rocksdb_readoptions_t, n: usize, keys: [bytes; n], values: [out *mut c_char; n], lens: [out usize; n], errors: [out *mut c_char; n]
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, n: usize, keys: [bytes; n], values: [out *mut c_char; n],
+        lens: [out usize; n], errors: [out *mut c_char; n]
     ) {
         copy_all(&get_all(db, options, &[db.default_family()], keys), (values, lens, errors))
     }
@@ -106,21 +129,31 @@ functions! {
         values.fill(all.into_iter().map(|found| pinned(found).unwrap_or_default()))
     }
 
-    fn rocksdb_key_may_exist(db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes, value: out *mut c_char, len: out usize, _time: bytes, is_given: out u8) -> u8 {
+    fn rocksdb_key_may_exist(
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes, value: out *mut c_char, len: out usize, _time: bytes,
+        is_given: out u8
+    ) -> u8 {
         may_exist(db.get(options, db.default_family(), key), value, len, is_given)
     }
     fn rocksdb_key_may_exist_cf(
-        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, value: out *mut c_char, len: out usize, _time: bytes, is_given: out u8
+        db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, value: out *mut c_char, len: out usize,
+        _time: bytes, is_given: out u8
     ) -> u8 {
         may_exist(db.get(options, family, key), value, len, is_given)
     }
-    fn rocksdb_get_full_history_ts_low(_db: &rocksdb_t, _family: &Cf, _len: out usize) -> *mut c_char, fails { Err(Status::refused("user timestamps")) }
+    fn rocksdb_get_full_history_ts_low(_db: &rocksdb_t, _family: &Cf, _len: out usize) -> *mut c_char, fails {
+        Err(Status::refused("user timestamps"))
+    }
 
-    fn rocksdb_create_snapshot(db: &rocksdb_t) -> *const rocksdb_snapshot_t { give_plain::<rocksdb_snapshot_t>(Lent::keeping(db.snapshot())).cast_const() }
+    fn rocksdb_create_snapshot(db: &rocksdb_t) -> *const rocksdb_snapshot_t {
+        give_plain::<rocksdb_snapshot_t>(Lent::keeping(db.snapshot())).cast_const()
+    }
     fn rocksdb_transactiondb_create_snapshot(db: &rocksdb_transactiondb_t) -> *const rocksdb_snapshot_t {
         give_plain::<rocksdb_snapshot_t>(Lent::keeping(db.store.snapshot())).cast_const()
     }
-    fn rocksdb_snapshot_get_sequence_number(snapshot: &rocksdb_snapshot_t) -> u64 { snapshot.get().map_or(0, esker::Snapshot::seqno) }
+    fn rocksdb_snapshot_get_sequence_number(snapshot: &rocksdb_snapshot_t) -> u64 {
+        snapshot.get().map_or(0, esker::Snapshot::seqno)
+    }
     fn rocksdb_get_latest_sequence_number(db: &rocksdb_t) -> u64 { db.seqno() }
 }
 

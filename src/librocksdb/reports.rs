@@ -53,17 +53,31 @@ pub(crate) fn ticker_count(options: &Options, number: u32, keys_written: u32) ->
 }
 
 functions! {
-    fn rocksdb_property_value(db: &rocksdb_t, name: text) -> *mut c_char { text_or_null(db.property(db.default_family(), &name)) }
-    fn rocksdb_property_value_cf(db: &rocksdb_t, family: &Cf, name: text) -> *mut c_char { text_or_null(db.property(family, &name)) }
-    fn rocksdb_property_int(db: &rocksdb_t, name: text, value: out u64) -> c_int { number(db.property(db.default_family(), &name), value) }
-    fn rocksdb_property_int_cf(db: &rocksdb_t, family: &Cf, name: text, value: out u64) -> c_int { number(db.property(family, &name), value) }
-    fn rocksdb_transactiondb_property_value(db: &rocksdb_transactiondb_t, name: text) -> *mut c_char { text_or_null(db.store.property(db.store.default_family(), &name)) }
+    fn rocksdb_property_value(db: &rocksdb_t, name: text) -> *mut c_char {
+        text_or_null(db.property(db.default_family(), &name))
+    }
+    fn rocksdb_property_value_cf(db: &rocksdb_t, family: &Cf, name: text) -> *mut c_char {
+        text_or_null(db.property(family, &name))
+    }
+    fn rocksdb_property_int(db: &rocksdb_t, name: text, value: out u64) -> c_int {
+        number(db.property(db.default_family(), &name), value)
+    }
+    fn rocksdb_property_int_cf(db: &rocksdb_t, family: &Cf, name: text, value: out u64) -> c_int {
+        number(db.property(family, &name), value)
+    }
+    fn rocksdb_transactiondb_property_value(db: &rocksdb_transactiondb_t, name: text) -> *mut c_char {
+        text_or_null(db.store.property(db.store.default_family(), &name))
+    }
     fn rocksdb_get_db_identity(db: &rocksdb_t, len: out usize) -> *mut c_char { len.copy(Some(db.identity().as_bytes())) }
 
-    fn rocksdb_approximate_sizes(db: &rocksdb_t, n: c_int, starts: [bytes; n], ends: [bytes; n], found: [out u64; n]), fails {
+    fn rocksdb_approximate_sizes(
+        db: &rocksdb_t, n: c_int, starts: [bytes; n], ends: [bytes; n], found: [out u64; n]
+    ), fails {
         sizes(db, db.default_family(), &starts, &ends, found)
     }
-    fn rocksdb_approximate_sizes_cf(db: &rocksdb_t, family: &Cf, n: c_int, starts: [bytes; n], ends: [bytes; n], found: [out u64; n]), fails {
+    fn rocksdb_approximate_sizes_cf(
+        db: &rocksdb_t, family: &Cf, n: c_int, starts: [bytes; n], ends: [bytes; n], found: [out u64; n]
+    ), fails {
         sizes(db, family, &starts, &ends, found)
     }
 
@@ -74,24 +88,36 @@ functions! {
     }
     fn rocksdb_livefiles_destroy(_files: Box<Files>) {}
     fn rocksdb_livefiles_count(files: &Files) -> c_int { files.len() as c_int }
-    fn rocksdb_livefiles_column_family_name(files: &Files, index: c_int) -> *const c_char { files[index as usize].1[0].as_ptr() }
+    fn rocksdb_livefiles_column_family_name(files: &Files, index: c_int) -> *const c_char {
+        files[index as usize].1[0].as_ptr()
+    }
     fn rocksdb_livefiles_name(files: &Files, index: c_int) -> *const c_char { files[index as usize].1[1].as_ptr() }
     fn rocksdb_livefiles_level(files: &Files, index: c_int) -> c_int { files[index as usize].0.table.level as c_int }
     fn rocksdb_livefiles_size(files: &Files, index: c_int) -> usize { files[index as usize].0.table.bytes as usize }
     fn rocksdb_livefiles_entries(files: &Files, index: c_int) -> u64 { files[index as usize].0.table.entries }
     fn rocksdb_livefiles_deletions(files: &Files, index: c_int) -> u64 { files[index as usize].0.table.deletes }
-    fn rocksdb_livefiles_smallestkey(files: &Files, index: c_int, len: out usize) -> *const c_char { len.lend(&files[index as usize].0.table.smallest) }
-    fn rocksdb_livefiles_largestkey(files: &Files, index: c_int, len: out usize) -> *const c_char { len.lend(&files[index as usize].0.table.largest) }
+    fn rocksdb_livefiles_smallestkey(files: &Files, index: c_int, len: out usize) -> *const c_char {
+        len.lend(&files[index as usize].0.table.smallest)
+    }
+    fn rocksdb_livefiles_largestkey(files: &Files, index: c_int, len: out usize) -> *const c_char {
+        len.lend(&files[index as usize].0.table.largest)
+    }
 
     fn rocksdb_get_column_family_metadata(db: &rocksdb_t) -> *mut Metadata { metadata(db, db.default_family()) }
     fn rocksdb_get_column_family_metadata_cf(db: &rocksdb_t, family: &Cf) -> *mut Metadata { metadata(db, family) }
     fn rocksdb_column_family_metadata_destroy(_family: Box<Metadata>) {}
     fn rocksdb_column_family_metadata_get_name(family: &Metadata) -> *mut c_char { copy_of(family.0.as_bytes()) }
     fn rocksdb_column_family_metadata_get_file_count(family: &Metadata) -> usize { family.1.len() }
-    fn rocksdb_column_family_metadata_get_size(family: &Metadata) -> u64 { family.1.iter().map(|file| file.table.bytes).sum() }
+    fn rocksdb_column_family_metadata_get_size(family: &Metadata) -> u64 {
+        family.1.iter().map(|file| file.table.bytes).sum()
+    }
 
-    fn rocksdb_options_statistics_get_string(options: &rocksdb_options_t) -> *mut c_char { text_or_null(options.statistics.as_ref().map(ToString::to_string)) }
-    fn rocksdb_options_statistics_get_ticker_count(options: &rocksdb_options_t, number: u32) -> u64 { ticker_count(options, number, 58) }
+    fn rocksdb_options_statistics_get_string(options: &rocksdb_options_t) -> *mut c_char {
+        text_or_null(options.statistics.as_ref().map(ToString::to_string))
+    }
+    fn rocksdb_options_statistics_get_ticker_count(options: &rocksdb_options_t, number: u32) -> u64 {
+        ticker_count(options, number, 58)
+    }
     fn rocksdb_options_statistics_get_histogram_data(options: &rocksdb_options_t, number: u32, times: &mut Times) {
         let timed = [Timed::Get, Timed::Write].get(number as usize).zip(options.statistics.as_ref());
         *times = timed.map(|(timed, statistics)| statistics.histogram(*timed)).unwrap_or_default()
@@ -106,8 +132,12 @@ functions! {
     fn rocksdb_statistics_histogram_data_get_average(times: &Times) -> f64 { times.average }
     fn rocksdb_statistics_histogram_data_get_std_dev(times: &Times) -> f64 { times.deviation }
 
-    fn rocksdb_memory_consumers_add_db(all: &mut rocksdb_memory_consumers_t, db: &rocksdb_t) { all.0.push(Arc::downgrade(db)) }
-    fn rocksdb_memory_consumers_add_cache(all: &mut rocksdb_memory_consumers_t, cache: &rocksdb_cache_t) { all.1.push(cache.clone()) }
+    fn rocksdb_memory_consumers_add_db(all: &mut rocksdb_memory_consumers_t, db: &rocksdb_t) {
+        all.0.push(Arc::downgrade(db))
+    }
+    fn rocksdb_memory_consumers_add_cache(all: &mut rocksdb_memory_consumers_t, cache: &rocksdb_cache_t) {
+        all.1.push(cache.clone())
+    }
     fn rocksdb_approximate_memory_usage_create(all: &rocksdb_memory_consumers_t) -> *mut rocksdb_memory_usage_t, fails {
         let stats = Vec::from_iter(all.0.iter().filter_map(Weak::upgrade).map(|db| db.stats()));
         let memtables = stats.iter().flat_map(|stats| &stats.keyspaces).flat_map(|keyspace| &keyspace.memtables).map(|(size, _)| size).sum();
@@ -122,5 +152,7 @@ functions! {
 
     fn rocksdb_set_perf_level(_level: c_int) {}
     fn rocksdb_perfcontext_metric(_context: &rocksdb_perfcontext_t, _metric: c_int) -> u64 { 0 }
-    fn rocksdb_perfcontext_report(_context: &rocksdb_perfcontext_t, _skips_zeros: u8) -> *mut c_char { copy_of(b"Esker has no perf context") }
+    fn rocksdb_perfcontext_report(_context: &rocksdb_perfcontext_t, _skips_zeros: u8) -> *mut c_char {
+        copy_of(b"Esker has no perf context")
+    }
 }

@@ -43,13 +43,23 @@ functions! {
     /// Esker pins no blocks in its cache.
     fn rocksdb_cache_get_pinned_usage(_cache: &rocksdb_cache_t) -> usize { 0 }
 
-    fn rocksdb_write_buffer_manager_create(size: usize, _stalls: bool) -> *mut rocksdb_write_buffer_manager_t { give(Quota::new(size)) }
-    fn rocksdb_write_buffer_manager_create_with_cache(size: usize, _cache: ?&rocksdb_cache_t, _stalls: bool) -> *mut rocksdb_write_buffer_manager_t { give(Quota::new(size)) }
+    fn rocksdb_write_buffer_manager_create(size: usize, _stalls: bool) -> *mut rocksdb_write_buffer_manager_t {
+        give(Quota::new(size))
+    }
+    fn rocksdb_write_buffer_manager_create_with_cache(
+        size: usize, _cache: ?&rocksdb_cache_t, _stalls: bool
+    ) -> *mut rocksdb_write_buffer_manager_t {
+        give(Quota::new(size))
+    }
     fn rocksdb_write_buffer_manager_destroy(_quota: Box<rocksdb_write_buffer_manager_t>) {}
     fn rocksdb_write_buffer_manager_enabled(quota: &rocksdb_write_buffer_manager_t) -> bool { quota.bytes() > 0 }
     fn rocksdb_write_buffer_manager_buffer_size(quota: &rocksdb_write_buffer_manager_t) -> usize { quota.bytes() }
-    fn rocksdb_write_buffer_manager_set_buffer_size(quota: &rocksdb_write_buffer_manager_t, size: usize) { quota.set_bytes(size) }
-    fn rocksdb_write_buffer_manager_memory_usage(quota: &rocksdb_write_buffer_manager_t) -> usize { quota.memtable_bytes() as usize }
+    fn rocksdb_write_buffer_manager_set_buffer_size(quota: &rocksdb_write_buffer_manager_t, size: usize) {
+        quota.set_bytes(size)
+    }
+    fn rocksdb_write_buffer_manager_memory_usage(quota: &rocksdb_write_buffer_manager_t) -> usize {
+        quota.memtable_bytes() as usize
+    }
 
     fn rocksdb_filterpolicy_create_bloom(bits: f64) -> *mut rocksdb_filterpolicy_t { give(bits) }
     fn rocksdb_filterpolicy_create_bloom_full(bits: f64) -> *mut rocksdb_filterpolicy_t { give(bits) }
@@ -58,7 +68,9 @@ functions! {
     fn rocksdb_filterpolicy_destroy(_policy: Box<rocksdb_filterpolicy_t>) {}
 
     fn rocksdb_ratelimiter_create(rate: i64, _period: i64, _fairness: i32) -> *mut rocksdb_ratelimiter_t { give(rate) }
-    fn rocksdb_ratelimiter_create_auto_tuned(rate: i64, _period: i64, _fairness: i32) -> *mut rocksdb_ratelimiter_t { give(rate) }
+    fn rocksdb_ratelimiter_create_auto_tuned(rate: i64, _period: i64, _fairness: i32) -> *mut rocksdb_ratelimiter_t {
+        give(rate)
+    }
     fn rocksdb_ratelimiter_destroy(_limiter: Box<rocksdb_ratelimiter_t>) {}
 
     fn rocksdb_dbpath_create(dir: path, _size: u64) -> *mut rocksdb_dbpath_t { give(dir) }

@@ -37,20 +37,28 @@ fn ingest(db: &Store, family: &Family, files: &[PathBuf], options: &IngestOption
 }
 
 functions! {
-    fn rocksdb_sstfilewriter_create(_env: ?&rocksdb_envoptions_t, options: &rocksdb_options_t) -> *mut File { give(TableFile::new(options)) }
+    fn rocksdb_sstfilewriter_create(_env: ?&rocksdb_envoptions_t, options: &rocksdb_options_t) -> *mut File {
+        give(TableFile::new(options))
+    }
     fn rocksdb_sstfilewriter_destroy(_file: Box<File>) {}
     fn rocksdb_sstfilewriter_open(file: &mut File, name: path), fails { file.open(&name) }
     fn rocksdb_sstfilewriter_put(file: &mut File, key: bytes, value: bytes), fails { file.add(Put, key, value) }
     fn rocksdb_sstfilewriter_merge(file: &mut File, key: bytes, value: bytes), fails { file.add(Merge, key, value) }
     fn rocksdb_sstfilewriter_delete(file: &mut File, key: bytes), fails { file.add(Delete, key, &[]) }
-    fn rocksdb_sstfilewriter_delete_range(file: &mut File, start: bytes, end: bytes), fails { file.add(DeleteRange, start, end) }
+    fn rocksdb_sstfilewriter_delete_range(file: &mut File, start: bytes, end: bytes), fails {
+        file.add(DeleteRange, start, end)
+    }
     fn rocksdb_sstfilewriter_put_with_ts(_file: &File, _key: bytes, _time: bytes, _value: bytes), fails { no_timestamps() }
     fn rocksdb_sstfilewriter_delete_with_ts(_file: &File, _key: bytes, _time: bytes), fails { no_timestamps() }
     fn rocksdb_sstfilewriter_finish(file: &mut File), fails { file.finish() }
     fn rocksdb_sstfilewriter_file_size(file: &File, size: out u64) { size.set(file.bytes()) }
 
-    fn rocksdb_ingest_external_file(db: &rocksdb_t, files: [path; n], n: usize, options: &Ingest), fails { ingest(db, db.default_family(), &files, options) }
-    fn rocksdb_ingest_external_file_cf(db: &rocksdb_t, family: &rocksdb_column_family_handle_t, files: [path; n], n: usize, options: &Ingest), fails {
+    fn rocksdb_ingest_external_file(db: &rocksdb_t, files: [path; n], n: usize, options: &Ingest), fails {
+        ingest(db, db.default_family(), &files, options)
+    }
+    fn rocksdb_ingest_external_file_cf(
+        db: &rocksdb_t, family: &rocksdb_column_family_handle_t, files: [path; n], n: usize, options: &Ingest
+    ), fails {
         ingest(db, family, &files, options)
     }
 }

@@ -30,11 +30,14 @@ fn default_family(transaction: &Transaction) -> Arc<Family> {
 }
 
 functions! {
-    fn rocksdb_transaction_begin(db: &rocksdb_transactiondb_t, how: &rocksdb_writeoptions_t, options: &rocksdb_transaction_options_t, old: Box<Txn>) -> *mut Txn {
+    fn rocksdb_transaction_begin(
+        db: &rocksdb_transactiondb_t, how: &rocksdb_writeoptions_t, options: &rocksdb_transaction_options_t, old: Box<Txn>
+    ) -> *mut Txn {
         handle(Transaction::locking(&db.locking, *how, *options), old)
     }
     fn rocksdb_optimistictransaction_begin(
-        db: &rocksdb_optimistictransactiondb_t, how: &rocksdb_writeoptions_t, options: &rocksdb_optimistictransaction_options_t, old: Box<Txn>
+        db: &rocksdb_optimistictransactiondb_t, how: &rocksdb_writeoptions_t,
+        options: &rocksdb_optimistictransaction_options_t, old: Box<Txn>
     ) -> *mut Txn {
         handle(Transaction::optimistic(db, *how, *options), old)
     }
@@ -43,7 +46,9 @@ functions! {
     fn rocksdb_transaction_rollback(txn: &mut Txn), fails { txn.0.rollback() }
     fn rocksdb_transaction_set_savepoint(txn: &mut Txn) { txn.0.set_savepoint() }
     fn rocksdb_transaction_rollback_to_savepoint(txn: &mut Txn), fails { txn.0.rollback_to_savepoint() }
-    fn rocksdb_transaction_get_snapshot(txn: &Txn) -> *const rocksdb_snapshot_t { give_plain::<rocksdb_snapshot_t>(Lent::of(txn.0.snapshot())).cast_const() }
+    fn rocksdb_transaction_get_snapshot(txn: &Txn) -> *const rocksdb_snapshot_t {
+        give_plain::<rocksdb_snapshot_t>(Lent::of(txn.0.snapshot())).cast_const()
+    }
 
     fn rocksdb_transaction_set_name(txn: &mut Txn, name: bytes), fails { txn.0.set_name(name) }
     fn rocksdb_transaction_get_name(txn: &Txn, len: out usize) -> *mut c_char { len.copy(Some(txn.0.name())) }
@@ -54,44 +59,80 @@ functions! {
         null_mut()
     }
 
-    fn rocksdb_transaction_put(txn: &mut Txn, key: bytes, value: bytes), fails { txn.0.write(Put, &default_family(&txn.0), key, value) }
-    fn rocksdb_transaction_put_cf(txn: &mut Txn, family: &Cf, key: bytes, value: bytes), fails { txn.0.write(Put, family, key, value) }
-    fn rocksdb_transaction_merge(txn: &mut Txn, key: bytes, value: bytes), fails { txn.0.write(Merge, &default_family(&txn.0), key, value) }
-    fn rocksdb_transaction_merge_cf(txn: &mut Txn, family: &Cf, key: bytes, value: bytes), fails { txn.0.write(Merge, family, key, value) }
-    fn rocksdb_transaction_delete(txn: &mut Txn, key: bytes), fails { txn.0.write(Delete, &default_family(&txn.0), key, &[]) }
+    fn rocksdb_transaction_put(txn: &mut Txn, key: bytes, value: bytes), fails {
+        txn.0.write(Put, &default_family(&txn.0), key, value)
+    }
+    fn rocksdb_transaction_put_cf(txn: &mut Txn, family: &Cf, key: bytes, value: bytes), fails {
+        txn.0.write(Put, family, key, value)
+    }
+    fn rocksdb_transaction_merge(txn: &mut Txn, key: bytes, value: bytes), fails {
+        txn.0.write(Merge, &default_family(&txn.0), key, value)
+    }
+    fn rocksdb_transaction_merge_cf(txn: &mut Txn, family: &Cf, key: bytes, value: bytes), fails {
+        txn.0.write(Merge, family, key, value)
+    }
+    fn rocksdb_transaction_delete(txn: &mut Txn, key: bytes), fails {
+        txn.0.write(Delete, &default_family(&txn.0), key, &[])
+    }
     fn rocksdb_transaction_delete_cf(txn: &mut Txn, family: &Cf, key: bytes), fails { txn.0.write(Delete, family, key, &[]) }
-    fn rocksdb_transaction_rebuild_from_writebatch(txn: &mut Txn, batch: &rocksdb_writebatch_t), fails { txn.0.write_batch(batch) }
+    fn rocksdb_transaction_rebuild_from_writebatch(txn: &mut Txn, batch: &rocksdb_writebatch_t), fails {
+        txn.0.write_batch(batch)
+    }
     fn rocksdb_transaction_get_writebatch_wi(txn: &mut Txn) -> *mut rocksdb_writebatch_wi_t {
         txn.1 = Some(txn.0.batch());
         give_plain(Lent::of(txn.1.as_ref()))
     }
 
-    fn rocksdb_transaction_get(txn: &Txn, options: &Read, key: bytes, len: out usize) -> *mut c_char, fails { copied(txn.0.get(options, txn.0.store().default_family(), key), len) }
-    fn rocksdb_transaction_get_cf(txn: &Txn, options: &Read, family: &Cf, key: bytes, len: out usize) -> *mut c_char, fails { copied(txn.0.get(options, family, key), len) }
-    fn rocksdb_transaction_get_pinned(txn: &Txn, options: &Read, key: bytes) -> *mut rocksdb_pinnableslice_t, fails { pinned(txn.0.get(options, txn.0.store().default_family(), key)) }
-    fn rocksdb_transaction_get_pinned_cf(txn: &Txn, options: &Read, family: &Cf, key: bytes) -> *mut rocksdb_pinnableslice_t, fails { pinned(txn.0.get(options, family, key)) }
-    fn rocksdb_transaction_get_for_update(txn: &mut Txn, options: &Read, key: bytes, len: out usize, exclusive: u8) -> *mut c_char, fails {
+    fn rocksdb_transaction_get(txn: &Txn, options: &Read, key: bytes, len: out usize) -> *mut c_char, fails {
+        copied(txn.0.get(options, txn.0.store().default_family(), key), len)
+    }
+    fn rocksdb_transaction_get_cf(txn: &Txn, options: &Read, family: &Cf, key: bytes, len: out usize) -> *mut c_char, fails {
+        copied(txn.0.get(options, family, key), len)
+    }
+    fn rocksdb_transaction_get_pinned(txn: &Txn, options: &Read, key: bytes) -> *mut rocksdb_pinnableslice_t, fails {
+        pinned(txn.0.get(options, txn.0.store().default_family(), key))
+    }
+    fn rocksdb_transaction_get_pinned_cf(
+        txn: &Txn, options: &Read, family: &Cf, key: bytes
+    ) -> *mut rocksdb_pinnableslice_t, fails {
+        pinned(txn.0.get(options, family, key))
+    }
+    fn rocksdb_transaction_get_for_update(
+        txn: &mut Txn, options: &Read, key: bytes, len: out usize, exclusive: u8
+    ) -> *mut c_char, fails {
         copied(txn.0.get_for_update(options, &default_family(&txn.0), key, exclusive != 0), len)
     }
-    fn rocksdb_transaction_get_for_update_cf(txn: &mut Txn, options: &Read, family: &Cf, key: bytes, len: out usize, exclusive: u8) -> *mut c_char, fails {
+    fn rocksdb_transaction_get_for_update_cf(
+        txn: &mut Txn, options: &Read, family: &Cf, key: bytes, len: out usize, exclusive: u8
+    ) -> *mut c_char, fails {
         copied(txn.0.get_for_update(options, family, key, exclusive != 0), len)
     }
-    fn rocksdb_transaction_get_pinned_for_update(txn: &mut Txn, options: &Read, key: bytes, exclusive: u8) -> *mut rocksdb_pinnableslice_t, fails {
+    fn rocksdb_transaction_get_pinned_for_update(
+        txn: &mut Txn, options: &Read, key: bytes, exclusive: u8
+    ) -> *mut rocksdb_pinnableslice_t, fails {
         pinned(txn.0.get_for_update(options, &default_family(&txn.0), key, exclusive != 0))
     }
-    fn rocksdb_transaction_get_pinned_for_update_cf(txn: &mut Txn, options: &Read, family: &Cf, key: bytes, exclusive: u8) -> *mut rocksdb_pinnableslice_t, fails {
+    fn rocksdb_transaction_get_pinned_for_update_cf(
+        txn: &mut Txn, options: &Read, family: &Cf, key: bytes, exclusive: u8
+    ) -> *mut rocksdb_pinnableslice_t, fails {
         pinned(txn.0.get_for_update(options, family, key, exclusive != 0))
     }
     fn rocksdb_transaction_multi_get(
-        txn: &Txn, options: &Read, n: usize, keys: [bytes; n], values: [out *mut c_char; n], lens: [out usize; n], errors: [out *mut c_char; n]
+        txn: &Txn, options: &Read, n: usize, keys: [bytes; n], values: [out *mut c_char; n], lens: [out usize; n],
+        errors: [out *mut c_char; n]
     ) {
         copy_all(&Vec::from_iter(keys.iter().map(|key| txn.0.get(options, txn.0.store().default_family(), key))), (values, lens, errors))
     }
     fn rocksdb_transaction_multi_get_cf(
-        txn: &Txn, options: &Read, families: [&Cf; n], n: usize, keys: [bytes; n], values: [out *mut c_char; n], lens: [out usize; n], errors: [out *mut c_char; n]
+        txn: &Txn, options: &Read, families: [&Cf; n], n: usize, keys: [bytes; n], values: [out *mut c_char; n],
+        lens: [out usize; n], errors: [out *mut c_char; n]
     ) {
         copy_all(&Vec::from_iter(families.iter().zip(keys).map(|(family, key)| txn.0.get(options, family, key))), (values, lens, errors))
     }
-    fn rocksdb_transaction_create_iterator(txn: &Txn, options: &Read) -> *mut rocksdb_iterator_t { give(txn.0.iter(options, txn.0.store().default_family())) }
-    fn rocksdb_transaction_create_iterator_cf(txn: &Txn, options: &Read, family: &Cf) -> *mut rocksdb_iterator_t { give(txn.0.iter(options, family)) }
+    fn rocksdb_transaction_create_iterator(txn: &Txn, options: &Read) -> *mut rocksdb_iterator_t {
+        give(txn.0.iter(options, txn.0.store().default_family()))
+    }
+    fn rocksdb_transaction_create_iterator_cf(txn: &Txn, options: &Read, family: &Cf) -> *mut rocksdb_iterator_t {
+        give(txn.0.iter(options, family))
+    }
 }

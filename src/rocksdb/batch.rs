@@ -163,7 +163,7 @@ impl Batch {
             count += u64::from(op.write != Write::LogData);
             each(op)?;
         }
-        if count == self.count().into() { Ok(()) } else { Err(malformed(8)) }
+        if count == u64::from(self.count()) { Ok(()) } else { Err(malformed(8)) }
     }
 
     /// The operation that was added when the batch had `len` bytes.

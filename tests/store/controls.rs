@@ -315,7 +315,7 @@ fn a_store_that_cannot_flush_does_not_stop_its_pool() {
 
 #[test]
 fn each_key_of_a_conditional_write_counts_from_its_own_number() {
-    let db = open(&SimEnv::new(0));
+    let db = open(&SimEnv::new());
     db.put("b", "").unwrap();
     let (snapshot, options, mut batch) = (db.snapshot(), WriteOptions::default(), WriteBatch::new());
     db.put("a", "").unwrap();
@@ -337,7 +337,7 @@ fn each_key_of_a_conditional_write_counts_from_its_own_number() {
 
 #[test]
 fn dropped_tables_uncover_no_older_value_and_kept_files_stay() {
-    let env = SimEnv::new(0);
+    let env = SimEnv::new();
     let db = open(&env);
     let small = esker::options::CompactionStrategy::Leveled { l0_trigger: 1, ratio: 2, table_bytes: 4096 };
     db.set_options(KeyspaceOptions::new().compaction(small).compression(ByLevel::all(Default::default())))
@@ -380,7 +380,7 @@ fn a_filter_may_have_a_state_for_each_compaction() {
                 .map_or(FilterDecision::Remove, |()| FilterDecision::Keep)
         }
     }
-    let db = open(&SimEnv::new(0));
+    let db = open(&SimEnv::new());
     db.set_options(KeyspaceOptions::new().filter(Arc::new(First(Mutex::new(u32::MAX))))).unwrap();
     for _ in 0..2 {
         (0..5).for_each(|n| db.put(key(n), "").unwrap());
