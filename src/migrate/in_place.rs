@@ -28,8 +28,8 @@ const REMOVE: &[u8] = b"Esker is removing the old files; open the store with the
 const MOVE_IN: &[u8] = b"Esker is moving the new files in; open the store with the same program again\n";
 
 /// Makes a directory of LevelDB or RocksDB a store of Esker, by [attaching](Mode::Attach) its tables. The old store moves whole into
-/// the folder [`OLD_STORE`]. An earlier one there gets a number. Other files stay. After an error or a crash, call [`finish_replacement`], and then this again if the
-/// directory is still the other engine's.
+/// the folder [`OLD_STORE`]. An earlier one there gets a number. Other files stay. After an error or a crash, call
+/// [`finish_replacement`], and then this again if the directory is still the other engine's.
 ///
 /// # Errors
 /// Those of [`Source::open`] and [`Source::import`].

@@ -323,3 +323,36 @@ fn stores_with_one_cache_share_their_memory() {
     assert!(shared.block_cache.unwrap().memtable_bytes() < 6 << 20);
     assert!(stores.iter().all(|store| pairs(store).len() > 240 * 4000));
 }
+
+#[test]
+fn a_take_over_keeps_the_ids_of_families_and_leaves_no_old_log_to_replay() {
+    let (root, db) = (tempfile::tempdir().unwrap(), esker::Db::in_memory().unwrap());
+    let (dir, logs) = (root.path().join("store"), root.path().join("logs"));
+    ["dropped", "z", "a"].iter().for_each(|name| drop(db.create_keyspace(name, Default::default()).unwrap()));
+    db.drop_keyspace("dropped").unwrap();
+    esker_migrate::export(&db, Engine::RocksDb, &dir).unwrap();
+    std::fs::create_dir(&logs).and_then(|()| std::fs::write(logs.join("000009.log"), "")).unwrap();
+    std::fs::write(dir.join("raft.wal"), "the program's own").unwrap();
+    assert_eq!(code(Store::destroy(&dir, &options(""))), Some(Code::NotSupported));
+
+    let all = options(&format!("esker_take_over=true; wal_dir={}", logs.display()));
+    let (store, families) =
+        Store::open(&dir, &all, &[("a", &all), ("default", &all), ("z", &all)], Access::Write).unwrap();
+    assert_eq!(Vec::from_iter(families.iter().map(|family| family.id())), [3, 0, 2]);
+    assert!(names(&logs).is_empty() && dir.join("before-esker/000009.log").exists());
+    store.close();
+    Store::destroy(&dir, &options("")).unwrap();
+    assert_eq!(names(&dir), ["before-esker", "raft.wal"]);
+}
+
+#[test]
+fn writes_without_a_log_survive_a_program_that_only_stops_background_work() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    let unlogged = WriteOptions { disable_wal: true, ..WriteOptions::default() };
+    store.put(&unlogged, store.default_family(), b"key", b"value").unwrap();
+    let on_disk = || esker::Db::open_reader(dir.path()).unwrap().contains_key("key").unwrap();
+    assert!(!on_disk());
+    store.stop_background_work(false).unwrap();
+    assert!(on_disk());
+}
