@@ -71,6 +71,8 @@ struct TableInProgress<'a> {
     pointers: Pointers,
     collector: Option<Box<dyn Collector>>,
     expiring: ExpiryTally,
+    /// The highest sequence number of its entries.
+    newest: u64,
 }
 
 impl<'a> Outputs<'a> {
@@ -185,6 +187,7 @@ impl<'a> Outputs<'a> {
         let open = self.open()?;
         let taken = open.table.writer.add_raw_block(block).map_err(|e| Error::table(&open.table.path, e))?;
         if taken {
+            open.newest = open.newest.max(block.counts.max_seqno);
             open.expiring.add_lasting(block.stored.len(), block.counts.entries);
             self.last_key.clone_from(&block.last_key);
             self.unsized_bytes += block.stored.len();
@@ -298,6 +301,8 @@ impl<'a> Outputs<'a> {
             }
         }
         let mut collected = vec![Stamp::encode(self.context.keyspace, &self.context.record)];
+        let is_tied = share.iter().any(|tombstone| tombstone.seqno == open.newest);
+        collected.extend(is_tied.then(|| (crate::tables::TIED.to_owned(), Vec::new())));
         collected.extend(self.ingested_after.map(Stamp::encode_ingested));
         collected.extend(open.expiring.collected().into_iter().chain(open.pointers.collected()));
         if let (Some(collector), Some(factory)) = (open.collector.take(), &self.context.options.collector) {
@@ -328,8 +333,13 @@ impl<'a> Outputs<'a> {
             let collector =
                 factory.and_then(|by| context.panics.call("the collector", None, || by.collector()));
             let expiring = ExpiryTally::new(context.now_millis, self.older.clone());
-            self.current =
-                Some(TableInProgress { table, pointers: Pointers::default(), collector, expiring });
+            self.current = Some(TableInProgress {
+                table,
+                pointers: Pointers::default(),
+                collector,
+                expiring,
+                newest: 0,
+            });
         }
         self.current.as_mut().ok_or(Error::Closed)
     }
@@ -353,6 +363,7 @@ impl<'a> Outputs<'a> {
         let open = self.open()?;
         open.table.add(user_key, trailer, stored)?;
         open.expiring.add(user_key, trailer, stored);
+        open.newest = open.newest.max(trailer.seqno());
         if let Some(collector) = &mut open.collector {
             let value = Entry::decode(trailer, stored).map_or(Some(stored), Entry::bytes);
             let add = || collector.add(user_key, trailer.seqno(), value);

@@ -99,9 +99,11 @@ impl LevelCursor {
         self.run.value_slice(self.at)
     }
 
-    /// The largest sequence number in the current table.
+    /// The largest sequence number in the current table. It is one more if entries may share it with a range tombstone.
     pub(crate) fn max_seqno(&self) -> u64 {
-        if self.index < self.view.len() { self.view.meta(self.index).max_seqno } else { u64::MAX }
+        let Some(table) = self.open.as_ref().map(|(_, runs)| runs.table()) else { return u64::MAX };
+        let may_be_tied = !table.meta().own || table.collected(crate::tables::TIED).is_some();
+        table.meta().max_seqno + u64::from(may_be_tied)
     }
 
     /// The file of the current table.

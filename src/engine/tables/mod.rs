@@ -23,6 +23,10 @@ pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{TableCache, TableSlot};
 pub(crate) use value_tables::ValueTables;
 
+/// The collected property of a table whose newest entries have the sequence number of a range tombstone. An ingest makes such entries,
+/// and the tombstone does not cover them.
+pub(crate) const TIED: &str = "esker.tied";
+
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]

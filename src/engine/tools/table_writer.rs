@@ -60,11 +60,12 @@ impl Output<'_> {
                 .map_err(failed)?;
             let mut last: Option<Vec<u8>> = None;
             let mut expiring = ExpiryTally::new(self.env.now_millis(), Vec::new());
-            let mut pointers = Pointers::default();
+            let (mut pointers, mut newest) = (Pointers::default(), 0);
             while let Some(e) =
                 entry.take_if(|e| last.as_ref() == Some(&e.key) || writer.estimated_size() < table_bytes)
             {
                 writer.add(&e.key, e.trailer, &e.value).map_err(failed)?;
+                newest = newest.max(e.trailer.seqno());
                 expiring.add(&e.key, e.trailer, &e.value);
                 place_of(e.trailer, &e.value).into_iter().for_each(|place| pointers.add(place));
                 (last, entry) = (Some(e.key), next());
@@ -75,6 +76,8 @@ impl Output<'_> {
             }
             let mut collected = vec![Stamp::encode(keyspace.0, keyspace.1)];
             collected.extend(expiring.collected().into_iter().chain(pointers.collected()));
+            let is_tied = tombstones.ranges().any(|(_, _, seqno)| seqno == newest);
+            collected.extend(is_tied.then(|| (crate::tables::TIED.to_owned(), Vec::new())));
             let summary = writer.finish(collected).map_err(failed)?;
             if summary.properties.is_empty() {
                 drop(file);

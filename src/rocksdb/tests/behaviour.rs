@@ -356,3 +356,20 @@ fn writes_without_a_log_survive_a_program_that_only_stops_background_work() {
     store.stop_background_work(false).unwrap();
     assert!(on_disk());
 }
+
+#[test]
+fn a_scan_shows_the_keys_that_were_ingested_with_a_range_delete_over_them() {
+    let root = tempfile::tempdir().unwrap();
+    let (store, path) = (open(&root.path().join("store"), ""), root.path().join("table"));
+    (10..60).for_each(|n| write(&store, Put, &n.to_string(), "old"));
+    // It makes the compaction keep the old entries in the table of the new ones.
+    let _snapshot = store.snapshot();
+    let mut file = TableFile::new(&options(""));
+    file.open(&path)
+        .and_then(|()| file.add(Put, b"50", b"new"))
+        .and_then(|()| file.add(Write::DeleteRange, b"0", b"9"))
+        .unwrap();
+    file.finish().and_then(|()| store.ingest(store.default_family(), &[path], true)).unwrap();
+    store.compact(store.default_family(), None, None).unwrap();
+    assert_eq!(pairs(&store), "50=new");
+}
