@@ -1,15 +1,17 @@
 //! [`Executor`]: runs the commands of one connection.
 
 use crate::args::{Args, KeptArgs};
-use crate::commands::{abort_on_error, queue, timeout};
+use crate::commands::{abort_on_error, queue};
 use crate::error_reply::ErrorReply;
 use crate::execution::{
-    Command, CommandContext, CommandResult, Completion, Flag, Host, PipelineWrites, QueueId, Redis, Resume,
-    Session, Wait,
+    Batch, Command, CommandContext, CommandResult, Completion, Flag, Host, Job, PipelineWrites, QueueId,
+    Redis, Resume, Run, Session, Wait, WatchedKeys,
 };
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Keyspace, Reach};
 use crate::reply::Reply;
+use crate::scripts::Limits;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Runs the commands of one connection.
 ///
@@ -101,8 +103,35 @@ impl<H: Host> Executor<H> {
                 (Completion::Done, true)
             }
         };
-        session.end_command(host, &redis.waiters);
+        session.end_command(host, &redis.waiters, has_failed);
         (completion, has_failed)
+    }
+
+    /// Adds a request to `batch` instead of running it, if it can share a write with its neighbours. Call
+    /// [`finish`](Executor::finish) before you run another request, change the keyspace, or send the output.
+    pub fn defer(&self, batch: &mut Batch, command: &'static Command, args: Args<'_>) -> bool {
+        let Executor { redis, host, keyspace, session } = self;
+        command.has(Flag::Collection)
+            && command.takes(args)
+            && !(session.multi.is_open()
+                || session.is_tracking
+                || redis.turns.is_any_taken()
+                || host.has_requests())
+            && matches!((&session.resume, keyspace.reach()), (Resume::Again, Reach::Local(_)))
+            && host.check_rights(command, session.database).is_ok()
+            && batch.add(command, args)
+    }
+
+    /// Runs the deferred requests, appends their replies, and [counts](Host::count_calls) them. If it returns `false`, nothing was
+    /// done, and they must be [executed](Executor::execute) one by one.
+    #[must_use]
+    pub fn finish(&mut self, batch: &mut Batch, writes: &mut PipelineWrites, output: &mut Vec<u8>) -> bool {
+        let Executor { redis, host, keyspace, session } = self;
+        let limits = Limits::none(redis.options.client_output_limit);
+        writes.flush();
+        let is_done = batch.run(Run::new(redis, host, keyspace, session, &limits), writes, output);
+        session.end_command(host, &redis.waiters, !is_done);
+        is_done
     }
 
     /// Takes the result that a [pending](Completion::Pending) command has waited for. Returns `None` if the command must be
@@ -116,9 +145,13 @@ impl<H: Host> Executor<H> {
         let (start, has_failed) = (output.len(), result.is_err());
         match result {
             Ok(Resume::Finished(outcome)) => {
+                self.session.effects = outcome.effects;
+                if self.session.blocks() {
+                    self.session.resume = Resume::Blocked;
+                    return None;
+                }
                 output.extend_from_slice(&outcome.reply);
                 writes.add_commit(outcome.commit, start..output.len());
-                self.session.effects = outcome.effects;
             }
             Ok(resume) => {
                 self.session.resume = resume;
@@ -130,7 +163,7 @@ impl<H: Host> Executor<H> {
         if self.session.multi.is_open() {
             self.session.discard();
         }
-        self.session.end_command(&self.host, &self.redis.waiters);
+        self.session.end_command(&self.host, &self.redis.waiters, has_failed);
         Some(has_failed)
     }
 }
@@ -145,7 +178,11 @@ fn run(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     if context.session.multi.is_open() && !command.has(Flag::Immediate) {
         return queue(context, args);
     }
-    if command.has(Flag::Blocks) { run_blocking(context, args) } else { run_once(context, args) }
+    context.will_read(command, args);
+    match command.timeout.and_then(|timeout| timeout(args).ok()?) {
+        Some(timeout) => run_blocking(context, args, timeout),
+        None => run_once(context, args),
+    }
 }
 
 /// Runs a command, unless it must first wait for a turn on its keys.
@@ -156,25 +193,29 @@ fn run_once(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     {
         return Ok(wait);
     }
+    if context.command.has(Flag::Collection) && !context.command.has(Flag::Crosses) {
+        return Job::single(context, args).run(context, &mut WatchedKeys::new());
+    }
     (context.command.run)(context, args)
 }
 
-/// Tries a blocking pop once. If it finds no element and the timeout has not passed, makes the connection wait.
-fn run_blocking(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    if context.session.wait.is_none() {
-        let timeout = timeout(args)?;
-        let queues = context.command.keys_of(args).map(|key| QueueId::of(context.session.database, key));
-        context.session.wait =
-            Some(Box::new(Wait::new(context.redis.waiters.join(queues.collect()), timeout)));
+/// Tries a blocking command once. If it finds nothing and the timeout has not passed, makes the connection wait.
+fn run_blocking(context: &mut CommandContext<'_>, args: Args<'_>, timeout: Duration) -> CommandResult {
+    let (command, database) = (context.command, context.session.database);
+    let wait = context.session.wait.get_or_insert_with(|| {
+        let queues = command
+            .keys_of(args)
+            .map(|key| QueueId::of(database, key).waking_all(command.has(Flag::WakesAll)));
+        Box::new(Wait::new(context.redis.waiters.join(queues.collect()), timeout))
+    });
+    wait.has_old_nodes = context.keyspace.has_old_nodes();
+    if matches!(context.session.resume, Resume::Blocked) {
+        return Ok(Completion::Blocked);
     }
-    let start = context.reply.len();
-    let completion = run_once(context, args)?;
-    let is_empty = matches!(completion, Completion::Done) && context.reply.is_null_array_from(start);
-    let Some(wait) = context.session.wait.as_mut().filter(|wait| is_empty && !wait.is_over()) else {
-        return Ok(completion);
-    };
-    (wait.has_blocked, wait.has_other_nodes) = (true, context.keyspace.is_shared());
-    Ok(Completion::Blocked)
+    Ok(match run_once(context, args)? {
+        Completion::Done if context.session.blocks() => Completion::Blocked,
+        other => other,
+    })
 }
 
 /// The error for an unknown command.
@@ -210,7 +251,7 @@ mod tests {
     fn two_connections() -> [Connection; 2] {
         let db = Db::in_memory().unwrap();
         let keyspace = Arc::new(PlainKeyspace::open(&db, "default", Durability::Buffered).unwrap());
-        let redis = Redis::new(Table::new(&[COMMANDS]), Options::of(&db));
+        let redis = Redis::new(Table::new(COMMANDS), Options::of(&db));
         [(); 2].map(|()| Executor::new(redis.clone(), keyspace.clone()))
     }
 

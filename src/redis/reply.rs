@@ -3,22 +3,52 @@
 //! Types that only RESP3 has are encoded in RESP2 as in Redis: a map as a flat array, a set as an array, verbatim text as a bulk
 //! string.
 
+use crate::error_reply::ErrorReply;
+use crate::numbers::general;
+
+/// A score as Redis 7.0 writes it.
+pub(crate) fn show_score(score: f64) -> String {
+    // Most scores are whole numbers, which need no search for their digits.
+    if score.fract() == 0.0 && (1.0..1e15).contains(&score.abs()) {
+        (score as i64).to_string()
+    } else {
+        general(score, 17)
+    }
+}
+
 /// Encodes replies.
 #[derive(Debug)]
 pub struct Reply<'a> {
     out: &'a mut Vec<u8>,
     resp3: bool,
+    /// Where the reply begins in the output, and how long it may become.
+    room: (usize, usize),
 }
 
 impl<'a> Reply<'a> {
     /// Creates an encoder that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, resp3: bool) -> Reply<'a> {
-        Reply { out, resp3 }
+        Reply { out, resp3, room: (0, usize::MAX) }
     }
 
-    /// Borrows the same output for a shorter time.
-    pub(crate) fn reborrow(&mut self) -> Reply<'_> {
-        Reply { out: self.out, resp3: self.resp3 }
+    /// Makes [`check_size`](Reply::check_size) fail once more than `bytes` are added.
+    pub(crate) fn within(self, bytes: usize) -> Reply<'a> {
+        Reply { room: (self.out.len(), bytes), ..self }
+    }
+
+    /// Refuses a reply that has become too long.
+    pub(crate) fn check_size(&self) -> Result<(), ErrorReply> {
+        let (start, limit) = self.room;
+        match self.out.len().saturating_sub(start) > limit {
+            true => Err(ErrorReply::refusal(format!(
+                "ERR the answer takes more than the {limit} bytes that client-output-limit allows; ask for a part, or use a scan"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn is_resp3(&self) -> bool {
+        self.resp3
     }
 
     /// Switches to RESP3, or to RESP2.
@@ -146,6 +176,11 @@ impl<'a> Reply<'a> {
         if self.resp3 { self.line(b',', number.as_bytes()) } else { self.bulk(number.as_bytes()) }
     }
 
+    /// Writes a score of a sorted set.
+    pub(crate) fn score(&mut self, score: f64) {
+        self.double(&show_score(score));
+    }
+
     /// Null.
     pub fn null(&mut self) {
         self.out.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"$-1\r\n" });
@@ -154,11 +189,6 @@ impl<'a> Reply<'a> {
     /// Null in place of an array.
     pub(crate) fn null_array(&mut self) {
         self.out.extend_from_slice(if self.resp3 { b"_\r\n" } else { b"*-1\r\n" });
-    }
-
-    /// Whether the output after the first `len` bytes is exactly one null array.
-    pub(crate) fn is_null_array_from(&self, len: usize) -> bool {
-        matches!(self.out.get(len..), Some(b"_\r\n" | b"*-1\r\n"))
     }
 
     /// The header of an array. `count` replies must follow.

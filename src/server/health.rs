@@ -10,6 +10,7 @@ use crate::server::Server;
 use esker_cluster::request::Level;
 use esker_cluster::{NodeId, NodeStatus, Problem, Severity};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -22,6 +23,7 @@ const LOG_EVERY: u32 = 4;
 /// Bits of what a server announces. The first is set as soon as it has announced anything.
 const ANNOUNCES: u64 = 1;
 const HAS_PASSWORD: u64 = 2;
+const KNOWS_COLLECTIONS: u64 = 64;
 
 /// The problems of a server that the other members repeat: the bit, and the kind, severity and text that they give it.
 const SHARED: [(u64, &str, Severity, &str); 4] = [
@@ -124,7 +126,10 @@ fn announcement(server: &Server, problems: &[Problem]) -> u64 {
     let password = if server.access.unauthenticated_user().is_none() { HAS_PASSWORD } else { 0 };
     let hashes =
         (0..).zip(OPTIONS).map(|(at, (_, value))| xxh3_64(value(&server.config).as_bytes()) & hash_mask(at));
-    shared.map(|(bit, ..)| *bit).chain(hashes).fold(ANNOUNCES | password, |all, bits| all | bits)
+    shared
+        .map(|(bit, ..)| *bit)
+        .chain(hashes)
+        .fold(ANNOUNCES | KNOWS_COLLECTIONS | password, |all, bits| all | bits)
 }
 
 /// The bits of an announcement that hold the hash of `OPTIONS[at]`.
@@ -202,8 +207,10 @@ pub(crate) async fn watch(server: Arc<Server>) {
     for look in 0u32.. {
         let bits = announcement(&server, &own_problems(&server));
         server.node.call(move |node| node.announce(bits)).await;
+        let announced = server.node.call(|node| node.announced()).await.unwrap_or_default();
+        let has_old_nodes = announced.iter().any(|(_, theirs)| theirs & KNOWS_COLLECTIONS == 0);
+        server.has_old_nodes.store(has_old_nodes, Ordering::Relaxed);
         if look % LOG_EVERY == 1 {
-            let announced = server.node.call(|node| node.announced()).await.unwrap_or_default();
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));
             let all = differing_keyspaces(&server).into_iter().chain(others);
             let mut now: Vec<String> = all.map(|problem| problem.text).collect();

@@ -37,6 +37,8 @@ pub(crate) struct Server {
     pub(crate) addresses: OnceLock<Addresses>,
     /// Whether a restore into the cluster is unfinished. Clients then get no keys.
     pub(crate) is_restoring: AtomicBool,
+    /// Whether a member that is up has not said that it knows large collections and events.
+    pub(crate) has_old_nodes: AtomicBool,
     ready: AtomicBool,
     /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.
     removed_at_reset: Mutex<RemovedKeys>,
@@ -103,7 +105,7 @@ impl Server {
             max_batch_bytes: cache.as_ref().unwrap_or(&db).max_batch_bytes(),
             batch_limit_source: config.batch_limit_source(),
         };
-        let redis = Redis::new(Table::new(&[esker_redis::COMMANDS, commands]), options);
+        let redis = Redis::new(Table::new(&[esker_redis::COMMANDS, &[commands]].concat()), options);
         Ok(Server {
             access: Access::new(&config),
             clients: Clients::default(),
@@ -115,6 +117,7 @@ impl Server {
             run_id: run_id(),
             addresses: OnceLock::new(),
             is_restoring: AtomicBool::new(false),
+            has_old_nodes: AtomicBool::new(true),
             ready: AtomicBool::new(false),
             removed_at_reset: Mutex::default(),
             config,

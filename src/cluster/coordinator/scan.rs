@@ -15,6 +15,7 @@ use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::Response;
 use crate::ring::Token;
+use crate::store::is_collection_page;
 use crate::store::{Page, Record};
 use esker::Slice;
 use std::collections::BTreeMap;
@@ -119,7 +120,7 @@ impl Task for ScanTask {
             .into_iter()
             .filter(|(storage_key, _)| is_inside(storage_key))
             .map(|(_, (key, set))| (key, versions(&set, wall)))
-            .filter(|(key, versions)| !versions.is_empty() && !is_journal(key))
+            .filter(|(key, versions)| !versions.is_empty() && !is_journal(key) && !is_collection_page(key))
             .map(|(key, versions)| (key, if self.values { versions } else { Vec::new() }))
             .collect();
         env.finish(Response::Scanned { pairs, next: end })

@@ -118,3 +118,13 @@ pub(crate) fn parse_hint_key(key: &Slice) -> Option<(NodeId, KeyspaceId, Slice)>
         (key.len() >= HINT_PREFIX_LEN + TOKEN_LEN).then(|| key.slice(HINT_PREFIX_LEN + TOKEN_LEN..))?;
     Some((NodeId(target), KeyspaceId(keyspace), user_key))
 }
+
+/// Whether `key` names a page of a Redis collection. It is stored and copied like any key, but is neither listed nor counted.
+pub fn is_collection_page(key: &[u8]) -> bool {
+    key.starts_with(b"\xff\xffesker-page\x9c\x41\xe7\x0b\xd2\x58{\0")
+}
+
+/// Like [`is_collection_page`], for a storage key.
+pub(crate) fn is_of_collection_page(storage_key: &[u8]) -> bool {
+    storage_key.get(size_of::<Token>()..).is_some_and(is_collection_page)
+}

@@ -162,6 +162,46 @@ impl Store {
         pages::keys(&*self.records.keyspaces.get(keyspace)?, from, (limit, records), wall_millis)
     }
 
+    /// Lists the [pages of collections](super::is_collection_page) among `records` records, from the storage key `from` on.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`keys`](Store::keys).
+    pub fn collection_pages(
+        &self,
+        keyspace: KeyspaceId,
+        from: &[u8],
+        records: usize,
+    ) -> Result<Keys, StoreFailure> {
+        let (replicated, mut keys) = (self.records.keyspaces.get(keyspace)?, Vec::new());
+        let next = each_intact(&replicated.heads, from, records, |storage_key, head| {
+            if layout::is_of_collection_page(storage_key)
+                && replicated.cleared.end(storage_key, head)?.is_some()
+            {
+                keys.extend(layout::user_key(storage_key));
+            }
+            Ok(true)
+        })?;
+        Ok(Keys { keys, next })
+    }
+
+    /// Removes a key without a tombstone. That becomes durable with a later write.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`update`](Store::update).
+    pub fn remove(
+        &self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        durability: Durability,
+    ) -> Result<(), StoreFailure> {
+        let replicated = self.records.keyspaces.for_key(keyspace, key)?;
+        let stripe = &mut *self.records.stripes.lock_key(key);
+        let (before, _) = replicated.read_previous(&stripe.storage_key)?;
+        self.records.remove(&replicated, stripe, &before, deferred(durability)).map(drop)
+    }
+
     /// Reads `key`, calls `change` with its newest value, and writes the result. This is atomic: no other write of the key can
     /// interleave. The write replaces all siblings.
     ///
@@ -188,7 +228,9 @@ impl Store {
         };
         let commit = match update.change_of(&value) {
             None => return Ok((given, None)),
-            Some(Change::Delete) => self.records.remove(&replicated, stripe, &before, durability)?,
+            Some(Change::Delete) => {
+                self.records.remove(&replicated, stripe, &before, no_stall(durability))?
+            }
             Some(change) => {
                 self.records.replace_all(&mut set, change, replicated.definition.mode, wall_millis)?;
                 stripe.batch.clear().put(&replicated, &stripe.storage_key, &before, &set);
@@ -350,7 +392,7 @@ impl Store {
             let mut stripe = self.records.stripes.lock_key(&key);
             let (before, set) = replicated.read_previous(&stripe.storage_key)?;
             if set.visible(wall_millis).next().is_none() {
-                self.records.remove(replicated, &mut stripe, &before, Durability::Buffered)?;
+                self.records.remove(replicated, &mut stripe, &before, no_stall(Durability::Buffered))?;
                 removed += 1;
                 expired += usize::from(set.visible(0).next().is_some());
             }

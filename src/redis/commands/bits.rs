@@ -81,3 +81,5 @@ pub(super) fn bitcount(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
         Ok(())
     })
 }
+
+pub(super) static ROWS: &[crate::execution::Command] = &[];

@@ -1,4 +1,4 @@
-//! Access to a part of a value: to the elements of a list, or to some bytes of a string.
+//! Access to some bytes of a string.
 //!
 //! Outside a transaction or script, these are a read or a read-modify-write of the whole value. On a workspace, the value stays
 //! open from command to command, so each costs only as much as the part that it uses.
@@ -6,23 +6,15 @@
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
-use crate::value::{Change, Expiry, OpenList, StoredValue, is_list, refuse_list};
+use crate::value::{Change, Expiry, StoredValue, is_collection, refuse_collection};
 use std::borrow::Cow;
 
-/// Changes a list, writes the reply, and returns whether it has written the list. If it fails, it must not have changed the list.
-type EditList<'e> = &'e dyn Fn(&mut OpenList, &mut Reply<'_>) -> Result<bool, ErrorReply>;
-
-/// Returns the stored value as a string, or an error if it is a list.
+/// Returns the stored value as a string, or an error if it is a collection.
 pub(super) fn string(stored: Option<&StoredValue>) -> Result<Option<&[u8]>, ErrorReply> {
     match stored {
-        Some(stored) if is_list(&stored.value) => Err(ErrorReply::WRONG_TYPE),
+        Some(stored) if is_collection(&stored.value) => Err(ErrorReply::WRONG_TYPE),
         stored => Ok(stored.map(|stored| stored.value.as_bytes())),
     }
-}
-
-/// Opens a stored value as a list. A missing key gives an empty list, and a string gives an error.
-pub(super) fn list(stored: Option<&StoredValue>) -> Result<OpenList, ErrorReply> {
-    OpenList::of(stored).ok_or(ErrorReply::WRONG_TYPE)
 }
 
 /// Writes `bytes` at the offset `at` of `text`, and fills a gap with zeros. After an error, `text` is unchanged.
@@ -31,37 +23,10 @@ fn patch(text: &mut Vec<u8>, at: usize, bytes: &[u8]) -> Result<(), ErrorReply> 
     text.resize(len.max(end), 0);
     let replaced = text[at..end].to_vec();
     text[at..end].copy_from_slice(bytes);
-    refuse_list(text).inspect_err(|_| {
+    refuse_collection(text).inspect_err(|_| {
         text[at..end].copy_from_slice(&replaced);
         text.truncate(len);
     })
-}
-
-/// Reads a list and writes a reply. The list is empty if the key does not exist.
-pub(super) fn read_list(
-    context: &mut CommandContext<'_>,
-    key: &[u8],
-    answer: impl FnOnce(&OpenList, &mut Reply<'_>) -> Result<(), ErrorReply> + Send + 'static,
-) -> CommandResult {
-    let Some(workspace) = &mut context.workspace else {
-        return context.read(key, |stored, reply| answer(&list(stored)?, reply));
-    };
-    let is_found = workspace.peek(key).is_some();
-    context.session.effects.count(is_found);
-    workspace
-        .edit_list(key, |list| answer(list, &mut context.reply).map(|()| false))
-        .map(|()| Completion::Done)
-}
-
-/// Changes a list atomically.
-pub(super) fn edit_list(context: &mut CommandContext<'_>, key: &[u8], edit: EditList<'_>) -> CommandResult {
-    let Some(workspace) = &mut context.workspace else {
-        return context.modify(key, &|stored, reply| {
-            let mut list = list(stored)?;
-            Ok(if edit(&mut list, reply)? { list.to_change() } else { Change::None })
-        });
-    };
-    workspace.edit_list(key, |list| edit(list, &mut context.reply)).map(|()| Completion::Done)
 }
 
 /// Reads a string and writes a reply.
@@ -97,5 +62,8 @@ pub(super) fn patch_string<B: AsRef<[u8]>>(
             edit(&mut text, reply).map(|()| Change::Put(Cow::Owned(text), Expiry::Keep))
         });
     };
-    workspace.edit_text(key, |text| edit(text, &mut context.reply)).map(|()| Completion::Done)
+    let is_new = workspace.peek(key).is_none();
+    workspace.edit_text(key, |text| edit(text, &mut context.reply))?;
+    context.notify_string(key, is_new, None);
+    Ok(Completion::Done)
 }

@@ -57,7 +57,11 @@ fn describe(command: &Command, reply: &mut Reply<'_>) {
         KeyAccess::Read => ("readonly", "@read"),
         KeyAccess::Write | KeyAccess::Update | KeyAccess::Atomic => ("write", "@write"),
     };
-    let flags = [Some(flag), command.has(Flag::NoAuth).then_some("no_auth")];
+    let flags = [
+        Some(flag),
+        command.has(Flag::NoAuth).then_some("no_auth"),
+        command.more_keys.map(|_| "movablekeys"),
+    ];
     reply.set(flags.iter().flatten().count());
     flags.iter().flatten().for_each(|flag| reply.simple(flag));
     for number in [command.keys.first, command.keys.last, command.keys.step] {
@@ -86,7 +90,7 @@ fn keys_of(table: &Table, args: Args<'_>, reply: &mut Reply<'_>) -> Result<(), E
     if !command.takes(args) {
         return Err(ErrorReply::fixed("ERR Invalid number of arguments specified for command"));
     }
-    if command.keys.step <= 0 && !command.has(Flag::Eval) {
+    if command.keys.step <= 0 && !command.has(Flag::Eval) && command.more_keys.is_none() {
         return Err(ErrorReply::fixed("ERR The command has no key arguments"));
     }
     let keys: Vec<&[u8]> = command.keys_of(args).collect();

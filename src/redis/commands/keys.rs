@@ -2,8 +2,8 @@
 
 use crate::args::{Args, is};
 use crate::error_reply::ErrorReply;
-use crate::execution::{CommandContext, CommandResult, Completion};
-use crate::keyspace::{Cleared, Keyspace, hash, wait_durable};
+use crate::execution::{CommandContext, CommandResult, Completion, Event, Outcome, Resume};
+use crate::keyspace::{Cleared, Keyspace, Reach, hash, wait_durable};
 use crate::value::type_name;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -47,32 +47,41 @@ pub fn check_flush(args: Args<'_>) -> Result<(), ErrorReply> {
 
 pub(super) fn flushdb(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     check_flush(args)?;
-    flush(context, vec![context.keyspace.clone()])
+    flush(context, vec![(context.session.database, context.keyspace.clone())])
 }
 
-/// Deletes all keys of `keyspaces`, and replies. Those that need no wait are cleared first, with no wait between them.
-pub fn flush(context: &mut CommandContext<'_>, keyspaces: Vec<Arc<dyn Keyspace>>) -> CommandResult {
+/// Deletes all keys of these databases, and replies. Those that need no wait are cleared first, with no wait between them.
+pub fn flush(context: &mut CommandContext<'_>, databases: Vec<(usize, Arc<dyn Keyspace>)>) -> CommandResult {
     if context.must_wait() {
         return Ok(Completion::RunAgain);
     }
     let (start, mut last, mut others) = (context.reply.len(), None, Vec::new());
-    for keyspace in keyspaces {
+    let is_local = |(_, keyspace): &(usize, Arc<dyn Keyspace>)| matches!(keyspace.reach(), Reach::Local(_));
+    let (pause, mut events) =
+        (databases.iter().any(is_local).then(|| context.redis.headers.pause()), Vec::new());
+    for (database, keyspace) in databases {
+        events.extend(context.records_changes().then_some(Event::Cleared { database }));
         match keyspace.clear()? {
             Cleared::Now(commit) => last = commit.or(last),
             Cleared::Later(clear) => others.push(clear),
         }
     }
     if others.is_empty() {
+        events.into_iter().for_each(|event| context.announce(event));
         context.reply.ok();
         context.writes.add_commit(last, start..context.reply.len());
         return Ok(Completion::Done);
     }
-    let work = async move {
+    Ok(Completion::Pending(Box::pin(async move {
         for clear in others {
             clear.await?;
         }
-        let Some(commit) = last else { return Ok(()) };
-        Ok(wait_durable(commit).await?)
-    };
-    context.reply_later(Box::pin(work), |(), reply| reply.ok())
+        drop(pause);
+        if let Some(commit) = last {
+            wait_durable(commit).await?;
+        }
+        let mut outcome = Outcome { reply: b"+OK\r\n".to_vec(), ..Outcome::default() };
+        outcome.effects.events = events;
+        Ok(Resume::Finished(Box::new(outcome)))
+    })))
 }

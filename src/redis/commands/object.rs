@@ -3,20 +3,23 @@
 use crate::args::{Args, integer, is, parse_integer};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
-use crate::value::is_list;
+use crate::value::Kind;
 
 pub(super) const OBJECT: &[(&str, i64)] = &[("ENCODING", 3), ("FREQ", 3), ("IDLETIME", 3), ("REFCOUNT", 3)];
 
 /// The longest value that Redis stores as `embstr`.
 const EMBEDDED: usize = 44;
 
-/// The encoding that Redis would report for this value.
+/// The encoding that Redis would report for this value, or for a large collection of its type.
 fn encoding(value: &[u8]) -> &'static [u8] {
-    match value {
-        value if is_list(value) => b"quicklist",
-        value if parse_integer(value).is_some() => b"int",
-        value if value.len() <= EMBEDDED => b"embstr",
-        _ => b"raw",
+    match Kind::of(value) {
+        Some(Kind::List) => b"quicklist",
+        Some(Kind::Hash | Kind::Set) => b"hashtable",
+        Some(Kind::SortedSet) => b"skiplist",
+        Some(Kind::Stream) => b"stream",
+        None if parse_integer(value).is_some() => b"int",
+        None if value.len() <= EMBEDDED => b"embstr",
+        None => b"raw",
     }
 }
 

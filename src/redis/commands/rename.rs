@@ -1,64 +1,32 @@
-//! Commands that store a value under another key: `RENAME`, `RENAMENX` and `COPY`.
+//! Commands that store a value under another key: `RENAME`, `RENAMENX`, `COPY` and `MOVE`.
 
 use crate::args::{Args, integer, is};
 use crate::error_reply::ErrorReply;
-use crate::execution::{CommandContext, CommandResult, Completion, Resume, sorted};
-use crate::keyspace::{Keyspace, Reach};
-use crate::value::StoredValue;
-use std::borrow::Cow;
-use std::sync::Arc;
+use crate::execution::{
+    CommandContext, CommandResult, Completion, Database, Job, Resume, Transfer, WatchedKeys,
+};
+use crate::keyspace::Reach;
 
-/// The result of storing a value under another key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Moved {
-    Done,
-    /// The source key does not exist.
-    NoSource,
-    /// The destination key exists, and must not be replaced.
-    Taken,
+const NO_SUCH_KEY: ErrorReply = ErrorReply::fixed("ERR no such key");
+const SAME: ErrorReply = ErrorReply::fixed("ERR source and destination objects are the same");
+
+fn renamed(context: &mut CommandContext<'_>, args: Args<'_>, replaces: bool) -> Result<bool, ErrorReply> {
+    let events = (Some("rename_from"), "rename_to");
+    context
+        .transfer(Transfer { source: args.get(1), destination: args.get(2), replaces, events })?
+        .ok_or(NO_SUCH_KEY)
 }
-
-/// Copies the value of the first key to the second. Deletes the first key unless `stays` is set. Overwrites an existing second
-/// key only if `replaces` is set.
-fn put_under(
-    context: &mut CommandContext<'_>,
-    keys: Args<'_>,
-    stays: bool,
-    replaces: bool,
-    answer: fn(&mut CommandContext<'_>, Moved),
-) -> CommandResult {
-    let (source, destination) = (keys.get(0), keys.get(1));
-    context.wake_later(destination);
-    context.update(&sorted(keys.iter().take(2)), &mut |context, transaction| {
-        let moved = match (transaction.get(source)?, transaction.get(destination)?) {
-            (None, _) => Moved::NoSource,
-            (_, Some(_)) if !replaces => Moved::Taken,
-            _ if source == destination => Moved::Done,
-            (Some(stored), _) => {
-                (!stays).then(|| transaction.delete(source));
-                transaction.put(destination, Cow::Borrowed(&stored.value), stored.expires_at);
-                Moved::Done
-            }
-        };
-        answer(context, moved);
-        Ok(())
-    })
-}
-
-const NO_SUCH_KEY: &str = "ERR no such key";
 
 pub(super) fn rename(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    put_under(context, args.from(1), false, true, |context, moved| match moved {
-        Moved::NoSource => context.reply.error(NO_SUCH_KEY),
-        _ => context.reply.ok(),
-    })
+    renamed(context, args, true)?;
+    context.reply.ok();
+    Ok(Completion::Done)
 }
 
 pub(super) fn renamenx(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    put_under(context, args.from(1), false, false, |context, moved| match moved {
-        Moved::NoSource => context.reply.error(NO_SUCH_KEY),
-        moved => context.reply.flag(moved == Moved::Done),
-    })
+    let is_done = renamed(context, args, false)?;
+    context.reply.flag(is_done);
+    Ok(Completion::Done)
 }
 
 pub(super) fn copy(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
@@ -71,90 +39,71 @@ pub(super) fn copy(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
             _ => return Err(ErrorReply::SYNTAX),
         }
     }
+    let transfer =
+        Transfer { source: args.get(1), destination: args.get(2), replaces, events: (None, "copy_to") };
     if let Some(target) = target.filter(|(number, _)| *number != context.session.database) {
-        return copy_to_database(context, args.get(1), target, args.get(2), replaces);
+        return to_database(context, &target, transfer);
+    } else if transfer.source == transfer.destination {
+        return Err(SAME);
+    } else if !context.is_in_transaction() {
+        return Job::single(context, args).run(context, &mut WatchedKeys::new());
     }
-    if args.get(1) == args.get(2) {
-        return Err(ErrorReply::fixed("ERR source and destination objects are the same"));
-    }
-    put_under(context, args.from(1), true, replaces, |context, moved| {
-        context.session.effects.count(moved != Moved::NoSource);
-        context.reply.flag(moved == Moved::Done);
-    })
+    let is_done = context.transfer(transfer)?;
+    context.session.effects.count(is_done.is_some());
+    context.reply.flag(is_done == Some(true));
+    Ok(Completion::Done)
 }
 
-/// The number of a database, and its keyspace.
-type Database = (usize, Arc<dyn Keyspace>);
+pub(super) fn move_key(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
+    let (key, target, events) =
+        (args.get(1), database(context, args.get(2))?, (Some("move_from"), "move_to"));
+    if target.0 == context.session.database {
+        return Err(SAME);
+    }
+    to_database(context, &target, Transfer { source: key, destination: key, replaces: false, events })
+}
 
-/// Parses the argument of `DB`.
+/// Parses the number of a database.
 fn database(context: &CommandContext<'_>, word: &[u8]) -> Result<Database, ErrorReply> {
     let number = usize::try_from(integer(word)?).ok();
     number.and_then(|number| Some((number, context.host.keyspace(number)?))).ok_or(ErrorReply::NO_DATABASE)
 }
 
-/// The error of a `COPY` to another database that cannot be atomic.
-fn not_across() -> ErrorReply {
-    ErrorReply::refusal(
-        "ERR COPY to another database works only on a single node, and not in a transaction or script: read the value, SELECT the \
-         other database, and set it",
-    )
-}
-
-/// Copies a value to another database. No lock covers two keyspaces, so the command takes a turn on both keys instead.
-fn copy_to_database(
-    context: &mut CommandContext<'_>,
-    source: &[u8],
-    (number, keyspace): Database,
-    destination: &[u8],
-    replaces: bool,
-) -> CommandResult {
-    let stored = match (context.keyspace.reach(), context.keyspace.preparation()) {
+/// Copies or moves a value to another database. No lock covers two keyspaces, so the command takes a turn on both keys instead.
+fn to_database(context: &mut CommandContext<'_>, target: &Database, transfer: Transfer<'_>) -> CommandResult {
+    let name = context.command.name.to_uppercase();
+    let not_across = || {
+        ErrorReply::refusal(format!(
+            "ERR {name} to another database works only on a single node, and not in a transaction or script: read the value, SELECT \
+             the other database, and set it"
+        ))
+    };
+    let is_there = match (context.keyspace.reach(), context.keyspace.preparation()) {
         // Nothing was ever written to this keyspace.
-        (Reach::Local(_), Some(_)) => None,
+        (Reach::Local(_), Some(_)) => false,
         _ if context.is_in_transaction() => return Err(not_across()),
         (_, Some(preparation)) => return Ok(context.after(preparation)),
         (Reach::Remote(_), None) => return Err(not_across()),
         _ if context.must_wait() => return Ok(Completion::RunAgain),
-        (Reach::Local(local), None) if matches!(&context.session.resume, Resume::WithTurn(turn) if turn.covers(source)) => {
-            local.get(source)?
+        (Reach::Local(local), None) if matches!(&context.session.resume, Resume::WithTurn(turn) if turn.covers(transfer.source)) => {
+            local.get(transfer.source)?.is_some()
         }
         _ => {
-            let turn = context.redis.turns.clone().take([source, destination].into_iter().collect());
+            let turn = context
+                .redis
+                .turns
+                .clone()
+                .take([transfer.source, transfer.destination].into_iter().collect());
             return Ok(Completion::Pending(Box::pin(async { Ok(Resume::WithTurn(Box::new(turn.await))) })));
         }
     };
-    context.host.check_rights(context.command, number)?;
-    context.session.effects.count(stored.is_some());
-    let Some(copy) = stored else {
-        context.reply.flag(false);
-        return Ok(Completion::Done);
-    };
-    let selected = std::mem::replace(&mut context.session.database, number);
-    let (host, session, writes, reply) =
-        (&mut *context.host, &mut *context.session, &mut *context.writes, context.reply.reborrow());
-    let mut on_target =
-        CommandContext { keyspace: &keyspace, host, session, writes, reply, workspace: None, ..*context };
-    let completion = put_copy(&mut on_target, destination, &copy, replaces);
-    context.session.database = selected;
-    completion
-}
-
-/// Writes a copy to the selected database. Replies whether it has.
-fn put_copy(
-    context: &mut CommandContext<'_>,
-    key: &[u8],
-    copy: &StoredValue,
-    replaces: bool,
-) -> CommandResult {
-    if let Some(preparation) = context.keyspace.preparation() {
-        return Ok(context.after(preparation));
+    context.host.check_rights(context.command, target.0)?;
+    transfer.events.0.is_none().then(|| context.session.effects.count(is_there));
+    match (target.1.reach(), target.1.preparation()) {
+        _ if !is_there => context.reply.flag(false),
+        (_, Some(preparation)) => return Ok(context.after(preparation)),
+        (Reach::Remote(_), None) => return Err(not_across()),
+        (Reach::Local(_), None) => return context.transfer_to(target, transfer),
     }
-    let Reach::Local(_) = context.keyspace.reach() else { return Err(not_across()) };
-    context.wake_later(key);
-    context.update(&[key], &mut |context, transaction| {
-        let is_free = transaction.get(key)?.is_none() || replaces;
-        is_free.then(|| transaction.put(key, Cow::Borrowed(&copy.value), copy.expires_at));
-        context.reply.flag(is_free);
-        Ok(())
-    })
+    Ok(Completion::Done)
 }

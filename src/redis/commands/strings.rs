@@ -173,7 +173,7 @@ pub(super) fn mget(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
             )));
         }
         reply.array(stored_values.len());
-        // As in Redis, a list counts as absent.
+        // As in Redis, a collection counts as absent.
         stored_values.iter().for_each(|stored| reply.optional(string(stored.as_ref()).unwrap_or_default()));
         Ok(())
     })
@@ -202,6 +202,7 @@ pub(super) fn msetnx(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
         }
         if is_free {
             puts.iter().for_each(|put| transaction.put(put.key, Cow::Borrowed(put.value), None));
+            puts.iter().for_each(|put| context.notify_string(put.key, true, None));
         }
         context.reply.flag(is_free);
         Ok(())

@@ -1,37 +1,43 @@
-//! The rows of this crate's commands, sorted by name.
+//! The rows of this crate's commands, sorted by name. Each type of collection has its own.
 
 use super::{
-    bits, blocking_pop, counters, expiry, introspection, keys, lists, object, ping, rename, scan, scripting,
-    strings, transactions,
+    bitfield, bits, counters, expiry, hashes, introspection, keys, lists, object, ping, rename, scan,
+    scripting, sets, sort, sorted_sets, streams, strings, transactions,
 };
 use crate::execution::Flag::{
-    Alone, Blocks, ByDigest, Eval, IgnoresContent, Immediate, Loading, NoScript, ReadOnlyScript, Scripting,
+    Alone, ByDigest, Collection, Crosses, Eval, IgnoresContent, Immediate, Loading, NoScript, ReadOnlyScript,
+    Scripting,
 };
 use crate::execution::{Command, KeySpec};
 use crate::keyspace::KeyAccess::{Atomic, None as NoKeys, Read, Update, Write};
 
 const NONE: KeySpec = KeySpec::NONE;
 const FIRST: KeySpec = KeySpec::FIRST;
-/// The first two arguments are keys.
-const TWO: KeySpec = KeySpec { first: 1, last: 2, step: 1 };
-/// The second argument is the key.
-const SECOND: KeySpec = KeySpec { first: 2, last: 2, step: 1 };
-/// All arguments are keys.
-const ALL: KeySpec = KeySpec { first: 1, last: -1, step: 1 };
-/// All arguments but the last are keys.
-const BUT_LAST: KeySpec = KeySpec { first: 1, last: -2, step: 1 };
+const TWO: KeySpec = KeySpec::TWO;
+const SECOND: KeySpec = KeySpec::SECOND;
+const ALL: KeySpec = KeySpec::ALL;
 /// Keys and values alternate.
 const PAIRS: KeySpec = KeySpec { first: 1, last: -1, step: 2 };
 
 /// The commands on keys, transactions and scripts. Those about connections and servers are not among them.
+pub static COMMANDS: &[&[Command]] = &[
+    ROWS,
+    bits::ROWS,
+    bitfield::ROWS,
+    hashes::ROWS,
+    lists::ROWS,
+    sets::ROWS,
+    sort::ROWS,
+    sorted_sets::ROWS,
+    streams::ROWS,
+];
+
 #[rustfmt::skip]
-pub static COMMANDS: &[Command] = &[
+static ROWS: &[Command] = &[
     Command::new("append", 3, Atomic, FIRST, "string", "Appends to a value; an absent key counts as empty.", strings::append),
     Command::new("bitcount", -2, Read, FIRST, "bitmap", "Counts the bits that are set.", bits::bitcount),
-    Command::new("blpop", -3, Atomic, BUT_LAST, "list", "Removes and returns the first element of a list, and waits for one if needed.", blocking_pop::blpop).with(&[NoScript, Blocks]),
-    Command::new("brpop", -3, Atomic, BUT_LAST, "list", "Removes and returns the last element of a list, and waits for one if needed.", blocking_pop::brpop).with(&[NoScript, Blocks]),
     Command::new("command", -1, NoKeys, NONE, "server", "Describes the commands.", introspection::command).subcommands(introspection::SUBCOMMANDS),
-    Command::new("copy", -3, Atomic, TWO, "generic", "Copies a value to another key.", rename::copy),
+    Command::new("copy", -3, Atomic, TWO, "generic", "Copies a value to another key.", rename::copy).with(&[Collection, Crosses]),
     Command::new("dbsize", 1, Read, NONE, "server", "Counts the keys of the database.", keys::dbsize).with(&[Loading, Alone]),
     Command::new("decr", 2, Atomic, FIRST, "string", "Subtracts one from a number.", counters::decr),
     Command::new("decrby", 3, Atomic, FIRST, "string", "Subtracts from a number.", counters::decrby),
@@ -58,17 +64,9 @@ pub static COMMANDS: &[Command] = &[
     Command::new("incrby", 3, Atomic, FIRST, "string", "Adds to a number.", counters::incrby),
     Command::new("incrbyfloat", 3, Atomic, FIRST, "string", "Adds to a decimal fraction.", counters::incrbyfloat),
     Command::new("keys", 2, Read, NONE, "generic", "The keys that match a pattern.", scan::keys).with(&[Alone]),
-    Command::new("lindex", 3, Read, FIRST, "list", "An element of a list.", lists::lindex),
-    Command::new("llen", 2, Read, FIRST, "list", "Counts the elements of a list.", lists::llen),
-    Command::new("lpop", -2, Atomic, FIRST, "list", "Removes and returns the first elements of a list.", lists::lpop),
-    Command::new("lpush", -3, Atomic, FIRST, "list", "Prepends elements to a list.", lists::lpush),
-    Command::new("lpushx", -3, Atomic, FIRST, "list", "Prepends elements to a list, if it exists.", lists::lpushx),
-    Command::new("lrange", 4, Read, FIRST, "list", "A part of a list.", lists::lrange),
-    Command::new("lrem", 4, Atomic, FIRST, "list", "Removes the elements of a list that equal a value.", lists::lrem),
-    Command::new("lset", 4, Atomic, FIRST, "list", "Replaces an element of a list.", lists::lset),
-    Command::new("ltrim", 4, Atomic, FIRST, "list", "Keeps only a part of a list.", lists::ltrim),
     Command::new("memory", -2, Read, SECOND, "server", "The bytes that a key takes.", object::memory).subcommands(object::MEMORY),
     Command::new("mget", -2, Read, ALL, "string", "The values of keys, at one moment.", strings::mget),
+    Command::new("move", 3, Atomic, FIRST, "generic", "Moves a key to another database.", rename::move_key),
     Command::new("mset", -3, Write, PAIRS, "string", "Sets keys, all at one moment.", strings::mset),
     Command::new("msetnx", -3, Atomic, PAIRS, "string", "Sets keys if none of them exists.", strings::msetnx),
     Command::new("multi", 1, NoKeys, NONE, "transactions", "Starts a transaction: the next commands are queued until EXEC.", transactions::multi).with(&[NoScript, Immediate]),
@@ -81,11 +79,8 @@ pub static COMMANDS: &[Command] = &[
     Command::new("psetex", 4, Write, FIRST, "string", "Sets a key that expires, in milliseconds.", strings::psetex),
     Command::new("pttl", 2, Read, FIRST, "generic", "The milliseconds until a key expires.", expiry::pttl).with(&[IgnoresContent]),
     Command::new("randomkey", 1, Read, NONE, "generic", "Returns a random key.", keys::randomkey).with(&[Alone]),
-    Command::new("rename", 3, Atomic, TWO, "generic", "Renames a key.", rename::rename),
-    Command::new("renamenx", 3, Atomic, TWO, "generic", "Renames a key, if the new name does not exist.", rename::renamenx),
-    Command::new("rpop", -2, Atomic, FIRST, "list", "Removes and returns the last elements of a list.", lists::rpop),
-    Command::new("rpush", -3, Atomic, FIRST, "list", "Appends elements to a list.", lists::rpush),
-    Command::new("rpushx", -3, Atomic, FIRST, "list", "Appends elements to a list, if it exists.", lists::rpushx),
+    Command::new("rename", 3, Atomic, TWO, "generic", "Renames a key.", rename::rename).with(&[Collection]),
+    Command::new("renamenx", 3, Atomic, TWO, "generic", "Renames a key, if the new name does not exist.", rename::renamenx).with(&[Collection]),
     Command::new("scan", -2, Read, NONE, "generic", "Returns the keys in several steps.", scan::scan).with(&[Alone]),
     Command::new("script", -2, NoKeys, NONE, "scripting", "Keeps, forgets and stops scripts.", scripting::script).with(&[Scripting]).subcommands(scripting::SCRIPT),
     Command::new("set", -3, Atomic, FIRST, "string", "Sets a key.", strings::set),
@@ -111,9 +106,9 @@ mod tests {
 
     #[test]
     fn every_command_is_found_by_its_name() {
-        let table = Table::new(&[COMMANDS]);
+        let table = Table::new(COMMANDS);
         let find = |name: &str| table.find(name.as_bytes()).map(|(index, _)| index);
-        for (index, command) in COMMANDS.iter().enumerate() {
+        for (index, command) in table.commands().iter().enumerate() {
             assert_eq!((find(command.name), find(&command.name.to_uppercase())), (Some(index), Some(index)));
             assert_ne!(command.arity, 0, "{}", command.name);
             assert_eq!(command.keys.first == 0, command.keys.step == 0, "{}", command.name);
@@ -125,8 +120,18 @@ mod tests {
 
     #[test]
     fn a_command_on_keys_that_it_does_not_name_runs_alone() {
-        for command in COMMANDS.iter().filter(|command| command.access != NoKeys && !command.has(Eval)) {
-            assert_eq!(command.has(Alone), command.keys.step == 0, "{}", command.name);
+        for command in COMMANDS
+            .iter()
+            .copied()
+            .flatten()
+            .filter(|command| command.access != NoKeys && !command.has(Eval))
+        {
+            assert_eq!(
+                command.has(Alone),
+                command.keys.step == 0 && command.more_keys.is_none(),
+                "{}",
+                command.name
+            );
         }
     }
 }

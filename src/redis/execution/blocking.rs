@@ -1,10 +1,10 @@
-//! [`Wait`]: how `BLPOP` and `BRPOP` wait.
+//! [`Wait`]: how `BLPOP`, `XREAD BLOCK` and the like wait.
 //!
-//! Each attempt is a pop that does not wait, so it is as atomic as `LPOP`. If it finds nothing, the connection waits, and the
+//! Each attempt is a command that does not wait, so it is as atomic as `LPOP`. If it finds nothing, the connection waits, and the
 //! command runs again. A waiting connection holds no lock and no thread.
 //!
-//! A push through this node wakes the client that has waited longest. Other nodes do not announce their pushes. So in a cluster
-//! of several nodes, that client also polls: often at first, and then every [`LONGEST_PAUSE`].
+//! A push through any node wakes the client that has waited longest on each node. Nodes of releases before 0.1.2 do not announce
+//! their pushes. While there is one, that client also polls: often at first, and then every [`LONGEST_PAUSE`].
 
 use super::waiters::Waiter;
 use std::time::Duration;
@@ -15,9 +15,8 @@ use tokio::time::{Instant, timeout_at};
 const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// The polling interval of all other waiting clients. They poll too, because restoring a backup wakes no client, and because the
-/// first client in the queue may be slow.
-const IDLE_PAUSE: Duration = Duration::from_secs(1);
+/// A client looks again after this time without a wake-up. A node may have died between a push and its announcement.
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state of a blocking command between its attempts.
 #[derive(Debug)]
@@ -26,10 +25,10 @@ pub(crate) struct Wait {
     began: Instant,
     /// `None` if the command waits forever.
     deadline: Option<Instant>,
-    /// Whether an attempt has found nothing.
-    pub(crate) has_blocked: bool,
-    /// Whether pushes may go through other nodes.
-    pub(crate) has_other_nodes: bool,
+    /// What the first attempt has left for later ones, once it has found nothing.
+    pub(super) memo: Option<Vec<u8>>,
+    /// Whether pushes may go through nodes that do not announce them.
+    pub(crate) has_old_nodes: bool,
 }
 
 impl Wait {
@@ -37,7 +36,7 @@ impl Wait {
     pub(crate) fn new(waiter: Waiter, timeout: Duration) -> Wait {
         let began = Instant::now();
         let deadline = began.checked_add(timeout).filter(|_| !timeout.is_zero());
-        Wait { waiter, began, deadline, has_blocked: false, has_other_nodes: false }
+        Wait { waiter, began, deadline, memo: None, has_old_nodes: false }
     }
 
     /// Whether the timeout has passed.
@@ -47,7 +46,7 @@ impl Wait {
 
     /// Waits until the next attempt is due.
     pub(crate) async fn next_attempt(&self) {
-        let pause = match self.has_other_nodes && self.waiter.is_first() {
+        let pause = match self.has_old_nodes && self.waiter.is_first() {
             true => (self.began.elapsed() / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE),
             false => IDLE_PAUSE,
         };

@@ -8,6 +8,8 @@ use super::session::Session;
 use crate::args::{Args, integer};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::KeyAccess;
+use std::ops::Range;
+use std::time::Duration;
 
 /// The positions of the keys among the arguments, as Redis counts them: the name is 0, and -1 is the last argument.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +24,14 @@ impl KeySpec {
     pub const NONE: KeySpec = KeySpec { first: 0, last: 0, step: 0 };
     /// The first argument is the key.
     pub const FIRST: KeySpec = KeySpec { first: 1, last: 1, step: 1 };
+    /// The second argument is the key.
+    pub const SECOND: KeySpec = KeySpec { first: 2, last: 2, step: 1 };
+    /// The first two arguments are keys.
+    pub const TWO: KeySpec = KeySpec { first: 1, last: 2, step: 1 };
+    /// All arguments are keys.
+    pub const ALL: KeySpec = KeySpec { first: 1, last: -1, step: 1 };
+    /// All arguments but the last are keys.
+    pub const BUT_LAST: KeySpec = KeySpec { first: 1, last: -2, step: 1 };
 }
 
 /// What sets a command apart.
@@ -37,8 +47,14 @@ pub enum Flag {
     Alone,
     /// It runs at once after `MULTI`, instead of being queued.
     Immediate,
-    /// Outside a transaction, it waits if it finds no element.
-    Blocks,
+    /// It may use collections, and so always runs on a workspace.
+    Collection,
+    /// It may use another database, and so makes its workspace itself.
+    Crosses,
+    /// Its reply is short, so it may share a workspace with its neighbours in a pipeline.
+    Batched,
+    /// While it waits, each wake-up of a key reaches it, and not only the client that has waited longest.
+    WakesAll,
     /// It needs only the type and the expiry of a key.
     IgnoresContent,
     /// It may use the interpreter. A script cannot call it.
@@ -53,6 +69,9 @@ pub enum Flag {
 
 /// The subcommand that every command with subcommands has.
 pub(super) const HELP: (&str, i64) = ("HELP", 2);
+
+/// Says how long a command waits if it finds nothing: not at all for `None`, and for ever for zero.
+type Timeout = fn(Args<'_>) -> Result<Option<Duration>, ErrorReply>;
 
 /// A command.
 #[derive(Debug)]
@@ -69,6 +88,8 @@ pub struct Command {
     flags: &'static [Flag],
     pub(super) subcommands: &'static [(&'static str, i64)],
     is_alone: fn(Args<'_>, &Session) -> bool,
+    pub(crate) timeout: Option<Timeout>,
+    pub(crate) more_keys: Option<fn(Args<'_>) -> Range<usize>>,
 }
 
 impl Command {
@@ -94,6 +115,8 @@ impl Command {
             flags: &[],
             subcommands: &[],
             is_alone: |_, _| false,
+            timeout: None,
+            more_keys: None,
         }
     }
 
@@ -110,6 +133,16 @@ impl Command {
     /// Treats the command as if it had [`Flag::Alone`] when `is_alone` is true.
     pub const fn alone_if(self, is_alone: fn(Args<'_>, &Session) -> bool) -> Command {
         Command { is_alone, ..self }
+    }
+
+    /// Lets the command wait. If `timeout` fails, the command runs once, and must give the error itself.
+    pub(crate) const fn blocks(self, timeout: Timeout) -> Command {
+        Command { timeout: Some(timeout), ..self }
+    }
+
+    /// Sets which further arguments are keys.
+    pub(crate) const fn more_keys(self, keys: fn(Args<'_>) -> Range<usize>) -> Command {
+        Command { more_keys: Some(keys), ..self }
     }
 
     /// Whether the command has a flag.
@@ -136,7 +169,12 @@ impl Command {
         };
         let last = if last < 0 { args.len() as i64 + last } else { last };
         let indexes = (first..=last).step_by(usize::try_from(step.max(1)).unwrap_or(1));
-        indexes.filter(move |_| step > 0).map(move |index| args.get(index as usize))
+        let more = self.more_keys.map_or(0..0, |keys| keys(args));
+        indexes
+            .filter(move |_| step > 0)
+            .map(|index| index as usize)
+            .chain(more)
+            .map(move |index| args.get(index))
     }
 
     /// Returns the subcommand in capitals, if the command has any, and checks its number of arguments.

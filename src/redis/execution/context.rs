@@ -8,15 +8,15 @@ use super::host::Host;
 use super::redis::Redis;
 use super::session::{Outcome, Resume, Session};
 use super::transact::{Purpose, sorted, transact};
-use super::waiters::QueueId;
 use super::workspace::Workspace;
 use super::writes::PipelineWrites;
 use crate::args::Args;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace, Later, Outbox, Put, Reach, Sent, Transaction};
 use crate::reply::Reply;
-use crate::value::{Change, Expiry, StoredValue, refuse_list};
+use crate::value::{Change, Kind, StoredValue};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How far a command got.
@@ -31,7 +31,7 @@ pub enum Completion {
     Sent,
     /// The command has done nothing. It must run again once all earlier commands are answered.
     RunAgain,
-    /// A blocking pop has found no element. It must run again after [`Session::next_attempt`].
+    /// A blocking command has found nothing. It must run again after [`Session::next_attempt`].
     Blocked,
 }
 
@@ -149,10 +149,12 @@ impl CommandContext<'_> {
         })
     }
 
-    /// Records that the command may store a list in this key. A client that waits for the key is woken when the command ends, or
-    /// when the enclosing transaction or script ends.
-    pub(crate) fn wake_later(&mut self, key: &[u8]) {
-        self.session.effects.pushed.insert(QueueId::of(self.session.database, key));
+    /// Tells the host which keys a command is about to read, if the client tracks its reads.
+    #[inline]
+    pub(crate) fn will_read(&self, command: &Command, args: Args<'_>) {
+        if self.session.is_tracking && command.access == KeyAccess::Read && !command.has(Flag::Eval) {
+            command.keys_of(args).for_each(|key| self.host.will_read(self.session.database, key));
+        }
     }
 
     /// Reads a key and writes a reply. Counts a hit or a miss.
@@ -222,10 +224,12 @@ impl CommandContext<'_> {
     /// Sets keys to strings without reading the old values, atomically if the keyspace can, and replies OK.
     pub(crate) fn put(&mut self, puts: &[Put<'_>]) -> CommandResult {
         puts.iter().try_for_each(|put| self.redis.options.check_string(put.key, put.value))?;
+        puts.iter().for_each(|put| self.notify_string(put.key, false, put.expires_at));
         let keys = || puts.iter().map(|put| put.key);
         match self.keyspace.reach() {
             _ if self.is_in_transaction() => {}
-            Reach::Remote(remote) if puts.len() > 1 && remote.can_join(&mut keys()) => {}
+            Reach::Remote(remote)
+                if (puts.len() > 1 || remote.is_busy(puts[0].key)) && remote.can_join(&mut keys()) => {}
             Reach::Remote(remote) => return self.send(|outbox| remote.put_all(outbox, puts)),
             Reach::Local(_) if self.host.has_requests() => return Ok(Completion::RunAgain),
             Reach::Local(_) => {
@@ -253,15 +257,24 @@ impl CommandContext<'_> {
             && !self.is_in_transaction()
             && !remote.can_join(&mut keys.iter())
         {
+            // Which of them exist is not known yet.
+            keys.iter().for_each(|key| self.notify(b'g', "del", key));
             return self.send(|outbox| remote.delete_all(outbox, keys));
         }
-        let keys = sorted(keys.iter());
+        let (named, keys) = (keys, sorted(keys.iter()));
         self.update(&keys, &mut |context, transaction| {
             let mut there: Vec<&[u8]> = Vec::new();
             for key in &keys {
-                there.extend(transaction.get(key)?.map(|_| *key));
+                let Some(stored) = transaction.get(key)? else { continue };
+                // Those who wait for a group of a stream get an error.
+                (Kind::of(&stored.value) == Some(Kind::Stream)).then(|| context.wake_later(key));
+                there.push(key);
             }
             there.iter().for_each(|key| transaction.delete(key));
+            if context.records_changes() {
+                let mut left: BTreeSet<_> = there.iter().copied().collect();
+                named.iter().filter(|key| left.remove(key)).for_each(|key| context.notify(b'g', "del", key));
+            }
             context.reply.size(there.len());
             Ok(())
         })
@@ -291,33 +304,28 @@ impl CommandContext<'_> {
         counts: bool,
         decide: Decide<'_, '_>,
     ) -> CommandResult {
-        let (options, keyspace) = (&self.redis.options, self.keyspace);
-        let checked = |stored: Option<&StoredValue>, session: &mut Session, reply: &mut Reply<'_>| {
-            counts.then(|| session.effects.count(stored.is_some()));
-            let change = decide(stored, reply)?;
-            match &change {
-                Change::Put(value, _) => {
-                    refuse_list(value).and_then(|()| options.check_pair(key, value.len()))?
-                }
-                // Another node may have a higher limit, and its lists must be able to shrink. A command that adds checks itself.
-                Change::List(list) if !keyspace.is_shared() => options.check_pair(key, list.len())?,
-                Change::None | Change::List(_) | Change::Expire(_) | Change::Delete => {}
+        let checked = |stored: Option<&StoredValue>, context: &mut CommandContext<'_>| {
+            counts.then(|| context.session.effects.count(stored.is_some()));
+            let change = decide(stored, &mut context.reply)?;
+            if let Change::Put(value, _) = &change {
+                context.redis.options.check_string(key, value)?;
             }
+            context.notify_change(key, stored.is_some(), &change);
             Ok::<_, ErrorReply>(change)
         };
         // A workspace can change an expiry without encoding the value.
-        if let Some(workspace) = &mut self.workspace {
-            let change = checked(held(workspace, self.command, key), self.session, &mut self.reply)?;
-            workspace.apply(key, change);
-            return Ok(Completion::Done);
+        if let Some(workspace) = self.workspace.take() {
+            let applied =
+                checked(held(workspace, self.command, key), self).map(|change| workspace.apply(key, change));
+            self.workspace = Some(workspace);
+            return applied.map(|()| Completion::Done);
         }
         self.update(&[key], &mut |context, transaction| {
             let stored = transaction.get(key)?;
             let stored = stored.as_ref();
-            match (checked(stored, context.session, &mut context.reply)?, stored) {
+            match (checked(stored, context)?, stored) {
                 (Change::None, _) | (Change::Expire(_), None) => {}
                 (Change::Put(value, expiry), _) => transaction.put(key, value, expiry.after(stored)),
-                (Change::List(list), _) => transaction.put(key, Cow::Owned(list), Expiry::Keep.after(stored)),
                 (Change::Expire(expiry), Some(old)) => {
                     transaction.put(key, Cow::Borrowed(&old.value), expiry.after(stored))
                 }

@@ -38,6 +38,9 @@ pub trait Host: Any + Send {
     /// Counts the calls and errors in a transaction or script of the command with this index in the table.
     fn count_calls(&self, _command: usize, _calls: u64, _errors: u64) {}
 
+    /// Says that a key is about to be read for a client that [tracks](crate::Session::is_tracking) its reads. It may be said twice.
+    fn will_read(&self, _database: usize, _key: &[u8]) {}
+
     /// Whether the program is stopping. Scripts then stop too.
     fn is_stopping(&self) -> bool {
         false

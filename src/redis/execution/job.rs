@@ -1,9 +1,9 @@
-//! [`Job`]: a transaction or a script, and how it becomes atomic.
+//! [`Job`]: a transaction, a script or a command on collections, and how it becomes atomic.
 //!
-//! A transaction without scripts names all its keys and is quick, so it runs while they are locked. A script may use any key and
-//! may take long, so a job with scripts runs without locks, and reads keys as it needs them. Afterwards it locks them. If they
-//! still hold the values that it read, it writes its changes in one batch. Otherwise it runs again. On several nodes, both
-//! kinds of job run in [attempts](mod@super::transact), which do the same.
+//! A transaction on strings names all its keys and is quick, so it runs while they are locked. A script may use any key and may
+//! take long, and collections need pages. So such a job runs without those locks, and reads keys as it needs them. Afterwards it
+//! locks them. If they still hold the values that it read, it writes its changes in one batch. Otherwise it runs again. On several
+//! nodes, all jobs run in [attempts](mod@super::transact), which do the same.
 //!
 //! Until then a run has no effect, so it can be given up at any point:
 //!
@@ -13,22 +13,22 @@
 //! - A job that other clients' writes have made run again takes a [turn](super::turns) on its keys.
 
 use super::command::Flag;
+use super::commit::{Terms, check_all_watches, check_watches, write};
 use super::context::{CommandContext, CommandResult, Completion};
 use super::host::Host;
 use super::multi::{ABORTED, Queued, WatchedKeys};
 use super::redis::{Options, Redis};
 use super::run::{Ran, Run};
 use super::session::{Outcome, Resume, Session};
-use super::transact::{Purpose, Unwritten, conclude, locked, sorted, transact};
+use super::transact::{Purpose, Unwritten, conclude, sorted, transact};
 use super::turns::{Turn, TurnKeys};
-use super::workspace::Workspace;
+use super::workspace::{Place, Workspace};
 use crate::args::Args;
+use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{KeyAccess, Keyspace, Reach, Transaction};
+use crate::keyspace::{KeyAccess, Keyspace, Reach};
 use crate::reply::Reply;
 use crate::scripts::{Limits, MAX_MEMORY, QUICK_TIME, Stopped};
-use crate::value::now_ms;
-use esker::Commit;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -43,7 +43,7 @@ const POLL: Duration = Duration::from_millis(10);
 /// its turn.
 const MOST_RUNS: usize = 8;
 
-/// The commands of a transaction, or one command of scripts.
+/// The commands of a transaction, or a single command.
 #[derive(Clone)]
 pub(crate) struct Job {
     commands: Arc<Vec<Queued>>,
@@ -56,13 +56,17 @@ impl Job {
     }
 
     /// A job of the current command.
-    pub(crate) fn script(context: &CommandContext<'_>, args: Args<'_>) -> Job {
+    pub(crate) fn single(context: &CommandContext<'_>, args: Args<'_>) -> Job {
         let command = Queued { command: context.command, args: args.keep() };
         Job { commands: Arc::new(vec![command]), is_transaction: false }
     }
 
+    fn has(&self, flag: Flag) -> bool {
+        self.commands.iter().any(|queued| queued.command.has(flag))
+    }
+
     fn has_scripts(&self) -> bool {
-        self.commands.iter().any(|queued| queued.command.has(Flag::Scripting))
+        self.has(Flag::Scripting)
     }
 
     /// The keys that the commands name, and the watched keys.
@@ -84,10 +88,15 @@ impl Job {
                 Ok(Resume::Again)
             })));
         }
-        // `SCRIPT LOAD` uses no key, so any keyspace will do.
         if !self.is_transaction && !context.command.has(Flag::Eval) {
-            return self.run_unlocked(context, watched);
+            // `SCRIPT LOAD` uses no key, so any keyspace will do.
+            return match context.keyspace.reach() {
+                Reach::Remote(_) if !self.has_scripts() => self.run_in_transaction(context, watched),
+                _ => self.run_unlocked(context, watched),
+            };
         }
+        self.commands.iter().for_each(|queued| context.will_read(queued.command, queued.args.args()));
+        context.access = KeyAccess::Atomic;
         let (keyspace, database) = (context.keyspace, context.session.database);
         let possible = keyspace.check_atomic(context.command.name, "use a plain keyspace or a single node");
         possible.map_err(|error| if self.is_transaction { ABORTED } else { error })?;
@@ -109,27 +118,29 @@ impl Job {
             return Ok(wait);
         }
         let bytes: usize = self.commands.iter().map(|queued| queued.args.cost()).sum();
-        let mut run = || self.run_in_transaction(context, watched);
+        let mut run = || match self.has(Flag::Collection) {
+            true => self.run_unlocked(context, watched),
+            false => self.run_in_transaction(context, watched),
+        };
         if bytes > BLOCKING_BYTES { tokio::task::block_in_place(run) } else { run() }
     }
 
     /// Runs the job inside a transaction on the keys that it names.
     fn run_in_transaction(&self, context: &mut CommandContext<'_>, watched: &WatchedKeys) -> CommandResult {
         let (keys, database) = (sorted(self.keys(watched)), context.session.database);
-        let purpose = if self.has_scripts() { Purpose::Scripts } else { Purpose::Watching };
-        context.access = KeyAccess::Atomic;
-        transact(context, &keys, purpose, &mut |context, transaction| {
+        transact(context, &keys, Purpose::Watching, &mut |context, transaction| {
             if watched.keys().any(|(number, _)| *number != database) {
                 return Err(Unwritten::WatchBroken);
             }
             // Locks do not stop an expiry or an eviction. With the reads first, one that the commands would see breaks the watch.
             let workspace = Workspace::of(&keys, transaction)?;
             check_watches(transaction, watched, database)?;
-            let Some(ran) = self.run_quick(context, workspace, &self.quick_limits(context))? else {
+            let Some(mut ran) = self.run_quick(context, workspace, &self.quick_limits(context))? else {
                 let (mut long, workspace) = (LongJob::of(self, context), Workspace::of(&keys, transaction)?);
                 return Err(Unwritten::Long(Box::pin(async move { long.run(workspace).await })));
             };
-            ran.workspace.write_to(transaction);
+            ran.workspace
+                .write_with_pages(Place { redis: context.redis, keyspace: context.keyspace }, transaction)?;
             context.reply.encoded(&ran.outcome.reply);
             context.session.effects = ran.outcome.effects;
             Ok(())
@@ -143,12 +154,24 @@ impl Job {
         if let Err(unwritten) = check_all_watches(context.host, watched) {
             return conclude(context, start, Err(unwritten));
         }
-        let (limits, mut contended) = (self.quick_limits(context), None);
-        while let Some(Ran { workspace, outcome }) = self.run_quick(context, Workspace::default(), &limits)? {
+        let (limits, mut contended, redis) = (self.quick_limits(context), None, context.redis);
+        for runs in 0.. {
+            // Only a script has a limit on its time, and a script does not know its keys. A read needs no lock unless it has lost.
+            let is_locked = !self.has_scripts() && (context.access.writes() || runs > 0);
+            if is_locked && runs == MOST_RUNS {
+                break;
+            }
+            let _held = is_locked.then(|| redis.headers.lock(self.keys(watched)));
+            let Some(Ran { mut workspace, outcome }) =
+                self.run_quick(context, Workspace::default(), &limits)?
+            else {
+                break;
+            };
             if let Some(wait) = context.wait_for_turns(workspace.keys()) {
                 return Ok(wait);
             }
-            match write(&**context.keyspace, &workspace, watched, database, &Turn::default()) {
+            let terms = Terms { watched, database, turn: &Turn::default(), is_locked };
+            match write(Place { redis, keyspace: context.keyspace }, &mut workspace, terms) {
                 Err(Unwritten::Changed) => contended = Some(workspace.keys().collect()),
                 Ok(commit) => {
                     context.reply.encoded(&outcome.reply);
@@ -197,12 +220,19 @@ impl Job {
             }
             None => run.transaction(&self.commands),
         };
+        // The commit finds out whether another run will find the page.
+        let reply = if matches!(&reply, Err(Stopped::Failed(error)) if *error == PAGE_MISSING) {
+            Ok(Vec::new())
+        } else {
+            reply
+        };
         let effects = std::mem::take(&mut run.session.effects);
         Ok(Ran { workspace: run.workspace, outcome: Outcome { reply: reply?, effects, commit: None } })
     }
 
     fn undone(&self, why: &str) -> ErrorReply {
-        let what = if self.is_transaction { "transaction" } else { "script" };
+        let single = if self.has_scripts() { "script" } else { "command" };
+        let what = if self.is_transaction { "transaction" } else { single };
         ErrorReply::new(format!("ERR nothing of the {what} was done: {why}"))
     }
 
@@ -245,13 +275,14 @@ struct LongJob {
     keyspace: Arc<dyn Keyspace>,
     database: usize,
     resp3: bool,
+    is_tracking: bool,
 }
 
 impl LongJob {
     fn of(job: &Job, context: &CommandContext<'_>) -> LongJob {
         let (redis, host, keyspace) = (context.redis.clone(), context.host.fork(), context.keyspace.clone());
-        let Session { database, resp3, .. } = *context.session;
-        LongJob { job: job.clone(), redis, host, keyspace, database, resp3 }
+        let Session { database, resp3, is_tracking, .. } = *context.session;
+        LongJob { job: job.clone(), redis, host, keyspace, database, resp3, is_tracking }
     }
 
     /// Completes the command with long runs. `contended` has the keys on which the job first takes a turn.
@@ -287,7 +318,7 @@ impl LongJob {
                 turn = Some(self.redis.turns.clone().take(keys.clone()).await);
             }
             check_all_watches(&*self.host, watched)?;
-            let Ran { workspace, outcome } = self.run(Workspace::default()).await?;
+            let Ran { mut workspace, outcome } = self.run(Workspace::default()).await?;
             let used: TurnKeys = workspace.keys().collect();
             let held = match turn.take() {
                 Some(turn) => turn,
@@ -295,7 +326,8 @@ impl LongJob {
             };
             check_all_watches(&*self.host, watched)?;
             match tokio::task::block_in_place(|| {
-                write(&*self.keyspace, &workspace, watched, self.database, &held)
+                let terms = Terms { watched, database: self.database, turn: &held, is_locked: false };
+                write(Place { redis: &self.redis, keyspace: &self.keyspace }, &mut workspace, terms)
             }) {
                 Err(Unwritten::Changed) => (contended, turn) = (Some(used), Some(held)),
                 written => return Ok(Outcome { commit: written?, ..outcome }),
@@ -313,7 +345,12 @@ impl LongJob {
         let (limits, _wanted) = Limits::long(options.client_output_limit);
         let (job, redis, mut host, keyspace) =
             (self.job.clone(), self.redis.clone(), self.host.fork(), self.keyspace.clone());
-        let mut session = Session { database: self.database, resp3: self.resp3, ..Session::default() };
+        let mut session = Session {
+            database: self.database,
+            resp3: self.resp3,
+            is_tracking: self.is_tracking,
+            ..Session::default()
+        };
         let mut run = tokio::task::spawn_blocking(move || {
             let (_running, redis, keyspace, session) = (running, &redis, &keyspace, &mut session);
             job.run_once(Run {
@@ -338,66 +375,4 @@ impl LongJob {
             }
         }
     }
-}
-
-/// Writes the changes in `workspace` if all its keys still hold the values that were read, and no watch of `database` is broken.
-/// The checks and the write are atomic.
-///
-/// A key may have expired meanwhile if `turn` covers it: nobody has seen that. Otherwise a script on many short-lived keys would
-/// never succeed.
-fn write(
-    keyspace: &dyn Keyspace,
-    workspace: &Workspace,
-    watched: &WatchedKeys,
-    database: usize,
-    turn: &Turn,
-) -> Result<Option<Commit>, Unwritten> {
-    let watched_here =
-        || watched.keys().filter(|(number, _)| *number == database).map(|(_, key)| key.as_slice());
-    // A script that only reads one key has nothing to compare.
-    if workspace.keys().nth(1).is_none() && !workspace.has_changes() && watched_here().next().is_none() {
-        return Ok(None);
-    }
-    locked(keyspace, &sorted(workspace.keys().chain(watched_here())), Purpose::Scripts, &mut |transaction| {
-        check_watches(transaction, watched, database)?;
-        for key in workspace.keys() {
-            let is_same = match (workspace.first_read(key), transaction.get(key)?) {
-                (Some(before), Some(now)) => before.expires_at == now.expires_at && before.value == now.value,
-                (Some(before), None) => {
-                    turn.covers(key) && before.expires_at.is_some_and(|at| at <= now_ms())
-                }
-                (None, now) => now.is_none(),
-            };
-            if !is_same {
-                return Err(Unwritten::Changed);
-            }
-        }
-        workspace.write_to(transaction);
-        Ok(())
-    })
-}
-
-/// Checks the watches of `database`, whose keys `transaction` must have.
-fn check_watches(
-    transaction: &mut dyn Transaction,
-    watched: &WatchedKeys,
-    database: usize,
-) -> Result<(), Unwritten> {
-    for ((number, key), watched) in watched {
-        if *number == database && !transaction.is_intact(key, &watched.watch)? {
-            return Err(Unwritten::WatchBroken);
-        }
-    }
-    Ok(())
-}
-
-/// Checks the watches of all databases, one key after the other.
-fn check_all_watches(host: &dyn Host, watched: &WatchedKeys) -> Result<(), Unwritten> {
-    for ((number, key), watched) in watched {
-        let keyspace = host.keyspace(*number).ok_or(Unwritten::WatchBroken)?;
-        locked(&*keyspace, &[key], Purpose::Watching, &mut |transaction| {
-            transaction.is_intact(key, &watched.watch)?.then_some(()).ok_or(Unwritten::WatchBroken)
-        })?;
-    }
-    Ok(())
 }

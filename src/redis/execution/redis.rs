@@ -1,17 +1,23 @@
 //! [`Redis`]: what all connections share. [`Options`]: their limits.
 
+use super::header_locks::HeaderLocks;
 use super::table::Table;
 use super::turns::Turns;
-use super::waiters::Waiters;
+use super::waiters::{QueueId, Waiters};
+use crate::collection::PageCache;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::ScanPositions;
 use crate::scripts::Scripts;
-use crate::value::refuse_list;
+use crate::value::refuse_collection;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// The longest value that Redis takes.
 const REDIS_VALUE_BYTES: usize = 512 << 20;
+
+/// The most memory for the pages of collections that were used last.
+const PAGE_CACHE_BYTES: usize = 64 << 20;
 
 /// The limits of commands. Errors call them by the names of the options of `esker serve`.
 #[derive(Clone, Copy, Debug)]
@@ -62,10 +68,10 @@ impl Options {
         Err(if value_len > REDIS_VALUE_BYTES { ErrorReply::new(what) } else { ErrorReply::refusal(what) })
     }
 
-    /// Refuses a string that is over the limits, or that would be read as a list.
+    /// Refuses a string that is over the limits, or that would be read as a collection.
     pub fn check_string(&self, key: &[u8], value: &[u8]) -> Result<(), ErrorReply> {
         self.check_pair(key, value.len())?;
-        refuse_list(value)
+        refuse_collection(value)
     }
 }
 
@@ -76,6 +82,10 @@ pub struct Redis {
     pub table: Table,
     /// Their limits.
     pub options: Options,
+    /// Whether commands record their changes as [events](crate::Event).
+    pub records_changes: AtomicBool,
+    pub(crate) pages: Arc<PageCache>,
+    pub(crate) headers: Arc<HeaderLocks>,
     pub(crate) scripts: Scripts,
     pub(crate) turns: Arc<Turns>,
     pub(crate) waiters: Arc<Waiters>,
@@ -85,12 +95,33 @@ pub struct Redis {
 impl Redis {
     /// Begins without scripts and without waiting clients.
     pub fn new(table: Table, options: Options) -> Arc<Redis> {
-        let (scripts, turns, waiters, scan_positions) = Default::default();
-        Arc::new(Redis { table, options, scripts, turns, waiters, scan_positions })
+        let (records_changes, headers, scripts, turns, waiters, scan_positions) = Default::default();
+        let pages = Arc::new(PageCache::new((options.max_batch_bytes / 2).min(PAGE_CACHE_BYTES)));
+        Arc::new(Redis {
+            table,
+            options,
+            records_changes,
+            pages,
+            headers,
+            scripts,
+            turns,
+            waiters,
+            scan_positions,
+        })
     }
 
-    /// How many clients wait for an element of a list.
+    /// How many clients are blocked.
     pub fn blocked_clients(&self) -> usize {
         self.waiters.count()
+    }
+
+    /// Tells the blocked clients that another node has added to a key.
+    pub fn wake(&self, database: usize, key: &[u8]) {
+        self.waiters.wake(QueueId::of(database, key));
+    }
+
+    /// Makes all blocked clients look at their keys again.
+    pub fn wake_all(&self) {
+        self.waiters.wake_all();
     }
 }

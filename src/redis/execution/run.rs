@@ -13,20 +13,14 @@ use super::session::{Outcome, Session};
 use super::workspace::Workspace;
 use super::writes::PipelineWrites;
 use crate::args::{Args, is};
+use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{Keyspace, Reach};
+use crate::keyspace::Keyspace;
 use crate::reply::Reply;
 use crate::scripts::{Called, Limits, Stopped};
 use std::sync::Arc;
 
 const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
-
-const NOT_NAMED: ErrorReply = ErrorReply::fixed(
-    "ERR a script on several nodes may use only the keys that are among its arguments; nothing was done",
-);
-
-/// About how many bytes a workspace needs for a key, besides the key and its value.
-const ENTRY_BYTES: usize = 128;
 
 /// The result of a run.
 pub(crate) struct Ran {
@@ -35,7 +29,7 @@ pub(crate) struct Ran {
 }
 
 /// Runs commands on a workspace, and reads keys into it when a command first needs them.
-pub(super) struct Run<'a> {
+pub(crate) struct Run<'a> {
     pub(super) redis: &'a Arc<Redis>,
     pub(super) host: &'a mut dyn Host,
     pub(super) keyspace: &'a Arc<dyn Keyspace>,
@@ -46,26 +40,49 @@ pub(super) struct Run<'a> {
     pub(super) read_bytes: usize,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// Begins with an empty workspace.
+    pub(crate) fn new(
+        redis: &'a Arc<Redis>,
+        host: &'a mut dyn Host,
+        keyspace: &'a Arc<dyn Keyspace>,
+        session: &'a mut Session,
+        limits: &'a Limits,
+    ) -> Run<'a> {
+        Run { redis, host, keyspace, session, limits, workspace: Workspace::default(), read_bytes: 0 }
+    }
+
     /// Runs the commands of a transaction, and returns the array of their replies.
     pub(super) fn transaction(&mut self, commands: &[Queued]) -> Result<Vec<u8>, Stopped> {
-        let (mut replies, resp3) = (Vec::new(), self.session.resp3);
-        Reply::new(&mut replies, resp3).array(commands.len());
-        for Queued { command, args } in commands {
-            let before = replies.len();
-            let result = self.command(command, args.args(), &mut replies)?;
-            self.count(command, result.is_err());
-            match result {
-                Err(error) if error.is_refusal() => return Err(Stopped::Failed(error)),
-                Err(error) => {
-                    replies.truncate(before);
-                    Reply::new(&mut replies, resp3).error(error.text());
-                }
-                Ok(()) if replies.len() > self.limits.reply_bytes => return Err(Stopped::LongReply),
-                Ok(()) => {}
-            }
-        }
+        let mut replies = Vec::new();
+        Reply::new(&mut replies, self.session.resp3).array(commands.len());
+        commands
+            .iter()
+            .try_for_each(|Queued { command, args }| self.step(command, args.args(), &mut replies, 0))?;
         Ok(replies)
+    }
+
+    /// Runs one of several commands, whose replies begin at `start` in `out`.
+    pub(super) fn step(
+        &mut self,
+        command: &'static Command,
+        args: Args<'_>,
+        out: &mut Vec<u8>,
+        start: usize,
+    ) -> Result<(), Stopped> {
+        let before = out.len();
+        let result = self.command(command, args, out)?;
+        self.count(command, result.is_err());
+        match result {
+            Err(error) if error.is_refusal() => return Err(Stopped::Failed(error)),
+            Err(error) => {
+                out.truncate(before);
+                Reply::new(out, self.session.resp3).error(error.text());
+            }
+            Ok(()) if out.len() - start > self.limits.reply_bytes => return Err(Stopped::LongReply),
+            Ok(()) => {}
+        }
+        Ok(())
     }
 
     /// Runs a command of the client, and appends its reply to `out`.
@@ -98,6 +115,9 @@ impl Run<'_> {
             Err(error) => return Ok(Err(error)),
         };
         for key in command.keys_of(args) {
+            if self.session.is_tracking && !command.access.writes() {
+                self.host.will_read(self.session.database, key);
+            }
             self.read_bytes += self.read(key)?;
             self.check_size()?;
         }
@@ -128,7 +148,8 @@ impl Run<'_> {
             return Err(ErrorReply::fixed("ERR Write commands are not allowed from read-only scripts."));
         }
         self.host.check_rights(command, self.session.database)?;
-        match command.can_join(args, self.session) {
+        // Libraries search for their own keys in scripts.
+        match command.can_join(args, self.session) || command.name == "keys" {
             true => Ok(command),
             false => Err(ErrorReply::refusal(NOT_ALLOWED)),
         }
@@ -136,26 +157,20 @@ impl Run<'_> {
 
     /// Reads a key into the workspace, unless it is there. Returns about how many bytes were added.
     fn read(&mut self, key: &[u8]) -> Result<usize, Stopped> {
-        if self.workspace.has(key) {
-            return Ok(0);
-        }
         self.limits.check()?;
-        let Reach::Local(local) = self.keyspace.reach() else { return Err(Stopped::Failed(NOT_NAMED)) };
-        let stored = local.get(key).map_err(Stopped::Failed)?;
-        let bytes = key.len() + stored.as_ref().map_or(0, |stored| stored.value.len()) + ENTRY_BYTES;
-        self.workspace.add(key, stored);
-        Ok(bytes)
+        self.workspace.load(key, &**self.keyspace).map_err(Stopped::Failed)
     }
 
     /// Runs a command whose keys are in the workspace.
-    fn execute(&mut self, command: &'static Command, args: Args<'_>, mut reply: Reply<'_>) -> Called<()> {
+    fn execute(&mut self, command: &'static Command, args: Args<'_>, reply: Reply<'_>) -> Called<()> {
+        let mut writes = PipelineWrites::default();
         let mut context = CommandContext {
             redis: self.redis,
             host: &mut *self.host,
             keyspace: self.keyspace,
             session: &mut *self.session,
-            reply: reply.reborrow(),
-            writes: &mut PipelineWrites::default(),
+            reply: reply.within(self.limits.reply_bytes),
+            writes: &mut writes,
             command,
             access: command.access,
             workspace: Some(&mut self.workspace),
@@ -164,7 +179,13 @@ impl Run<'_> {
             Completion::Done => Ok(()),
             _ => Err(ErrorReply::refusal("ERR Command not allowed inside a transaction")),
         });
-        self.check_size().map(|()| result)
+        match result {
+            // It may be half done, so a script must not catch the error.
+            Err(error) if command.has(Flag::Collection) && (error.is_refusal() || error == PAGE_MISSING) => {
+                Err(Stopped::Failed(error))
+            }
+            result => self.check_size().map(|()| result),
+        }
     }
 
     fn count(&mut self, command: &Command, has_failed: bool) {

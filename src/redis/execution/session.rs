@@ -1,6 +1,7 @@
 //! [`Session`]: the state of a connection between commands. [`Resume`]: how a command continues after it has waited.
 
 use super::blocking::Wait;
+use super::event::Event;
 use super::host::Host;
 use super::multi::Multi;
 use super::transact::Trial;
@@ -25,8 +26,13 @@ pub(crate) struct Effects {
     lookups: Lookups,
     /// The calls and the errors of each command in a transaction or script, by its index in the table.
     pub(super) calls: BTreeMap<usize, (u64, u64)>,
-    /// The wait queues of the keys that may have got a list.
+    /// The wait queues of the keys that have got elements.
     pub(super) pushed: BTreeSet<QueueId>,
+    pub(crate) events: Vec<Event>,
+    /// The key of a collection that has just lost its last element.
+    pub(super) emptied: Option<Vec<u8>>,
+    /// What a blocking command that has found nothing leaves for its next attempt.
+    pub(super) nothing: Option<Vec<u8>>,
 }
 
 impl Effects {
@@ -46,6 +52,8 @@ pub enum Resume {
     WithAttempt(Box<Trial>),
     /// The command runs again, and holds this turn on its keys meanwhile.
     WithTurn(Box<Turn>),
+    /// The command has found nothing, and waits for a wake-up.
+    Blocked,
     /// The command has finished.
     Finished(Box<Outcome>),
 }
@@ -69,6 +77,10 @@ pub struct Session {
     pub resp3: bool,
     /// Hits and misses that the host has not taken yet.
     pub lookups: Lookups,
+    /// Whether the host is told of each key [before it is read](Host::will_read).
+    pub is_tracking: bool,
+    /// The events of the commands that have ended, which the host has not taken yet.
+    pub events: Vec<Event>,
     /// What a suspended command has waited for. The command takes it when it runs again.
     pub(crate) resume: Resume,
     pub(crate) multi: Multi,
@@ -91,21 +103,35 @@ impl Session {
         self.multi.bytes()
     }
 
-    /// Whether the current command is a blocking pop, and an attempt has found nothing.
+    /// Whether the current command may block, and an attempt has found nothing.
     pub fn has_blocked(&self) -> bool {
-        self.wait.as_ref().is_some_and(|wait| wait.has_blocked)
+        self.wait.as_ref().is_some_and(|wait| wait.memo.is_some())
     }
 
-    /// Waits until the next attempt of a blocking pop is due.
+    /// Waits until the next attempt of a blocked command is due.
     pub async fn next_attempt(&self) {
         if let Some(wait) = &self.wait {
             wait.next_attempt().await;
         }
     }
 
+    /// Whether the current attempt has found nothing, and the command waits for another. What the attempt has done counts.
+    pub(crate) fn blocks(&mut self) -> bool {
+        let (Some(memo), Some(wait)) = (self.effects.nothing.take(), &mut self.wait) else { return false };
+        if wait.is_over() {
+            return false;
+        }
+        wait.memo.get_or_insert(memo);
+        self.events.append(&mut self.effects.events);
+        true
+    }
+
     /// Ends the wait of the current command, and applies its effects. Its writes must be visible.
-    pub(crate) fn end_command(&mut self, host: &dyn Host, waiters: &Waiters) {
-        self.wait = None;
+    pub(crate) fn end_command(&mut self, host: &dyn Host, waiters: &Waiters, has_failed: bool) {
+        (self.wait, self.effects.nothing) = (None, None);
+        if !self.effects.events.is_empty() {
+            self.events.extend(self.effects.events.drain(..).filter(|_| !has_failed));
+        }
         let Lookups { hits, misses } = std::mem::take(&mut self.effects.lookups);
         self.lookups.hits += hits;
         self.lookups.misses += misses;

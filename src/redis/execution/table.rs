@@ -17,7 +17,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Joins sets of commands, such as [`COMMANDS`](crate::COMMANDS) and a program's own.
+    /// Joins sets of commands, such as those of [`COMMANDS`](crate::COMMANDS) and a program's own.
     ///
     /// # Panics
     /// If there are 1024 commands or more.

@@ -5,24 +5,27 @@
 //! something else, the command runs again in the next attempt. So a client gets only a reply that rests on confirmed values.
 
 use super::context::{CommandContext, CommandResult, Completion};
+use super::redis::Redis;
 use super::run::Ran;
 use super::session::{Effects, Outcome, Resume};
-use super::turns::{Turn, TurnKeys, Turns};
+use super::workspace::Place;
+use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{Attempt, Keyspace, Later, Reach, Remote, Transaction};
 use esker::Commit;
 use std::sync::Arc;
-use tokio::time::{Instant, timeout};
+use std::time::{Duration, Instant};
+
+/// Work that takes longer than this gets more time, and keeps other nodes away for longer.
+const SLOW: Duration = Duration::from_millis(10);
 
 /// What runs in a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// One command that uses no watches.
     Command,
-    /// `EXEC` without scripts, or `WATCH`.
+    /// A job, or `WATCH`.
     Watching,
-    /// A job with scripts. Once it has lost an attempt, it takes a turn on its keys.
-    Scripts,
 }
 
 /// Why nothing was written.
@@ -68,9 +71,7 @@ pub(crate) fn transact(
     let (keyspace, start) = (context.keyspace, context.reply.len());
     if let Reach::Remote(remote) = keyspace.reach() {
         return match std::mem::take(&mut context.session.resume) {
-            Resume::WithAttempt(trial) if Arc::ptr_eq(&trial.keyspace, keyspace) => {
-                trial.run(context, keys, purpose, work)
-            }
+            Resume::WithAttempt(trial) if Arc::ptr_eq(&trial.keyspace, keyspace) => trial.run(context, work),
             _ => begin(context, remote, keys),
         };
     }
@@ -127,74 +128,78 @@ fn begin(context: &CommandContext<'_>, remote: &dyn Remote, keys: &[&[u8]]) -> C
     }
     let (attempt, keyspace) =
         (remote.begin(keys, context.access, context.command.name)?, context.keyspace.clone());
-    Ok(Completion::Pending(Box::pin(async {
-        Ok(Resume::WithAttempt(Box::new(Trial {
-            keyspace,
-            attempt: attempt.await?,
-            has_lost: false,
-            turn: None,
-        })))
-    })))
+    let redis = context.redis.clone();
+    let trial =
+        async { Ok(Resume::WithAttempt(Box::new(Trial { redis, keyspace, attempt: attempt.await? }))) };
+    Ok(Completion::Pending(Box::pin(trial)))
 }
 
-/// The current attempt of a command, and what the command keeps from one attempt to the next.
+/// The current attempt of a command.
 pub struct Trial {
+    redis: Arc<Redis>,
     keyspace: Arc<dyn Keyspace>,
     attempt: Box<dyn Attempt>,
-    has_lost: bool,
-    turn: Option<Turn>,
 }
 
 impl Trial {
     /// Runs `work` in the attempt. Unless that settles the command, it then waits for the commit.
-    fn run(
-        mut self: Box<Trial>,
-        context: &mut CommandContext<'_>,
-        keys: &[&[u8]],
-        purpose: Purpose,
-        work: Work<'_>,
-    ) -> CommandResult {
-        let (start, is_confirmed, mut long_run) = (context.reply.len(), self.attempt.is_confirmed(), None);
-        match work(context, self.attempt.transaction()) {
-            Err(Unwritten::Failed(error)) if is_confirmed => return Err(error),
-            // The error may come from a wrong guess. A commit without changes gets the true values.
-            Ok(()) | Err(Unwritten::Failed(_)) => {}
-            Err(Unwritten::Long(run)) => long_run = Some(run),
-            Err(_) => context.reply.null_array(),
+    fn run(mut self: Box<Trial>, context: &mut CommandContext<'_>, work: Work<'_>) -> CommandResult {
+        let (start, began) = (context.reply.len(), Instant::now());
+        let failure = match work(context, self.attempt.transaction()) {
+            Ok(()) => None,
+            Err(Unwritten::Failed(error)) => Some(error),
+            Err(Unwritten::Long(run)) => return Ok(Completion::Pending(Box::pin(self.run_long(run)))),
+            Err(_) => {
+                context.reply.null_array();
+                None
+            }
+        };
+        if self.is_settled(failure.as_ref()) {
+            return failure.map_or(Ok(Completion::Done), Err);
         }
-        if is_confirmed && long_run.is_none() && !self.attempt.transaction().has_changes() {
-            return Ok(Completion::Done);
-        }
+        Some(began.elapsed()).filter(|took| *took > SLOW).inspect(|took| self.attempt.allow_for(*took));
         let effects = std::mem::take(&mut context.session.effects);
         let outcome = Outcome { reply: context.reply.split_off(start), effects, commit: None };
-        let needs_turn = purpose == Purpose::Scripts && (self.has_lost || long_run.is_some());
-        let turn = needs_turn.then(|| (context.redis.turns.clone(), keys.iter().copied().collect()));
-        Ok(Completion::Pending(Box::pin(self.commit(outcome, long_run, turn))))
+        Ok(Completion::Pending(Box::pin(self.commit(failure.map_or(Ok(outcome), Err)))))
     }
 
-    /// Writes the changes, or has the values confirmed. A long run comes first, and replaces `outcome`.
+    /// Whether the outcome needs no commit. An error may come from a wrong guess, and a missing page from a later write.
+    fn is_settled(&mut self, failure: Option<&ErrorReply>) -> bool {
+        self.attempt.is_confirmed()
+            && !self.attempt.transaction().has_changes()
+            && failure != Some(&PAGE_MISSING)
+    }
+
+    async fn run_long(mut self: Box<Trial>, run: Later<Ran>) -> Result<Resume, ErrorReply> {
+        let (began, ran) = (Instant::now(), run.await);
+        let outcome = ran.and_then(|Ran { mut workspace, outcome }| {
+            workspace
+                .write_with_pages(
+                    Place { redis: &self.redis, keyspace: &self.keyspace },
+                    self.attempt.transaction(),
+                )
+                .map(|()| outcome)
+        });
+        self.attempt.allow_for(began.elapsed());
+        match outcome {
+            // A script that has used up its time does not get it again.
+            Err(error) if !error.is_refusal() && error != PAGE_MISSING => Err(error),
+            outcome if self.is_settled(outcome.as_ref().err()) => {
+                outcome.map(|outcome| Resume::Finished(Box::new(outcome)))
+            }
+            outcome => self.commit(outcome).await,
+        }
+    }
+
+    /// Has the values confirmed, and writes the changes.
     async fn commit(
         mut self: Box<Trial>,
-        mut outcome: Outcome,
-        long_run: Option<Later<Ran>>,
-        turn: Option<(Arc<Turns>, TurnKeys)>,
+        outcome: Result<Outcome, ErrorReply>,
     ) -> Result<Resume, ErrorReply> {
-        if let Some(run) = long_run {
-            let (began, ran) = (Instant::now(), run.await?);
-            ran.workspace.write_to(self.attempt.transaction());
-            self.attempt.allow_for(began.elapsed());
-            outcome = ran.outcome;
-        }
-        if self.attempt.transaction().has_changes() {
-            if let Some((turns, keys)) = turn.filter(|_| self.turn.is_none()) {
-                let turn = timeout(self.attempt.time_left(), turns.take(keys)).await;
-                self.turn = Some(turn.map_err(|_| ErrorReply::CONTENDED)?);
-            }
-        } else if self.attempt.is_confirmed() {
-            return Ok(Resume::Finished(Box::new(outcome)));
-        }
-        let Some(next) = self.attempt.commit().await? else { return Ok(Resume::Finished(Box::new(outcome))) };
-        (self.attempt, self.has_lost) = (next, true);
+        let Some(next) = self.attempt.commit().await? else {
+            return Ok(Resume::Finished(Box::new(outcome?)));
+        };
+        self.attempt = next;
         Ok(Resume::WithAttempt(self))
     }
 }

@@ -1,7 +1,7 @@
-//! [`Waiters`]: the clients of this node that wait for an element of a list.
+//! [`Waiters`]: the clients of this node that wait for an element.
 //!
 //! Each key has a queue in the order of arrival. A write wakes only the first client. When that client leaves the queue, it wakes
-//! the next one. So one push does not wake all clients at once.
+//! the next one. So one push does not wake all clients at once. Readers of a stream have a second queue, in which all are woken.
 
 use crate::keyspace::hash;
 use std::collections::BTreeMap;
@@ -9,13 +9,17 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// The number of a database and the hash of a key. Keys with the same hash share a queue.
+/// The number of a database, the hash of a key, and whether all clients are woken. Keys with the same hash share a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct QueueId(usize, u64);
+pub(crate) struct QueueId(usize, u64, bool);
 
 impl QueueId {
     pub(crate) fn of(database: usize, key: &[u8]) -> QueueId {
-        QueueId(database, hash(key))
+        QueueId(database, hash(key), false)
+    }
+
+    pub(crate) fn waking_all(self, all: bool) -> QueueId {
+        QueueId(self.0, self.1, all)
     }
 }
 
@@ -56,9 +60,13 @@ impl Waiters {
 
     /// Wakes the first client in `queue`. Call this only after the write to the key is visible.
     pub(crate) fn wake(&self, queue: QueueId) {
-        if let Some((_, wake)) = first(&self.queues(), queue) {
-            wake.notify_one();
-        }
+        let (queues, all) = (self.queues(), queue.waking_all(true));
+        first(&queues, queue).inspect(|(_, wake)| wake.notify_one());
+        queues.range((all, 0)..=(all, u64::MAX)).for_each(|(_, wake)| wake.notify_one());
+    }
+
+    pub(crate) fn wake_all(&self) {
+        self.queues().values().for_each(|wake| wake.notify_one());
     }
 }
 
@@ -91,7 +99,9 @@ impl Drop for Waiter {
         let mut queues = self.waiters.queues();
         for queue in &self.queues {
             queues.remove(&(*queue, self.ticket));
-            if let Some((_, wake)) = first(&queues, *queue).filter(|(next, _)| *next > self.ticket) {
+            if let Some((_, wake)) =
+                first(&queues, *queue).filter(|(next, _)| *next > self.ticket && !queue.2)
+            {
                 wake.notify_one();
             }
         }

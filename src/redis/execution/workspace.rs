@@ -1,38 +1,55 @@
-//! [`Workspace`]: the keys of a transaction or script as its commands see them. Each command sees the changes of those before it.
-//! The changes are written to the store after all commands have run.
+//! [`Workspace`]: the keys of a job as its commands see them. Each command sees the changes of those before it. The changes are
+//! written to the store after all commands have run.
 //!
-//! A command that changes a part of a value *opens* it. Later commands edit the open value in place, and it is encoded once, when
-//! somebody needs all of it. So n pushes to a list cost n steps, and not n².
+//! A command that uses a part of a value *opens* it. Later commands edit the open value in place, and it is encoded once. So n
+//! pushes to a list cost n steps, and not n².
 
+use super::redis::Redis;
+use crate::collection::{Collection, Home, Layout, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
-use crate::keyspace::Transaction;
-use crate::value::{Change, Expiry, OpenList, StoredValue, is_list};
+use crate::keyspace::{Keyspace, PageChanges, Reach, Reader, Transaction};
+use crate::value::{Change, Expiry, Kind, MARK, StoredValue, is_collection};
 use esker::Slice;
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-/// An in-memory copy of the keys that a transaction or script uses. It records which keys were changed.
-#[derive(Debug, Default)]
+/// About how many bytes a workspace needs for a key, besides the key and its value.
+const ENTRY_BYTES: usize = 128;
+
+/// Pages are written whenever there are this many, or this many bytes.
+const PAGES_AT_ONCE: (usize, usize) = (500, 1 << 20);
+
+/// After a failure, at most this many written pages are removed at once. The collector finds the others.
+const REMEMBERED_PAGES: usize = 100_000;
+
+/// An in-memory copy of the keys that a job uses. It records which keys were changed.
+#[derive(Default)]
 pub(crate) struct Workspace {
-    keys: HashMap<Vec<u8>, KeyState>,
+    keys: BTreeMap<Vec<u8>, KeyState>,
     /// Bytes of the changed values.
     changed_bytes: usize,
+    /// Reads further keys of a remote keyspace.
+    reader: Option<Reader>,
+    /// Those of all collections that were opened.
+    pub(super) homes: Vec<Arc<Home>>,
 }
 
-#[derive(Debug, Default)]
-struct KeyState {
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeyState {
     /// What the key held when it was added.
     read: Option<StoredValue>,
     stored: Option<StoredValue>,
     open: Option<Open>,
-    /// Whether only `open` has the content. The value in `stored` is then a short one of the same type.
+    /// Whether only `open` has the content. The value in `stored` is then some other one of the same type.
     is_edited: bool,
     changed: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Open {
-    List(OpenList),
+    Collection(Arc<Collection>),
     Text(Vec<u8>),
 }
 
@@ -43,32 +60,18 @@ impl KeyState {
 
     fn changed_bytes(&self) -> usize {
         match self.edited() {
-            Some(Open::List(list)) => list.encoded_len(),
+            Some(Open::Collection(collection)) => collection.held_bytes(),
             Some(Open::Text(text)) => text.len(),
             None => self.stored.as_ref().filter(|_| self.changed).map_or(0, |stored| stored.value.len()),
         }
     }
 
-    fn encode_edited(&self) -> Option<Vec<u8>> {
-        Some(match self.edited()? {
-            Open::List(list) => list.encode(),
-            Open::Text(text) => text.clone(),
-        })
-    }
-
-    /// Opens the value as a list. `None` if it is a string.
-    fn list(&mut self) -> Option<&mut OpenList> {
-        if !matches!(self.open, Some(Open::List(_))) {
-            self.open = Some(Open::List(OpenList::of(self.stored.as_ref())?));
-        }
-        if let Some(Open::List(list)) = &mut self.open { Some(list) } else { None }
-    }
-
-    /// Opens the value as a string. `None` if it is a list.
+    /// Opens the value as a string. `None` if it is a collection.
     fn text(&mut self) -> Option<&mut Vec<u8>> {
         if !matches!(self.open, Some(Open::Text(_))) {
             let value = self.stored.as_ref().map_or(&[][..], |stored| &stored.value);
-            self.open = Some(Open::Text(Some(value).filter(|value| !is_list(value))?.to_vec()));
+            self.open = Some(Open::Text(Some(value).filter(|value| !is_collection(value))?.to_vec()));
+            self.is_edited = false;
         }
         if let Some(Open::Text(text)) = &mut self.open { Some(text) } else { None }
     }
@@ -76,18 +79,21 @@ impl KeyState {
     /// Records that the open value was edited.
     fn mark_edited(&mut self) {
         let value = match &self.open {
-            Some(Open::List(list)) if list.is_empty() => return self.apply(Change::Delete),
-            Some(Open::List(_)) => OpenList::shortest(),
-            _ => Slice::default(),
+            Some(Open::Collection(collection)) if !collection.exists() => None,
+            _ if self.stored.is_some() => self.stored.as_ref().map(|stored| stored.value.clone()),
+            Some(Open::Collection(collection)) => {
+                Some(Slice::from([MARK, &[collection.kind as u8]].concat()))
+            }
+            _ => Some(Slice::default()),
         };
-        let expires_at = self.stored.as_ref().and_then(|stored| stored.expires_at);
-        (self.stored, self.is_edited, self.changed) = (Some(StoredValue { value, expires_at }), true, true);
+        let expires_at = Expiry::Keep.after(self.stored.as_ref());
+        (self.stored, self.is_edited, self.changed) =
+            (value.map(|value| StoredValue { value, expires_at }), true, true);
     }
 
     fn apply(&mut self, change: Change<'_>) {
         let (value, expiry) = match change {
             Change::None => return,
-            Change::List(list) => return self.apply(Change::Put(Cow::Owned(list), Expiry::Keep)),
             Change::Expire(expiry) => (self.stored.as_ref().map(|stored| stored.value.clone()), expiry),
             Change::Put(value, expiry) => {
                 (self.open, self.is_edited) = (None, false);
@@ -103,27 +109,96 @@ impl KeyState {
     }
 }
 
+/// Where the collections of a workspace are stored.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub(super) redis: &'a Redis,
+    pub(super) keyspace: &'a Arc<dyn Keyspace>,
+}
+
+impl Place<'_> {
+    fn layout(&self) -> Layout {
+        let layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
+        layout.within(self.redis.options.max_pair_bytes)
+    }
+
+    /// The home of a collection whose key holds `header`.
+    pub(super) fn home(&self, key: &[u8], kind: Kind, header: &[u8]) -> Home {
+        let stays_short = kind == Kind::List && !header.starts_with(MARK) && self.keyspace.has_old_nodes();
+        Home {
+            source: self.keyspace.clone(),
+            cache: self.redis.pages.clone(),
+            owner: key.to_vec(),
+            layout: if stays_short { Layout::WHOLE } else { self.layout() },
+            max_pair_bytes: self.redis.options.max_pair_bytes,
+            misses_page: false.into(),
+        }
+    }
+
+    /// Writes the new pages of a collection, and returns its header.
+    fn save(
+        &self,
+        key: &[u8],
+        collection: Collection,
+        changes: &mut PageChanges,
+    ) -> Result<Option<Vec<u8>>, ErrorReply> {
+        let (options, mut pages, mut bytes, mut written) = (&self.redis.options, Vec::new(), 0, Vec::new());
+        // A list stays readable for old nodes as long as they would have taken it.
+        let fits = || collection.short_list_bytes() + key.len() <= options.max_pair_bytes;
+        let layout =
+            if collection.home().layout.is_whole() && fits() { Layout::WHOLE } else { self.layout() };
+        let mut sink = |key: Vec<u8>, page: Slice| {
+            options.check_pair(&key, 0)?;
+            written.extend((written.len() < REMEMBERED_PAGES).then(|| key.clone()));
+            bytes += key.len() + page.len();
+            pages.push((key, page));
+            if pages.len() < PAGES_AT_ONCE.0 && bytes < PAGES_AT_ONCE.1 {
+                return Ok(());
+            }
+            bytes = 0;
+            self.keyspace.write_pages(&std::mem::take(&mut pages))
+        };
+        let header = collection.save(key, layout, &mut sink, changes);
+        changes.written.append(&mut written);
+        let header = header?;
+        options.check_pair(key, header.as_ref().map_or(0, Vec::len))?;
+        if pages.is_empty() { Ok(header) } else { self.keyspace.write_pages(&pages).map(|()| header) }
+    }
+}
+
 impl Workspace {
     /// Creates a workspace with what `keys` hold in `transaction`.
     pub(crate) fn of(keys: &[&[u8]], transaction: &mut dyn Transaction) -> Result<Workspace, ErrorReply> {
-        let mut workspace = Workspace::default();
+        let mut workspace = Workspace { reader: transaction.reader(), ..Workspace::default() };
         for key in keys {
             workspace.add(key, transaction.get(key)?);
         }
         Ok(workspace)
     }
 
-    /// Whether the workspace has a key.
-    pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.keys.contains_key(key)
+    /// Reads a key, unless the workspace has it. Returns about how many bytes were added.
+    pub(super) fn load(&mut self, key: &[u8], keyspace: &dyn Keyspace) -> Result<usize, ErrorReply> {
+        if self.keys.contains_key(key) {
+            return Ok(0);
+        }
+        let stored = match (&self.reader, keyspace.reach()) {
+            (Some(reader), _) => reader(key),
+            (None, Reach::Local(local)) => local.get(key),
+            _ => Err(ErrorReply::fixed(
+                "ERR this keyspace can read only the keys that are among the arguments",
+            )),
+        };
+        let stored = stored.map_err(|error| ErrorReply::refusal(error.text()))?;
+        let bytes = key.len() + stored.as_ref().map_or(0, |stored| stored.value.len()) + ENTRY_BYTES;
+        self.add(key, stored);
+        Ok(bytes)
     }
 
-    /// Adds `key` with its stored value.
-    pub(crate) fn add(&mut self, key: &[u8], stored: Option<StoredValue>) {
+    fn add(&mut self, key: &[u8], stored: Option<StoredValue>) {
         self.keys.insert(key.to_vec(), KeyState { read: stored.clone(), stored, ..KeyState::default() });
     }
 
-    /// Returns all keys, in any order.
+    /// Returns all keys, in order.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.keys.keys().map(Vec::as_slice)
     }
@@ -133,11 +208,13 @@ impl Workspace {
         self.keys.get(key)?.read.as_ref()
     }
 
-    /// What a key holds at this point of the transaction.
+    /// What a key holds at this point. Of a collection, only the type and the expiry are sure to be right.
     pub(crate) fn encoded(&mut self, key: &[u8]) -> Option<&StoredValue> {
         let state = self.keys.get_mut(key)?;
-        if let (Some(value), Some(stored)) = (state.encode_edited(), &mut state.stored) {
-            (stored.value, state.is_edited) = (Slice::from(value), false);
+        if let (Some(Open::Text(text)), Some(stored), true) =
+            (&state.open, &mut state.stored, state.is_edited)
+        {
+            (stored.value, state.is_edited) = (Slice::copy_from(text), false);
         }
         state.stored.as_ref()
     }
@@ -169,19 +246,77 @@ impl Workspace {
         self.change(key, |state| state.apply(change));
     }
 
-    /// Calls `edit` with the list in a key, which is empty if the key does not exist. `edit` returns whether it has written.
-    pub(crate) fn edit_list(
+    /// Opens the collection in a key, which is empty if the key does not exist.
+    pub(super) fn collection(
         &mut self,
         key: &[u8],
-        edit: impl FnOnce(&mut OpenList) -> Result<bool, ErrorReply>,
-    ) -> Result<(), ErrorReply> {
+        kind: Kind,
+        place: Place<'_>,
+    ) -> Result<&Arc<Collection>, ErrorReply> {
+        self.load(key, &**place.keyspace)?;
+        let state = self.keys.get_mut(key).ok_or(ErrorReply::PANICKED)?;
+        if !matches!(&state.open, Some(Open::Collection(open)) if open.kind == kind) {
+            let header = state.stored.as_ref().map(|stored| stored.value.as_bytes());
+            if header.is_some_and(|header| Kind::of(header) != Some(kind)) {
+                return Err(ErrorReply::WRONG_TYPE);
+            }
+            let home = Arc::new(place.home(key, kind, header.unwrap_or_default()));
+            self.homes.push(home.clone());
+            let collection = match header {
+                Some(header) => Collection::open(kind, header, home)?,
+                None => Collection::new(kind, home),
+            };
+            self.changed_bytes -= state.changed_bytes();
+            (state.open, state.is_edited) = (Some(Open::Collection(Arc::new(collection))), false);
+            self.changed_bytes += state.changed_bytes();
+        }
+        if let Some(Open::Collection(open)) = &state.open { Ok(open) } else { Err(ErrorReply::PANICKED) }
+    }
+
+    /// Calls `edit` with the [`collection`](Workspace::collection) that was opened in a key.
+    pub(super) fn edit_collection<T>(
+        &mut self,
+        key: &[u8],
+        edit: impl FnOnce(&mut Collection) -> Result<T, ErrorReply>,
+    ) -> Result<T, ErrorReply> {
         self.change(key, |state| {
-            edit(state.list().ok_or(ErrorReply::WRONG_TYPE)?)?.then(|| state.mark_edited());
-            Ok(())
+            let Some(Open::Collection(open)) = &mut state.open else { return Err(ErrorReply::PANICKED) };
+            let (before, collection) = (open.changes(), Arc::make_mut(open));
+            let result = edit(collection);
+            if collection.changes() != before && (collection.exists() || state.stored.is_some()) {
+                state.mark_edited();
+            }
+            result
         })
     }
 
-    /// Like [`edit_list`](Workspace::edit_list), for a string. `edit` writes unless it fails.
+    /// Replaces what a key holds, and its expiry.
+    pub(super) fn put_collection(&mut self, key: &[u8], collection: Collection) {
+        self.change(key, |state| {
+            (state.stored, state.open) = (None, Some(Open::Collection(Arc::new(collection))));
+            state.mark_edited();
+        });
+    }
+
+    /// Returns what a key holds with its expiry, for another key or keyspace.
+    pub(super) fn copy_of(&mut self, key: &[u8], place: Place<'_>) -> Result<Option<KeyState>, ErrorReply> {
+        self.load(key, &**place.keyspace)?;
+        let Some(stored) = self.encoded(key).cloned() else { return Ok(None) };
+        let mut copy = KeyState { changed: true, ..KeyState::default() };
+        if let Some(kind) = Kind::of(&stored.value) {
+            let mut collection = self.collection(key, kind, place)?.clone();
+            Arc::make_mut(&mut collection).is_copy = true;
+            (copy.open, copy.is_edited) = (Some(Open::Collection(collection)), true);
+        }
+        Ok(Some(KeyState { stored: Some(stored), ..copy }))
+    }
+
+    /// Replaces what a key holds by a [copy](Workspace::copy_of).
+    pub(super) fn put_copy(&mut self, key: &[u8], copy: KeyState) {
+        self.change(key, |state| *state = KeyState { read: state.read.take(), ..copy });
+    }
+
+    /// Calls `edit` with the string in a key, which is empty if the key does not exist. `edit` writes unless it fails.
     pub(crate) fn edit_text(
         &mut self,
         key: &[u8],
@@ -197,20 +332,57 @@ impl Workspace {
         self.changed_bytes
     }
 
-    /// Makes the net changes of the commands in `transaction`, in the order of the keys.
+    /// The keys that were changed, and whether each exists now.
+    pub(crate) fn changed_keys(&self) -> impl Iterator<Item = (&[u8], bool)> {
+        self.keys
+            .iter()
+            .filter(|(_, state)| state.changed)
+            .map(|(key, state)| (&key[..], state.stored.is_some()))
+    }
+
+    /// The key of a collection of which a page was not found. The commands have then stopped halfway.
+    pub(super) fn broken_key(&self) -> Option<&[u8]> {
+        self.homes.iter().find(|home| home.misses_page.load(Ordering::Relaxed)).map(|home| &home.owner[..])
+    }
+
+    /// Saves the collections, and makes all changes in the transaction of an attempt.
+    pub(super) fn write_with_pages(
+        &mut self,
+        place: Place<'_>,
+        transaction: &mut dyn Transaction,
+    ) -> Result<(), ErrorReply> {
+        let mut pages = PageChanges::default();
+        self.save(place, &mut pages)?;
+        transaction.add_pages(pages);
+        self.write_to(transaction);
+        Ok(())
+    }
+
+    /// Writes the new pages of the changed collections, and encodes their headers. No command may run afterwards.
+    pub(super) fn save(&mut self, place: Place<'_>, changes: &mut PageChanges) -> Result<(), ErrorReply> {
+        self.broken_key().map_or(Ok(()), |_| Err(PAGE_MISSING))?;
+        for (key, state) in self.keys.iter_mut().filter(|(_, state)| state.is_edited) {
+            if let Some(Open::Collection(open)) =
+                state.open.take_if(|open| matches!(open, Open::Collection(_)))
+            {
+                let header = place.save(key, Arc::unwrap_or_clone(open), changes)?;
+                state.apply(
+                    header.map_or(Change::Delete, |header| Change::Put(Cow::Owned(header), Expiry::Keep)),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the net changes of the commands in `transaction`. Collections must be [saved](Workspace::save).
     pub(crate) fn write_to(&self, transaction: &mut dyn Transaction) {
-        let mut changed: Vec<_> = self.keys.iter().filter(|(_, state)| state.changed).collect();
-        changed.sort_unstable_by_key(|(key, _)| *key);
-        for (key, state) in changed {
-            match &state.stored {
-                Some(StoredValue { value, expires_at }) => {
-                    transaction.put(
-                        key,
-                        state.encode_edited().map_or(Cow::Borrowed(&**value), Cow::Owned),
-                        *expires_at,
-                    );
+        for (key, state) in self.keys.iter().filter(|(_, state)| state.changed) {
+            match (&state.stored, state.edited()) {
+                (None, _) => transaction.delete(key),
+                (Some(stored), Some(Open::Text(text))) => {
+                    transaction.put(key, Cow::Borrowed(text), stored.expires_at)
                 }
-                None => transaction.delete(key),
+                (Some(stored), _) => transaction.put(key, Cow::Borrowed(&stored.value), stored.expires_at),
             }
         }
     }

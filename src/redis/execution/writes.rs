@@ -86,9 +86,18 @@ impl PipelineWrites {
 
     /// Records a write that became visible outside of the batch, if there is one, and where its reply is in the output.
     pub(crate) fn add_commit(&mut self, commit: Option<Commit>, reply: Range<usize>) {
+        self.add_shared_commit(commit, std::iter::once(reply));
+    }
+
+    /// Like [`add_commit`](PipelineWrites::add_commit), for a write of several commands.
+    pub(super) fn add_shared_commit(
+        &mut self,
+        commit: Option<Commit>,
+        replies: impl Iterator<Item = Range<usize>>,
+    ) {
         if commit.is_some() {
             debug_assert!(self.commands.is_empty(), "an earlier write is not visible yet");
-            self.unconfirmed.push(reply);
+            self.unconfirmed.extend(replies);
             self.visible = self.unconfirmed.len();
             self.last = commit;
         }

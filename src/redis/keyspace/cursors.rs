@@ -118,6 +118,12 @@ impl ScanPositions {
     }
 }
 
+/// Returns the hash that assigns `key` to a lock or a queue. The hash is neither stored nor sent, so the function may change
+/// between releases.
+pub(crate) fn hash(key: &[u8]) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(key)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,24 +4,25 @@
 //! [`Attempt`] that other nodes must accept. Reads and blind writes need no transaction, and have calls of their own, so that
 //! those of a pipeline can go together.
 //!
-//! A new kind of access, such as a read of a range, is one more method of [`Transaction`].
+//! A large collection is one key and its [`Pages`]. So a keyspace needs no ranges, and knows no types.
 
 mod cursors;
 mod glob;
+mod locks;
+mod pages;
 mod reach;
 mod scan;
 mod transaction;
 
 pub use cursors::{ScanPosition, cursor_bits, first_token};
-pub(crate) use cursors::{ScanPositions, hash_bits};
+pub(crate) use cursors::{ScanPositions, hash, hash_bits};
 pub use glob::Glob;
-pub use reach::{Answer, AnswerAll, Cleared, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent};
+pub(crate) use locks::{KeyLocks, StripeGuards, Stripes};
+pub(crate) use pages::PageKey;
+pub use pages::{PAGE_LEASE, PAGE_PREFIX, PageChanges, PageList, PageSource, Pages, by_collection, is_page};
+pub use reach::{
+    Answer, AnswerAll, Cleared, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent, read,
+};
 pub use scan::{KeyCounts, Matches, Scan, ScanFilter, ScanPage};
 pub(crate) use transaction::wait_durable;
-pub use transaction::{Attempt, Later, Transaction, Watch, Work};
-
-/// Returns the hash that assigns `key` to a lock or a queue. The hash is neither stored nor sent, so the function may change
-/// between releases.
-pub(crate) fn hash(key: &[u8]) -> u64 {
-    xxhash_rust::xxh3::xxh3_64(key)
-}
+pub use transaction::{Attempt, Later, Reader, Transaction, Watch, Work, wait_for};

@@ -1,5 +1,6 @@
 //! [`Keyspace`]: the keys of a database, and the two ways to reach them: [`Local`] and [`Remote`].
 
+use super::pages::Pages;
 use super::scan::{KeyCounts, Matches, Scan, ScanPage};
 use super::transaction::{Attempt, Later, Watch, Work};
 use crate::args::Args;
@@ -33,7 +34,7 @@ impl KeyAccess {
 }
 
 /// The keys of a database.
-pub trait Keyspace: Any + Send + Sync {
+pub trait Keyspace: Any + Pages {
     /// How commands reach the keys.
     fn reach(&self) -> Reach<'_>;
 
@@ -53,6 +54,16 @@ pub trait Keyspace: Any + Send + Sync {
         false
     }
 
+    /// Whether some of those nodes may run a release that knows neither pages nor wake-ups.
+    fn has_old_nodes(&self) -> bool {
+        false
+    }
+
+    /// Whether pairs may vanish, as they do in a cache.
+    fn evicts(&self) -> bool {
+        false
+    }
+
     /// Returns a page of `SCAN`.
     fn scan(self: Arc<Self>, scan: Scan) -> Later<ScanPage>;
 
@@ -67,6 +78,17 @@ pub trait Keyspace: Any + Send + Sync {
 
     /// Deletes every key.
     fn clear(self: Arc<Self>) -> Result<Cleared, ErrorReply>;
+}
+
+/// Reads a key of any keyspace, outside a command.
+pub fn read(keyspace: Arc<dyn Keyspace>, key: Vec<u8>) -> Later<Option<StoredValue>> {
+    Box::pin(async move {
+        let attempt = match keyspace.reach() {
+            Reach::Local(local) => return local.get(&key),
+            Reach::Remote(remote) => remote.begin(&[&key], KeyAccess::Read, "get")?,
+        };
+        attempt.await?.transaction().get(&key)
+    })
 }
 
 /// When the keys of a keyspace are gone.
@@ -171,6 +193,11 @@ pub trait Remote {
 
     /// Whether these keys can change atomically. If so, a command on several of them runs in a transaction.
     fn can_join(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> bool;
+
+    /// Whether a blind write of this key should run in a transaction too, because it can then share a commit with others.
+    fn is_busy(&self, _key: &[u8]) -> bool {
+        false
+    }
 
     /// Begins a transaction of `command` on `keys`, which are sorted and distinct. Unless `access` writes, it is confirmed.
     fn begin(

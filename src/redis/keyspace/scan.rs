@@ -59,6 +59,8 @@ pub struct Matches {
     pub(crate) pattern: Glob,
     /// The most bytes of `encoded`.
     pub(crate) limit: usize,
+    /// Sorted keys that are left out.
+    pub(crate) skipped: Vec<Vec<u8>>,
     pub(crate) count: usize,
     pub(crate) encoded: Vec<u8>,
 }
@@ -66,7 +68,7 @@ pub struct Matches {
 impl Matches {
     /// Adds a key if it matches. Returns whether there is room for more.
     pub fn offer(&mut self, key: &[u8]) -> bool {
-        if self.pattern.matches(key) {
+        if self.pattern.matches(key) && self.skipped.binary_search_by(|other| other[..].cmp(key)).is_err() {
             self.count += 1;
             Reply::new(&mut self.encoded, false).bulk(key);
         }

@@ -1,5 +1,6 @@
 //! [`Transaction`]: reads and writes of some keys that take effect together. [`Attempt`]: one that other nodes must accept.
 
+use super::pages::PageChanges;
 use crate::error_reply::ErrorReply;
 use crate::value::StoredValue;
 use esker::Commit;
@@ -13,6 +14,9 @@ pub type Later<T> = Pin<Box<dyn Future<Output = Result<T, ErrorReply>> + Send>>;
 
 /// The state of a key at `WATCH`, in a form that the keyspace chooses.
 pub type Watch = Box<dyn Any + Send + Sync>;
+
+/// Adds a key to the transaction that gave it, and reads it. It may be called on another thread.
+pub type Reader = Box<dyn Fn(&[u8]) -> Result<Option<StoredValue>, ErrorReply> + Send + Sync>;
 
 /// What runs in a transaction, once. It returns whether the transaction is to be committed.
 pub type Work<'a> = &'a mut dyn FnMut(&mut dyn Transaction) -> bool;
@@ -32,6 +36,14 @@ pub trait Transaction {
     /// Whether there is anything to commit.
     fn has_changes(&self) -> bool;
 
+    /// The way to further keys, if the transaction of an [`Attempt`] can take any.
+    fn reader(&self) -> Option<Reader> {
+        None
+    }
+
+    /// Hands the transaction of an [`Attempt`] the pages to remove once its outcome is known.
+    fn add_pages(&mut self, _pages: PageChanges) {}
+
     /// Starts to watch a key. Only the transaction of an [`Attempt`] is asked.
     fn watch(&mut self, _key: &[u8]) -> Result<Watch, ErrorReply> {
         Ok(Box::new(()))
@@ -48,8 +60,7 @@ pub trait Attempt: Send + Sync {
     /// The assumed values, and the changes to them.
     fn transaction(&mut self) -> &mut dyn Transaction;
 
-    /// Writes the changes. If the keys hold other values, or there are no changes, returns the next attempt instead, which is
-    /// confirmed.
+    /// Has the values confirmed, and writes the changes. If the keys hold other values, returns the next attempt instead.
     fn commit(self: Box<Self>) -> Later<Option<Box<dyn Attempt>>>;
 
     /// Whether the values were read from the replicas. Otherwise they are a guess, on which no reply may rest.
@@ -57,13 +68,16 @@ pub trait Attempt: Send + Sync {
         true
     }
 
-    /// How long the attempt may still wait for other clients.
-    fn time_left(&self) -> Duration {
-        Duration::MAX
-    }
-
-    /// Says that a script has needed this long to make the changes, and may need as long again.
+    /// Says that the command has needed this long to make the changes, and may need as long again.
     fn allow_for(&mut self, _long_run: Duration) {}
+}
+
+/// Blocks the thread until `future` is ready, but first moves the thread's other tasks to another.
+///
+/// # Panics
+/// Outside a runtime with several threads.
+pub fn wait_for<T>(future: impl Future<Output = T>) -> T {
+    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
 }
 
 /// Makes a write durable, and waits until it is.

@@ -5,20 +5,23 @@
 //! A write is acknowledged once it is durable, and becomes visible shortly before. Reads run on the thread of the connection:
 //! they take microseconds, and the number of LSM levels limits how much they read from the device.
 
-use super::locks::{KeyLocks, Stripes};
 use super::scan;
 use super::watch::{KeyWatch, Watches};
 use crate::args::Args;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{
-    Cleared, KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, Transaction, Watch, Work,
+    Cleared, KeyCounts, KeyLocks, Keyspace, Later, Local, Matches, PageList, PageSource, Pages, Put, Reach,
+    Scan, ScanPage, Stripes, Transaction, Watch, Work,
 };
 use crate::value::{StoredValue, millis_of, time_of};
-use esker::{Commit, Db, Durability, ReadOptions, WriteBatch, WriteOptions};
+use esker::{Commit, Db, Durability, ReadOptions, Slice, WriteBatch, WriteOptions};
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+
+/// The most pages that one batch removes.
+const REMOVED_AT_ONCE: usize = 256;
 
 thread_local! {
     /// The batch of blind writes keeps its memory from one pipeline to the next.
@@ -50,7 +53,7 @@ impl PlainKeyspace {
         Ok(PlainKeyspace {
             db: db.clone(),
             data,
-            locks: KeyLocks::new(),
+            locks: KeyLocks::default(),
             watches: Arc::default(),
             closed: AtomicBool::new(false),
             why_closed: OnceLock::new(),
@@ -108,6 +111,16 @@ impl PlainKeyspace {
         };
     }
 
+    fn submit_pages(&self, fill: impl FnOnce(&mut WriteBatch)) -> Result<(), ErrorReply> {
+        BLIND_WRITES.with_borrow_mut(|batch| {
+            batch.clear();
+            fill(batch);
+            // Any stripe will do to order the write with `close`.
+            let _held = self.locks.shared(Stripes::of([&[][..]].into_iter()));
+            self.submit(batch, true).map(drop)
+        })
+    }
+
     /// Writes `batch` and makes it visible, without waiting for durability. If `is_deferred`, it becomes durable only on request,
     /// such as a call of [`Commit::begin`]. Blocks during a write stall, but first moves this thread's other tasks to another.
     fn submit(&self, batch: &WriteBatch, is_deferred: bool) -> Result<Commit, ErrorReply> {
@@ -140,7 +153,35 @@ fn blocking<R: Send + 'static>(
     })
 }
 
+impl PageSource for PlainKeyspace {
+    fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply> {
+        Ok(self.data.get(key)?)
+    }
+}
+
+/// Writes become durable in their order, so these need no wait.
+impl Pages for PlainKeyspace {
+    fn write_pages(&self, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
+        self.submit_pages(|batch| pages.iter().for_each(|(key, page)| _ = self.data.put_to(batch, key, page)))
+    }
+
+    fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
+        let delete = |keys: &[Vec<u8>]| {
+            self.submit_pages(|batch| keys.iter().for_each(|key| _ = self.data.delete_to(batch, key)))
+        };
+        keys.chunks(REMOVED_AT_ONCE).try_for_each(delete)
+    }
+
+    fn list_pages(&self, from: &[u8]) -> Result<PageList, ErrorReply> {
+        Ok(scan::pages(&self.data, from)?)
+    }
+}
+
 impl Keyspace for PlainKeyspace {
+    fn evicts(&self) -> bool {
+        self.db.memory_usage().is_some()
+    }
+
     fn reach(&self) -> Reach<'_> {
         Reach::Local(self)
     }

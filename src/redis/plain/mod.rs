@@ -1,7 +1,6 @@
 //! [`PlainKeyspace`]: the interface, implemented on a keyspace of the engine.
 
 mod keyspace;
-mod locks;
 mod scan;
 mod watch;
 

@@ -1,9 +1,9 @@
 //! Scans of plain keyspaces: pages of keys, counts and random keys.
 
-use crate::keyspace::{KeyCounts, Scan, ScanPage, ScanPosition, hash_bits};
+use crate::keyspace::{KeyCounts, PAGE_PREFIX, PageList, Scan, ScanPage, ScanPosition, hash_bits, is_page};
 use esker::{Cursor, Keyspace, ReadOptions};
 
-/// Passes `visit` the cursor at each key from `from` on, in order, until it returns `false`.
+/// Passes `visit` the cursor at each key from `from` on, in order, until it returns `false`. Leaves out the pages of collections.
 pub(super) fn visit(
     data: &Keyspace,
     from: &[u8],
@@ -11,10 +11,27 @@ pub(super) fn visit(
 ) -> esker::Result<()> {
     let mut cursor = data.cursor_with(&ReadOptions::new().fill_cache(false))?;
     let mut more = cursor.seek(from)?;
-    while more && visit(&cursor) {
-        more = cursor.next()?;
+    while more {
+        more = match is_page(cursor.key()) {
+            // The prefix ends with a zero byte.
+            true => cursor.seek([&PAGE_PREFIX[..PAGE_PREFIX.len() - 1], &[1]].concat())?,
+            false => visit(&cursor) && cursor.next()?,
+        };
     }
     Ok(())
+}
+
+/// Lists some pages of collections.
+pub(super) fn pages(data: &Keyspace, from: &[u8]) -> esker::Result<PageList> {
+    let (mut cursor, mut list) =
+        (data.cursor_with(&ReadOptions::new().fill_cache(false))?, PageList::default());
+    let mut more = cursor.seek(from.max(PAGE_PREFIX))?;
+    while more && is_page(cursor.key()) && list.keys.len() < 1000 {
+        list.keys.push(cursor.key().to_vec());
+        more = cursor.next()?;
+    }
+    list.next = (more && is_page(cursor.key())).then(|| cursor.key().to_vec());
+    Ok(list)
 }
 
 /// Returns the first key from `from` on that begins with `prefix`, and for which `is_wanted` is true.
@@ -85,7 +102,13 @@ pub(super) fn page(
 /// Returns a random key: the first one after a random position between the first and the last key. Some keys are more likely
 /// than others.
 pub(super) fn random_key(data: &Keyspace, random: u64) -> esker::Result<Option<Vec<u8>>> {
-    let (Some((first, _)), Some((last, _))) = (data.first()?, data.last()?) else {
+    let last = match data.last()? {
+        Some((key, _)) if is_page(&key) => {
+            data.range(..PAGE_PREFIX).next_back().transpose()?.or(data.first()?)
+        }
+        last => last,
+    };
+    let (Some((first, _)), Some((last, _))) = (data.first()?, last) else {
         return Ok(None);
     };
     let shared = first.iter().zip(last.iter()).take_while(|(a, b)| a == b).count();

@@ -79,6 +79,10 @@ impl Arguments<'_> {
         Ok(self.number(at)? as i64 as i32)
     }
 
+    pub(super) fn optional_int(&self, at: usize) -> mlua::Result<Option<i32>> {
+        self.given(at).map(|_| self.int(at)).transpose()
+    }
+
     /// A string, or a number as a string.
     pub(super) fn text(&self, at: usize) -> mlua::Result<LuaString> {
         let text = self.given(at).map(|value| self.lua.coerce_string(value.clone())).transpose()?;

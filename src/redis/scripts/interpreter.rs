@@ -8,9 +8,10 @@ use super::cache::{Digest, Script};
 use super::failure::{NAME, caught, describe};
 use super::limits::{Called, Limits, QUICK_MEMORY, Running, Stopped};
 use super::values::{Writer, from_reply};
-use super::{Commands, Invocation, bits, json, numbers, patterns, random, redis};
+use super::{Commands, Invocation, bits, json, msgpack, patterns, random, redis, structs};
 use crate::args::{Args, KeptArgs};
 use crate::error_reply::ErrorReply;
+use crate::numbers;
 use crate::reply::Reply;
 use mlua::{Function, HookTriggers, Lua, LuaOptions, MultiValue, StdLib, Table, Value, VmState};
 use std::cell::{Cell, RefCell};
@@ -70,6 +71,8 @@ impl State {
             ("redis", redis::library(lua, &self.resp3)?),
             ("cjson", json::library(lua, &self.running, &self.json)?),
             ("bit", bits::library(lua, &self.running)?),
+            ("cmsgpack", msgpack::library(lua, &self.running)?),
+            ("struct", structs::library(lua, &self.running)?),
         ])
     }
 
@@ -77,14 +80,10 @@ impl State {
     fn host(&self, lua: &Lua) -> mlua::Result<Table> {
         let (host, running) = (lua.create_table()?, &self.running);
         type Check = fn(&Arguments<'_>) -> mlua::Result<()>;
-        let checks: [(&str, Check); 4] = [
+        let checks: [(&str, Check); 3] = [
             ("check", |args| args.running.check()),
             ("check_size", |args| args.running.check_size(args.number(0)? as usize)),
             ("check_positions", |args| args.running.check_positions(args.number(0)?)),
-            ("refuse", |args| {
-                args.running.is_refused.set(true);
-                Ok(())
-            }),
         ];
         for (name, check) in checks {
             host.set(name, function(lua, running, check)?)?;

@@ -16,6 +16,9 @@ pub(crate) const MAX_MEMORY: usize = 64 << 20;
 pub(super) const QUICK_MEMORY: usize = 1 << 20;
 pub(crate) const QUICK_TIME: Duration = Duration::from_millis(10);
 
+/// How deeply the tables of `cjson` and `cmsgpack` may be nested. Each level takes space on the thread's stack.
+pub(super) const MAX_DEPTH: i32 = 1000;
+
 /// The most positions of a table that one call may visit in a quick run.
 const QUICK_POSITIONS: f64 = 1e4;
 
@@ -178,6 +181,12 @@ impl Running {
         } else {
             self.check()
         }
+    }
+
+    /// Fails if a function that has `count` results cannot return another. `mlua` holds at most 8000 values.
+    pub(super) fn check_results(&self, count: usize) -> mlua::Result<()> {
+        const MOST: usize = 7900;
+        if count < MOST { Ok(()) } else { Err(self.refuse(format!("the call has more than {MOST} results"))) }
     }
 
     /// Returns the Lua error of a refusal.

@@ -8,8 +8,9 @@
 //! | [`patterns`], `strings.lua` | the search for patterns, within limits |
 //! | [`limits`] | when a script must stop |
 //! | [`failure`], [`arguments`] | the errors of scripts; the arguments of functions in Rust |
-//! | [`values`], [`numbers`] | conversions between Lua and the protocol |
+//! | [`values`] | conversions between Lua and the protocol |
 //! | [`redis`], [`json`], [`bits`], [`random`] | the libraries `redis`, `cjson` and `bit`; `math.random` |
+//! | [`msgpack`], [`structs`] | the libraries `cmsgpack` and `struct` |
 
 mod arguments;
 mod bits;
@@ -19,10 +20,11 @@ mod header;
 mod interpreter;
 mod json;
 mod limits;
-mod numbers;
+mod msgpack;
 mod patterns;
 mod random;
 mod redis;
+mod structs;
 mod values;
 
 pub(crate) use cache::{Script, Scripts};

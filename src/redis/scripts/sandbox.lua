@@ -7,7 +7,7 @@
 -- guard here. A guard calls the original by a local of the same name, because errors about arguments show that name.
 local libraries, host = ...
 
-local caught, describe, refuse = host.caught, host.describe, host.refuse
+local caught, describe = host.caught, host.describe
 local check, check_size, check_positions = host.check, host.check_size, host.check_positions
 
 local error, next, pairs, pcall, rawget, select, type = error, next, pairs, pcall, rawget, select, type
@@ -307,9 +307,6 @@ shown._G = view(shown)
 
 setmetatable(shown, {
     __index = function(_, name)
-        if name == "cmsgpack" or name == "struct" then
-            refuse()
-        end
         error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
     end,
 })

@@ -13,7 +13,7 @@
 //! | | true | 1; after `redis.setresp(3)`, true and false are booleans |
 
 use super::limits::Running;
-use super::numbers::general;
+use crate::numbers::general;
 use crate::reply::Reply;
 use mlua::{Lua, Table, Value};
 

@@ -31,8 +31,6 @@ pub(crate) enum Change<'a> {
     None,
     /// Writes a string.
     Put(Cow<'a, [u8]>, Expiry),
-    /// Writes the stored form of a list, and keeps the expiry.
-    List(Vec<u8>),
     /// Changes only the expiry.
     Expire(Expiry),
     /// Deletes the key.

@@ -1,11 +1,11 @@
-//! What a key holds: a string or a list, and its expiry.
+//! What a key holds: a string or a collection, and its expiry.
 
 mod change;
-mod list;
+mod kind;
+pub(crate) mod list;
 mod stored;
 
 pub(crate) use change::{Change, Expiry};
-pub(crate) use list::type_name;
-pub(crate) use list::{End, OpenList, refuse_list};
-pub use list::{List, STRING_LIKE_LIST, is_list};
+pub use kind::{Kind, STRING_LIKE_COLLECTION, is_collection};
+pub(crate) use kind::{MARK, refuse_collection, type_name};
 pub use stored::{StoredValue, millis_of, now_ms, time_of};

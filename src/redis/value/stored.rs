@@ -22,7 +22,7 @@ pub fn time_of(millis: u64) -> esker::Expiry {
 /// A value and its expiry. Expired values are never returned as a `StoredValue`.
 #[derive(Clone, Debug)]
 pub struct StoredValue {
-    /// A string, or the stored form of a list.
+    /// A string, or the header of a collection.
     pub value: Slice,
     /// In milliseconds since 1970.
     pub expires_at: Option<u64>,

@@ -1,19 +1,24 @@
 //! `esker scan`: prints the pairs of a range, in a format that `esker load` reads.
 
-use super::failure::{Outcome, RunResult};
+use super::failure::{Failure, Outcome, RunResult};
 use super::output::{Output, say};
 use super::pair_source::{Pair, PairSource};
 use super::store::{KeyspaceName, Location, Text};
-use crate::database::List;
 use clap::Args;
+use esker::Slice;
+use esker_redis::keyspace::{PageSource, is_page};
+use esker_redis::value::is_collection;
+use esker_redis::{ErrorReply, Export};
 use esker_tools::pairs::{jsonl, tsv, write_command};
 use esker_tools::size::parse_count;
 use std::ops::Bound;
+use std::sync::Arc;
 
 /// Print the pairs of a range, in a format that `load` reads.
 ///
 /// Pairs are sorted by key, or by token if the keyspace is replicated. Each sibling is a pair, and the newest is last. Expiry
-/// times are left out, with a warning.
+/// times are left out, with a warning. A list, hash, set, sorted set or stream counts as one pair. `--format text` shows it,
+/// and `--format resp` exports it for any Redis server. The other formats give its stored bytes.
 #[derive(Args)]
 pub(crate) struct Scan {
     #[command(flatten)]
@@ -52,25 +57,69 @@ enum PairFormat {
     /// One object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.
     #[value(alias = "json", alias = "ndjson")]
     Jsonl,
-    /// `SET` commands for `redis-cli --pipe`; `DEL` and `RPUSH` for a list.
+    /// Commands for `redis-cli --pipe`: `SET` for a string; `DEL`, and `RPUSH`, `HSET` or the like for a collection.
     Resp,
+    /// The same commands for people to read, one on each line.
+    Text,
 }
 
 impl PairFormat {
-    /// Appends a pair, as a line or as a command.
-    fn write(self, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        match self {
-            PairFormat::Tsv => tsv::write(key, value, out),
-            PairFormat::Jsonl => jsonl::write(key, value, out),
-            PairFormat::Resp => match List::of(value) {
-                None => write_command(&[b"SET", key, value], out),
-                // A server rejects `SET` with a value in the list encoding, so recreate the list with `DEL` and `RPUSH`.
-                Some(list) => {
-                    write_command(&[b"DEL", key], out);
-                    write_command(&[b"RPUSH", key].into_iter().chain(list.elements).collect::<Vec<_>>(), out);
-                }
-            },
+    /// Appends a command, or a pair as the `SET` that writes it.
+    fn write(self, words: &[&[u8]], out: &mut Vec<u8>) {
+        match (self, words) {
+            (PairFormat::Tsv, [.., key, value]) => tsv::write(key, value, out),
+            (PairFormat::Jsonl, [.., key, value]) => jsonl::write(key, value, out),
+            (PairFormat::Text, _) => {
+                let is_plain = |word: &[u8]| {
+                    !word.is_empty()
+                        && word.iter().all(|byte| byte.is_ascii_graphic() && !b"\"'\\".contains(byte))
+                };
+                let show = |word: &&[u8]| {
+                    if is_plain(word) {
+                        word.escape_ascii().to_string()
+                    } else {
+                        format!("\"{}\"", word.escape_ascii())
+                    }
+                };
+                out.extend(words.iter().map(show).collect::<Vec<_>>().join(" ").bytes().chain([b'\n']));
+            }
+            _ => write_command(words, out),
         }
+    }
+
+    /// Prints a pair, and the rest of it if it is a collection.
+    fn print(self, key: &[u8], value: &[u8], export: &Export, out: &mut Output) -> Result<(), Failure> {
+        let (mut line, mut printed) = (Vec::new(), Ok(()));
+        let mut print = |words: &[&[u8]]| {
+            line.clear();
+            self.write(words, &mut line);
+            printed = out.bytes(&line);
+            printed.as_ref().map(drop).map_err(|_| ErrorReply::PANICKED)
+        };
+        let exported = match self {
+            _ if !is_collection(value) => print(&[b"SET", key, value]),
+            PairFormat::Tsv | PairFormat::Jsonl => {
+                print(&[key, value]).and_then(|()| export.pages(key, value, &mut print))
+            }
+            PairFormat::Resp | PairFormat::Text => export.commands(key, value, &mut print),
+        };
+        printed?;
+        exported.map_err(|error| {
+            Failure::new(format!(
+                "`{}` cannot be read: {}",
+                key.escape_ascii(),
+                error.text().trim_start_matches("ERR ")
+            ))
+        })
+    }
+}
+
+impl PageSource for PairSource {
+    fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply> {
+        self.get(key).map(|mut values| values.pop()).map_err(|failure| match failure {
+            Failure::Said(why) => ErrorReply::new(why),
+            Failure::OutputClosed => ErrorReply::PANICKED,
+        })
     }
 }
 
@@ -102,18 +151,19 @@ impl Scan {
     pub(crate) fn run(&self) -> RunResult {
         let bytes = |text: &Option<Text>| text.as_ref().map(Text::bytes).transpose();
         let range = intersection(bytes(&self.from)?, bytes(&self.to)?, bytes(&self.prefix)?);
-        let source = PairSource::open(&self.location, &self.keyspace)?;
+        let source = Arc::new(PairSource::open(&self.location, &self.keyspace)?);
         let Some(range) = range else { return Ok(Outcome::Done) };
         let format = if self.json { PairFormat::Jsonl } else { self.format };
         let limit = self.limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
         let mut out = Output::new();
-        let (mut line, mut expiring) = (Vec::new(), 0u64);
-        let scanned = source.pairs(range, self.reverse).take(limit).try_for_each(|pair| {
+        let (export, mut expiring) = (Export::new(source.clone()), 0u64);
+        let pairs = source
+            .pairs(range, self.reverse)
+            .filter(|pair| !pair.as_ref().is_ok_and(|pair| is_page(&pair.key)));
+        let scanned = pairs.take(limit).try_for_each(|pair| {
             let Pair { key, value, expires } = pair?;
             expiring += u64::from(expires);
-            line.clear();
-            format.write(&key, &value, &mut line);
-            out.bytes(&line)
+            format.print(&key, &value, &export, &mut out)
         });
         // The pairs before any damage are valid, so they are printed.
         out.finish().and(scanned)?;

@@ -6,7 +6,7 @@ use esker::Slice;
 use esker_cluster::causality::{self, ContextKey};
 use esker_cluster::request::{Level, Operation, SessionToken, Version};
 use esker_cluster::store::Change;
-use esker_redis::value::is_list;
+use esker_redis::value::is_collection;
 use esker_redis::{Args, CommandContext, CommandResult, Completion, ErrorReply, Reply, is};
 
 /// The options after the key and value.
@@ -88,7 +88,7 @@ pub(super) fn get(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandRe
     let answer = move |response, reply: &mut Reply<'_>| {
         let token = pending.map(|pending| pending.after(&response));
         let (versions, context) = found(response)?;
-        if versions.iter().any(|version| is_list(&version.value)) {
+        if versions.iter().any(|version| is_collection(&version.value)) {
             return Err(ErrorReply::WRONG_TYPE);
         }
         show(token, &versions, &context, bound_to, reply);

@@ -27,7 +27,7 @@ pub(super) fn flushall(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
             "NOPERM this user may not access the keyspace '{name}'; clear single ones with FLUSHDB"
         )));
     }
-    let keyspaces = caller.keyspaces().into_iter().map(|(_, keyspace)| keyspace).collect();
+    let keyspaces = caller.keyspaces();
     flush(context, keyspaces)
 }
 

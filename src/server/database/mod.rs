@@ -3,14 +3,15 @@
 
 mod adoption;
 mod databases;
-mod group_locks;
 mod old_expiries;
 mod replicated;
+mod rounds;
 mod sweep;
 
 pub(crate) use adoption::AdoptionProgress;
 pub(crate) use databases::{Database, Databases, OpenError, ServedKeyspace};
-pub(crate) use esker_redis::value::{List, STRING_LIKE_LIST, is_list, now_ms};
+pub(crate) use esker_redis::value::{STRING_LIKE_COLLECTION, is_collection, now_ms};
 pub(crate) use old_expiries::ExpiryLookup;
 pub(crate) use replicated::ReplicatedKeyspace;
+pub(crate) use rounds::{Entry, HeldRound, Known, Place, Verdict, queue_for, send_round};
 pub(crate) use sweep::sweep;

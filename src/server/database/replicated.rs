@@ -3,7 +3,7 @@
 //! If the node is alone in its cluster, its store has the only copy. Then commands use the store directly, and read-modify-writes
 //! are atomic. Otherwise requests go to the node, which coordinates them.
 
-use super::group_locks::GroupLocks;
+use super::rounds::Rounds;
 use crate::node::NodeHandle;
 use esker::{Durability, Slice};
 use esker_cluster::causality::Context;
@@ -18,7 +18,7 @@ pub(crate) struct ReplicatedKeyspace {
     name: String,
     pub(crate) durability: Durability,
     pub(crate) timeout: Duration,
-    pub(crate) group_locks: GroupLocks,
+    pub(crate) rounds: Rounds,
 }
 
 impl ReplicatedKeyspace {
@@ -28,13 +28,7 @@ impl ReplicatedKeyspace {
         durability: Durability,
         timeout: Duration,
     ) -> ReplicatedKeyspace {
-        ReplicatedKeyspace {
-            node,
-            name: name.to_owned(),
-            durability,
-            timeout,
-            group_locks: GroupLocks::default(),
-        }
+        ReplicatedKeyspace { node, name: name.to_owned(), durability, timeout, rounds: Rounds::default() }
     }
 
     /// Returns another handle to this keyspace, whose writes use `Durability::Synced`.

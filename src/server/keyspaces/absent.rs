@@ -2,11 +2,11 @@
 
 use super::fetched::{Fetched, Slot, Version};
 use crate::server::Server;
-use esker::Commit;
+use esker::{Commit, Slice};
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{
-    Cleared, KeyCounts, Keyspace, Later, Local, Matches, Put, Reach, Scan, ScanPage, ScanPosition, Watch,
-    Work,
+    Cleared, KeyCounts, Keyspace, Later, Local, Matches, PageList, PageSource, Pages, Put, Reach, Scan,
+    ScanPage, ScanPosition, Watch, Work,
 };
 use esker_redis::value::StoredValue;
 use std::future::ready;
@@ -16,6 +16,26 @@ use std::sync::Arc;
 pub(super) struct Absent {
     pub(super) server: Arc<Server>,
     pub(super) database: usize,
+}
+
+impl PageSource for Absent {
+    fn read_page(&self, _key: &[u8]) -> Result<Option<Slice>, ErrorReply> {
+        Ok(None)
+    }
+}
+
+impl Pages for Absent {
+    fn write_pages(&self, _pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
+        Err(super::responses::NO_KEYSPACE)
+    }
+
+    fn remove_pages(&self, _keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
+        Ok(())
+    }
+
+    fn list_pages(&self, _from: &[u8]) -> Result<PageList, ErrorReply> {
+        Ok(PageList::default())
+    }
 }
 
 impl Keyspace for Absent {

@@ -1,150 +1,167 @@
 //! Transactions on linearizable keyspaces with several nodes.
 //!
-//! The first attempt guesses from this node's store what the keys hold. Its changes go to the cluster as a compare-and-set. If a
-//! key holds something else, the cluster returns the current values, which are those of the next attempt. The proposer holds back
-//! the writes of other nodes until then.
+//! The first attempt [guesses](super::assumed) what the keys hold. Its changes go to the cluster as a compare-and-set, in a
+//! round with those of this node's other clients. If a key holds something else, the cluster returns the
+//! current values, which are those of the next attempt. The proposer holds back the writes of other nodes until then.
 
-use super::fetched::{Fetched, Slot, Version};
+use super::assumed::{Assumed, CROSS_SLOT, too_many_keys};
+use super::pages;
 use super::requester::Requester;
-use super::responses::unexpected;
+use super::responses::{STOPPING, unexpected};
+use crate::database::{HeldRound, Known, Place, Verdict, queue_for, send_round};
+use crate::tasks;
 use esker::Slice;
 use esker_cluster::consensus::{Group, KEPT_TURN, MAX_KEYS};
-use esker_cluster::request::{self, AtomicKey, Condition, Level, Operation, Response};
-use esker_cluster::store::{StoreOperation, StoreOutcome};
+use esker_cluster::request::Level;
+use esker_cluster::store::KeyspaceId;
 use esker_redis::ErrorReply;
-use esker_redis::keyspace::{Attempt, Later, Transaction};
-use esker_redis::value::{StoredValue, now_ms};
+use esker_redis::keyspace::{Attempt, Later, PAGE_LEASE, Transaction};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, timeout_at};
 
-const CROSS_SLOT: ErrorReply = ErrorReply::fixed(
-    "CROSSSLOT Keys in request don't hash to the same slot: on several nodes, keys that change together need the same hash tag, as \
-     in {ada}.name and {ada}.mail",
-);
-
-/// A first attempt stops reading values from the local store after this many bytes.
-const GUESSED_BYTES: usize = 8 << 20;
-
-struct CompareAndSet {
+/// What a command keeps from one attempt to the next.
+struct Course {
     requester: Requester,
-    fetched: Fetched<Vec<Slot<Slice>>>,
-    /// How often the cluster has returned the current values. While this is 0, the values are only a guess.
-    answers: u8,
+    id: KeyspaceId,
+    group: Option<Group>,
+    may_write: bool,
+    /// Whether it needs a round of its own.
+    is_alone: bool,
     /// How many losses the request claims. The more it has, the longer the proposer waits for the next attempt.
     losses: u8,
     deadline: Instant,
-    /// The lock on the keys' group, held until the command ends.
-    _lock: Option<OwnedMutexGuard<()>>,
 }
 
-fn slot(key: Slice, held: Option<request::Version>) -> Slot<Slice> {
-    let version = Version::Agreed(held.as_ref().map(|held| held.dot));
-    Slot::new(key, held.map(|held| StoredValue { value: held.value, expires_at: held.expires_at }), version)
+struct CompareAndSet {
+    course: Course,
+    assumed: Assumed,
+    began: Instant,
 }
 
-/// Prepares the first attempt. If the command may write, locks the group of `keys` against this node's other clients, and reads
-/// the local values as a guess. Otherwise asks the cluster for the values.
+/// Prepares the first attempt. Unless the command may write, it asks the cluster for the values.
 pub(super) async fn begin(
     requester: Requester,
     keys: Vec<Slice>,
     may_write: bool,
 ) -> Result<Box<dyn Attempt>, ErrorReply> {
-    let (count, deadline) = (keys.len(), Instant::now() + requester.keyspace.timeout);
-    let lock = match Group::of_all(keys.iter().map(|key| &key[..])) {
-        None if count > 0 => return Err(CROSS_SLOT),
-        _ if count > MAX_KEYS => {
-            return Err(ErrorReply::new(format!(
-                "ERR {count} keys of one hash tag are more than the {MAX_KEYS} that can be used in one step"
-            )));
-        }
-        Some(group) if may_write => {
-            let lock = requester.keyspace.group_locks.of(group).lock_owned();
-            Some(timeout_at(deadline, lock).await.map_err(|_| ErrorReply::CONTENDED)?)
-        }
-        _ => None,
+    let (id, deadline) = (requester.id()?, Instant::now() + requester.keyspace.timeout);
+    let group = match Group::of_all(keys.iter().map(|key| &key[..])) {
+        None if !keys.is_empty() => return Err(CROSS_SLOT),
+        _ if keys.len() > MAX_KEYS => return Err(too_many_keys(keys.len())),
+        group => group,
     };
-    let (mut slots, mut bytes) = (Vec::new(), 0);
-    for key in keys {
-        let guess = if may_write && bytes < GUESSED_BYTES { guess(&requester, &key) } else { None };
-        bytes += guess.as_ref().map_or(0, |guess| guess.value.len());
-        slots.push(slot(key, guess));
+    let course = Course { requester, id, group, may_write, is_alone: false, losses: 0, deadline };
+    let attempt = course.attempt(None, None).await?;
+    if may_write || keys.is_empty() {
+        return Ok(attempt);
     }
-    let attempt = Box::new(CompareAndSet {
-        requester,
-        fetched: Fetched(slots),
-        answers: 0,
-        losses: 0,
-        deadline,
-        _lock: lock,
-    });
-    if may_write { Ok(attempt) } else { attempt.commit().await?.ok_or(ErrorReply::CONTENDED) }
+    keys.iter().for_each(|key| _ = attempt.assumed.keys().entry(key));
+    attempt.commit().await?.ok_or(ErrorReply::CONTENDED)
 }
 
-/// Reads `key` from the local store. The value may be stale.
-fn guess(requester: &Requester, key: &Slice) -> Option<request::Version> {
-    let read = StoreOperation::Read { keyspace: requester.id?, key: key.clone(), bodies: true };
-    let (StoreOutcome::Set { set }, _) = requester.keyspace.node.store().execute(read) else { return None };
-    let newest = set.newest().filter(|newest| newest.is_visible(now_ms()))?;
-    Some(request::Version { value: newest.bytes()?.clone(), dot: newest.dot, expires_at: newest.expires_at })
+impl Course {
+    /// Waits for the round of the next attempt. A command that only reads, or knows no key yet, gets a private one.
+    async fn attempt(
+        self,
+        answer: Option<Known>,
+        place: Option<Place>,
+    ) -> Result<Box<CompareAndSet>, ErrorReply> {
+        let place = place.unwrap_or_else(|| match self.group.clone().filter(|_| self.may_write) {
+            Some(group) => queue_for(self.requester.keyspace.rounds.of(group)),
+            None => queue_for(Arc::default()),
+        });
+        let mut round = timeout_at(self.deadline, place).await.map_err(|_| ErrorReply::CONTENDED)?;
+        if self.is_alone && !round.is_empty() {
+            // The round must be sent even if this client leaves.
+            round = tokio::spawn(self.send(Box::pin(async { round }))).await.map_err(|_| STOPPING)?;
+        }
+        let assumed = Assumed::new(self.requester.clone(), round, self.group.clone(), answer);
+        Ok(Box::new(CompareAndSet { course: self, assumed, began: Instant::now() }))
+    }
+
+    /// Sends the round once its lock is free.
+    fn send(&self, place: Place) -> impl Future<Output = HeldRound> + use<> {
+        let (keyspace, id) = (self.requester.keyspace.clone(), self.id);
+        async move {
+            let mut round = place.await;
+            send_round(&mut round, &keyspace.node, |operation| {
+                keyspace.request(id, operation, Level::Quorum)
+            })
+            .await;
+            round
+        }
+    }
+}
+
+impl CompareAndSet {
+    /// Adds the attempt to its round. Returns `None` if it is too large to share one.
+    fn join(&mut self) -> Result<Option<tokio::sync::oneshot::Receiver<Verdict>>, ErrorReply> {
+        let (course, mut keys) = (&self.course, self.assumed.keys());
+        if Instant::now() >= course.deadline {
+            return Err(ErrorReply::CONTENDED);
+        } else if !keys.pages.written.is_empty() && self.began.elapsed() > PAGE_LEASE {
+            return Err(ErrorReply::fixed(
+                "ERR nothing was done: writing the collection took more than five minutes; use smaller steps",
+            ));
+        }
+        let Some(mut round) = keys.round.take().filter(|round| round.has_room(&keys.entries)) else {
+            return Ok(None);
+        };
+        let (is_first, verdict) =
+            (round.is_empty(), round.join(std::mem::take(&mut keys.entries), course.losses));
+        if is_first {
+            let lock = OwnedMutexGuard::mutex(&round).clone();
+            let sent = course.send(if course.is_alone { Box::pin(async { round }) } else { queue_for(lock) });
+            tasks::spawn(async { drop(sent.await) });
+        }
+        Ok(Some(verdict))
+    }
 }
 
 impl Attempt for CompareAndSet {
     fn transaction(&mut self) -> &mut dyn Transaction {
-        &mut self.fetched
+        &mut self.assumed
     }
 
     fn commit(mut self: Box<Self>) -> Later<Option<Box<dyn Attempt>>> {
         Box::pin(async move {
-            if self.time_left().is_zero() {
-                return Err(ErrorReply::CONTENDED);
-            }
-            let atomic_key = |Slot { key, version, change, .. }| {
-                let dot = if let Version::Agreed(dot) = version { dot } else { None };
-                AtomicKey { key, condition: Condition::Holds(dot), change }
+            let verdict = match self.join()? {
+                Some(verdict) => verdict.await.map_err(|_| STOPPING)?,
+                None => Verdict::Refused,
             };
-            let keys: Vec<AtomicKey> = self.fetched.0.drain(..).map(atomic_key).collect();
-            self.fetched.0.extend(keys.iter().map(|atomic| slot(atomic.key.clone(), None)));
-            let (keyspace, operation) =
-                (&self.requester.keyspace, Operation::Atomic { keys, losses: self.losses });
-            match keyspace
-                .node
-                .request(keyspace.request(self.requester.id()?, operation, Level::Quorum))
-                .await
-            {
-                Response::Written { acks, .. } => {
-                    self.requester.acks.store(acks, Ordering::Relaxed);
-                    Ok(None)
+            let CompareAndSet { mut course, assumed, .. } = *self;
+            let (pages, group) = (std::mem::take(&mut assumed.keys().pages), assumed.keys().group.clone());
+            let (answer, place) = match verdict {
+                // The header may still be chosen, so the pages are left to the collector.
+                Verdict::Failed(response) => return Err(unexpected(response)),
+                Verdict::Held(acks) => {
+                    acks.inspect(|acks| course.requester.acks.store(*acks, Ordering::Relaxed));
+                    pages::remove_later(&course.requester, pages.replaced);
+                    return Ok(None);
                 }
-                Response::Scanned { pairs, .. } => {
-                    for (key, mut versions) in pairs {
-                        if let Ok(at) = self.fetched.0.binary_search_by(|slot| slot.key.cmp(&key)) {
-                            self.fetched.0[at] = slot(key, versions.pop());
-                        }
-                    }
-                    self.answers = self.answers.saturating_add(1);
-                    self.losses = self.answers;
-                    Ok(Some(self as Box<dyn Attempt>))
+                Verdict::Lost(answer, place) => {
+                    (Some(answer), Some(place).filter(|_| course.group.is_some()))
                 }
-                other => Err(unexpected(other)),
-            }
+                Verdict::Refused => (None, None),
+            };
+            pages::remove_later(&course.requester, pages.written);
+            course.is_alone |= answer.is_none();
+            (course.group, course.losses) = (group, course.losses.saturating_add(1));
+            Ok(Some(course.attempt(answer, place).await? as Box<dyn Attempt>))
         })
     }
 
     fn is_confirmed(&self) -> bool {
-        self.answers > 0 || self.fetched.0.is_empty()
-    }
-
-    fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+        self.assumed.keys().is_confirmed
     }
 
     fn allow_for(&mut self, long_run: Duration) {
-        self.deadline += long_run;
-        if self.fetched.has_changes() {
-            // Claim enough losses that the proposer waits for the next run, even if that takes twice as long.
-            self.losses = self.losses.max((2.0 * long_run.div_duration_f64(KEPT_TURN)).sqrt().ceil() as u8);
-        }
+        self.course.deadline += long_run;
+        // Claim enough losses that the proposer waits for the next run, even if that takes twice as long.
+        let losses = (2.0 * long_run.div_duration_f64(KEPT_TURN)).sqrt().ceil() as u8;
+        self.course.losses = self.course.losses.max(losses);
     }
 }

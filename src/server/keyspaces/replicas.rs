@@ -84,7 +84,13 @@ impl Remote for Replicas {
         if let [earlier @ .., last] = puts
             && earlier.iter().all(|put| put.key == last.key)
         {
-            return Ok(self.requester.send_write(outbox, write(last)?, |_, _, reply| reply.ok()));
+            // Later writes to the group share a round as long as this one is under way.
+            let round = (self.copies == Copies::Linearizable)
+                .then(|| self.requester.keyspace.rounds.of(Group::of(last.key)));
+            return Ok(self.requester.send_write(outbox, write(last)?, move |_, _, reply| {
+                drop(round);
+                reply.ok();
+            }));
         }
         let (mut seen, requester) = (HashSet::new(), self.requester.clone());
         let writes =
@@ -127,6 +133,10 @@ impl Remote for Replicas {
     /// Client libraries send commands with arbitrary keys. If their hash tags differ, each key gets its own request.
     fn can_join(&self, keys: &mut dyn Iterator<Item = &[u8]>) -> bool {
         self.copies == Copies::Linearizable && Group::of_all(keys).is_some()
+    }
+
+    fn is_busy(&self, key: &[u8]) -> bool {
+        self.copies == Copies::Linearizable && self.requester.keyspace.rounds.is_in_use(&Group::of(key))
     }
 
     fn begin(

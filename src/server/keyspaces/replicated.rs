@@ -1,13 +1,19 @@
 //! [`Replicated`]: a replicated keyspace, as one connection uses it.
 
-use super::key_scan;
 use super::replicas::{Copies, Replicas};
 use super::requester::Requester;
 use super::single_copy::SingleCopy;
+use super::{key_scan, pages};
+use esker::Slice;
+use esker_cluster::store::Change;
 use esker_redis::ErrorReply;
-use esker_redis::keyspace::{Cleared, KeyCounts, Keyspace, Later, Matches, Reach, Scan, ScanPage};
+use esker_redis::keyspace::{
+    Cleared, KeyCounts, Keyspace, Later, Matches, PageList, PageSource, Pages, Reach, Scan, ScanPage,
+    wait_for,
+};
 use std::any::Any;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// A replicated keyspace. Scans work alike whatever copies it has.
 pub(crate) struct Replicated {
@@ -30,7 +36,39 @@ impl Replicated {
     }
 }
 
+impl PageSource for Replicated {
+    fn read_page(&self, key: &[u8]) -> Result<Option<Slice>, ErrorReply> {
+        pages::read(&self.replicas.requester, key, self.single_copy.is_some())
+    }
+}
+
+impl Pages for Replicated {
+    fn write_pages(&self, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
+        let puts =
+            pages.iter().map(|(key, page)| (key, Change::Put { value: page.clone(), expires_at: None }));
+        match &self.single_copy {
+            Some(copy) => copy.write_pages(pages),
+            None => wait_for(pages::change(&self.replicas.requester, puts)),
+        }
+    }
+
+    fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
+        match &self.single_copy {
+            Some(copy) => copy.remove_pages(keys),
+            None => wait_for(pages::change(&self.replicas.requester, keys.iter().map(pages::deletion))),
+        }
+    }
+
+    fn list_pages(&self, from: &[u8]) -> Result<PageList, ErrorReply> {
+        pages::list(&self.replicas.requester, from)
+    }
+}
+
 impl Keyspace for Replicated {
+    fn has_old_nodes(&self) -> bool {
+        self.is_shared() && self.replicas.requester.server.has_old_nodes.load(Ordering::Relaxed)
+    }
+
     fn reach(&self) -> Reach<'_> {
         self.single_copy.as_ref().map_or(Reach::Remote(&self.replicas), |copy| Reach::Local(copy))
     }

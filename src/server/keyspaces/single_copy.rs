@@ -36,6 +36,37 @@ fn run(slots: &mut [Slot<&[u8]>], work: Work<'_>, limits: Option<&Options>) -> R
 }
 
 impl SingleCopy {
+    fn check_is_only_copy(&self) -> Result<(), ErrorReply> {
+        let joined = ErrorReply::fixed(
+            "TRYAGAIN another node joined while the command ran, and nothing of it was done",
+        );
+        (self.keyspace.single_copy() == Some(self.id)).then_some(()).ok_or(joined)
+    }
+
+    /// Writes become durable in their order, so pages need no wait.
+    pub(super) fn write_pages(&self, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
+        self.check_is_only_copy()?;
+        let pair = |(key, page): &(Vec<u8>, Slice)| Pair {
+            key: key[..].into(),
+            value: page.clone(),
+            expires_at: None,
+        };
+        let pairs: Vec<Pair> = pages.iter().map(pair).collect();
+        self.keyspace
+            .node
+            .store()
+            .put_all(self.id, &pairs, now_ms(), self.keyspace.durability)
+            .map(drop)
+            .map_err(failed)
+    }
+
+    pub(super) fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
+        keys.iter().try_for_each(|key| {
+            self.check_is_only_copy()?;
+            self.keyspace.node.store().remove(self.id, key, self.keyspace.durability).map_err(failed)
+        })
+    }
+
     fn update_all(
         &self,
         keys: &[&[u8]],
@@ -85,11 +116,7 @@ impl Local for SingleCopy {
     }
 
     fn transact(&self, keys: &[&[u8]], work: Work<'_>) -> Result<Option<Commit>, ErrorReply> {
-        if self.keyspace.single_copy() != Some(self.id) {
-            return Err(ErrorReply::fixed(
-                "TRYAGAIN another node joined while the script ran, and nothing of it was done",
-            ));
-        }
+        self.check_is_only_copy()?;
         self.update_all(keys, work, None)
     }
 

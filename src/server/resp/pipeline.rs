@@ -8,7 +8,7 @@ use crate::commands::{Caller, Replies};
 use crate::keyspaces::{KEEP_BUFFER, NodeRequests, OUTPUT_CHUNK};
 use crate::server::Server;
 use esker_redis::keyspace::Later;
-use esker_redis::{Args, Completion, ErrorReply, Executor, PipelineWrites, Resume};
+use esker_redis::{Args, Batch, Command, Completion, ErrorReply, Executor, PipelineWrites, Resume};
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
@@ -24,13 +24,16 @@ pub(crate) enum Pause {
     Send,
     /// The last command waits for this future, and may then run again.
     Pending(Later<Resume>),
-    /// The last command is a blocking pop. It must run again when its next attempt is due.
+    /// The last command is blocked. It must run again when its next attempt is due.
     Blocked,
     /// The connection ends after these replies.
     Close,
     /// The input is not a request. The connection ends.
     ProtocolError(ProtocolError),
 }
+
+/// A command, and its index in the table.
+type Found = (usize, &'static Command);
 
 /// Consecutive calls of the same command. They are added to the metrics together.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,6 +54,11 @@ pub(crate) struct Pipeline {
     pub(crate) writes: PipelineWrites,
     /// `None` until a command needs it.
     pub(crate) node_requests: Option<Box<NodeRequests>>,
+    /// Requests before `start` that have not run yet, and where they begin. There are none between two calls of `run`.
+    batch: Batch,
+    batch_start: usize,
+    /// So many of the next requests run one by one, because their batch could not run.
+    unbatched: usize,
     command_run: CommandRun,
     /// The length in bytes of the request that ran last. If it is suspended, it begins at `start`.
     request_len: usize,
@@ -95,12 +103,30 @@ impl Pipeline {
         let pause = loop {
             let rest = self.input.get(self.start..).unwrap_or_default();
             let limits = if executor.host.user.is_some() { &limits } else { &Limits::UNAUTHENTICATED };
-            self.request_len = match self.parser.next(rest, limits) {
+            let parsed = self.parser.next(rest, limits);
+            let found = matches!(parsed, Ok(Some(_))).then(|| self.prepare(executor)).flatten();
+            if let (Ok(Some(len)), Some(found)) = (&parsed, found)
+                && self.defer(executor, found)
+            {
+                self.start += len;
+                continue;
+            }
+            if !self.batch.is_empty() {
+                self.finish_batch(executor);
+                if self.output.len() >= OUTPUT_CHUNK {
+                    break Pause::Send;
+                }
+                // The request is parsed again, because it may begin the next batch.
+                if self.unbatched > 0 || matches!(parsed, Ok(Some(_))) {
+                    continue;
+                }
+            }
+            self.request_len = match parsed {
                 Ok(Some(len)) => len,
                 Ok(None) => break Pause::InputEmpty,
                 Err(error) => break Pause::ProtocolError(error),
             };
-            match self.run_one(executor) {
+            match self.run_one(executor, found) {
                 Completion::Done | Completion::Sent => self.start += self.request_len,
                 Completion::Pending(later) => break Pause::Pending(later),
                 Completion::Blocked => break Pause::Blocked,
@@ -124,12 +150,48 @@ impl Pipeline {
         pause
     }
 
-    fn run_one(&mut self, executor: &mut Executor<Caller>) -> Completion {
+    /// Finds the command of the parsed request. Unless a batch has begun, also takes up changes of the user and the keyspace.
+    fn prepare(&self, executor: &mut Executor<Caller>) -> Option<Found> {
+        if self.batch.is_empty() {
+            executor.host.update_user();
+            if let Some(keyspace) = executor.host.changed_keyspace(executor.session.database) {
+                executor.keyspace = keyspace;
+            }
+        }
+        executor.redis.table.find(self.parser.args(self.input.get(self.start..).unwrap_or_default()).get(0))
+    }
+
+    /// Adds the parsed request to the batch, if it can join.
+    fn defer(&mut self, executor: &Executor<Caller>, (index, command): Found) -> bool {
+        if self.unbatched > 0 || executor.host.replies != Replies::On {
+            self.unbatched = self.unbatched.saturating_sub(1);
+            return false;
+        }
+        let (args, is_first) =
+            (self.parser.args(self.input.get(self.start..).unwrap_or_default()), self.batch.is_empty());
+        let is_deferred = executor.defer(&mut self.batch, command, args);
+        if is_deferred {
+            (self.batch_start, self.last_command) =
+                (if is_first { self.start } else { self.batch_start }, index);
+        }
+        is_deferred
+    }
+
+    /// Runs the batch. If it cannot run as one, goes back to its first request.
+    fn finish_batch(&mut self, executor: &mut Executor<Caller>) {
+        let count = self.batch.len();
+        match executor.finish(&mut self.batch, &mut self.writes, &mut self.output) {
+            true => self.answered += count as u64,
+            false => (self.start, self.unbatched, self.parser) = (self.batch_start, count, Parser::default()),
+        }
+    }
+
+    fn run_one(&mut self, executor: &mut Executor<Caller>, found: Option<Found>) -> Completion {
         let args = self.parser.args(self.input.get(self.start..).unwrap_or_default());
         if args.is_empty() {
             return Completion::Done;
         }
-        let (index, command) = executor.redis.table.find(args.get(0)).unzip();
+        let (index, command) = found.unzip();
         if command.is_none() && is_http(args) {
             let client = &executor.host.client;
             tracing::warn!(
@@ -138,10 +200,6 @@ impl Pipeline {
                 client.address
             );
             return Completion::Close;
-        }
-        executor.host.update_user();
-        if let Some(keyspace) = executor.host.changed_keyspace(executor.session.database) {
-            executor.keyspace = keyspace;
         }
         let before = self.output.len();
         let (completion, failed) = executor.execute(command, args, &mut self.writes, &mut self.output);

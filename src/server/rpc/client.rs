@@ -202,7 +202,7 @@ async fn scan(node: NodeHandle, template: Request, limit: u64, sender: mpsc::Sen
         let limit = left.min(PIECE as u64) as usize;
         let operation = Operation::Scan { from, limit, values };
         let response = node.request(Request { operation, ..template.clone() }).await;
-        let (pairs, next) = match convert::without_lists(response) {
+        let (pairs, next) = match convert::without_collections(response) {
             Response::Scanned { pairs, next } => (pairs, next),
             other => {
                 let _ = sender.send(Ok(convert::scan_rejected(convert::refusal(other)))).await;

@@ -3,7 +3,7 @@
 //! Keys and values are not copied: they share memory with the request or with the store.
 
 use super::proto;
-use crate::database::{STRING_LIKE_LIST, is_list};
+use crate::database::{STRING_LIKE_COLLECTION, is_collection};
 use crate::node::wall_millis;
 use bytes::Bytes;
 use esker::{Durability, Slice};
@@ -21,25 +21,31 @@ fn bytes(slice: Slice) -> Bytes {
     Bytes::from_owner(slice)
 }
 
-/// Converts a value to write. Rejects a value that would later be read as a Redis list.
+/// Converts a value to write. Rejects a value that would later be read as a Redis collection.
 pub(super) fn value(bytes: Bytes) -> Result<Slice, Rejection> {
-    if is_list(&bytes) { Err(Rejection::Invalid(STRING_LIKE_LIST.to_owned())) } else { Ok(slice(bytes)) }
+    if is_collection(&bytes) {
+        Err(Rejection::Invalid(STRING_LIKE_COLLECTION.to_owned()))
+    } else {
+        Ok(slice(bytes))
+    }
 }
 
-/// Replaces a response that has a Redis list by a rejection. A client would mistake the list for a string.
-pub(super) fn without_lists(response: Response) -> Response {
-    let has_list = |versions: &[Version]| versions.iter().any(|version| is_list(&version.value));
+/// Replaces a response that has a Redis collection by a rejection. A client would mistake it for a string.
+pub(super) fn without_collections(response: Response) -> Response {
+    let has_collection = |versions: &[Version]| versions.iter().any(|version| is_collection(&version.value));
     let why = match &response {
-        Response::Found { versions, .. } if has_list(versions) => {
-            "the key holds a Redis list: read it with LRANGE".to_owned()
+        Response::Found { versions, .. } if has_collection(versions) => {
+            "the key holds a Redis list or another collection: read it with LRANGE or the like".to_owned()
         }
-        Response::Scanned { pairs, .. } => match pairs.iter().find(|(_, versions)| has_list(versions)) {
-            Some((key, _)) => format!(
-                "the key `{}` holds a Redis list: scan without values, and read the list with LRANGE",
-                key.get(..100).unwrap_or(key).escape_ascii()
-            ),
-            None => return response,
-        },
+        Response::Scanned { pairs, .. } => {
+            match pairs.iter().find(|(_, versions)| has_collection(versions)) {
+                Some((key, _)) => format!(
+                    "the key `{}` holds a Redis list or another collection: scan without values, and read it with LRANGE or the like",
+                    key.get(..100).unwrap_or(key).escape_ascii()
+                ),
+                None => return response,
+            }
+        }
         _ => return response,
     };
     Response::Rejected(Rejection::Invalid(why))
@@ -111,7 +117,7 @@ fn version(version: Version) -> proto::Version {
 
 pub(super) fn get_answer(response: Response, key: ContextKey) -> proto::GetAnswer {
     use proto::get_answer::Outcome;
-    let outcome = match without_lists(response) {
+    let outcome = match without_collections(response) {
         Response::Found { versions, context, replied } => Outcome::Found(proto::Found {
             versions: versions.into_iter().map(version).collect(),
             context: context.to_bytes(key).into(),

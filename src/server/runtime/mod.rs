@@ -130,7 +130,9 @@ async fn serve(
     };
     let answering = tasks::spawn(http::serve(server.clone(), http_listener));
     descriptors::warn_if_fewer(server.config.max_clients, wanted_clients);
-    let sweeping = tasks::spawn(server.clone().remove_expired_keys());
+    let (expired, pages) =
+        (server.clone().remove_expired_keys(), crate::keyspaces::collect_pages(server.clone()));
+    let sweeping = tasks::spawn(async { _ = tokio::join!(expired, pages) });
     let (end_peers, peers_end) = oneshot::channel::<()>();
     let peering = tasks::spawn(serve_peers(server.clone(), peer_listener, peers_end));
     let defining = tasks::spawn(define_databases(server.clone()));

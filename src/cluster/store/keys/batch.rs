@@ -62,7 +62,7 @@ impl RecordBatch {
         }
         let without_store_wide = replicated.without_store_wide(storage_key, set);
         self.write(replicated, storage_key, before, without_store_wide.as_ref().unwrap_or(set));
-        self.count(replicated, before, set.siblings());
+        self.count(replicated, storage_key, before, set.siblings());
     }
 
     /// Removes the record `before` without a trace.
@@ -73,7 +73,7 @@ impl RecordBatch {
         before: &PreviousRecord,
     ) {
         self.write(replicated, storage_key, before, &SiblingSet::new());
-        self.count(replicated, before, &[]);
+        self.count(replicated, storage_key, before, &[]);
     }
 
     /// Adds the new record, its new separate values, and deletes of the separate values that it no longer refers to.
@@ -108,8 +108,14 @@ impl RecordBatch {
         self.digests.push(DigestChange::new(storage_key, &before.prev, set, replicated.watermark.periods()));
     }
 
-    fn count(&mut self, replicated: &ReplicatedKeyspace, before: &PreviousRecord, after: &[Sibling]) {
-        if replicated.key_counter.is_kept() {
+    fn count(
+        &mut self,
+        replicated: &ReplicatedKeyspace,
+        storage_key: &[u8],
+        before: &PreviousRecord,
+        after: &[Sibling],
+    ) {
+        if !layout::is_of_collection_page(storage_key) && replicated.key_counter.is_kept() {
             let spares = replicated.cleared.spares();
             let before = before.prev.iter().filter(|replaced| spares(replaced.dot));
             let after = after.iter().filter_map(|sibling| ReplacedDot::from(sibling).visible_until());

@@ -193,10 +193,10 @@ impl Records {
         replicated: &ReplicatedKeyspace,
         stripe: &mut Stripe,
         before: &PreviousRecord,
-        durability: Durability,
+        options: WriteOptions,
     ) -> Result<Commit> {
         stripe.batch.clear().remove(replicated, &stripe.storage_key, before);
-        let commit = stripe.batch.submit_or_wait(&self.engine, replicated, no_stall(durability))?;
+        let commit = stripe.batch.submit_or_wait(&self.engine, replicated, options)?;
         stripe.removals += 1;
         Ok(commit)
     }

@@ -105,7 +105,10 @@ pub(crate) fn keys(
     let mut keys = Vec::new();
     let next = each_intact(&replicated.heads, from, records, |storage_key, head| {
         let has_room = keys.len() < limit;
-        if has_room && replicated.cleared.end(storage_key, head)?.is_some_and(|end| end > wall_millis) {
+        if has_room
+            && !layout::is_of_collection_page(storage_key)
+            && replicated.cleared.end(storage_key, head)?.is_some_and(|end| end > wall_millis)
+        {
             keys.push(user_key_of(storage_key)?);
         }
         Ok(has_room)

@@ -2,10 +2,10 @@
 
 use super::reader::decode;
 use super::settings::{DIGITS, Settings, Switch};
+use crate::numbers::general;
 use crate::scripts::arguments::{Arguments, function};
 use crate::scripts::failure::type_name;
 use crate::scripts::limits::Running;
-use crate::scripts::numbers::general;
 use mlua::{Lua, MultiValue, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,9 +1,6 @@
 //! [`Settings`]: what a script can change about `cjson`.
 
-use crate::scripts::limits::Running;
-
-/// How deeply tables may be nested, whatever the settings say. Each level takes space on the thread's stack.
-const MAX_DEPTH: i32 = 1000;
+use crate::scripts::limits::{MAX_DEPTH, Running};
 
 /// The most significant digits of encoded numbers.
 pub(super) const DIGITS: i32 = 14;

@@ -1,7 +1,7 @@
 //! Numbers as text, as the `%g` of C writes them.
 
 /// Writes a number with this many significant digits, as `%.{digits}g` does.
-pub(super) fn general(number: f64, digits: usize) -> String {
+pub(crate) fn general(number: f64, digits: usize) -> String {
     if !number.is_finite() {
         let text = if number.is_nan() { "nan" } else { "inf" };
         return format!("{}{text}", if number.is_sign_negative() { "-" } else { "" });

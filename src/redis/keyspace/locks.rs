@@ -16,7 +16,7 @@
 //!
 //! Each operation locks all its stripes together, in ascending order. So there is no deadlock.
 
-use crate::keyspace::hash;
+use super::cursors::hash;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// The number of stripes. A set of stripes is a `u64`.
@@ -24,19 +24,19 @@ const STRIPES: usize = 64;
 
 /// The locks of a keyspace.
 #[derive(Debug)]
-pub(super) struct KeyLocks {
+pub(crate) struct KeyLocks {
     stripes: [RwLock<()>; STRIPES],
 }
 
 /// A set of stripes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Stripes(u64);
+pub(crate) struct Stripes(u64);
 
 impl Stripes {
-    pub(super) const ALL: Stripes = Stripes(u64::MAX);
+    pub(crate) const ALL: Stripes = Stripes(u64::MAX);
 
     /// Returns the stripes of these keys.
-    pub(super) fn of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Stripes {
+    pub(crate) fn of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> Stripes {
         Stripes(keys.fold(0, |stripes, key| stripes | 1 << (hash(key) >> 58)))
     }
 }
@@ -45,16 +45,18 @@ impl Stripes {
 /// allocation.
 #[derive(Debug)]
 #[must_use = "the stripes are held as long as this lives"]
-pub(super) struct StripeGuards<G> {
+pub(crate) struct StripeGuards<G> {
     _first: Option<G>,
     _others: Vec<G>,
 }
 
-impl KeyLocks {
-    pub(super) fn new() -> KeyLocks {
+impl Default for KeyLocks {
+    fn default() -> KeyLocks {
         KeyLocks { stripes: [const { RwLock::new(()) }; STRIPES] }
     }
+}
 
+impl KeyLocks {
     fn hold<'a, G>(&'a self, stripes: Stripes, take: impl Fn(&'a RwLock<()>) -> G) -> StripeGuards<G> {
         let mut rest = stripes.0;
         let mut next = || {
@@ -67,13 +69,13 @@ impl KeyLocks {
     }
 
     /// Locks stripes for blind writes.
-    pub(super) fn shared(&self, stripes: Stripes) -> StripeGuards<RwLockReadGuard<'_, ()>> {
+    pub(crate) fn shared(&self, stripes: Stripes) -> StripeGuards<RwLockReadGuard<'_, ()>> {
         // The locks guard no data, so poisoning does not matter.
         self.hold(stripes, |lock| lock.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Locks stripes for a read-modify-write.
-    pub(super) fn exclusive(&self, stripes: Stripes) -> StripeGuards<RwLockWriteGuard<'_, ()>> {
+    pub(crate) fn exclusive(&self, stripes: Stripes) -> StripeGuards<RwLockWriteGuard<'_, ()>> {
         self.hold(stripes, |lock| lock.write().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -84,7 +86,7 @@ mod tests {
 
     #[test]
     fn stripes_are_locked_and_unlocked() {
-        let locks = KeyLocks::new();
+        let locks = KeyLocks::default();
         let two = Stripes::of([&b"a"[..], b"b", b"a"].into_iter());
         assert_eq!(two.0.count_ones(), 2);
         let held = locks.exclusive(two);

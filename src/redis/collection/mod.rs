@@ -1,0 +1,30 @@
+//! Lists, hashes, sets, sorted sets and streams of any size. All are made of one kind of tree.
+//!
+//! The value of a collection's key is its *header*. A small collection is all in its header. A large one has most of its entries in
+//! *pages*, which are hidden keys. Pages never change, and are written before the header that names them. So a command changes a
+//! single visible key, whatever the size, and needs no more of a keyspace than `INCR` does. `FORMAT.md` has the bytes.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `header`, `stream` | a collection and its stored form; what a stream keeps in its trees |
+//! | `tree` | a sequence of entries: the latest changes, over those in pages |
+//! | `base`, `fold`, `page` | reads pages; moves changes into them; their bytes |
+//! | `home` | where pages come from, and their cache |
+//! | `export` | a collection as commands |
+
+mod base;
+mod export;
+mod fold;
+mod header;
+mod home;
+mod page;
+pub(crate) mod stream;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+pub(crate) use crate::value::Kind;
+pub use export::{Export, Words};
+pub(crate) use header::{Collection, score_bytes, score_of};
+pub(crate) use home::{Home, Layout, PAGE_MISSING, PageCache};
+pub(crate) use tree::Tree;

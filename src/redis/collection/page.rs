@@ -1,0 +1,168 @@
+//! [`Page`]: a node of a tree, as it is stored. [`Entries`]: the entries of pages that are being built.
+
+use esker::Slice;
+use std::ops::Range;
+
+/// How many bytes of entries a page gets, unless a single entry has more. Each change of a page rewrites it.
+pub(super) const PAGE_BYTES: usize = 2048;
+
+/// An inner page keeps this many bytes of each child's first key. So it has many children, however long the keys are.
+pub(super) const SEPARATOR_BYTES: usize = 64;
+
+pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+#[inline]
+pub(super) fn take_varint(rest: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = *rest.split_off_first()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}
+
+pub(super) fn put_entry(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    put_varint(out, key.len() as u64);
+    out.extend_from_slice(key);
+    out.extend_from_slice(value);
+}
+
+/// The key and the value of an entry. Both are empty if it is malformed.
+#[inline]
+pub(super) fn split(mut entry: &[u8]) -> (&[u8], &[u8]) {
+    take_varint(&mut entry).and_then(|len| entry.split_at_checked(len as usize)).unwrap_or_default()
+}
+
+/// A page, and the number of entries in the leaves below it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Child {
+    pub(super) id: u128,
+    pub(super) len: usize,
+}
+
+impl Child {
+    /// The child that an entry of an inner page names.
+    #[inline]
+    pub(super) fn of(entry: &[u8]) -> Child {
+        let (rest, len) = entry.split_last_chunk().unwrap_or((&[], &[0; 8]));
+        let id = rest.last_chunk().map_or(0, |id| u128::from_be_bytes(*id));
+        Child { id, len: u64::from_le_bytes(*len) as usize }
+    }
+}
+
+/// The bytes of a page. It has at least one entry.
+#[derive(Clone, Debug)]
+pub(super) struct Page(pub(super) Slice);
+
+impl Page {
+    /// Returns `None` if the bytes are no page.
+    pub(super) fn of(bytes: Slice) -> Option<Page> {
+        let page = Page(bytes);
+        let is_page =
+            page.0.len() > 3 && page.len() > 0 && (0..page.len()).all(|at| !page.entry(at).is_empty());
+        is_page.then_some(page)
+    }
+
+    /// 0 for a leaf.
+    pub(super) fn level(&self) -> u8 {
+        self.0[0]
+    }
+
+    pub(super) fn len(&self) -> usize {
+        usize::from(u16::from_le_bytes([self.0[1], self.0[2]]))
+    }
+
+    /// The entry at an index below `len`.
+    #[inline]
+    pub(super) fn entry(&self, at: usize) -> &[u8] {
+        let bytes = self.0.as_bytes();
+        let start = |at: usize| match bytes.get(3 + 2 * at..5 + 2 * at) {
+            Some(&[low, high]) => usize::from(u16::from_le_bytes([low, high])),
+            _ => usize::MAX,
+        };
+        let end = if at + 1 < self.len() { start(at + 1) } else { bytes.len() };
+        bytes.get(start(at)..end).unwrap_or_default()
+    }
+
+    /// The children of an inner page, each with the positions that it covers if the page begins at `start`.
+    pub(super) fn children(&self, mut start: usize) -> impl Iterator<Item = (Child, Range<usize>)> {
+        (0..self.len()).map(move |at| {
+            let child = Child::of(self.entry(at));
+            let end = start.saturating_add(child.len);
+            (child, std::mem::replace(&mut start, end)..end)
+        })
+    }
+}
+
+/// Entries of one level, in order.
+#[derive(Debug, Default)]
+pub(super) struct Entries {
+    pub(super) bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Entries {
+    pub(super) fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    pub(super) fn span(&self, at: usize) -> Range<usize> {
+        self.start(at)..self.ends[at]
+    }
+
+    fn start(&self, at: usize) -> usize {
+        at.checked_sub(1).map_or(0, |before| self.ends[before])
+    }
+
+    pub(super) fn push(&mut self, entry: &[u8]) {
+        self.bytes.extend_from_slice(entry);
+        self.ends.push(self.bytes.len());
+    }
+
+    /// Cuts the entries into pages of about equal size, and empties itself. Adds an entry for each page to `parent`. `name`
+    /// gets each page, and returns its id.
+    pub(super) fn pack(&mut self, level: u8, parent: &mut Entries, name: &mut dyn FnMut(Page) -> u128) {
+        let mut first = 0;
+        while first < self.len() {
+            let (start, left) = (self.start(first), self.bytes.len() - self.start(first));
+            let limit = start + left.div_ceil(left.div_ceil(PAGE_BYTES));
+            let mut end = self.ends.partition_point(|end| *end <= limit).max(first + 1);
+            // Rounding down each time would leave a rest for one more page.
+            end += usize::from(self.ends.get(end).is_some_and(|next| next - start <= PAGE_BYTES));
+            let entry = |at| &self.bytes[self.span(at)];
+            let len =
+                if level == 0 { end - first } else { (first..end).map(|at| Child::of(entry(at)).len).sum() };
+            let key = split(entry(first)).0;
+            put_entry(
+                &mut parent.bytes,
+                &key[..key.len().min(SEPARATOR_BYTES)],
+                &name(self.page(level, first..end)).to_be_bytes(),
+            );
+            parent.push(&(len as u64).to_le_bytes());
+            first = end;
+        }
+        self.bytes.clear();
+        self.ends.clear();
+    }
+
+    fn page(&self, level: u8, entries: Range<usize>) -> Page {
+        let (head, bytes) = (3 + 2 * entries.len(), self.start(entries.start)..self.start(entries.end));
+        let mut page = Vec::with_capacity(head + bytes.len());
+        page.push(level);
+        page.extend_from_slice(&(entries.len() as u16).to_le_bytes());
+        entries.for_each(|at| {
+            page.extend_from_slice(&((head + self.start(at) - bytes.start) as u16).to_le_bytes())
+        });
+        page.extend_from_slice(&self.bytes[bytes]);
+        Page(Slice::from(page))
+    }
+}

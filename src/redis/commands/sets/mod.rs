@@ -1,0 +1,3 @@
+//! Commands.
+
+pub(super) static ROWS: &[crate::execution::Command] = &[];

@@ -1,0 +1,96 @@
+//! [`Batch`]: consecutive commands of a pipeline that run on one workspace. So a header is read and written once for all of them.
+
+use super::command::{Command, Flag};
+use super::commit::{Terms, write};
+use super::multi::WatchedKeys;
+use super::run::Run;
+use super::transact::Unwritten;
+use super::turns::Turn;
+use super::workspace::{Place, Workspace};
+use super::writes::PipelineWrites;
+use crate::args::{Args, KeptArgs};
+use crate::scripts::Stopped;
+use std::ops::Range;
+
+/// A batch ends at this many commands, or at this many bytes of arguments.
+const COMMANDS: usize = 256;
+const BYTES: usize = 32 << 10;
+
+/// How often a batch runs before its commands must run one by one.
+const RUNS: usize = 4;
+
+/// Commands that were [deferred](crate::Executor::defer), and have not run yet.
+#[derive(Debug, Default)]
+pub struct Batch {
+    words: KeptArgs,
+    /// Each command, and which of the words it has.
+    commands: Vec<(&'static Command, Range<usize>)>,
+    /// Where their replies are in the output.
+    replies: Vec<Range<usize>>,
+}
+
+impl Batch {
+    /// The number of commands.
+    pub fn len(&self) -> usize {
+        self.commands.len()
+    }
+
+    /// Whether there is no command.
+    pub fn is_empty(&self) -> bool {
+        self.commands.is_empty()
+    }
+
+    /// Adds a command, if its reply is short and there is room.
+    pub(crate) fn add(&mut self, command: &'static Command, args: Args<'_>) -> bool {
+        let has_count = args.len() > 2 && command.name.contains("pop");
+        let bytes = self.words.cost() + args.iter().map(<[u8]>::len).sum::<usize>();
+        if !command.has(Flag::Batched) || has_count || self.len() == COMMANDS || bytes > BYTES {
+            return false;
+        }
+        let first = self.words.args().len();
+        args.iter().for_each(|word| self.words.push(word));
+        self.commands.push((command, first..first + args.len()));
+        true
+    }
+
+    /// Runs the commands, and forgets them. Returns `false` if that has had no effect.
+    pub(crate) fn run(&mut self, run: Run<'_>, writes: &mut PipelineWrites, output: &mut Vec<u8>) -> bool {
+        let is_written = self.write(run, writes, output);
+        self.words.clear();
+        self.commands.clear();
+        is_written
+    }
+
+    fn write(&mut self, mut run: Run<'_>, writes: &mut PipelineWrites, output: &mut Vec<u8>) -> bool {
+        let (start, place, words) =
+            (output.len(), Place { redis: run.redis, keyspace: run.keyspace }, self.words.args());
+        let commands = || {
+            self.commands.iter().map(|(command, own)| (*command, words.split_at(own.end).0.from(own.start)))
+        };
+        let terms =
+            Terms { watched: &WatchedKeys::new(), database: 0, turn: &Turn::default(), is_locked: true };
+        let _held = place.redis.headers.lock(commands().flat_map(|(command, args)| command.keys_of(args)));
+        for _ in 0..RUNS {
+            let ran = commands().try_for_each(|(command, args)| {
+                let before = output.len();
+                run.step(command, args, output, start).map(|()| self.replies.push(before..output.len()))
+            });
+            let written = match ran {
+                Ok(()) => write(place, &mut run.workspace, terms),
+                Err(Stopped::Failed(error)) => Err(Unwritten::Failed(error)),
+                Err(_) => Err(Unwritten::WatchBroken),
+            };
+            let replies = self.replies.drain(..);
+            if let Ok(commit) = written {
+                writes.add_shared_commit(commit, replies);
+                return true;
+            }
+            output.truncate(start);
+            (run.workspace, run.session.effects) = (Workspace::default(), Default::default());
+            if !matches!(written, Err(Unwritten::Changed)) {
+                break;
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,127 @@
+//! Writes a workspace to a local keyspace, if its keys still hold what it has read.
+
+use super::host::Host;
+use super::multi::WatchedKeys;
+use super::transact::{Purpose, Unwritten, locked, sorted};
+use super::turns::Turn;
+use super::workspace::{Place, Workspace};
+use crate::collection::PAGE_MISSING;
+use crate::error_reply::ErrorReply;
+use crate::keyspace::{Keyspace, PageChanges, Transaction, by_collection};
+use crate::value::{StoredValue, now_ms};
+use esker::Commit;
+
+/// What a commit rests on, besides the values that were read.
+#[derive(Clone, Copy)]
+pub(super) struct Terms<'a> {
+    pub(super) watched: &'a WatchedKeys,
+    pub(super) database: usize,
+    /// A key may have expired meanwhile if this covers it: nobody has seen that. Otherwise a script on many short-lived keys would
+    /// never succeed.
+    pub(super) turn: &'a Turn,
+    /// Whether the caller has held the [header locks](super::redis::Redis::headers) of the changed keys since it read them.
+    pub(super) is_locked: bool,
+}
+
+/// Writes the changes in `workspace` if all its keys still hold the values that were read, and no watch is broken. The checks and
+/// the write are atomic.
+pub(super) fn write(
+    place: Place<'_>,
+    workspace: &mut Workspace,
+    terms: Terms<'_>,
+) -> Result<Option<Commit>, Unwritten> {
+    // A job that only reads one key has nothing to compare.
+    if workspace.keys().nth(1).is_none()
+        && !workspace.has_changes()
+        && terms.watched.is_empty()
+        && workspace.broken_key().is_none()
+    {
+        return Ok(None);
+    }
+    if let Some(preparation) = place.keyspace.preparation().filter(|_| workspace.has_changes()) {
+        return Err(Unwritten::Unprepared(preparation));
+    }
+    let needs_locks = !terms.is_locked && !workspace.homes.is_empty();
+    let _held = needs_locks.then(|| place.redis.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
+    let mut pages = PageChanges::default();
+    let written = match workspace.save(place, &mut pages) {
+        Ok(()) => compare_and_write(&**place.keyspace, workspace, terms),
+        Err(error) => Err(explain(&**place.keyspace, workspace, error)),
+    };
+    // After an error of the store, the header may still become durable.
+    if matches!(written, Err(Unwritten::Failed(_))) && !place.keyspace.evicts() {
+        return written;
+    }
+    // If a removal fails, the collector finds the pages.
+    let garbage = if written.is_ok() { &pages.replaced } else { &pages.written };
+    by_collection(garbage).for_each(|keys| drop(place.keyspace.remove_pages(keys)));
+    written
+}
+
+fn is_same(before: Option<&StoredValue>, now: Option<&StoredValue>) -> bool {
+    before.map(|held| (held.expires_at, &held.value)) == now.map(|held| (held.expires_at, &held.value))
+}
+
+fn compare_and_write(
+    keyspace: &dyn Keyspace,
+    workspace: &Workspace,
+    terms: Terms<'_>,
+) -> Result<Option<Commit>, Unwritten> {
+    let Terms { watched, database, turn, is_locked } = terms;
+    let watched_here =
+        watched.keys().filter(|(number, _)| *number == database).map(|(_, key)| key.as_slice());
+    let purpose = if is_locked && watched.is_empty() { Purpose::Command } else { Purpose::Watching };
+    locked(keyspace, &sorted(workspace.keys().chain(watched_here)), purpose, &mut |transaction| {
+        check_watches(transaction, watched, database)?;
+        for key in workspace.keys() {
+            let (before, now) = (workspace.first_read(key), transaction.get(key)?);
+            let has_expired = || before.and_then(|before| before.expires_at).is_some_and(|at| at <= now_ms());
+            if !(is_same(before, now.as_ref()) || now.is_none() && turn.covers(key) && has_expired()) {
+                return Err(Unwritten::Changed);
+            }
+        }
+        workspace.write_to(transaction);
+        Ok(())
+    })
+}
+
+/// Finds out whether a job that has failed with `error` should run again. It should if it has missed a page because the collection
+/// has changed. If a cache has evicted the page, the rest of the collection goes too.
+fn explain(keyspace: &dyn Keyspace, workspace: &Workspace, error: ErrorReply) -> Unwritten {
+    let Some(key) = workspace.broken_key().filter(|_| error == PAGE_MISSING) else {
+        return Unwritten::Failed(error);
+    };
+    let mut is_damaged = false;
+    let checked = locked(keyspace, &[key], Purpose::Command, &mut |transaction| {
+        let is_current = is_same(workspace.first_read(key), transaction.get(key)?.as_ref());
+        is_damaged = is_current && !keyspace.evicts();
+        (is_current && !is_damaged).then(|| transaction.delete(key));
+        Ok(())
+    });
+    checked.err().unwrap_or(if is_damaged { Unwritten::Failed(error) } else { Unwritten::Changed })
+}
+
+/// Checks the watches of `database`, whose keys `transaction` must have.
+pub(super) fn check_watches(
+    transaction: &mut dyn Transaction,
+    watched: &WatchedKeys,
+    database: usize,
+) -> Result<(), Unwritten> {
+    for ((number, key), watched) in watched {
+        if *number == database && !transaction.is_intact(key, &watched.watch)? {
+            return Err(Unwritten::WatchBroken);
+        }
+    }
+    Ok(())
+}
+
+/// Checks the watches of all databases, one key after the other.
+pub(super) fn check_all_watches(host: &dyn Host, watched: &WatchedKeys) -> Result<(), Unwritten> {
+    for ((number, key), watched) in watched {
+        let keyspace = host.keyspace(*number).ok_or(Unwritten::WatchBroken)?;
+        locked(&*keyspace, &[key], Purpose::Watching, &mut |transaction| {
+            transaction.is_intact(key, &watched.watch)?.then_some(()).ok_or(Unwritten::WatchBroken)
+        })?;
+    }
+    Ok(())
+}

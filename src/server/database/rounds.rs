@@ -1,0 +1,184 @@
+//! [`Round`]: the commands of this node's clients that share one compare-and-set on a *group* of a linearizable keyspace. A group is
+//! all keys with the same hash tag, or one key without a tag.
+//!
+//! A round is behind a fair lock. Each command takes it, runs on the changes of those before it, adds its own, and waits for the
+//! verdict. The first also queues a sender, which holds the lock until the cluster has answered. So all commands that arrive
+//! during one round of consensus share the next.
+//!
+//! The lock is held while other nodes are asked. So it cannot be that of a local store, which blocks a thread, and cannot be
+//! striped: a group that is unavailable would hold up others.
+
+use crate::node::NodeHandle;
+use esker::Slice;
+use esker_cluster::consensus::{Group, MAX_KEYS};
+use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Request, Response, Version};
+use esker_cluster::store::Change;
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, Waker};
+use tokio::sync::{Mutex as FairLock, OwnedMutexGuard, oneshot};
+
+/// Commands share a round only up to this many bytes of new values.
+const SHARED_BYTES: usize = 1 << 20;
+
+/// What the replicas have said that some keys hold.
+pub(crate) type Known = Arc<BTreeMap<Slice, Option<Version>>>;
+
+/// The lock of a round, held.
+pub(crate) type HeldRound = OwnedMutexGuard<Round>;
+
+/// A place in the queue for the lock of a round.
+pub(crate) type Place = Pin<Box<dyn Future<Output = HeldRound> + Send>>;
+
+/// A key of a round.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) condition: Condition,
+    /// The value that the condition names.
+    pub(crate) held: Option<Version>,
+    pub(crate) change: Option<Change>,
+}
+
+/// What has become of the commands of a round.
+pub(crate) enum Verdict {
+    /// The keys held what was assumed. If there were changes, this many replicas have them.
+    Held(Option<u32>),
+    /// They did not, and nothing was done. The command runs again, in the very next round.
+    Lost(Known, Place),
+    /// The round was refused, perhaps for another command. Nothing was done.
+    Refused,
+    Failed(Response),
+}
+
+/// The commands that wait to be sent, and their net changes.
+#[derive(Default)]
+pub(crate) struct Round {
+    pub(crate) entries: BTreeMap<Slice, Entry>,
+    /// The answer to the last round, if that was lost.
+    pub(crate) known: Option<Known>,
+    members: Vec<oneshot::Sender<Verdict>>,
+    /// The most losses that a member claims.
+    losses: u8,
+}
+
+impl std::fmt::Debug for Round {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Round").field("entries", &self.entries).finish_non_exhaustive()
+    }
+}
+
+impl Round {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// Whether a command with these entries may join.
+    pub(crate) fn has_room(&self, entries: &BTreeMap<Slice, Entry>) -> bool {
+        let others = self.entries.iter().filter(|(key, _)| !entries.contains_key(*key));
+        let size = |(key, entry): (&Slice, &Entry)| match &entry.change {
+            Some(Change::Put { value, .. }) => key.len() + value.len(),
+            _ => key.len(),
+        };
+        let (keys, bytes) =
+            others.chain(entries).fold((0, 0), |(keys, bytes), entry| (keys + 1, bytes + size(entry)));
+        self.is_empty() || keys <= MAX_KEYS && bytes <= SHARED_BYTES
+    }
+
+    /// Adds a command that has seen the changes of those before it.
+    pub(crate) fn join(&mut self, entries: BTreeMap<Slice, Entry>, losses: u8) -> oneshot::Receiver<Verdict> {
+        for (key, Entry { condition, held, change }) in entries {
+            let entry = self.entries.entry(key).or_insert(Entry { condition, held, change: None });
+            entry.change = change.or(entry.change.take());
+        }
+        let (member, verdict) = oneshot::channel();
+        // Several commands claim a loss at once, because they have waited for a round already.
+        self.losses = self.losses.max(losses).max(u8::from(!self.is_empty()));
+        self.members.push(member);
+        verdict
+    }
+}
+
+/// Takes a place in the queue at once, and not when it is first awaited.
+pub(crate) fn queue_for(lock: Arc<FairLock<Round>>) -> Place {
+    let mut place: Place = Box::pin(tokio::task::unconstrained(lock.lock_owned()));
+    match place.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(round) => Box::pin(async { round }),
+        Poll::Pending => place,
+    }
+}
+
+/// Sends a round in the request that `request` makes, and tells its members the verdict.
+pub(crate) async fn send_round(
+    round: &mut HeldRound,
+    node: &NodeHandle,
+    request: impl FnOnce(Operation) -> Request,
+) {
+    if round.is_empty() {
+        return;
+    }
+    let Round { entries, members, losses, .. } = std::mem::take(&mut **round);
+    let writes = entries.values().any(|entry| entry.change.is_some());
+    let key = |(key, entry): (&Slice, &Entry)| AtomicKey {
+        key: key.clone(),
+        condition: entry.condition,
+        change: entry.change.clone(),
+    };
+    let operation = Operation::Atomic {
+        keys: entries.iter().map(key).collect(),
+        losses: if writes { losses } else { 0 },
+    };
+    let (response, is_shared) = (node.request(request(operation)).await, members.len() > 1);
+    if let Response::Scanned { pairs, .. } = &response {
+        let known: Known =
+            Arc::new(pairs.iter().map(|(key, versions)| (key.clone(), versions.last().cloned())).collect());
+        let condition = |key| Condition::Holds(known.get(key).and_then(|held| Some(held.as_ref()?.dot)));
+        round.known =
+            (writes || entries.iter().any(|(key, entry)| entry.condition != condition(key))).then_some(known);
+    }
+    for member in members {
+        drop(member.send(match (&response, &round.known) {
+            (_, Some(known)) => {
+                Verdict::Lost(known.clone(), queue_for(OwnedMutexGuard::mutex(round).clone()))
+            }
+            (Response::Scanned { .. }, _) => Verdict::Held(None),
+            (Response::Written { acks, .. }, _) => Verdict::Held(Some(*acks)),
+            (Response::Rejected(Rejection::Invalid(_)), _) if is_shared => Verdict::Refused,
+            _ => Verdict::Failed(response.clone()),
+        }));
+    }
+}
+
+/// A round for each group that is in use.
+#[derive(Debug, Default)]
+pub(crate) struct Rounds(Mutex<Table>);
+
+#[derive(Debug, Default)]
+struct Table {
+    locks: BTreeMap<Group, Weak<FairLock<Round>>>,
+    /// When `locks` reaches this length, its unused locks are removed.
+    sweep_at: usize,
+}
+
+impl Rounds {
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The round of a group. The group is in use while somebody has it.
+    pub(crate) fn of(&self, group: Group) -> Arc<FairLock<Round>> {
+        let mut table = self.table();
+        if table.locks.len() >= table.sweep_at {
+            table.locks.retain(|_, lock| lock.strong_count() > 0);
+            table.sweep_at = 2 * table.locks.len() + 16;
+        }
+        let entry = table.locks.entry(group).or_default();
+        let lock = entry.upgrade().unwrap_or_default();
+        *entry = Arc::downgrade(&lock);
+        lock
+    }
+
+    pub(crate) fn is_in_use(&self, group: &Group) -> bool {
+        self.table().locks.get(group).is_some_and(|lock| lock.strong_count() > 0)
+    }
+}

@@ -1,0 +1,177 @@
+//! [`Assumed`]: what one attempt on a linearizable keyspace takes its keys to hold, and its changes.
+//!
+//! Keys are added as they are used, so a script need not declare them. A value comes from the earlier commands of the same round,
+//! from the answer to the last round, or from this node's store. Only the second is more than a guess.
+
+use super::fetched::{Fetched, Slot, Version};
+use super::requester::Requester;
+use crate::database::{Entry, HeldRound, Known};
+use esker::Slice;
+use esker_cluster::consensus::{Group, MAX_KEYS};
+use esker_cluster::request::{self, Condition};
+use esker_cluster::store::{Change, StoreOperation, StoreOutcome};
+use esker_redis::ErrorReply;
+use esker_redis::keyspace::{PageChanges, Reader, Transaction, Watch};
+use esker_redis::value::{StoredValue, now_ms};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+pub(super) const CROSS_SLOT: ErrorReply = ErrorReply::fixed(
+    "CROSSSLOT Keys in request don't hash to the same slot: on several nodes, keys that change together need the same hash tag, as \
+     in {ada}.name and {ada}.mail",
+);
+
+pub(super) fn too_many_keys(count: usize) -> ErrorReply {
+    ErrorReply::new(format!(
+        "ERR {count} keys of one hash tag are more than the {MAX_KEYS} that can be used in one step"
+    ))
+}
+
+/// The keys of an attempt.
+pub(super) struct Keys {
+    requester: Requester,
+    /// `None` once the attempt has joined it.
+    pub(super) round: Option<HeldRound>,
+    /// `None` until a script without declared keys uses one.
+    pub(super) group: Option<Group>,
+    /// Whether the round's `known` values were read after the command began.
+    knows: bool,
+    pub(super) is_confirmed: bool,
+    pub(super) entries: BTreeMap<Slice, Entry>,
+    pub(super) pages: PageChanges,
+}
+
+impl Keys {
+    fn slot(&mut self, key: &[u8]) -> Result<Slot<Slice>, ErrorReply> {
+        let (key, round) = (Slice::copy_from(key), self.round.as_ref().ok_or(ErrorReply::PANICKED)?);
+        let (now, earlier) = (now_ms(), round.entries.get(&key));
+        let is_alive = |expires_at: Option<u64>| expires_at.is_none_or(|at| at > now);
+        if !self.entries.contains_key(&key) {
+            if *self.group.get_or_insert_with(|| Group::of(&key)) != Group::of(&key) {
+                return Err(CROSS_SLOT);
+            } else if self.entries.len() == MAX_KEYS {
+                return Err(too_many_keys(MAX_KEYS + 1));
+            }
+            let known = round.known.as_ref().and_then(|known| known.get(&key));
+            let held =
+                earlier.map(|entry| &entry.held).or(known).cloned().unwrap_or_else(|| self.guess(&key));
+            let held = held.filter(|held| earlier.is_some() || is_alive(held.expires_at));
+            let dot = |held: &Option<request::Version>| held.as_ref().map(|held| held.dot);
+            self.is_confirmed &= self.knows
+                && known.map(dot) == Some(dot(&held))
+                && earlier.is_none_or(|entry| entry.change.is_none());
+            self.entries
+                .insert(key.clone(), Entry { condition: Condition::Holds(dot(&held)), held, change: None });
+        }
+        let held = self.entries.get(&key).and_then(|entry| entry.held.clone());
+        Ok(match earlier.and_then(|entry| entry.change.clone()) {
+            Some(Change::Put { value, expires_at }) if is_alive(expires_at) => {
+                Slot::new(key, Some(StoredValue { value, expires_at }), Version::Unknown)
+            }
+            Some(_) => Slot::new(key, None, Version::Unknown),
+            None => {
+                let version = Version::Agreed(held.as_ref().map(|held| held.dot));
+                Slot::new(
+                    key,
+                    held.map(|held| StoredValue { value: held.value, expires_at: held.expires_at }),
+                    version,
+                )
+            }
+        })
+    }
+
+    /// Reads `key` from the local store. The value may be stale.
+    fn guess(&self, key: &Slice) -> Option<request::Version> {
+        let read = StoreOperation::Read { keyspace: self.requester.id?, key: key.clone(), bodies: true };
+        let (StoreOutcome::Set { set }, _) = self.requester.keyspace.node.store().execute(read) else {
+            return None;
+        };
+        let newest = set.newest().filter(|newest| newest.is_visible(now_ms()))?;
+        Some(request::Version {
+            value: newest.bytes()?.clone(),
+            dot: newest.dot,
+            expires_at: newest.expires_at,
+        })
+    }
+
+    /// Adds a key without a condition, unless it is there.
+    pub(super) fn entry(&mut self, key: &[u8]) -> &mut Entry {
+        self.entries.entry(Slice::copy_from(key)).or_insert(Entry {
+            condition: Condition::Any,
+            held: None,
+            change: None,
+        })
+    }
+}
+
+/// The transaction of an attempt. A long run of a script shares it.
+pub(super) struct Assumed(Arc<Mutex<Keys>>);
+
+fn locked(keys: &Mutex<Keys>) -> MutexGuard<'_, Keys> {
+    keys.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Assumed {
+    /// Begins an attempt in `round`. `answer` is that to the command's last attempt.
+    pub(super) fn new(
+        requester: Requester,
+        round: HeldRound,
+        group: Option<Group>,
+        answer: Option<Known>,
+    ) -> Assumed {
+        let knows =
+            answer.zip(round.known.as_ref()).is_some_and(|(answer, known)| Arc::ptr_eq(&answer, known));
+        let (round, (entries, pages)) = (Some(round), Default::default());
+        Assumed(Arc::new(Mutex::new(Keys {
+            requester,
+            round,
+            group,
+            knows,
+            is_confirmed: true,
+            entries,
+            pages,
+        })))
+    }
+
+    pub(super) fn keys(&self) -> MutexGuard<'_, Keys> {
+        locked(&self.0)
+    }
+}
+
+impl Transaction for Assumed {
+    fn get(&mut self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
+        Ok(self.keys().slot(key)?.stored)
+    }
+
+    fn put(&mut self, key: &[u8], value: Cow<'_, [u8]>, expires_at: Option<u64>) {
+        self.keys().entry(key).change =
+            Some(Change::Put { value: Slice::from(value.into_owned()), expires_at });
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        self.keys().entry(key).change = Some(Change::Delete);
+    }
+
+    fn has_changes(&self) -> bool {
+        self.keys().entries.values().any(|entry| entry.change.is_some())
+    }
+
+    /// A script that is being stopped must not keep the round.
+    fn reader(&self) -> Option<Reader> {
+        let keys = Arc::downgrade(&self.0);
+        Some(Box::new(move |key| Ok(locked(&*keys.upgrade().ok_or(ErrorReply::PANICKED)?).slot(key)?.stored)))
+    }
+
+    fn add_pages(&mut self, pages: PageChanges) {
+        self.keys().pages = pages;
+    }
+
+    fn watch(&mut self, key: &[u8]) -> Result<Watch, ErrorReply> {
+        Ok(self.keys().slot(key)?.watch())
+    }
+
+    fn is_intact(&mut self, key: &[u8], watch: &Watch) -> Result<bool, ErrorReply> {
+        Fetched(&mut [self.keys().slot(key)?][..]).is_intact(key, watch)
+    }
+}

@@ -1,0 +1,59 @@
+//! Runs the [`Collector`] of unused pages over all databases, in the background.
+
+use super::choice::{Choice, Kind};
+use super::replicas::Copies;
+use super::requester::Levels;
+use crate::server::Server;
+use crate::tasks::blocking;
+use esker_cluster::request::Level;
+use esker_redis::Collector;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The shortest pause between two passes: over plain keyspaces, whose pages are together, and over replicated ones.
+const PAUSE: Duration = Duration::from_secs(1);
+const REPLICATED_PAUSE: Duration = Duration::from_secs(15);
+
+/// A pass that finds little to remove is followed by a pause this many times as long.
+const IDLE_FACTOR: u32 = 50;
+
+/// Removes unused pages until the future is dropped.
+pub(crate) async fn collect_pages(server: Arc<Server>) {
+    let mut due = vec![Instant::now(); server.databases.count()];
+    loop {
+        sleep(PAUSE).await;
+        for (database, due) in due.iter_mut().enumerate().filter(|(_, due)| **due <= Instant::now()) {
+            let began = Instant::now();
+            let Some((choice, collector)) = pass(&server, database).await else { continue };
+            let pause =
+                began.elapsed() * if collector.removed > collector.seen / 4 { 1 } else { IDLE_FACTOR };
+            *due = Instant::now()
+                + pause.max(if choice.kind == Kind::Plain { Duration::ZERO } else { REPLICATED_PAUSE });
+        }
+    }
+}
+
+/// Chooses the keyspace, if its headers can be read reliably. During a restore, pages may arrive before their header.
+fn choose(server: &Server, database: usize) -> Option<Choice> {
+    let choice = Choice::of(server, database, Levels { read: Level::Quorum, write: Level::Quorum })?;
+    let is_reliable =
+        matches!(choice.kind, Kind::Plain | Kind::Replicated(Copies::Single | Copies::Linearizable, _));
+    (is_reliable && !server.is_restoring.load(Ordering::Relaxed)).then_some(choice)
+}
+
+async fn pass(server: &Arc<Server>, database: usize) -> Option<(Choice, Collector)> {
+    let (choice, mut collector, mut goes_on) = (choose(server, database)?, Collector::default(), true);
+    let keyspace = choice.keyspace(server, &Arc::default())?;
+    while goes_on && choose(server, database) == Some(choice) {
+        let (began, redis, keyspace) = (Instant::now(), server.redis.clone(), keyspace.clone());
+        // A keyspace that cannot be read is reported to those who read it.
+        (goes_on, collector) =
+            blocking(move || (collector.step(&redis, &keyspace) == Ok(true), collector)).await.ok()?;
+        if goes_on {
+            sleep(began.elapsed()).await;
+        }
+    }
+    Some((choice, collector))
+}
