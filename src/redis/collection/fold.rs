@@ -2,7 +2,7 @@
 
 use super::base::Base;
 use super::home::malformed;
-use super::page::{Child, Entries, PAGE_BYTES, Page};
+use super::page::{Child, Entries, Page};
 use crate::error_reply::ErrorReply;
 use std::ops::Range;
 
@@ -21,9 +21,10 @@ impl Piece {
     }
 }
 
-/// Makes `base` hold the entries of `pieces`. If they fit into one page, `base` becomes empty, and they are returned instead.
+/// Makes `base` hold the entries of `pieces`. If they are few and fit into one page, `base` becomes empty, and they are returned instead.
 pub(super) fn fold(base: &mut Base, pieces: &mut [Piece], buffer: &[u8]) -> Result<Entries, ErrorReply> {
     let (mut entries, mut level, root) = (Entries::default(), 0, base.root.take());
+    let size = base.home.page_bytes();
     let has_runs = pieces.iter().any(|piece| matches!(piece, Piece::Run(_)));
     let mut fold = Fold { base, pieces, buffer };
     match root {
@@ -43,12 +44,12 @@ pub(super) fn fold(base: &mut Base, pieces: &mut [Piece], buffer: &[u8]) -> Resu
         (entries, level) = (Entries::default(), page.level());
         (0..page.len()).for_each(|at| entries.push(page.entry(at)));
     }
-    if level == 0 && entries.bytes.len() <= PAGE_BYTES {
+    if level == 0 && entries.bytes.len() <= size && entries.len() <= size / 16 {
         return Ok(entries);
     }
     loop {
         let mut parent = Entries::default();
-        entries.pack(level, &mut parent, &mut |page| base.add(page));
+        entries.pack((level, size), &mut parent, &mut |page| base.add(page));
         if parent.len() <= 1 {
             base.root = Some(Child::of(&parent.bytes));
             return Ok(entries);
@@ -92,7 +93,7 @@ impl Fold<'_> {
     fn rewrite(&mut self, page: &Page, own: Range<usize>, out: &mut Entries) -> Result<(), ErrorReply> {
         let Some(below) = page.level().checked_sub(1) else { return self.rewrite_leaf(Some(page), own, out) };
         // The entries of neighbouring children that have changed. They are cut into pages together.
-        let mut changed = Entries::default();
+        let (mut changed, size) = (Entries::default(), self.base.home.page_bytes());
         for (at, (child, own)) in page.children(own.start).enumerate() {
             let (is_kept, is_gone) = match &*self.pieces {
                 [Piece::Run(run), Piece::Entry(_), ..] if run.end == own.end => (false, false),
@@ -101,8 +102,8 @@ impl Fold<'_> {
                 [] => (false, true),
             };
             // What is too little for a page joins the next one.
-            if is_kept && !(1..PAGE_BYTES / 4).contains(&changed.bytes.len()) {
-                changed.pack(below, out, &mut |page| self.base.add(page));
+            if is_kept && !(1..size / 4).contains(&changed.bytes.len()) {
+                changed.pack((below, size), out, &mut |page| self.base.add(page));
                 out.push(page.entry(at));
                 self.advance(own.end);
             } else if is_gone {
@@ -112,7 +113,7 @@ impl Fold<'_> {
                 self.rewrite(&child, own, &mut changed)?;
             }
         }
-        changed.pack(below, out, &mut |page| self.base.add(page));
+        changed.pack((below, size), out, &mut |page| self.base.add(page));
         Ok(())
     }
 

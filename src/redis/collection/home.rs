@@ -1,6 +1,6 @@
 //! [`Home`]: where a collection is stored, and within which limits. [`PageCache`]: the pages that were used last.
 
-use super::page::Page;
+use super::page::{PAGE_BYTES, Page};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource};
 use crate::value::now_ms;
@@ -80,6 +80,11 @@ impl std::fmt::Debug for Home {
 }
 
 impl Home {
+    /// How many bytes of entries a page gets. With its offsets and its key, it is within the limit for pairs.
+    pub(super) fn page_bytes(&self) -> usize {
+        (self.max_pair_bytes / 4).clamp(256, PAGE_BYTES)
+    }
+
     pub(super) fn read(&self, tree: u64, page: u128) -> Result<Page, ErrorReply> {
         if let Some(page) = self.cache.get(page) {
             return Ok(page);

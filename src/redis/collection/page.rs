@@ -130,14 +130,19 @@ impl Entries {
 
     /// Cuts the entries into pages of about equal size, and empties itself. Adds an entry for each page to `parent`. `name`
     /// gets each page, and returns its id.
-    pub(super) fn pack(&mut self, level: u8, parent: &mut Entries, name: &mut dyn FnMut(Page) -> u128) {
+    pub(super) fn pack(
+        &mut self,
+        (level, size): (u8, usize),
+        parent: &mut Entries,
+        name: &mut dyn FnMut(Page) -> u128,
+    ) {
         let mut first = 0;
         while first < self.len() {
             let (start, left) = (self.start(first), self.bytes.len() - self.start(first));
-            let limit = start + left.div_ceil(left.div_ceil(PAGE_BYTES));
+            let limit = start + left.div_ceil(left.div_ceil(size));
             let mut end = self.ends.partition_point(|end| *end <= limit).max(first + 1);
             // Rounding down each time would leave a rest for one more page.
-            end += usize::from(self.ends.get(end).is_some_and(|next| next - start <= PAGE_BYTES));
+            end += usize::from(self.ends.get(end).is_some_and(|next| next - start <= size));
             let entry = |at| &self.bytes[self.span(at)];
             let len =
                 if level == 0 { end - first } else { (first..end).map(|at| Child::of(entry(at)).len).sum() };

@@ -96,7 +96,7 @@ impl Redis {
     /// Begins without scripts and without waiting clients.
     pub fn new(table: Table, options: Options) -> Arc<Redis> {
         let (records_changes, headers, scripts, turns, waiters, scan_positions) = Default::default();
-        let pages = Arc::new(PageCache::new((options.max_batch_bytes / 2).min(PAGE_CACHE_BYTES)));
+        let pages = Arc::new(PageCache::new((options.max_batch_bytes / 4).min(PAGE_CACHE_BYTES)));
         Arc::new(Redis {
             table,
             options,

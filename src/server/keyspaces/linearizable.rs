@@ -133,7 +133,8 @@ impl Attempt for CompareAndSet {
                 None => Verdict::Refused,
             };
             let CompareAndSet { mut course, assumed, .. } = *self;
-            let (pages, group) = (std::mem::take(&mut assumed.keys().pages), assumed.keys().group.clone());
+            let pages = std::mem::take(&mut assumed.keys().pages);
+            let group = assumed.keys().group.clone();
             let (answer, place) = match verdict {
                 // The header may still be chosen, so the pages are left to the collector.
                 Verdict::Failed(response) => return Err(unexpected(response)),

@@ -41,7 +41,8 @@ const DIALOGUE: &str = "
     0 EXISTS one two -> 0
     1 EVAL return(redis.call('incrby',KEYS[1],redis.call('get',KEYS[2]))) 2 {a}x {a}z -> 4
     1 EVAL return(7) 0 -> 7
-    1 EVAL return(redis.call('get','one')) 0 -> ERR a script...
+    1 EVAL return(redis.call('get','{a}x')) 0 -> 4
+    1 EVAL return(redis.call('get','one')) 1 {a}x -> CROSSSLOT...
     2 MSET one 1 two 2 -> OK
     0 DEL one two {a}x before -> 4
     1 KEYS * -> {a}z

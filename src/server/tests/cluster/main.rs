@@ -15,6 +15,7 @@ mod atomic_commands;
 mod availability;
 mod backup;
 mod cluster;
+mod collections;
 mod connection;
 mod copies;
 mod data_centres;

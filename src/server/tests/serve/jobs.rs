@@ -43,23 +43,18 @@ fn a_transaction_with_a_script_is_done_whole_or_not_at_all() {
         assert_eq!(transfer(&mut client, &format!("{BUSY} return {credit}")), "[:0, :1]");
         client.play("MGET {a}from {a}to => [$0, $1]");
         let undeclared = transfer(&mut client, &format!("{credit} return redis.pcall('incr', '{{a}}other')"));
-        match nodes.len() {
-            1 => assert_eq!(undeclared, "[:0, :1]"),
-            _ => {
-                assert!(
-                    undeclared.starts_with("-ERR nothing of the transaction was done: a script on several"),
-                    "{undeclared}"
-                );
-                client.play("MGET {a}from {a}to => [$1, $0]");
-            }
+        assert_eq!(undeclared, "[:0, :1]");
+        if nodes.len() > 1 {
+            let foreign = transfer(&mut client, &format!("{credit} return redis.pcall('incr', '{{b}}other')"));
+            assert!(foreign.starts_with("-ERR nothing of the transaction was done: CROSSSLOT"), "{foreign}");
+            client.play("MGET {a}from {a}to => [$1, $0]");
         }
         for (refused, why) in [
-            ("redis.call('keys', '*')", "not allowed from script"),
+            ("redis.call('scan', 0)", "not allowed from script"),
             ("return redis.pcall('select', 1)", "not allowed from script"),
-            ("redis.call('hset', KEYS[1], 1, 1)", "Unknown Redis command"),
+            ("redis.call('pfadd', KEYS[1], 1)", "Unknown Redis command"),
             ("redis.call('memory', 'stats')", "Unknown Redis command"),
             ("redis.call('append', KEYS[1], ('x'):rep(2000))", "max-pair-bytes"),
-            ("cmsgpack.pack(1)", "cmsgpack"),
             ("string.find(('a'):rep(300), ('a?'):rep(300))", "too complex"),
             ("local s = 'x' while true do s = s .. s end", "64 MiB"),
         ] {

@@ -40,7 +40,7 @@ fn blocked(server: &Server, command: &str, place: usize) -> Client {
 
 /// Runs the command line, and returns what it has printed.
 #[track_caller]
-fn esker(arguments: &[&str]) -> Vec<u8> {
+pub(crate) fn esker(arguments: &[&str]) -> Vec<u8> {
     let output = Command::new(env!("CARGO_BIN_EXE_esker")).args(arguments).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     output.stdout
@@ -105,7 +105,7 @@ fn limits_and_a_stop_end_with_a_reason() {
     let server = Server::start(&dir, &["--max-pair-bytes", "1KiB", "--max-request-bytes", "64KiB"]);
     let (mut client, half) = (server.client(), "x".repeat(500));
     client.play(&format!(
-        "RPUSH q {half} => :1\nRPUSH q a {half} => -ERR the pair has 1041 bytes...\nLLEN q => :1"
+        "RPUSH q {half} {half} {half} => :3\nRPUSH q a {half}{half} => -ERR the element needs 1066 bytes...\nLLEN q => :3"
     ));
 
     let mut flooding = blocked(&server, "BLPOP none 0", 1);

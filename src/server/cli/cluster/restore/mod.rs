@@ -18,6 +18,7 @@ use crate::cli::failure::{Outcome, RunResult};
 use crate::cli::output::{finish_with, print_line, say};
 use clap::{Args, ValueHint};
 use contents::{Contents, Part};
+use esker_redis::keyspace::is_page;
 use members::Members;
 use source::Source;
 use std::path::PathBuf;
@@ -126,7 +127,9 @@ fn introduce(Source { name, cluster, .. }: &Source) {
 
 fn count(contents: &Contents, parts: &[Part]) -> RunResult {
     for part in parts {
-        let keys = contents.pairs(part)?.try_fold(0u64, |keys, pair| pair.map(|_| keys + 1))?;
+        let keys = contents
+            .pairs(part)?
+            .try_fold(0u64, |keys, pair| pair.map(|pair| keys + u64::from(!is_page(&pair.key))))?;
         print_line(part.summary(keys))?;
     }
     finish_with("the backup is intact")

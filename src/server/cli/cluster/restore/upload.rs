@@ -10,6 +10,7 @@ use crate::cli::output::say;
 use crate::cli::progress;
 use crate::config::show_conflicts;
 use esker_cluster::store::{MAX_USER_KEY_LEN, StoreConfig};
+use esker_redis::keyspace::is_page;
 use prost::Message as _;
 use std::time::{Duration, Instant};
 
@@ -76,7 +77,7 @@ impl Upload {
                 return Ok(keys);
             }
             self.send(keyspace, &batch.encode_to_vec())?;
-            keys += batch.pairs.len() as u64;
+            keys += batch.pairs.iter().filter(|pair| !is_page(&pair.key)).count() as u64;
             spinner.set_message(format!("{keyspace}: {keys} keys"));
         }
     }
