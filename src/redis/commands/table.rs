@@ -35,7 +35,6 @@ pub static COMMANDS: &[&[Command]] = &[
 #[rustfmt::skip]
 static ROWS: &[Command] = &[
     Command::new("append", 3, Atomic, FIRST, "string", "Appends to a value; an absent key counts as empty.", strings::append),
-    Command::new("bitcount", -2, Read, FIRST, "bitmap", "Counts the bits that are set.", bits::bitcount),
     Command::new("command", -1, NoKeys, NONE, "server", "Describes the commands.", introspection::command).subcommands(introspection::SUBCOMMANDS),
     Command::new("copy", -3, Atomic, TWO, "generic", "Copies a value to another key.", rename::copy).with(&[Collection, Crosses]),
     Command::new("dbsize", 1, Read, NONE, "server", "Counts the keys of the database.", keys::dbsize).with(&[Loading, Alone]),
@@ -55,7 +54,6 @@ static ROWS: &[Command] = &[
     Command::new("expiretime", 2, Read, FIRST, "generic", "When a key expires, in seconds since 1970.", expiry::expiretime).with(&[IgnoresContent]),
     Command::new("flushdb", -1, Write, NONE, "server", "Deletes all keys of the database.", keys::flushdb).with(&[Loading, Alone]),
     Command::new("get", 2, Read, FIRST, "string", "The value of a key.", strings::get),
-    Command::new("getbit", 3, Read, FIRST, "bitmap", "A bit of a value.", bits::getbit),
     Command::new("getdel", 2, Atomic, FIRST, "string", "The value of a key, which is deleted.", strings::getdel),
     Command::new("getex", -2, Update, FIRST, "string", "The value of a key, whose expiry is set.", strings::getex),
     Command::new("getrange", 4, Read, FIRST, "string", "A part of a value.", strings::getrange),
@@ -84,7 +82,6 @@ static ROWS: &[Command] = &[
     Command::new("scan", -2, Read, NONE, "generic", "Returns the keys in several steps.", scan::scan).with(&[Alone]),
     Command::new("script", -2, NoKeys, NONE, "scripting", "Keeps, forgets and stops scripts.", scripting::script).with(&[Scripting]).subcommands(scripting::SCRIPT),
     Command::new("set", -3, Atomic, FIRST, "string", "Sets a key.", strings::set),
-    Command::new("setbit", 4, Atomic, FIRST, "bitmap", "Sets a bit of a value.", bits::setbit),
     Command::new("setex", 4, Write, FIRST, "string", "Sets a key that expires, in seconds.", strings::setex),
     Command::new("setnx", 3, Atomic, FIRST, "string", "Sets a key if it does not exist.", strings::setnx),
     Command::new("setrange", 4, Atomic, FIRST, "string", "Overwrites a part of a value.", strings::setrange),
