@@ -14,6 +14,7 @@ mod commands;
 mod config;
 mod database;
 mod demo;
+mod events;
 mod health;
 mod http;
 mod keyspaces;

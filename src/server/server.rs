@@ -5,6 +5,7 @@ use crate::addresses::Addresses;
 use crate::clients::{ClientMemory, Clients};
 use crate::config::Config;
 use crate::database::{Databases, OpenError, sweep};
+use crate::events::{Events, Post};
 use crate::metrics::{Counter, Metrics};
 use crate::node::NodeHandle;
 use crate::warnings;
@@ -26,8 +27,9 @@ pub(crate) struct Server {
     pub(crate) cache: Option<Db>,
     pub(crate) databases: Databases,
     pub(crate) redis: Arc<Redis>,
-    pub(crate) access: Access,
-    pub(crate) clients: Clients,
+    pub(crate) events: Arc<Events>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) clients: Arc<Clients>,
     pub(crate) client_memory: Arc<ClientMemory>,
     pub(crate) metrics: Metrics,
     pub(crate) lookups: Arc<LookupCounters>,
@@ -105,11 +107,19 @@ impl Server {
             max_batch_bytes: cache.as_ref().unwrap_or(&db).max_batch_bytes(),
             batch_limit_source: config.batch_limit_source(),
         };
-        let redis = Redis::new(Table::new(&[esker_redis::COMMANDS, &[commands]].concat()), options);
+        let redis = Redis::new(table(commands), options);
+        let post = Post {
+            clients: Arc::default(),
+            memory: Arc::new(ClientMemory::new(config.client_memory, config.max_request_bytes)),
+            access: Arc::new(Access::new(&config)),
+            keyspaces: (0..databases.count()).filter_map(|n| Some(databases.get(n)?.name.clone())).collect(),
+            limit: config.client_output_limit,
+        };
         Ok(Server {
-            access: Access::new(&config),
-            clients: Clients::default(),
-            client_memory: Arc::new(ClientMemory::new(config.client_memory, config.max_request_bytes)),
+            access: post.access.clone(),
+            clients: post.clients.clone(),
+            client_memory: post.memory.clone(),
+            events: Events::new(post, redis.clone(), node.clone(), config.notify_keyspace_events),
             metrics: Metrics::new(redis.table.commands().iter().map(|command| command.name)),
             redis,
             lookups: Arc::default(),
@@ -183,6 +193,13 @@ impl Server {
             None => Ok(()),
         }
     }
+}
+
+/// Joins the server's commands and those of `esker-redis`. Of two with the same name, the server's is taken.
+fn table(own: &'static [Command]) -> Table {
+    let is_replaced = |command: &Command| own.iter().any(|own| own.name == command.name);
+    let others = esker_redis::COMMANDS.iter().flat_map(|rows| rows.split(is_replaced));
+    Table::new(&others.chain([own]).collect::<Vec<_>>())
 }
 
 /// Returns an identifier for this run of the server: 40 hexadecimal digits, derived from the time, the process id and a memory

@@ -65,21 +65,30 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/store/damage", "healing mending"),
     (
         "src/redis",
-        "error_reply reply < args value < keyspace scripts < execution plain < commands < executor",
+        "error_reply numbers < args reply value < keyspace scripts < collection plain < execution < \
+         commands < executor",
     ),
+    ("src/redis/collection", "page < home < base < fold < tree < header < stream < export"),
     (
         "src/redis/scripts",
-        "header limits numbers < cache values < redis < failure < arguments < bits json patterns random < interpreter",
+        "header limits < cache values < redis < failure < arguments < bits json msgpack patterns random \
+         structs < interpreter",
     ),
     ("src/redis/scripts/json", "settings < reader < library"),
-    ("src/redis/value", "stored < change < list"),
-    ("src/redis/keyspace", "cursors glob transaction < scan < reach"),
-    ("src/redis/plain", "locks scan watch < keyspace"),
+    ("src/redis/value", "list stored < change kind"),
+    ("src/redis/keyspace", "cursors glob pages < locks scan transaction < reach"),
+    ("src/redis/plain", "scan watch < keyspace"),
     (
         "src/redis/commands",
-        "editing introspection keys long_double object ping rename scan scripting time_unit transactions < \
-         bits blocking_pop counters expiry lists strings < table",
+        "blocking editing introspection keys long_double object ping positions rename scan scripting \
+         streams time_unit transactions < bits counters expiry lists member_scan strings < bitfield sets < \
+         hashes sorted_sets < sort < table",
     ),
+    ("src/redis/commands/streams", "ids progress < groups ranges writing < info pending reading < claims"),
+    ("src/redis/commands/sorted_sets", "layout scores < bounds members pops < ranges < algebra"),
+    ("src/redis/commands/sets", "allowance sampling < combination members < algebra"),
+    ("src/redis/commands/lists", "first_key indexes < ends search"),
+    ("src/redis/commands/hashes", "reads writes"),
     (
         "src/migrate",
         "engine failure files < directory < operators replay staging tables unapplied < source < import inspect < export in_place",
@@ -106,17 +115,18 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/server",
         "addresses log metrics proto tasks < tls < config limited_listener node < access database serving \
-         warnings < rpc < clients < server < backup keyspaces < commands health < http resp < demo runtime \
-         < cli",
+         warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
+         runtime < cli",
     ),
-    ("src/server/clients", "connected < memory"),
-    ("src/server/database", "group_locks old_expiries < replicated < adoption < databases < sweep"),
+    ("src/server/events", "batch post timers < channels peers < tracking < hub < expiry"),
+    ("src/server/clients", "mailbox < connected < memory"),
+    ("src/server/database", "old_expiries rounds < replicated < adoption < databases < sweep"),
     (
         "src/server/keyspaces",
-        "fetched responses < absent node_requests single_copy < requester < key_scan linearizable quorum < \
-         replicas < replicated < choice",
+        "fetched responses < absent node_requests single_copy < requester < assumed key_scan pages quorum < \
+         linearizable < replicas < replicated < choice < collector",
     ),
-    ("src/server/commands", "caller < causal cluster server < connection < client < table"),
+    ("src/server/commands", "caller < causal cluster pubsub server tracking < connection < client < table"),
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),
     (
         "src/server/http",

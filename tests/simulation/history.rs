@@ -226,6 +226,8 @@ pub(crate) struct Violation {
 pub(crate) struct History {
     /// The history of a linearizable keyspace. Its writes are recorded only here.
     pub(crate) atomic: Option<crate::atomic::AtomicClients>,
+    /// The commands on collections.
+    pub(crate) transcript: crate::collections::Transcript,
     pub(crate) keys: Vec<KeyFacts>,
     pub(crate) writes: BTreeMap<OpId, Write>,
     pub(crate) reads: Vec<Read>,

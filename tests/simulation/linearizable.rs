@@ -8,10 +8,10 @@ use esker_cluster::Protection;
 use esker_cluster::causality::ConflictMode;
 use esker_test_depth::by_depth;
 
-const CHANGES: [Focus; 6] =
+pub(crate) const CHANGES: [Focus; 6] =
     [Focus::Growth, Focus::Moves, Focus::Leavers, Focus::Copies, Focus::GoneForGood, Focus::Operators];
 
-fn plan(seed: u64, focuses: &[Focus], unprotected: Option<Protection>) -> Plan {
+pub(crate) fn plan(seed: u64, focuses: &[Focus], unprotected: Option<Protection>) -> Plan {
     let plan = Plan::with(seed, focuses[seed as usize % focuses.len()], unprotected);
     Plan { mode: ConflictMode::Linearizable, chainers: 0, ..plan }
 }

@@ -35,7 +35,7 @@ pub(crate) const PERIODS: Periods = Periods { log2_millis: 11 };
 /// The process of a node.
 pub(crate) struct Process {
     pub(crate) node: Node,
-    pub(crate) store: Store,
+    pub(crate) store: Arc<Store>,
     /// The addresses that the node asks if it belongs to no cluster.
     pub(crate) join: Vec<String>,
     /// Writes that are visible but not durable yet.
@@ -215,7 +215,7 @@ impl Machine {
             .with_decisions(decisions);
         self.process = Some(Process {
             node,
-            store,
+            store: Arc::new(store),
             join,
             pending: VecDeque::new(),
             background_at: None,

@@ -3,6 +3,7 @@
 //! A [`Focus`] is one kind of trouble that a schedule concentrates on, so that the mechanisms against it are needed
 //! early and often. Most seeds have one, in turn. Faults that it does not name can still happen.
 
+use crate::collections::Flaw;
 use crate::random::Random;
 use esker_cluster::Protection;
 use esker_cluster::causality::ConflictMode;
@@ -273,6 +274,9 @@ pub(crate) struct Plan {
     pub(crate) clears: u64,
     /// Whether the operator never forces anything and accepts no loss, whatever the nodes advise.
     pub(crate) is_timid: bool,
+    /// Whether clients send Redis commands on collections instead of requests.
+    pub(crate) has_collections: bool,
+    pub(crate) flaw: Option<Flaw>,
 }
 
 /// The parameters of a machine.
@@ -415,6 +419,8 @@ impl Plan {
             chainers: random.index(3),
             clears: 0,
             is_timid: false,
+            has_collections: false,
+            flaw: None,
         }
     }
 }

@@ -61,6 +61,9 @@ impl World {
             self.after(thinks, ScheduledEvent::Client(client));
             return;
         }
+        if self.plan.has_collections {
+            return self.next_command(client, &running);
+        }
         let machine = running[self.clients.prefers(client, running.len())];
         let wall_millis = self.machines[machine].moment(self.now).wall_millis;
         let wanted = self.next_operation(client, machine, wall_millis);
@@ -163,6 +166,7 @@ impl World {
     /// Handles an answer.
     pub(crate) fn answered(&mut self, machine: MachineId, op: OpId, response: Response) {
         self.trace.note(self.now, || format!("machine {machine} answers {op}: {}", short(&response)));
+        let Some(response) = self.answer_server(machine, op, response) else { return };
         if let Some(atomic) = &mut self.history.atomic {
             atomic.on_response(op, &response, self.now);
             if self.requests.waiting.get(&op).is_none_or(|waiting| waiting.read.is_none()) {
@@ -261,6 +265,7 @@ impl World {
 
     /// Ends the requests of a process that ended.
     pub(crate) fn connections_broke(&mut self, machine: MachineId) {
+        self.end_server(machine);
         let asked: Vec<OpId> = self
             .requests
             .waiting
@@ -276,7 +281,7 @@ impl World {
         }
     }
 
-    fn next_turn(&mut self, client: Option<usize>) {
+    pub(crate) fn next_turn(&mut self, client: Option<usize>) {
         if let Some(client) = client {
             let thinks = self.clients.thinks(client);
             self.after(thinks, ScheduledEvent::Client(client));

@@ -56,6 +56,8 @@ impl EventCounts {
         for what in endings(&ended.history).into_iter().flatten().chain(faults).chain(warned) {
             *changes.entry(what).or_default() += 1;
         }
+        changes
+            .extend(ended.history.transcript.counts.iter().map(|(what, count)| (what.to_string(), *count)));
         let mut counts = EventCounts {
             events: ended.events,
             faults: ended.faults,

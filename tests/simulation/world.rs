@@ -5,6 +5,7 @@
 
 use crate::atomic::AtomicClients;
 use crate::budget::Budget;
+use crate::collections::CollectionClients;
 use crate::faults::FaultEnd;
 use crate::history::{History, KeyFacts, KeyIndex, MachineId, OpId, Violation};
 use crate::machine::Machine;
@@ -40,6 +41,8 @@ pub(crate) enum ScheduledEvent {
     Background { machine: MachineId, life: u64 },
     /// A node learns that a connection was lost, or is possible again.
     Peer { machine: MachineId, life: u64, address: Address, found: bool },
+    /// The tasks of a server run.
+    Serve { machine: MachineId, life: u64 },
     /// A client's pause ends.
     Client(usize),
     /// A client's timeout ends.
@@ -84,6 +87,7 @@ impl ScheduledEvent {
             | ScheduledEvent::Run { machine, .. }
             | ScheduledEvent::Stored { machine, .. }
             | ScheduledEvent::Background { machine, .. }
+            | ScheduledEvent::Serve { machine, .. }
             | ScheduledEvent::Peer { machine, .. } => Some(*machine),
             _ => None,
         }
@@ -104,6 +108,7 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) clients: Clients,
     pub(crate) requests: Requests,
+    pub(crate) collections: CollectionClients,
     pub(crate) budget: Budget,
     /// The newest cluster state that any store has.
     pub(crate) state: Option<ClusterState>,
@@ -154,6 +159,7 @@ impl World {
             network,
             clients,
             requests: Requests::default(),
+            collections: CollectionClients::default(),
             budget: Budget::default(),
             state: None,
             epochs: BTreeMap::new(),
@@ -234,6 +240,7 @@ impl World {
             ScheduledEvent::Peer { machine, life, address, found } => {
                 self.peer(machine, life, address, found)
             }
+            ScheduledEvent::Serve { machine, life } => self.serve(machine, life),
             ScheduledEvent::Client(client) => self.client(client),
             ScheduledEvent::GiveUp(op) => self.give_up(op),
             ScheduledEvent::Define => self.define(),

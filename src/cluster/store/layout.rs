@@ -124,6 +124,12 @@ pub fn is_collection_page(key: &[u8]) -> bool {
     key.starts_with(b"\xff\xffesker-page\x9c\x41\xe7\x0b\xd2\x58{\0")
 }
 
+/// Whether a storage key is that of a key which clients see.
+pub(crate) fn is_counted(storage_key: &[u8]) -> bool {
+    let is_hidden = |key| is_collection_page(key) || crate::consensus::is_journal(key);
+    !storage_key.get(size_of::<Token>()..).is_some_and(is_hidden)
+}
+
 /// Like [`is_collection_page`], for a storage key.
 pub(crate) fn is_of_collection_page(storage_key: &[u8]) -> bool {
     storage_key.get(size_of::<Token>()..).is_some_and(is_collection_page)

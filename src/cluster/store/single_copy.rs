@@ -63,15 +63,26 @@ pub struct Pair {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyVersion {
     clock: VectorClock,
-    /// If the key has no siblings, the `removals` counter of its stripe; otherwise 0. Without this counter, the version would be
-    /// unchanged after a record was created and removed again.
+    /// If the key has no siblings, the count of removals in its stripe; otherwise 0. Without it, the version would be unchanged
+    /// after a record was created and removed again.
     removals: u64,
+    /// Later removals than this one were of other keys.
+    last_removal: u64,
 }
 
 impl KeyVersion {
-    fn of(set: &SiblingSet, removals: u64) -> KeyVersion {
-        let removals = if set.siblings().is_empty() { removals } else { 0 };
-        KeyVersion { clock: set.clock().clone(), removals }
+    /// `removals` gives the two counts.
+    fn of(set: &SiblingSet, removals: impl FnOnce() -> (u64, u64)) -> KeyVersion {
+        let (removals, last_removal) = if set.siblings().is_empty() { removals() } else { (0, 0) };
+        KeyVersion { clock: set.clock().clone(), removals, last_removal }
+    }
+
+    /// Whether the key was not written since it had the version `earlier`. For a version that [`Store::update_all`] has given,
+    /// this is more exact than `==`: it ignores some ten thousand removals of other keys.
+    pub fn is_unwritten_since(&self, earlier: &KeyVersion) -> bool {
+        self.clock == earlier.clock
+            && self.last_removal <= earlier.removals
+            && earlier.removals <= self.removals
     }
 }
 
@@ -140,10 +151,10 @@ impl Store {
         let storage_key = layout::storage_key_of(token, key);
         // Read the removal counter before the record. If the record is removed during this call, the returned version then
         // differs from the key's next version.
-        let removals = self.records.stripes.lock(Stripes::index_of(token)).removals;
+        let removals = self.records.stripes.lock(Stripes::index_of(token)).removals.count;
         let set = self.records.read_at(&replicated, &storage_key, true)?;
         let value = replicated.newest_value(&storage_key, &set, wall_millis, &ReadOptions::new())?;
-        Ok(Seen { value, version: KeyVersion::of(&set, removals) })
+        Ok(Seen { value, version: KeyVersion::of(&set, || (removals, removals)) })
     }
 
     /// Lists keys that have a value, in the order of their storage keys, from `from` on. Returns up to `limit` keys and
@@ -267,7 +278,8 @@ impl Store {
             let (replaced, set) = replicated.read_previous(&storage_key)?;
             let value = replicated.newest_value(&storage_key, &set, wall_millis, &ReadOptions::new())?;
             let stripe = held.binary_search_by_key(&Stripes::index_of(token), |(index, _)| *index);
-            let removals = stripe.map_or(0, |at| held[at].1.removals);
+            let removals = stripe.map(|at| &held[at].1.removals);
+            let removals = || removals.map_or((0, 0), |removals| (removals.count, removals.last_of(token)));
             seen.push(Seen { value, version: KeyVersion::of(&set, removals) });
             before.push((replaced, set));
         }

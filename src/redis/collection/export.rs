@@ -3,6 +3,7 @@
 use super::header::{Collection, score_of};
 use super::home::{Home, Layout, PAGE_MISSING, PageCache, malformed};
 use super::stream;
+use super::tree::Words;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource};
 use crate::reply::show_score;
@@ -12,9 +13,6 @@ use std::sync::Arc;
 /// A command ends once it has this many elements, or this many bytes.
 const ELEMENTS: usize = 512;
 const BYTES: usize = 256 << 10;
-
-/// Gets some byte strings: the words of a command, or the key and the value of a page.
-pub type Words<'w> = &'w mut dyn FnMut(&[&[u8]]) -> Result<(), ErrorReply>;
 
 /// Reads collections from outside a server, in little memory.
 pub struct Export {

@@ -141,6 +141,8 @@ impl Hasher for IdHasher {
 impl PageCache {
     pub(crate) fn new(bytes: usize) -> PageCache {
         let salt = RandomState::new().hash_one(std::process::id());
+        #[cfg(feature = "testing")]
+        let salt = crate::value::SIMULATED.get().map_or(salt, |simulated| simulated.salt);
         PageCache { shards: Default::default(), limit: bytes / SHARDS / 2, salt, counter: AtomicU64::new(0) }
     }
 

@@ -24,7 +24,8 @@ mod tests;
 mod tree;
 
 pub(crate) use crate::value::Kind;
-pub use export::{Export, Words};
+pub use export::Export;
 pub(crate) use header::{Collection, score_bytes, score_of};
 pub(crate) use home::{Home, Layout, PAGE_MISSING, PageCache};
 pub(crate) use tree::Tree;
+pub use tree::Words;

@@ -37,6 +37,9 @@ pub(crate) type Pair = (Vec<u8>, Vec<u8>);
 /// Gets the key and the value of an entry, and returns whether to go on.
 pub(crate) type VisitPair<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<bool, ErrorReply>;
 
+/// Gets some byte strings: the words of a command, or the key and the value of a page.
+pub type Words<'w> = &'w mut dyn FnMut(&[&[u8]]) -> Result<(), ErrorReply>;
+
 /// A sequence of entries. Use it by position only, or keep it sorted by key. After an error, it must be dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Tree {

@@ -96,8 +96,10 @@ impl Field {
         match action {
             Action::Get => Some((old, old)),
             Action::Set(number, overflow) => {
-                // As in Redis, a negative number is too large for an unsigned field.
-                let number = if self.is_signed { number.into() } else { (number as u64).into() };
+                // As in Redis, a negative number is too large for an unsigned field, and one near -2⁶³ for a narrow signed one.
+                let is_near_least = self.width < 64 && i128::from(number) + self.least() < i64::MIN.into();
+                let number =
+                    if self.is_signed && !is_near_least { number.into() } else { (number as u64).into() };
                 Some((old, self.fit(number, overflow)?))
             }
             Action::Add(step, overflow) => {
@@ -171,17 +173,14 @@ fn run(steps: &[(Field, Action)], text: &mut [u8], reply: &mut Reply<'_>) -> boo
 fn bitfield(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let (key, steps) = (args.get(1), parse(args.from(2))?);
     let Some(len) = needed_len(&steps) else { return read(context, key, steps) };
-    let (options, mut is_unchanged) = (&context.redis.options, false);
-    let edited = context.edit_string(key, |text, reply| {
+    let options = &context.redis.options;
+    let has_changed = context.edit_string(key, |text, reply| {
         options.check_pair(key, len)?;
         let has_grown = len > text.len();
         text.resize(len.max(text.len()), 0);
-        is_unchanged = !run(&steps, text, reply) && !has_grown;
-        // Only an error keeps the key from being written. Nobody sees this one.
-        if is_unchanged { Err(ErrorReply::SYNTAX) } else { Ok(()) }
-    });
-    if !is_unchanged {
-        edited?;
+        Ok(run(&steps, text, reply) || has_grown)
+    })?;
+    if has_changed {
         context.notify(b'$', "setbit", key);
     }
     Ok(Completion::Done)

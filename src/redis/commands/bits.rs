@@ -40,7 +40,8 @@ fn setbit(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     patch_string(context, args.get(1), |text, reply| {
         let byte = text.get(at).copied().unwrap_or(0);
         reply.flag(byte & bit != 0);
-        (at, [if on { byte | bit } else { byte & !bit }])
+        let new = if on { byte | bit } else { byte & !bit };
+        (text.get(at) != Some(&new)).then_some((at, [new]))
     })
 }
 

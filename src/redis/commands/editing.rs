@@ -44,26 +44,32 @@ pub(super) fn read_string(
 }
 
 /// Overwrites a part of a string atomically. `decide` gets the string, which is empty if the key does not exist. It writes the
-/// reply, and returns an offset and the bytes to write there.
+/// reply, and returns an offset and the bytes to write there. It may return `None` if the key exists.
 pub(super) fn patch_string<B: AsRef<[u8]>>(
     context: &mut CommandContext<'_>,
     key: &[u8],
-    decide: impl Fn(&[u8], &mut Reply<'_>) -> (usize, B),
+    decide: impl Fn(&[u8], &mut Reply<'_>) -> Option<(usize, B)>,
 ) -> CommandResult {
     let options = &context.redis.options;
     let edit = |text: &mut Vec<u8>, reply: &mut Reply<'_>| {
-        let (at, bytes) = decide(text, reply);
+        let Some((at, bytes)) = decide(text, reply) else { return Ok(false) };
         options.check_pair(key, text.len().max(at.saturating_add(bytes.as_ref().len())))?;
-        patch(text, at, bytes.as_ref())
+        patch(text, at, bytes.as_ref()).map(|()| true)
     };
     let Some(workspace) = &mut context.workspace else {
         return context.modify(key, &|stored, reply| {
             let mut text = string(stored)?.unwrap_or_default().to_vec();
-            edit(&mut text, reply).map(|()| Change::Put(Cow::Owned(text), Expiry::Keep))
+            Ok(if edit(&mut text, reply)? {
+                Change::Put(Cow::Owned(text), Expiry::Keep)
+            } else {
+                Change::None
+            })
         });
     };
     let is_new = workspace.peek(key).is_none();
-    workspace.edit_text(key, |text| edit(text, &mut context.reply))?;
+    if !workspace.edit_text(key, |text| edit(text, &mut context.reply))? {
+        return Ok(Completion::Done);
+    }
     context.notify_string(key, is_new, None);
     Ok(Completion::Done)
 }

@@ -220,7 +220,7 @@ pub(super) fn append(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
     let more = args.get(2);
     patch_string(context, args.get(1), |text, reply| {
         reply.size(text.len() + more.len());
-        (text.len(), more)
+        Some((text.len(), more))
     })
 }
 
@@ -260,7 +260,7 @@ pub(super) fn setrange(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
     context.redis.options.check_pair(args.get(1), len)?;
     patch_string(context, args.get(1), |text, reply| {
         reply.size(text.len().max(len));
-        (offset, patch)
+        Some((offset, patch))
     })
 }
 

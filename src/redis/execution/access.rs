@@ -122,17 +122,20 @@ impl<'a> CommandContext<'a> {
         self.holding(key).map(|workspace| workspace.apply(key, change)).map(|()| existed)
     }
 
-    /// Lets `edit` change the string in a key, which is empty if the key does not exist. Keeps the expiry.
+    /// Lets `edit` change the string in a key, which is empty if the key does not exist. Keeps the expiry. Both return
+    /// whether the string has changed.
     pub(crate) fn edit_string(
         &mut self,
         key: &[u8],
-        edit: impl FnOnce(&mut Vec<u8>, &mut Reply<'_>) -> Result<(), ErrorReply>,
-    ) -> Result<(), ErrorReply> {
+        edit: impl FnOnce(&mut Vec<u8>, &mut Reply<'_>) -> Result<bool, ErrorReply>,
+    ) -> Result<bool, ErrorReply> {
         let (existed, reply) = (self.kind_of(key)?.is_some(), &mut self.reply);
         let workspace = self.workspace.as_deref_mut().ok_or(ErrorReply::PANICKED)?;
-        workspace.edit_text(key, |text| edit(text, reply).and_then(|()| refuse_collection(text)))?;
-        (!existed).then(|| self.notify(b'n', "new", key));
-        Ok(())
+        let has_changed = workspace.edit_text(key, |text| {
+            edit(text, reply).and_then(|has_changed| refuse_collection(text).map(|()| has_changed))
+        })?;
+        (has_changed && !existed).then(|| self.notify(b'n', "new", key));
+        Ok(has_changed)
     }
 
     /// Stores the value and the expiry of a key under another one. Returns `None` if there is no source, and otherwise whether the

@@ -15,7 +15,7 @@ use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace, PAGE_LEASE, PageKey, Reach, Remote, read, wait_for};
 use crate::value::{Kind, StoredValue, now_ms};
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// So many pages are judged together. Each time, all inner pages of their collections are read.
@@ -52,7 +52,7 @@ impl Collector {
         let is_local = matches!(place.keyspace.reach(), Reach::Local(_));
         let settled =
             if is_local { u64::MAX } else { (now_ms() / 1000).saturating_sub(2 * PAGE_LEASE.as_secs()) };
-        let mut owners: HashMap<&[u8], Vec<(u64, u128)>> = HashMap::new();
+        let mut owners: BTreeMap<&[u8], Vec<(u64, u128)>> = BTreeMap::new();
         for PageKey { owner, tree, page } in self.listed.iter().filter_map(|key| PageKey::decode(key)) {
             if (tree >> 32).max((page >> 96) as u64) <= settled {
                 owners.entry(owner).or_default().push((tree, page));

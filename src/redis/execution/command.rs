@@ -174,6 +174,7 @@ impl Command {
             .filter(move |_| step > 0)
             .map(|index| index as usize)
             .chain(more)
+            .filter(move |index| *index < args.len())
             .map(move |index| args.get(index))
     }
 

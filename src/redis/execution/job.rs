@@ -227,6 +227,10 @@ impl Job {
             reply
         };
         let effects = std::mem::take(&mut run.session.effects);
+        if matches!(reply, Err(Stopped::Failed(_))) && !self.is_transaction && !self.has_scripts() {
+            // Redis counts a key of the wrong type as a hit.
+            run.session.effects.lookups = effects.lookups;
+        }
         Ok(Ran { workspace: run.workspace, outcome: Outcome { reply: reply?, effects, commit: None } })
     }
 

@@ -23,7 +23,7 @@ pub struct Lookups {
 /// What a command does besides changing keys. It may run several times, and only the last time counts.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
-    lookups: Lookups,
+    pub(super) lookups: Lookups,
     /// The calls and the errors of each command in a transaction or script, by its index in the table.
     pub(super) calls: BTreeMap<usize, (u64, u64)>,
     /// The wait queues of the keys that have got elements.

@@ -316,14 +316,16 @@ impl Workspace {
         self.change(key, |state| *state = KeyState { read: state.read.take(), ..copy });
     }
 
-    /// Calls `edit` with the string in a key, which is empty if the key does not exist. `edit` writes unless it fails.
+    /// Calls `edit` with the string in a key, which is empty if the key does not exist. It returns whether it has written.
     pub(crate) fn edit_text(
         &mut self,
         key: &[u8],
-        edit: impl FnOnce(&mut Vec<u8>) -> Result<(), ErrorReply>,
-    ) -> Result<(), ErrorReply> {
+        edit: impl FnOnce(&mut Vec<u8>) -> Result<bool, ErrorReply>,
+    ) -> Result<bool, ErrorReply> {
         self.change(key, |state| {
-            edit(state.text().ok_or(ErrorReply::WRONG_TYPE)?).map(|()| state.mark_edited())
+            let has_written = edit(state.text().ok_or(ErrorReply::WRONG_TYPE)?)?;
+            has_written.then(|| state.mark_edited());
+            Ok(has_written)
         })
     }
 

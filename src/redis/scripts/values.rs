@@ -9,7 +9,8 @@
 //! | error | table with `err` | error |
 //! | null | false; nil after `redis.setresp(3)` | null |
 //! | map, set, verbatim string | table with `map`, `set` or `verbatim_string` | the same |
-//! | | table with `double` or `big_number` | double, big number |
+//! | double | table with `double` | double |
+//! | | table with `big_number` | big number |
 //! | | true | 1; after `redis.setresp(3)`, true and false are booleans |
 
 use super::limits::Running;
@@ -36,6 +37,10 @@ pub(super) fn from_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
     };
     match kind {
         b':' => Ok(Value::Number(number() as f64)),
+        b',' => {
+            let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
+            single("double", Value::Number(number.unwrap_or(f64::NAN)))
+        }
         b'+' => single("ok", Value::String(lua.create_string(text)?)),
         b'-' => single("err", Value::String(lua.create_string(text)?)),
         b'$' | b'=' => {

@@ -3,8 +3,28 @@
 use esker::Slice;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// What a simulation supplies, so that it can be repeated.
+#[cfg(feature = "testing")]
+#[derive(Clone, Copy, Debug)]
+pub struct Simulated {
+    /// The result of [`now_ms`].
+    pub now_ms: u64,
+    /// The random bits of a new [`Redis`](crate::Redis).
+    pub salt: u64,
+}
+
+#[cfg(feature = "testing")]
+thread_local! {
+    /// Set on the threads of a simulation.
+    pub static SIMULATED: std::cell::Cell<Option<Simulated>> = const { std::cell::Cell::new(None) };
+}
+
 /// The current time in the unit of expiries: milliseconds since 1970 by the system's clock.
 pub fn now_ms() -> u64 {
+    #[cfg(feature = "testing")]
+    if let Some(simulated) = SIMULATED.get() {
+        return simulated.now_ms;
+    }
     millis_of(SystemTime::now())
 }
 

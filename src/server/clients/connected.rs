@@ -1,5 +1,7 @@
 //! [`Clients`]: the connected clients, for `CLIENT LIST`, and a way to disconnect each.
 
+use super::mailbox::Mailbox;
+use crate::access::User;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
@@ -25,6 +27,9 @@ pub(crate) struct Client {
     pub(crate) protocol: AtomicU8,
     /// Bytes of requests and replies that the connection buffers while it waits for the client.
     pub(crate) held: AtomicU64,
+    pub(super) mailbox: Mutex<Mailbox>,
+    /// Bytes in the mailbox. They change only under its lock.
+    pub(super) mail_bytes: AtomicU64,
     killed: AtomicBool,
     /// The reason, if the server disconnected the client on its own initiative. `CLIENT KILL` sets none.
     why: OnceLock<String>,
@@ -35,12 +40,36 @@ pub(crate) struct Client {
 #[derive(Debug, Default, Clone)]
 pub(crate) struct ClientInfo {
     pub(crate) name: String,
-    pub(crate) user: String,
+    pub(crate) user: Option<Arc<User>>,
     pub(crate) library: String,
     pub(crate) library_version: String,
 }
 
+impl ClientInfo {
+    pub(crate) fn user_name(&self) -> &str {
+        self.user.as_ref().map_or("", |user| &user.name)
+    }
+}
+
 impl Client {
+    pub(crate) fn speaks_resp3(&self) -> bool {
+        self.protocol.load(Ordering::Relaxed) == 3
+    }
+
+    /// Bytes of the messages that wait in the mailbox.
+    pub(crate) fn mail_bytes(&self) -> u64 {
+        self.mail_bytes.load(Ordering::Acquire)
+    }
+
+    pub(super) fn mailbox(&self) -> MutexGuard<'_, Mailbox> {
+        self.mailbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// All memory of this client that counts against the limit for all clients.
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.held.load(Ordering::Relaxed) + self.mail_bytes()
+    }
+
     /// Disconnects the client once its running command has finished.
     pub(crate) fn kill(&self) {
         self.killed.store(true, Ordering::Release);
@@ -53,7 +82,7 @@ impl Client {
         self.kill();
     }
 
-    /// Whether any memory of this client counts against the limit for all clients.
+    /// Whether the connection has recorded that it holds memory.
     pub(crate) fn holds_memory(&self) -> bool {
         self.held.load(Ordering::Relaxed) != 0
     }
@@ -68,14 +97,14 @@ impl Client {
         self.killed.load(Ordering::Acquire)
     }
 
-    /// Waits until the client is killed or the server stops.
+    /// Waits until the client is killed, gets mail, or the server stops. Another wait may have consumed the notification, so
+    /// check for these first.
     pub(crate) async fn notified(&self) {
         self.wake.notified().await;
     }
 
-    /// Repeats a notification, so that the next call of `notified` gets it. A caller uses this if it consumed a notification that
-    /// it cannot act on.
-    pub(crate) fn renotify(&self) {
+    /// Ends the current or the next call of `notified`.
+    pub(crate) fn notify(&self) {
         self.wake.notify_one();
     }
 
@@ -113,6 +142,8 @@ impl Clients {
             commands: AtomicU64::new(0),
             protocol: AtomicU8::new(2),
             held: AtomicU64::new(0),
+            mailbox: Mutex::default(),
+            mail_bytes: AtomicU64::new(0),
             killed: AtomicBool::new(false),
             why: OnceLock::new(),
             wake: Notify::new(),
@@ -129,6 +160,10 @@ impl Clients {
         }
     }
 
+    pub(crate) fn get(&self, id: u64) -> Option<Arc<Client>> {
+        self.connected().get(&id).cloned()
+    }
+
     /// Returns the number of connected clients.
     pub(crate) fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
@@ -141,7 +176,7 @@ impl Clients {
 
     /// The client that holds the most memory.
     pub(crate) fn largest(&self) -> Option<Arc<Client>> {
-        let held = |client: &Arc<Client>| client.held.load(Ordering::Relaxed);
+        let held = |client: &Arc<Client>| client.total_bytes();
         let connected = self.connected();
         connected.values().filter(|client| held(client) > 0).max_by_key(|client| held(client)).cloned()
     }

@@ -4,6 +4,7 @@
 //! much it holds while it waits for its client: a part of a request, or replies that the client has not read. While the total is
 //! over the limit, no connection starts new requests. If the total stays over the limit, the client that holds the most is
 //! disconnected, as in Redis. Requests that are answered without a wait are not counted, except for long replies.
+//! Messages in mailboxes always count.
 
 use super::connected::{Client, Clients};
 use crate::rpc::Memory;
@@ -69,6 +70,59 @@ impl ClientMemory {
         }
     }
 
+    /// Adds a message to a client's mailbox. Messages from other nodes do not wait for room, so if there is none and the client
+    /// that holds the most has mail, it is cut off at once.
+    pub(crate) fn add_mail(&self, clients: &Clients, client: &Client, message: &[u8]) {
+        let mut mailbox = client.mailbox();
+        if mailbox.is_closed {
+            return;
+        }
+        mailbox.push(message);
+        self.add(message.len() as u64);
+        let was_empty = client.mail_bytes.fetch_add(message.len() as u64, Ordering::Release) == 0;
+        drop(mailbox);
+        if was_empty {
+            client.notify();
+        }
+        if self.is_full()
+            && let Some(largest) = clients.largest().filter(|largest| largest.mail_bytes() > 0)
+        {
+            self.cut_off(&largest, self.why_largest(&largest));
+        }
+    }
+
+    /// Takes the oldest messages out of a client's mailbox.
+    pub(crate) fn take_mail(&self, client: &Client) -> Option<Vec<u8>> {
+        let mut mailbox = client.mailbox();
+        let messages = mailbox.pop()?;
+        client.mail_bytes.fetch_sub(messages.len() as u64, Ordering::Release);
+        self.subtract(messages.len() as u64);
+        Some(messages)
+    }
+
+    /// Empties a client's mailbox. With `closes`, it stays empty.
+    pub(crate) fn drop_mail(&self, client: &Client, closes: bool) {
+        let mut mailbox = client.mailbox();
+        mailbox.clear();
+        mailbox.is_closed |= closes;
+        self.subtract(client.mail_bytes.swap(0, Ordering::Release));
+    }
+
+    /// Disconnects a client, and frees its mail at once.
+    pub(crate) fn cut_off(&self, client: &Client, why: String) {
+        client.disconnect(why);
+        self.drop_mail(client, true);
+    }
+
+    fn why_largest(&self, client: &Client) -> String {
+        format!(
+            "it held {} bytes of requests and replies, more than any other client, and all clients together use the {} that \
+             client-memory allows",
+            client.total_bytes(),
+            self.limit
+        )
+    }
+
     fn add(&self, bytes: u64) {
         self.held.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -102,12 +156,7 @@ impl ClientMemory {
                 // A client that is already killed will free its memory soon.
                 && !client.is_killed()
             {
-                client.disconnect(format!(
-                    "it held {} bytes of requests and replies, more than any other client, and all clients together use the {} \
-                      that client-memory allows",
-                    client.held.load(Ordering::Relaxed),
-                    self.limit
-                ));
+                self.cut_off(&client, self.why_largest(&client));
             }
         }
     }

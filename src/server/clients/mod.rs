@@ -1,6 +1,7 @@
-//! The connected clients, and the memory that they hold together.
+//! The connected clients, their mailboxes, and the memory that they hold together.
 
 mod connected;
+mod mailbox;
 mod memory;
 
 pub(crate) use connected::{Client, Clients};

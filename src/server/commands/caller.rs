@@ -2,6 +2,7 @@
 
 use crate::access::User;
 use crate::clients::Client;
+use crate::events::Mode;
 use crate::keyspaces::{Choice, Kind, Levels, NodeRequests};
 use crate::node::View;
 use crate::server::Server;
@@ -25,6 +26,15 @@ pub(crate) enum Replies {
     Skip,
 }
 
+/// For how long `CLIENT CACHING` holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Caching {
+    Unset,
+    NextCommand,
+    /// The next command was `MULTI`.
+    Transaction,
+}
+
 /// The server's side of a connection.
 pub(crate) struct Caller {
     pub(crate) server: Arc<Server>,
@@ -39,6 +49,14 @@ pub(crate) struct Caller {
     pub(super) acks: Arc<AtomicU32>,
     /// The requests of the pipeline, which lends them while it runs commands.
     pub(crate) node_requests: Option<Box<NodeRequests>>,
+    /// The memory of the client's subscriptions. It is 0 only if there are none.
+    pub(crate) subscription_bytes: usize,
+    pub(super) tracking: Option<Mode>,
+    pub(super) caching: Caching,
+    /// The pending command uses no keys, and its connection must send the mail now. The connection resets this.
+    pub(crate) waits_for_events: bool,
+    /// `CLIENT TRACKING ON` has waited for the other nodes, and runs again.
+    pub(super) has_asked_for_changes: bool,
     /// The keyspace of the last command. A replicated one need not be chosen again until `views` has changed.
     chosen: Option<Choice>,
     views: watch::Receiver<Arc<View>>,
@@ -54,6 +72,11 @@ impl Caller {
             levels: Levels { read: server.config.level, write: server.config.level },
             acks: Arc::default(),
             node_requests: None,
+            subscription_bytes: 0,
+            tracking: None,
+            caching: Caching::Unset,
+            waits_for_events: false,
+            has_asked_for_changes: false,
             chosen: None,
             views: server.node.views(),
             server,
@@ -69,8 +92,42 @@ impl Caller {
 
     /// Sets the user, or removes it.
     pub(super) fn become_user(&mut self, user: Option<Arc<User>>) {
-        self.client.info().user = user.as_ref().map(|user| user.name.clone()).unwrap_or_default();
+        self.client.info().user.clone_from(&user);
         self.user = user;
+    }
+
+    /// Whether the client is a subscriber in RESP2, where it cannot tell most replies from messages.
+    pub(super) fn only_listens(&self) -> bool {
+        self.subscription_bytes > 0 && !self.client.speaks_resp3()
+    }
+
+    pub(super) fn stop_tracking(&mut self) {
+        if self.tracking.take().is_some() {
+            self.server.events.stop_tracking(self.client.id);
+        }
+        self.caching = Caching::Unset;
+    }
+
+    /// Ends the client's subscriptions and its tracking.
+    pub(crate) fn stop_listening(&mut self) {
+        self.stop_tracking();
+        if std::mem::take(&mut self.subscription_bytes) > 0 {
+            self.server.events.unsubscribe_all(self.client.id);
+        }
+    }
+
+    /// Notes that the command with this index in the table has its reply.
+    #[inline]
+    pub(crate) fn end_command(&mut self, command: usize, has_failed: bool) {
+        if self.caching != Caching::Unset {
+            let name = self.server.redis.table.commands().get(command).map_or("", |command| command.name);
+            self.caching = match (self.caching, name) {
+                (_, "exec" | "discard") => Caching::Unset,
+                (Caching::Transaction, _) | (_, "client") => self.caching,
+                (_, "multi") if !has_failed => Caching::Transaction,
+                _ => Caching::Unset,
+            };
+        }
     }
 
     /// Refreshes `user` if the server's users have changed since the last call.
@@ -120,6 +177,13 @@ impl Caller {
     }
 }
 
+/// The error for a command that a client must not send while it [only listens](Caller::only_listens).
+pub(super) fn not_for_subscribers(name: &str) -> ErrorReply {
+    ErrorReply::new(format!(
+        "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+    ))
+}
+
 impl Host for Caller {
     fn keyspace(&self, database: usize) -> Option<Arc<dyn Keyspace>> {
         self.server.databases.get(database).filter(|database| database.is_selectable())?;
@@ -147,12 +211,21 @@ impl Host for Caller {
                 Err(ErrorReply::fixed("NOAUTH Authentication required."))
             };
         };
+        // `PUBSUB` checks this itself, to name its subcommand.
+        if self.only_listens()
+            && !(command.name.ends_with("subscribe")
+                || matches!(command.name, "ping" | "quit" | "reset" | "pubsub"))
+        {
+            return Err(not_for_subscribers(command.name));
+        }
         if !self.server.config.scripts && command.has(Flag::Scripting) {
             return Err(ErrorReply::fixed(
                 "NOPERM scripts are switched off on this server by the option `scripts`",
             ));
         }
-        if command.access.writes() && user.read_only || !user.scripts && command.has(Flag::Scripting) {
+        if user.read_only && (command.access.writes() || command.name.ends_with("publish"))
+            || !user.scripts && command.has(Flag::Scripting)
+        {
             return Err(ErrorReply::new(format!(
                 "NOPERM User {} has no permissions to run the '{}' command",
                 user.name, command.name
@@ -168,6 +241,14 @@ impl Host for Caller {
             ));
         }
         self.check_keyspace(database)
+    }
+
+    fn will_read(&self, database: usize, key: &[u8]) {
+        if let (Some(Mode::Reads), _) | (Some(Mode::OptIn), true) | (Some(Mode::OptOut), false) =
+            (self.tracking, self.caching != Caching::Unset)
+        {
+            self.server.events.track(self.client.id, database, key, &|| self.keyspace(database));
+        }
     }
 
     fn check_unrestricted(&self, what: &str) -> Result<(), ErrorReply> {

@@ -2,16 +2,20 @@
 
 use super::caller::{Caller, Replies};
 use super::connection::printable;
+use super::tracking;
 use crate::access::DEFAULT_USER;
 use crate::clients::Client;
+use crate::events::Mode;
+use crate::server::Server;
 use esker_redis::{
-    Args, CommandContext, CommandResult, Completion, ErrorReply, Host as _, Session, Table, is, parse_integer,
+    Args, CommandContext, CommandResult, Completion, ErrorReply, Host as _, Session, is, parse_integer,
 };
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 pub(super) const SUBCOMMANDS: &[(&str, i64)] = &[
+    ("CACHING", 3),
     ("GETNAME", 2),
     ("GETREDIR", 2),
     ("ID", 2),
@@ -23,18 +27,19 @@ pub(super) const SUBCOMMANDS: &[(&str, i64)] = &[
     ("REPLY", 3),
     ("SETINFO", 4),
     ("SETNAME", 3),
+    ("TRACKING", -3),
     ("TRACKINGINFO", 2),
     ("UNPAUSE", 2),
 ];
 
-/// Whether this is `CLIENT REPLY`, which cannot be part of a transaction.
-pub(super) fn changes_replies(args: Args<'_>, _session: &Session) -> bool {
-    is(args.get(1), "REPLY")
+/// Whether this is `CLIENT REPLY` or `CLIENT TRACKING`, which cannot be part of a transaction.
+pub(super) fn changes_connection(args: Args<'_>, _session: &Session) -> bool {
+    is(args.get(1), "REPLY") || is(args.get(1), "TRACKING")
 }
 
 pub(super) fn client(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     let Some(word) = context.subcommand(args)? else { return Ok(Completion::Done) };
-    let (caller, table, argument) = (Caller::of(context.host), &context.redis.table, args.get(2));
+    let (caller, argument) = (Caller::of(context.host), args.get(2));
     match word {
         "ID" => context.reply.integer(caller.client.id as i64),
         "GETNAME" => {
@@ -50,13 +55,15 @@ pub(super) fn client(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
             context.reply.ok();
         }
         "INFO" => {
-            let line = line(table, &caller.client);
+            let line = line(&caller.server, &caller.client);
             context.reply.verbatim(&line);
         }
         "LIST" => {
             caller.check_unrestricted("client|list")?;
-            let chosen = chosen(&caller.server.clients.all(), args.from(2))?;
-            context.reply.verbatim(&chosen.iter().map(|client| line(table, client)).collect::<String>());
+            let chosen = chosen(&caller.server, args.from(2))?;
+            context
+                .reply
+                .verbatim(&chosen.iter().map(|client| line(&caller.server, client)).collect::<String>());
         }
         "REPLY" => {
             caller.replies = match argument {
@@ -72,17 +79,10 @@ pub(super) fn client(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
             caller.check_unrestricted("client|kill")?;
             kill(context, args.from(2))?;
         }
-        "GETREDIR" => context.reply.integer(-1),
-        "TRACKINGINFO" => {
-            context.reply.map(3);
-            context.reply.bulk(b"flags");
-            context.reply.set(1);
-            context.reply.bulk(b"off");
-            context.reply.bulk(b"redirect");
-            context.reply.integer(-1);
-            context.reply.bulk(b"prefixes");
-            context.reply.array(0);
-        }
+        "GETREDIR" => context.reply.integer(tracking::redirect(caller)),
+        "TRACKING" => return tracking::tracking(context, args),
+        "TRACKINGINFO" => tracking::info(caller, &mut context.reply),
+        "CACHING" => tracking::caching(caller, argument).map(|()| context.reply.ok())?,
         "UNPAUSE" => context.reply.ok(),
         // NO-EVICT and NO-TOUCH are accepted, but have no effect.
         _ if is(argument, "ON") || is(argument, "OFF") => context.reply.ok(),
@@ -105,20 +105,26 @@ fn set_info(client: &Client, what: &[u8], text: &[u8]) -> Result<(), ErrorReply>
     Ok(())
 }
 
-/// Whether a client type is `normal`. The other types of Redis do not exist here.
-fn is_normal(kind: &[u8]) -> Result<bool, ErrorReply> {
+/// Whether a client has a type. Only `normal` and `pubsub` exist here.
+fn has_type(server: &Server, client: &Client, kind: &[u8]) -> Result<bool, ErrorReply> {
+    let is_subscriber = server.events.state().channels.bytes_of(client.id) > 0;
     match kind {
-        w if is(w, "NORMAL") => Ok(true),
-        w if ["MASTER", "REPLICA", "SLAVE", "PUBSUB"].iter().any(|kind| is(w, kind)) => Ok(false),
+        w if is(w, "NORMAL") => Ok(!is_subscriber),
+        w if is(w, "PUBSUB") => Ok(is_subscriber),
+        w if ["MASTER", "REPLICA", "SLAVE"].iter().any(|kind| is(w, kind)) => Ok(false),
         w => Err(ErrorReply::new(format!("ERR Unknown client type '{}'", String::from_utf8_lossy(w)))),
     }
 }
 
 /// The clients that `CLIENT LIST` shows: all, those of a type, or those with certain ids.
-fn chosen(all: &[Arc<Client>], filter: Args<'_>) -> Result<Vec<Arc<Client>>, ErrorReply> {
+fn chosen(server: &Server, filter: Args<'_>) -> Result<Vec<Arc<Client>>, ErrorReply> {
+    let all = server.clients.all();
     match (filter.get(0), filter.len()) {
-        (_, 0) => Ok(all.to_vec()),
-        (w, 2) if is(w, "TYPE") => Ok(if is_normal(filter.get(1))? { all.to_vec() } else { Vec::new() }),
+        (_, 0) => Ok(all),
+        (w, 2) if is(w, "TYPE") => {
+            let keep = |client: Arc<Client>| Ok(has_type(server, &client, filter.get(1))?.then_some(client));
+            all.into_iter().map(keep).filter_map(Result::transpose).collect()
+        }
         (w, 2..) if is(w, "ID") => {
             let id = |text| parse_integer(text).ok_or(ErrorReply::fixed("ERR Invalid client ID"));
             let ids = filter.from(1).iter().map(id).collect::<Result<Vec<_>, _>>()?;
@@ -145,7 +151,7 @@ fn kill(context: &mut CommandContext<'_>, filters: Args<'_>) -> Result<(), Error
     }
     let mut killed = 0;
     let pairs = filters.iter().step_by(2).zip(filters.from(1).iter().step_by(2));
-    let (mut skip_own, mut nobody) = (true, false);
+    let mut skip_own = true;
     for (word, value) in pairs.clone() {
         match word {
             w if is(w, "ID") && parse_integer(value).is_some_and(|id| id > 0) => {}
@@ -159,7 +165,7 @@ fn kill(context: &mut CommandContext<'_>, filters: Args<'_>) -> Result<(), Error
             }
             w if is(w, "SKIPME") && is(value, "YES") => {}
             w if is(w, "SKIPME") && is(value, "NO") => skip_own = false,
-            w if is(w, "TYPE") => nobody |= !is_normal(value)?,
+            w if is(w, "TYPE") => _ = has_type(&caller.server, &caller.client, value)?,
             _ => return Err(ErrorReply::SYNTAX),
         }
     }
@@ -171,10 +177,11 @@ fn kill(context: &mut CommandContext<'_>, filters: Args<'_>) -> Result<(), Error
             w if is(w, "ID") => parse_integer(value) == Some(client.id as i64),
             w if is(w, "ADDR") => client.address.to_string().as_bytes() == value,
             w if is(w, "LADDR") => client.local.to_string().as_bytes() == value,
-            w if is(w, "USER") => client.info().user.as_bytes() == value,
+            w if is(w, "USER") => client.info().user_name().as_bytes() == value,
+            w if is(w, "TYPE") => has_type(&caller.server, client, value) == Ok(true),
             _ => true,
         });
-        if fits && !nobody && !(skip_own && client.id == own) {
+        if fits && !(skip_own && client.id == own) {
             client.kill();
             killed += 1;
         }
@@ -184,17 +191,27 @@ fn kill(context: &mut CommandContext<'_>, filters: Args<'_>) -> Result<(), Error
 }
 
 /// Formats `client` as a line of `CLIENT LIST`.
-fn line(table: &Table, client: &Client) -> String {
+fn line(server: &Server, client: &Client) -> String {
+    let events = server.events.state();
+    let (counts, tracker) = (events.channels.counts_of(client.id), events.tracking.tracker(client.id));
+    let flags = [
+        ('P', counts != [0; 3]),
+        ('t', tracker.is_some()),
+        ('R', tracker.is_some_and(|tracker| tracker.is_broken)),
+        ('B', tracker.is_some_and(|tracker| tracker.mode == Mode::Broadcast)),
+    ];
+    let flags: String = flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).collect();
+    let (flags, [sub, psub, ssub]) = (if flags.is_empty() { "N" } else { &flags }, counts);
     let info = client.info().clone();
     let index = client.last_command.load(Ordering::Relaxed);
-    let command = table.commands().get(index).map_or("NULL", |command| command.name);
+    let command = server.redis.table.commands().get(index).map_or("NULL", |command| command.name);
     let age = client.since.elapsed();
     let idle = (age.as_millis() as u64).saturating_sub(client.last_active.load(Ordering::Relaxed)) / 1000;
     let mut line = String::new();
     let _ = writeln!(
         line,
-        "id={} addr={} laddr={} fd=-1 name={} age={} idle={idle} flags=N db={} sub=0 psub=0 ssub=0 multi=-1 watch=0 \
-         tot-cmds={} events=r cmd={command} user={} redir=-1 resp={} lib-name={} lib-ver={}",
+        "id={} addr={} laddr={} fd=-1 name={} age={} idle={idle} flags={flags} db={} sub={sub} psub={psub} ssub={ssub} \
+         multi=-1 watch=0 tot-cmds={} events=r cmd={command} user={} redir={} resp={} lib-name={} lib-ver={}",
         client.id,
         client.address,
         client.local,
@@ -202,7 +219,8 @@ fn line(table: &Table, client: &Client) -> String {
         age.as_secs(),
         client.database.load(Ordering::Relaxed),
         client.commands.load(Ordering::Relaxed),
-        info.user,
+        info.user_name(),
+        tracking::redirect_of(tracker),
         client.protocol.load(Ordering::Relaxed),
         info.library,
         info.library_version,

@@ -16,6 +16,10 @@ pub(super) fn quit(context: &mut CommandContext<'_>, _args: Args<'_>) -> Command
 pub(super) fn reset(context: &mut CommandContext<'_>, _args: Args<'_>) -> CommandResult {
     context.writes.flush();
     context.session.discard();
+    context.session.is_tracking = false;
+    let caller = Caller::of(context.host);
+    caller.stop_listening();
+    caller.server.client_memory.drop_mail(&caller.client, false);
     speak_resp3(context, false);
     use_database(context, 0);
     let caller = Caller::of(context.host);
@@ -30,7 +34,12 @@ pub(super) fn reset(context: &mut CommandContext<'_>, _args: Args<'_>) -> Comman
 fn speak_resp3(context: &mut CommandContext<'_>, yes: bool) {
     context.session.resp3 = yes;
     context.reply.speak_resp3(yes);
-    Caller::of(context.host).client.protocol.store(if yes { 3 } else { 2 }, Ordering::Relaxed);
+    let Caller { server, client, .. } = Caller::of(context.host);
+    // Messages are encoded under this lock. Those in RESP3 would not be understood in RESP2.
+    let _events = (client.speaks_resp3() && !yes).then(|| server.events.state());
+    if client.protocol.swap(if yes { 3 } else { 2 }, Ordering::Relaxed) == 3 && !yes {
+        server.client_memory.drop_mail(client, false);
+    }
 }
 
 fn use_database(context: &mut CommandContext<'_>, number: usize) {

@@ -6,8 +6,10 @@ mod causal;
 mod client;
 mod cluster;
 mod connection;
+mod pubsub;
 mod server;
 mod table;
+mod tracking;
 
 pub(crate) use caller::{Caller, Replies};
 pub(crate) use table::COMMANDS;

@@ -1,12 +1,13 @@
 //! Commands about the whole server: `INFO`, `CONFIG`, `FLUSHALL`, `WAIT` and more.
 
 use super::caller::Caller;
-use crate::config::{OPTIONS, show_policy};
+use crate::config::{Classes, OPTIONS, show_policy};
+use crate::events::Family;
 use crate::server::Server;
 use esker_redis::keyspace::{Glob, KeyCounts};
 use esker_redis::value::now_ms;
 use esker_redis::{
-    Args, CommandContext, CommandResult, Completion, ErrorReply, check_flush, flush, integer, is,
+    Args, CommandContext, CommandResult, Completion, ErrorReply, Session, check_flush, flush, integer, is,
     parse_integer,
 };
 use std::fmt::Write as _;
@@ -75,16 +76,56 @@ pub(super) fn config(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
             Caller::of(context.host).server.reset_counters();
             context.reply.ok();
         }
-        Some("SET") => {
-            return Err(ErrorReply::refusal(
-                "ERR the configuration is fixed while the server runs; change the file, a flag or the environment and restart \
-                 the server",
-            ));
-        }
+        Some("SET") => return config_set(context, args),
         Some(_) => return Err(ErrorReply::fixed("ERR the server never writes its configuration file")),
         None => {}
     }
     Ok(Completion::Done)
+}
+
+/// The only option that `CONFIG SET` can change.
+const NOTIFICATIONS: &str = "notify-keyspace-events";
+
+/// Whether this is a `CONFIG SET` that waits for the other nodes.
+pub(super) fn sets_notifications(args: Args<'_>, _session: &Session) -> bool {
+    let mut names = args.from(2).iter().step_by(2);
+    is(args.get(1), "SET") && names.all(|name| name.eq_ignore_ascii_case(NOTIFICATIONS.as_bytes()))
+}
+
+fn config_set(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
+    if args.len() % 2 == 1 {
+        return Err(ErrorReply::SYNTAX);
+    }
+    if !sets_notifications(args, context.session) {
+        return Err(ErrorReply::refusal(
+            "ERR the configuration is fixed while the server runs; change the file, a flag or the environment and restart the \
+             server",
+        ));
+    }
+    context.host.check_unrestricted("config|set")?;
+    let failed = |why: &str| {
+        ErrorReply::new(format!(
+            "ERR CONFIG SET failed (possibly related to argument '{NOTIFICATIONS}') - {why}"
+        ))
+    };
+    let classes = match args.len() {
+        4 => Classes::parse(args.get(3))
+            .ok_or_else(|| failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."))?,
+        _ => return Err(failed("duplicate parameter")),
+    };
+    // The events of earlier commands belong to the earlier setting.
+    if context.must_wait() || !context.session.events.is_empty() {
+        return Ok(Completion::RunAgain);
+    }
+    let caller = Caller::of(context.host);
+    let events = caller.server.events.clone();
+    events.set_classes(classes);
+    caller.waits_for_events = true;
+    let agreed = async move {
+        events.agreement().await;
+        Ok(())
+    };
+    context.reply_later(Box::pin(agreed), |(), reply| reply.ok())
 }
 
 /// Settings of Redis that tools ask for, with the values that apply here.
@@ -96,6 +137,7 @@ fn redis_settings(server: &Server) -> Vec<(&'static str, String)> {
         ("appendonly", if config.is_cache() { "no" } else { "yes" }.to_owned()),
         ("bind", config.listen_resp.rsplit_once(':').map_or("", |(host, _)| host).to_owned()),
         ("maxclients", config.max_clients.to_string()),
+        (NOTIFICATIONS, server.events.classes().to_string()),
         ("port", server.addresses.get().map_or(0, |at| at.resp.port()).to_string()),
         ("proto-max-bulk-len", config.max_request_bytes.to_string()),
         ("save", String::new()),
@@ -106,7 +148,9 @@ fn redis_settings(server: &Server) -> Vec<(&'static str, String)> {
 fn config_get(context: &mut CommandContext<'_>, patterns: Args<'_>) {
     let server = &Caller::of(context.host).server;
     let globs: Vec<Glob> = patterns.iter().map(|p| Glob::new(&p.to_ascii_lowercase())).collect();
-    let own = OPTIONS.iter().filter(|option| option.name != "databases" && !option.is_secret());
+    let own = OPTIONS
+        .iter()
+        .filter(|option| !["databases", NOTIFICATIONS].contains(&option.name) && !option.is_secret());
     let mut settings: Vec<(&str, String)> =
         own.map(|option| (option.name, (option.show)(&server.config))).collect();
     settings.extend(redis_settings(server));
@@ -203,12 +247,14 @@ fn server_section(server: &Server, text: &mut String) {
 }
 
 fn clients_section(server: &Server, text: &mut String) {
+    let (blocked, events) = (server.redis.blocked_clients(), server.events.state());
     let _ = write!(
         text,
-        "connected_clients:{}\r\nmaxclients:{}\r\nblocked_clients:{}\r\n",
+        "connected_clients:{}\r\nmaxclients:{}\r\nblocked_clients:{blocked}\r\ntracking_clients:{}\r\npubsub_clients:{}\r\n",
         server.clients.count(),
         server.config.max_clients,
-        server.redis.blocked_clients()
+        events.tracking.clients(),
+        events.channels.clients(),
     );
 }
 
@@ -266,6 +312,15 @@ fn stats_section(server: &Server, text: &mut String) {
         server.lookups.hits.get(),
         server.lookups.misses.get(),
         m.auth_failures.get(),
+    );
+    let events = server.events.state();
+    let [channels, patterns, shard] =
+        [Family::Plain, Family::Pattern, Family::Shard].map(|family| events.channels.names(family).len());
+    let _ = write!(
+        text,
+        "pubsub_channels:{channels}\r\npubsub_patterns:{patterns}\r\npubsubshard_channels:{shard}\r\n\
+         tracking_total_items:{}\r\n",
+        events.tracking.copies()
     );
 }
 

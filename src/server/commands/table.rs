@@ -1,6 +1,6 @@
 //! The rows of the server's commands, sorted by name.
 
-use super::{causal, client, cluster, connection, server};
+use super::{causal, client, cluster, connection, pubsub, server};
 use esker_redis::Flag::{Alone, Immediate, Loading, NoAuth, NoScript};
 use esker_redis::keyspace::KeyAccess::{None as NoKeys, Read, Write};
 use esker_redis::{Command, KeySpec};
@@ -14,9 +14,9 @@ pub(crate) static COMMANDS: &[Command] = &[
     Command::new("acl", -2, NoKeys, NONE, "server", "Shows the user of the connection.", server::acl).with(&[NoScript]).subcommands(server::ACL),
     Command::new("asking", 1, NoKeys, NONE, "cluster", "Accepted: each node answers for all keys.", connection::accept),
     Command::new("auth", -2, NoKeys, NONE, "connection", "Authenticates the connection.", connection::auth).with(&[NoAuth, NoScript, Alone]),
-    Command::new("client", -2, NoKeys, NONE, "connection", "Shows and changes client connections.", client::client).with(&[NoScript]).subcommands(client::SUBCOMMANDS).alone_if(client::changes_replies),
+    Command::new("client", -2, NoKeys, NONE, "connection", "Shows and changes client connections.", client::client).with(&[NoScript]).subcommands(client::SUBCOMMANDS).alone_if(client::changes_connection),
     Command::new("cluster", -2, NoKeys, NONE, "cluster", "Describes the cluster.", cluster::cluster).with(&[Alone]),
-    Command::new("config", -2, NoKeys, NONE, "server", "Shows the configuration.", server::config).with(&[NoScript]).subcommands(server::CONFIG),
+    Command::new("config", -2, NoKeys, NONE, "server", "Shows the configuration.", server::config).with(&[NoScript]).subcommands(server::CONFIG).alone_if(server::sets_notifications),
     Command::new("ek.del", -2, Write, FIRST, "replicated", "Deletes a key, and returns the causal context.", causal::del).with(&[Alone]),
     Command::new("ek.get", -2, Read, FIRST, "replicated", "Returns the causal context and all siblings of a key.", causal::get).with(&[Alone]),
     Command::new("ek.level", -1, NoKeys, NONE, "replicated", "Shows or sets the consistency levels of the connection.", causal::set_levels).with(&[Alone]),
@@ -27,6 +27,11 @@ pub(crate) static COMMANDS: &[Command] = &[
     Command::new("lastsave", 1, NoKeys, NONE, "server", "Returns the current time, because every acknowledged write is saved.", server::lastsave),
     Command::new("latency", -2, NoKeys, NONE, "server", "Accepted: no latency events are recorded.", server::latency).with(&[NoScript]).subcommands(server::LATENCY),
     Command::new("module", -2, NoKeys, NONE, "server", "Lists modules. There are none.", server::module).with(&[NoScript]).subcommands(server::MODULE),
+    Command::new("ping", -1, NoKeys, NONE, "connection", "Returns PONG.", pubsub::ping),
+    Command::new("psubscribe", -2, NoKeys, NONE, "pubsub", "Subscribes to the channels that match patterns.", pubsub::subscribe).with(&[NoScript, Alone]),
+    Command::new("publish", 3, NoKeys, NONE, "pubsub", "Sends a message to the subscribers of a channel on all nodes.", pubsub::publish),
+    Command::new("pubsub", -2, NoKeys, NONE, "pubsub", "Shows the subscriptions on this node.", pubsub::pubsub).subcommands(pubsub::SUBCOMMANDS),
+    Command::new("punsubscribe", -1, NoKeys, NONE, "pubsub", "Ends subscriptions to patterns.", pubsub::unsubscribe).with(&[NoScript, Alone]),
     Command::new("quit", -1, NoKeys, NONE, "connection", "Ends the connection.", connection::quit).with(&[NoAuth, NoScript, Immediate]),
     Command::new("readonly", 1, NoKeys, NONE, "cluster", "Accepted: each node answers for all keys.", connection::accept),
     Command::new("readwrite", 1, NoKeys, NONE, "cluster", "Accepted: each node answers for all keys.", connection::accept),
@@ -34,5 +39,10 @@ pub(crate) static COMMANDS: &[Command] = &[
     Command::new("role", 1, NoKeys, NONE, "server", "Returns the role of the node, which is always master.", server::role).with(&[NoScript]),
     Command::new("select", 2, NoKeys, NONE, "connection", "Chooses the database.", connection::select).alone_if(connection::selects_another),
     Command::new("slowlog", -2, NoKeys, NONE, "server", "Accepted: no slow commands are recorded.", server::slowlog).subcommands(server::SLOWLOG),
+    Command::new("spublish", 3, NoKeys, NONE, "pubsub", "Sends a message to the subscribers of a shard channel on all nodes.", pubsub::publish),
+    Command::new("ssubscribe", -2, NoKeys, NONE, "pubsub", "Subscribes to shard channels.", pubsub::subscribe).with(&[NoScript, Alone]),
+    Command::new("subscribe", -2, NoKeys, NONE, "pubsub", "Subscribes to channels.", pubsub::subscribe).with(&[NoScript, Alone]),
+    Command::new("sunsubscribe", -1, NoKeys, NONE, "pubsub", "Ends subscriptions to shard channels.", pubsub::unsubscribe).with(&[NoScript, Alone]),
+    Command::new("unsubscribe", -1, NoKeys, NONE, "pubsub", "Ends subscriptions to channels.", pubsub::unsubscribe).with(&[NoScript, Alone]),
     Command::new("wait", 3, NoKeys, NONE, "generic", "The replicas that have the last write of the connection.", server::wait).with(&[NoScript]),
 ];

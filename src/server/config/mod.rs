@@ -7,6 +7,7 @@
 mod keyspaces;
 mod maxmemory;
 mod memory;
+mod notifications;
 mod options;
 #[cfg(test)]
 mod reference;
@@ -15,6 +16,7 @@ mod suggest;
 mod value;
 
 pub(crate) use maxmemory::show_policy;
+pub(crate) use notifications::Classes;
 pub(crate) use options::OPTIONS;
 pub(crate) use sources::Sources;
 pub(crate) use value::{Siblings, conflicts as parse_conflicts, path, show_conflicts};
@@ -64,6 +66,8 @@ pub(crate) struct Config {
     pub(crate) client_memory: u64,
     pub(crate) client_write_timeout: Duration,
     pub(crate) request_timeout: Duration,
+    /// The value at the start. `CONFIG SET` does not change this field.
+    pub(crate) notify_keyspace_events: Classes,
     /// Whether clients may use scripts.
     pub(crate) scripts: bool,
     pub(crate) script_time_limit: Duration,
@@ -142,6 +146,7 @@ impl Default for Config {
             client_memory: memory::default_client_memory(),
             client_write_timeout: Duration::from_secs(60),
             request_timeout: Duration::from_secs(5),
+            notify_keyspace_events: Classes::default(),
             scripts: true,
             // Many client libraries wait 2 to 5 s for an answer, and then send the script again.
             script_time_limit: Duration::from_secs(2),

@@ -1,7 +1,7 @@
 //! The table of options.
 
 use super::value::{self, InvalidValue};
-use super::{Config, maxmemory};
+use super::{Classes, Config, maxmemory};
 
 /// The value of an option, from one of the sources.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -243,7 +243,8 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
     OptionInfo {
         name: "client-output-limit",
         kind: "size",
-        what: "Memory for one client's waiting answers. If one answer is larger, the client is disconnected.",
+        what: "Memory for one client's waiting answers. If one answer is larger, or a subscriber's unread messages are, the \
+               client is disconnected.",
         set: |c, v| value::size(v.text()?, 64 << 10, 1 << 40).map(|n| c.client_output_limit = n),
         show: |c| value::show_size(c.client_output_limit),
     },
@@ -268,6 +269,18 @@ pub(crate) const OPTIONS: &[OptionInfo] = &[
         what: "How long a request waits for replicas before its outcome counts as unknown; at most 60 s.",
         set: |c, v| value::duration_up_to(v.text()?, 60).map(|d| c.request_timeout = d),
         show: |c| value::show_duration(c.request_timeout),
+    },
+    OptionInfo {
+        name: "notify-keyspace-events",
+        kind: "letters",
+        what: "Which [keyspace notifications](events.md#keyspace-notifications) are published, such as `KEA` or `Ex`. Case matters.",
+        set: |c, v| {
+            let classes = Classes::parse(v.text()?.as_bytes());
+            classes
+                .map(|classes| c.notify_keyspace_events = classes)
+                .ok_or("use only the letters Ag$lshzxeKEtmdn".to_owned())
+        },
+        show: |c| c.notify_keyspace_events.to_string(),
     },
     OptionInfo {
         name: "scripts",

@@ -101,7 +101,7 @@ impl<K: AsRef<[u8]>, S: DerefMut<Target = [Slot<K>]>> Transaction for Fetched<S>
         Ok(match (watch.downcast_ref::<(Version, bool)>(), &slot.version) {
             (Some((Version::Stored(keyspace, before), was_there)), Version::Stored(id, now)) => {
                 (keyspace.is_none() || keyspace == id)
-                    && before == now
+                    && now.is_unwritten_since(before)
                     && (slot.stored.is_some() || !was_there)
             }
             (Some((Version::Agreed(before), _)), Version::Agreed(now)) => before == now,

@@ -33,7 +33,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -109,7 +109,8 @@ pub(crate) fn start_with(
     let now = Moment { monotonic: Duration::ZERO, wall_millis: wall_millis() };
     let node = Node::new(config, store.identity(), kept, store.hints_waiting(), store.marks(), entropy, now)
         .with_decisions(decisions.unwrap_or_default());
-    let shared = Arc::new(Shared { inbox: Inbox::new(), store, traffic: Traffic::default(), tls });
+    let (inbox, traffic, listener) = (Inbox::new(), Traffic::default(), OnceLock::new());
+    let shared = Arc::new(Shared { inbox, store, traffic, tls, listener });
     let (views, view) =
         watch::channel(Arc::new(View { id: node.id(), state: None, undecided: BTreeSet::new() }));
     let (fatal_sender, fatal) = oneshot::channel();
@@ -304,6 +305,13 @@ impl Driver {
                     }
                     self.event(Event::Received(envelope));
                     self.count_event();
+                }
+            }
+            InboxItem::Broadcast(batch, _permit) => {
+                let view = self.views.borrow().clone();
+                let members = view.state.iter().flat_map(|state| &state.members);
+                for member in members.filter(|member| member.id != view.id) {
+                    self.transport.send_events(&member.peer_address, &batch);
                 }
             }
             InboxItem::Durable(durability, upto, result) => self.durable(durability, upto, result),

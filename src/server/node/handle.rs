@@ -15,7 +15,7 @@ use esker_cluster::request::{PendingToken, Request, Response, SessionToken};
 use esker_cluster::store::{KeyspaceDefinition, KeyspaceId, Store, StoreFailure};
 use esker_cluster::{Event, Node, NodeStatus};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{oneshot, watch};
 
 /// What the driver and all handles share.
@@ -26,6 +26,18 @@ pub(super) struct Shared {
     pub(super) traffic: Traffic,
     /// The certificates, if connections are encrypted.
     pub(super) tls: Option<Arc<Tls>>,
+    pub(super) listener: OnceLock<Listener>,
+}
+
+/// Takes a batch of events from another node, and returns whether it can be decoded.
+pub(super) struct Listener(Box<Listen>);
+
+type Listen = dyn Fn(&[u8]) -> bool + Send + Sync;
+
+impl fmt::Debug for Listener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Listener")
+    }
 }
 
 /// A running node. Clones refer to the same node.
@@ -232,6 +244,23 @@ impl NodeHandle {
             }
         }
         fault.map_or(Ok(()), Err)
+    }
+
+    /// Sends a batch of events to all other members. It is dropped if too many are waiting.
+    pub(crate) fn send_events(&self, batch: Bytes) {
+        if let Some(permit) = self.shared.inbox.try_reserve_events(batch.len()) {
+            self.shared.inbox.push(InboxItem::Broadcast(batch, permit));
+        }
+    }
+
+    /// Sets who takes the batches of events from other nodes. Until then they are dropped.
+    pub(crate) fn on_events(&self, listen: impl Fn(&[u8]) -> bool + Send + Sync + 'static) {
+        let _ = self.shared.listener.set(Listener(Box::new(listen)));
+    }
+
+    /// Receives a batch of events from another node. Returns `false` if it cannot be decoded.
+    pub(crate) fn receive_events(&self, batch: &[u8]) -> bool {
+        self.shared.listener.get().is_none_or(|listener| listener.0(batch))
     }
 
     /// Counts a stream from another node that was closed because its bytes could not be decoded.

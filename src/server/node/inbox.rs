@@ -4,6 +4,7 @@
 //! other nodes are limited: while the limit is reached, their streams are not read.
 
 use super::responders::{BatchResponder, ResponseCallback, STOPPED};
+use bytes::Bytes;
 use esker::Durability;
 use esker_cluster::message::Envelope;
 use esker_cluster::request::{Rejection, Request, Response};
@@ -20,6 +21,8 @@ pub(super) enum InboxItem {
     Event(Event),
     /// Messages that arrived together. The permit counts their bytes until they are handled.
     Messages(Vec<Envelope>, OwnedSemaphorePermit),
+    /// A batch of events for all other members. The permit counts its bytes.
+    Broadcast(Bytes, OwnedSemaphorePermit),
     /// All writes with this durability, up to the one with this ticket, are durable or have failed.
     Durable(Durability, Ticket, esker::Result<()>),
     /// A request.
@@ -47,6 +50,10 @@ pub(super) fn reject(item: InboxItem) {
 const MAX_UNITS: usize = 64 * 1024;
 const UNIT: usize = 1024;
 
+fn units(bytes: usize) -> u32 {
+    (bytes / UNIT + 1).min(MAX_UNITS) as u32
+}
+
 #[derive(Default)]
 struct State {
     items: Vec<InboxItem>,
@@ -59,11 +66,13 @@ struct State {
 pub(super) struct Inbox {
     state: Mutex<State>,
     permits: Arc<Semaphore>,
+    event_permits: Arc<Semaphore>,
 }
 
 impl Inbox {
     pub(super) fn new() -> Inbox {
-        Inbox { state: Mutex::default(), permits: Arc::new(Semaphore::new(MAX_UNITS)) }
+        let permits = || Arc::new(Semaphore::new(MAX_UNITS));
+        Inbox { state: Mutex::default(), permits: permits(), event_permits: permits() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -92,8 +101,12 @@ impl Inbox {
 
     /// Waits until there is room for messages of this many bytes. Returns `None` once the inbox is closed.
     pub(super) async fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let units = (bytes / UNIT + 1).min(MAX_UNITS) as u32;
-        self.permits.clone().acquire_many_owned(units).await.ok()
+        self.permits.clone().acquire_many_owned(units(bytes)).await.ok()
+    }
+
+    /// Takes room for a batch of events, if there is any. Events have a limit of their own.
+    pub(super) fn try_reserve_events(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.event_permits.clone().try_acquire_many_owned(units(bytes)).ok()
     }
 
     /// Returns `Ready` if the inbox has an item. Otherwise registers the caller's waker for the next item.

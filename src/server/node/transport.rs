@@ -2,7 +2,8 @@
 //!
 //! The node never waits for another node. It appends messages to the queue of their address, and the task of that address writes
 //! them to a stream. Each queue has a limit in bytes. Messages that do not fit are dropped and counted, as if the network had
-//! lost them.
+//! lost them. Batches of events wait in the same queue, under a limit of their own, and are not counted: their receiver notices
+//! a loss.
 //!
 //! ```text
 //!   idle ──something to send──► connecting ──► connected: PeerFound
@@ -35,6 +36,8 @@ use tonic::transport::{Channel, Endpoint};
 
 /// The most bytes in the queue of one address. An empty queue also takes a longer message.
 const QUEUE_BYTES: usize = 64 << 20;
+/// The same for batches of events. It is lower, because they delay the messages behind them.
+const EVENT_BYTES: usize = 32 << 20;
 /// About how many bytes are written to a stream at once.
 const COALESCE_BYTES: usize = 256 << 10;
 /// The size limit of a message between nodes. At practical value sizes, one message can hold all siblings (concurrent values) of
@@ -79,16 +82,26 @@ impl Transport {
         Transport { peers: HashMap::new(), shared }
     }
 
+    /// Starts the task of an address, unless it runs.
+    fn open(&mut self, to: &str) {
+        if self.peers.get(to).is_none_or(|peer| peer.task.is_finished()) {
+            let to = Address::from(to);
+            self.peers.insert(to.clone(), PeerConnection::new(&to, &self.shared));
+        }
+    }
+
+    /// Queues a batch of events for an address.
+    pub(super) fn send_events(&mut self, to: &str, batch: &Bytes) {
+        self.open(to);
+        if let Some(peer) = self.peers.get(to).filter(|_| batch.len() <= FRAME_MAX) {
+            peer.queue.push_events(batch);
+        }
+    }
+
     /// Adds a message to the batch of its address.
     pub(super) fn send(&mut self, to: &Address, envelope: &Envelope) {
-        let shared = &self.shared;
-        if !self.peers.contains_key(to) {
-            self.peers.insert(to.clone(), PeerConnection::new(to, shared));
-        }
-        let Some(peer) = self.peers.get_mut(to) else { return };
-        if peer.task.is_finished() {
-            *peer = PeerConnection::new(to, shared);
-        }
+        self.open(to);
+        let (shared, Some(peer)) = (&self.shared, self.peers.get_mut(to)) else { return };
         let start = peer.bytes.len();
         encode(envelope, &mut peer.bytes);
         if peer.bytes.len() - start > FRAME_MAX {
@@ -141,8 +154,10 @@ impl PeerConnection {
 
 #[derive(Default)]
 struct QueueState {
-    frames: VecDeque<Bytes>,
+    /// With each, whether it is a batch of events.
+    frames: VecDeque<(Bytes, bool)>,
     bytes: usize,
+    event_bytes: usize,
     closed: bool,
     waker: Option<Waker>,
 }
@@ -171,7 +186,7 @@ impl Queue {
                 dropped += 1;
             } else {
                 waiting.bytes += frame.len();
-                waiting.frames.push_back(frame);
+                waiting.frames.push_back((frame, false));
             }
         }
         let waker = waiting.waker.take();
@@ -180,6 +195,17 @@ impl Queue {
             waker.wake();
         }
         dropped
+    }
+
+    fn push_events(&self, batch: &Bytes) {
+        let mut waiting = self.waiting();
+        if waiting.event_bytes == 0 || waiting.event_bytes + batch.len() <= EVENT_BYTES {
+            waiting.event_bytes += batch.len();
+            waiting.frames.push_back((batch.clone(), true));
+        }
+        if let Some(waker) = waiting.waker.take() {
+            waker.wake();
+        }
     }
 
     fn close(&self) {
@@ -198,8 +224,8 @@ impl Queue {
 
     fn clear(&self) -> usize {
         let mut waiting = self.waiting();
-        waiting.bytes = 0;
-        std::mem::take(&mut waiting.frames).len()
+        (waiting.bytes, waiting.event_bytes) = (0, 0);
+        std::mem::take(&mut waiting.frames).iter().filter(|(_, is_events)| !is_events).count()
     }
 
     /// Waits until there is something to send, or the queue is closed.
@@ -234,19 +260,23 @@ impl Stream for FrameStream {
             waiting.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let (mut frames, mut bytes) = (Vec::new(), 0);
-        while let Some(frame) = waiting.frames.pop_front() {
-            bytes += frame.len();
-            frames.push(frame);
-            if bytes + waiting.frames.front().map_or(0, Bytes::len) > COALESCE_BYTES {
+        let (mut frames, mut bytes, mut events, mut event_bytes) = (Vec::new(), 0, Vec::new(), 0);
+        while let Some((frame, is_events)) = waiting.frames.pop_front() {
+            let (list, sum) =
+                if is_events { (&mut events, &mut event_bytes) } else { (&mut frames, &mut bytes) };
+            *sum += frame.len();
+            list.push(frame);
+            if bytes + event_bytes + waiting.frames.front().map_or(0, |(next, _)| next.len()) > COALESCE_BYTES
+            {
                 break;
             }
         }
         waiting.bytes -= bytes;
+        waiting.event_bytes -= event_bytes;
         drop(waiting);
         count(&self.shared.traffic.frames_out, frames.len());
         count(&self.shared.traffic.bytes_out, bytes);
-        Poll::Ready(Some(Frames { frames }))
+        Poll::Ready(Some(Frames { frames, events }))
     }
 }
 

@@ -6,6 +6,9 @@ pub struct Frames {
     /// Each is one message, in the encoding of the peer protocol.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub frames: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Each is a batch of events for the subscribers and the waiting clients of the receiver; see src/server/events/batch.rs.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub events: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// The sender has ended the stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

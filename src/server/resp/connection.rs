@@ -9,6 +9,9 @@
 //! - *Memory*: there is a limit for all clients together; see [`ClientMemory`](crate::clients::ClientMemory).
 //! - *Idle connections* have a task and a socket, but no buffers. Bytes are received into a buffer of the thread. A
 //!   [`Pipeline`] is taken from the pool only when bytes have arrived.
+//! - *Events*: those of a pipeline are announced once its writes are durable, before the replies are sent.
+//! - *Mail* is sent before and after a pipeline, and while the connection is idle or blocked. It is never sent in the middle of
+//!   a command: an invalidation must not overtake the reply that it makes stale.
 //! - *Stopping*: the requests that were received are answered. The runtime limits how long that may take.
 //! - *Durability*: replies are sent once the last of their writes is durable. No thread blocks until then.
 //! - *Many connections*: connections that are ready at the same time all run their requests before any of them waits for
@@ -106,6 +109,9 @@ struct Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
+        self.announce_events();
+        self.executor.host.stop_listening();
+        self.server.client_memory.drop_mail(&self.client, true);
         self.server.client_memory.set_held(&self.client, 0);
         self.server.clients.remove(self.client.id);
     }
@@ -114,9 +120,12 @@ impl Drop for Connection {
 impl Connection {
     async fn run(mut self) -> End {
         loop {
-            match self.receive().await {
+            let received = self.receive().await;
+            let has_bytes = matches!(received, Ok(Received::Bytes));
+            match received {
                 Ok(Received::Bytes) => {}
                 Ok(Received::Nothing) | Err(_) => return End::Closed,
+                Ok(Received::Woken) if !self.client.is_killed() && !self.server.clients.is_stopping() => {}
                 Ok(Received::Woken) => {
                     if self.is_disconnected() {
                         return End::Closed;
@@ -129,7 +138,13 @@ impl Connection {
                     return End::Closed;
                 }
             }
-            if let Some(end) = self.serve_pipeline().await {
+            if self.client.mail_bytes() > 0
+                && let Some(end) =
+                    self.send_mail(self.pipeline.as_ref().map_or(0, |pipeline| pipeline.held_bytes())).await
+            {
+                return end;
+            }
+            if has_bytes && let Some(end) = self.serve_pipeline().await {
                 return end;
             }
             if self.client.is_killed() {
@@ -143,6 +158,9 @@ impl Connection {
         // This is checked first, because another wait may have consumed the notification.
         if client.is_killed() || self.server.clients.is_stopping() {
             return Ok(Received::Woken);
+        }
+        if client.mail_bytes() > 0 {
+            client.notify();
         }
         let received = poll_fn(|cx| self.poll_receive(cx));
         tokio::select! {
@@ -181,7 +199,7 @@ impl Connection {
     /// Runs the requests that were received, and sends the replies. Returns why the connection ends, if it does.
     async fn serve_pipeline(&mut self) -> Option<End> {
         let mut pipeline = self.pipeline.take()?;
-        let mut began = Instant::now();
+        let (mut began, mut recording) = (Instant::now(), self.server.events.recording());
         loop {
             // Wait for memory only if no replies are pending: sending them frees memory.
             if pipeline.output.is_empty() {
@@ -202,11 +220,21 @@ impl Connection {
                 tokio::task::yield_now().await;
             }
             pipeline.writes.confirm(&mut pipeline.output).await;
+            if self.executor.session.is_tracking {
+                Box::pin(self.server.events.look_ups(self.client.id)).await;
+            }
             if let Some(mut requests) = pipeline.node_requests.take_if(|requests| !requests.is_empty()) {
                 if let Some(end) = self.wait_for_node(&mut pipeline, &mut requests, began).await {
                     return Some(end);
                 }
                 pipeline.node_requests = Some(requests);
+            }
+            self.announce_events();
+            let waits_for_events = std::mem::take(&mut self.executor.host.waits_for_events);
+            let may_be_writing = matches!(pause, Pause::Pending(_)) && !waits_for_events;
+            if recording != self.server.events.recording() && !may_be_writing {
+                recording = self.server.events.recording();
+                self.server.events.announce_unrecorded();
             }
             if let Pause::ProtocolError(error) = &pause {
                 self.server.metrics.protocol_errors.add(1);
@@ -220,6 +248,9 @@ impl Connection {
             if self.client.holds_memory() {
                 self.record_held_bytes(pipeline.held_bytes());
             }
+            if waits_for_events && let Some(end) = self.send_mail(pipeline.held_bytes()).await {
+                return Some(end);
+            }
             match pause {
                 Pause::Send => {}
                 Pause::Pending(later) => {
@@ -227,6 +258,13 @@ impl Connection {
                         result = later => result,
                         () = wait_until_killed(&self.client) => Err(STOPPING),
                     };
+                    // The write may have been done, but the events of a failed command are dropped.
+                    if result
+                        .as_ref()
+                        .is_err_and(|error| *error == STOPPING || error.text().starts_with("UNKNOWN"))
+                    {
+                        self.server.events.announce_unrecorded();
+                    }
                     if matches!(result, Ok(Resume::WithAttempt(_) | Resume::WithTurn(_)))
                         && self.has_left_blocked(&mut pipeline)
                     {
@@ -239,7 +277,7 @@ impl Connection {
                         return Some(end);
                     }
                     // The wait does not count as latency.
-                    began = Instant::now();
+                    (began, recording) = (Instant::now(), self.server.events.recording());
                 }
                 Pause::InputEmpty => break,
                 Pause::Close => return Some(End::Closed),
@@ -264,11 +302,44 @@ impl Connection {
         None
     }
 
+    /// Delivers the events of the commands that have finished.
+    fn announce_events(&mut self) {
+        if !self.executor.session.events.is_empty() {
+            self.server.events.announce(self.client.id, &std::mem::take(&mut self.executor.session.events));
+        }
+    }
+
+    /// Sends the mail that has arrived so far. `held` is the memory of the pipeline.
+    async fn send_mail(&mut self, held: usize) -> Option<End> {
+        let mut left = self.client.mail_bytes();
+        while left > 0
+            && let Some(messages) = self.server.client_memory.take_mail(&self.client)
+        {
+            left = left.saturating_sub(messages.len() as u64);
+            if let Some(end) = self.send(&messages, held + messages.len()).await {
+                return Some(end);
+            }
+        }
+        self.record_held_bytes(held);
+        if self.client.mail_bytes() > 0 {
+            // A steady flow of messages must not keep the thread.
+            tokio::task::yield_now().await;
+            self.client.notify();
+        }
+        // Replies must not follow mail that was dropped.
+        self.is_disconnected().then_some(End::Closed)
+    }
+
     /// Waits until it is time to retry a blocked `BLPOP` or `BRPOP`. Keeps reading from the socket to notice a disconnect, so
     /// that no element is popped for a client that has left.
     async fn wait_while_blocked(&mut self, pipeline: &mut Pipeline) -> Option<End> {
         let (client, limit) = (self.client.clone(), self.server.redis.options.max_request_bytes);
         let why = loop {
+            if client.mail_bytes() > 0
+                && let Some(end) = self.send_mail(pipeline.held_bytes()).await
+            {
+                return Some(end);
+            }
             if self.is_disconnected() || client.is_killed() {
                 return Some(End::Closed);
             }
@@ -291,8 +362,8 @@ impl Connection {
                     Ok(0) | Err(_) => return Some(End::Closed),
                     Ok(len) => self.server.metrics.bytes_in.add(len as u64),
                 },
+                () = self.executor.session.next_attempt() => return client.is_killed().then_some(End::Closed),
                 () = client.notified() => {}
-                () = self.executor.session.next_attempt() => return None,
             }
         };
         let error = ErrorReply::new(format!("UNBLOCKED nothing was popped: {why}"));
@@ -329,7 +400,7 @@ impl Connection {
     /// Records how much memory this connection holds while it waits for its client.
     fn record_held_bytes(&self, bytes: usize) {
         let client = &self.client;
-        let bytes = bytes + self.executor.session.held_bytes();
+        let bytes = bytes + self.executor.session.held_bytes() + self.executor.host.subscription_bytes;
         if bytes != 0 || client.holds_memory() {
             self.server.client_memory.set_held(client, bytes);
         }
@@ -458,15 +529,9 @@ fn poll_append(stream: &mut Stream, cx: &mut Context<'_>, input: &mut Vec<u8>) -
     })
 }
 
-/// Waits until the client is killed. The same notification also signals that the server is stopping. In that case this function
-/// repeats the notification, so that `Connection::receive` still gets it.
+/// Waits until the client is killed.
 async fn wait_until_killed(client: &Client) {
-    let mut notified = false;
     while !client.is_killed() {
-        if std::mem::replace(&mut notified, true) {
-            client.renotify();
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
         client.notified().await;
     }
 }

@@ -231,6 +231,7 @@ impl Pipeline {
 
     /// Counts the last command. Removes its reply, which begins at `before`, if the client does not want it.
     fn end_command(&mut self, caller: &mut Caller, before: usize, failed: bool) {
+        caller.end_command(self.last_command, failed);
         self.count(&caller.server, self.last_command, failed);
         caller.replies = match caller.replies {
             Replies::On => return,

@@ -26,11 +26,15 @@ impl Peers {
                 }
                 _ => status,
             })?;
-            let Some(Frames { frames }) = message else { return Ok(()) };
+            let Some(Frames { frames, events }) = message else { return Ok(()) };
             self.node.receive(frames).await.map_err(|fault| match fault {
                 FrameFault::Malformed(_) => Status::invalid_argument(fault.to_string()),
                 FrameFault::Stopped => Status::unavailable(fault.to_string()),
             })?;
+            if !events.iter().all(|batch| self.node.receive_events(batch)) {
+                self.node.count_malformed();
+                return Err(Status::invalid_argument("a batch of events cannot be decoded"));
+            }
         }
     }
 }

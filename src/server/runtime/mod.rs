@@ -18,9 +18,10 @@ use crate::addresses::Addresses;
 use crate::backup::unfinished_restore;
 use crate::commands::COMMANDS;
 use crate::config::{Config, Sources};
+use crate::keyspaces::{Choice, Levels};
 use crate::server::Server;
 use crate::tls::Tls;
-use crate::{health, http, log, node, resp, rpc, tasks};
+use crate::{events, health, http, log, node, resp, rpc, tasks};
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{OpenError, StoreConfig};
 use listener::ReservedAddress;
@@ -138,6 +139,7 @@ async fn serve(
     let defining = tasks::spawn(define_databases(server.clone()));
     let watching = tasks::spawn(users_watch::watch_users(server.clone(), sources));
     let announcing = tasks::spawn(health::watch(server.clone()));
+    let listening = tasks::spawn(serve_events(server.clone()));
     if server.config.join.is_empty() {
         wait_until_formed(&server).await;
     }
@@ -158,7 +160,7 @@ async fn serve(
         () = stop(&server, accepting, sweeping) => false,
         () = signals.stop() => true,
     };
-    [answering, defining, watching, announcing].iter().for_each(JoinHandle::abort);
+    [answering, defining, watching, announcing, listening].iter().for_each(JoinHandle::abort);
     if forced {
         tracing::warn!("stopped by a second signal; some requests may not be answered");
         return Ok(ExitCode::from(STATUS_FORCED));
@@ -268,6 +270,15 @@ fn node_config(config: &Config, bound: Addresses) -> NodeConfig {
     node.mode = config.conflicts;
     node.max_pair_bytes = usize::try_from(config.max_pair_bytes).unwrap_or(usize::MAX);
     node
+}
+
+/// Runs the background work for events: heartbeats, and the search for expired keys.
+async fn serve_events(server: Arc<Server>) {
+    let (events, level, acks) = (server.events.clone(), server.config.level, Arc::default());
+    let keyspaces: events::Keyspaces = Arc::new(move |database| {
+        Choice::of(&server, database, Levels { read: level, write: level })?.keyspace(&server, &acks)
+    });
+    tokio::join!(events.keep_in_touch(), events::watch_expiries(&events, keyspaces));
 }
 
 /// Serves other nodes and gRPC clients.

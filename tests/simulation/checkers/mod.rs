@@ -24,6 +24,7 @@ pub(crate) type Checker = (&'static str, fn(&History) -> Vec<String>);
 /// The checkers of a linearizable keyspace.
 const OF_LINEARIZABLE: &[Checker] = &[
     (LINEARIZABLE, |history| history.atomic.iter().flat_map(AtomicClients::check).collect()),
+    (LINEARIZABLE, |history| history.transcript.check()),
     ("hints drain", hints_drained::check),
 ];
 

@@ -15,6 +15,10 @@ use std::sync::atomic::Ordering;
 /// Buffers up to this size are kept for the next write.
 const KEPT_BYTES: usize = 64 << 10;
 
+/// How the header of a Redis collection begins. Each command rewrites it, so it stays in the record up to this size.
+const COLLECTION: &[u8] = b"\xe8esker-";
+const COLLECTION_BYTES: usize = 2 << 10;
+
 /// New records of one keyspace, which are written together. The caller must hold the stripes of their keys from reading the
 /// previous records until [`submit`](RecordBatch::submit) returns.
 #[derive(Default)]
@@ -85,18 +89,26 @@ impl RecordBatch {
         set: &SiblingSet,
     ) {
         let (batch, inline_bytes) = (&mut self.writes, self.inline_bytes);
+        let is_long = |bytes: &[u8]| {
+            bytes.len()
+                > if bytes.starts_with(COLLECTION) {
+                    COLLECTION_BYTES.max(inline_bytes)
+                } else {
+                    inline_bytes
+                }
+        };
         let is_separate = |sibling: &Sibling| before.separate.contains(&sibling.dot);
         if set.is_empty() {
             replicated.heads.delete_to(batch, storage_key);
         } else {
             self.head.clear();
             record::encode(&mut self.head, set, &before.prev, |sibling| {
-                is_separate(sibling) || sibling.bytes().is_some_and(|bytes| bytes.len() > inline_bytes)
+                is_separate(sibling) || sibling.bytes().is_some_and(|bytes| is_long(bytes))
             });
             replicated.heads.put_to(batch, storage_key, &self.head);
         }
         for sibling in set.siblings().iter().filter(|sibling| !is_separate(sibling)) {
-            if let Some(bytes) = sibling.bytes().filter(|bytes| bytes.len() > inline_bytes) {
+            if let Some(bytes) = sibling.bytes().filter(|bytes| is_long(bytes)) {
                 replicated.bodies.put_to(batch, layout::body_key(storage_key, sibling.dot), bytes);
             }
         }
@@ -115,7 +127,7 @@ impl RecordBatch {
         before: &PreviousRecord,
         after: &[Sibling],
     ) {
-        if !layout::is_of_collection_page(storage_key) && replicated.key_counter.is_kept() {
+        if replicated.key_counter.is_kept() && layout::is_counted(storage_key) {
             let spares = replicated.cleared.spares();
             let before = before.prev.iter().filter(|replaced| spares(replaced.dot));
             let after = after.iter().filter_map(|sibling| ReplacedDot::from(sibling).visible_until());

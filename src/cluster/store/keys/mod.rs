@@ -197,7 +197,9 @@ impl Records {
     ) -> Result<Commit> {
         stripe.batch.clear().remove(replicated, &stripe.storage_key, before);
         let commit = stripe.batch.submit_or_wait(&self.engine, replicated, options)?;
-        stripe.removals += 1;
+        if !layout::is_of_collection_page(&stripe.storage_key) {
+            stripe.removals.add(layout::token(&stripe.storage_key));
+        }
         Ok(commit)
     }
 
@@ -279,7 +281,7 @@ impl Records {
         }
         if forgets {
             replicated.cleared.replace(SiblingSet::new());
-            stripes.iter_mut().for_each(|stripe| stripe.removals += 1);
+            stripes.iter_mut().for_each(|stripe| stripe.removals.add_all());
         }
         Ok(next)
     }

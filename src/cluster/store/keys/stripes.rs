@@ -9,17 +9,47 @@ use crate::ring::Token;
 use crate::store::config::StoreConfig;
 use crate::store::layout;
 use crate::store::lock::locked;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 
 const STRIPES: usize = 256;
+
+/// A stripe knows the keys of this many of its latest removals.
+const KNOWN_REMOVALS: usize = 128;
 
 /// The state of a stripe (the keys that share a lock), and buffers for the thread that holds the lock.
 pub(crate) struct Stripe {
     pub(crate) storage_key: Vec<u8>,
     pub(crate) batch: RecordBatch,
-    /// Grows when records of the stripe are removed without a trace: neither a tombstone nor the clock of a clear remains.
-    pub(crate) removals: u64,
+    pub(crate) removals: Removals,
+}
+
+/// The records of a stripe that were removed without a trace: neither a tombstone nor the clock of a clear remains.
+#[derive(Default)]
+pub(crate) struct Removals {
+    pub(crate) count: u64,
+    latest: VecDeque<Token>,
+}
+
+impl Removals {
+    pub(crate) fn add(&mut self, token: Token) {
+        if self.latest.len() == KNOWN_REMOVALS {
+            self.latest.pop_front();
+        }
+        self.latest.push_back(token);
+        self.count += 1;
+    }
+
+    /// Records that any key may have been removed.
+    pub(crate) fn add_all(&mut self) {
+        self.latest.clear();
+        self.count += 1;
+    }
+
+    /// The count after the last removal that may have been of this key.
+    pub(crate) fn last_of(&self, token: Token) -> u64 {
+        self.count - self.latest.iter().rev().take_while(|other| **other != token).count() as u64
+    }
 }
 
 /// Locks for keys and their hints, chosen by token. Lock several in ascending order, so that two threads cannot deadlock.
@@ -27,7 +57,11 @@ pub(crate) struct Stripes(Box<[Mutex<Stripe>]>);
 
 impl Stripes {
     pub(super) fn new(config: &StoreConfig) -> Stripes {
-        let stripe = || Stripe { storage_key: Vec::new(), batch: RecordBatch::new(config), removals: 0 };
+        let stripe = || Stripe {
+            storage_key: Vec::new(),
+            batch: RecordBatch::new(config),
+            removals: Removals::default(),
+        };
         Stripes((0..STRIPES).map(|_| Mutex::new(stripe())).collect())
     }
 
@@ -61,5 +95,21 @@ impl Stripes {
     /// Locks all stripes. No write is then between reading its record and replacing it.
     pub(crate) fn lock_all(&self) -> Vec<MutexGuard<'_, Stripe>> {
         self.0.iter().map(locked).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forgotten_removal_may_have_been_of_any_key() {
+        let mut removals = Removals::default();
+        (1..=KNOWN_REMOVALS as u64).for_each(|key| removals.add(Token(key)));
+        assert_eq!([0, 1, 9].map(|key| removals.last_of(Token(key))), [0, 1, 9]);
+        removals.add(Token(9));
+        assert_eq!([0, 1, 9].map(|key| removals.last_of(Token(key))), [1, 1, removals.count]);
+        removals.add_all();
+        assert_eq!(removals.last_of(Token(0)), removals.count);
     }
 }

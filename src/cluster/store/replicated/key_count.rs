@@ -6,7 +6,7 @@
 use super::cleared::Cleared;
 use crate::store::engine::uncached;
 use crate::store::failure::{self, Result};
-use crate::store::layout::is_of_collection_page;
+use crate::store::layout::is_counted;
 use crate::store::lock::locked;
 use esker::{Db, Keyspace};
 use std::collections::BTreeMap;
@@ -148,7 +148,7 @@ impl KeyCounter {
         let mut in_snapshot = KeyCounts { complete: true, ..KeyCounts::default() };
         let counted = heads.range_with(.., &uncached().snapshot(&snapshot)).try_for_each(|entry| {
             let (storage_key, head) = entry.map_err(failure::of_read)?;
-            let end = cleared.end(&storage_key, &head)?.filter(|_| !is_of_collection_page(&storage_key));
+            let end = cleared.end(&storage_key, &head)?.filter(|_| is_counted(&storage_key));
             in_snapshot.change(end, 1);
             self.change(None, end);
             Ok(())

@@ -69,7 +69,8 @@ pub(super) fn combine_into(
     let mut result = context.new_collection(args.get(1), Kind::Set);
     let allowance = Allowance::new(context);
     combination.visit(allowance, &mut |member, _| {
-        result.main.put(member, b"")?;
+        // The members come in order, so their places need no search.
+        result.main.insert_at(result.len(), member, b"")?;
         allowance.check_result(&result).map(|()| true)
     })?;
     store(context, args.get(1), result, (b's', context.command.name))

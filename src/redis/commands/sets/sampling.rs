@@ -63,6 +63,13 @@ pub(crate) fn random_members(context: &mut CommandContext<'_>, args: Args<'_>, k
     let (len, repeats, reply) = (collection.len(), count < 0, &mut context.reply);
     let count = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX / 2);
     let count = if repeats && len > 0 { count } else { count.min(len) };
+    // Each member is a lookup, so a reply that cannot fit is refused before the first.
+    let limit = context.redis.options.client_output_limit;
+    if count > limit / b"$0\r\n\r\n".len() {
+        return Err(ErrorReply::refusal(format!(
+            "ERR {count} members take more than the {limit} bytes that client-output-limit allows; ask for fewer"
+        )));
+    }
     if has_count {
         begin_members(reply, count, with_values);
     } else if len == 0 {

@@ -373,7 +373,7 @@ fn server_commands() {
         READONLY => +OK
         READWRITE => +OK
         CLIENT BOGUS => -ERR unknown subcommand...
-        COMMAND COUNT => :100
+        COMMAND COUNT => :207
         COMMAND INFO get nope => [[$get, :2, [+readonly], :1, :1, :1, [+@read, +@string], [], [], []], _]
         COMMAND GETKEYS mset a 1 b 2 => [$a, $b]
         COMMAND GETKEYS ping pong => -ERR The command has no key arguments

@@ -45,7 +45,8 @@ fn a_transaction_with_a_script_is_done_whole_or_not_at_all() {
         let undeclared = transfer(&mut client, &format!("{credit} return redis.pcall('incr', '{{a}}other')"));
         assert_eq!(undeclared, "[:0, :1]");
         if nodes.len() > 1 {
-            let foreign = transfer(&mut client, &format!("{credit} return redis.pcall('incr', '{{b}}other')"));
+            let foreign =
+                transfer(&mut client, &format!("{credit} return redis.pcall('incr', '{{b}}other')"));
             assert!(foreign.starts_with("-ERR nothing of the transaction was done: CROSSSLOT"), "{foreign}");
             client.play("MGET {a}from {a}to => [$1, $0]");
         }

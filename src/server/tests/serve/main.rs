@@ -7,9 +7,11 @@
 mod access;
 mod cache;
 mod client;
+mod collections;
 mod commands;
 mod crowds;
 mod durability;
+mod events;
 mod http;
 mod jobs;
 mod life;
@@ -21,5 +23,6 @@ mod redis;
 mod sandbox;
 mod scripts;
 mod siblings;
+mod streams;
 mod transactions;
 mod trouble;

@@ -70,6 +70,10 @@ const EXTREMES: &[&str] = &[
     "('('):rep(3000)",
     "('['):rep(3000)",
     "('0'):rep(50000)",
+    "('\\145'):rep(3000)",
+    "'\\221\\255\\255\\255\\255'",
+    "'!1073741824i32c2147483647'",
+    "('c'):rep(9000)",
     "{}",
     "{1, 2, 3}",
     "{err = {}}",
@@ -184,6 +188,10 @@ fn endless_work_is_stopped_while_others_are_served() {
         format!("{long} table.sort(t, math.max)"),
         format!("{long} table.foreachi(t, function(_, s) return math.min(s) and nil end)"),
         "cjson.encode_sparse_array(false, 0) return cjson.encode({[2^30] = 1})".to_owned(),
+        "local t = {} for i = 1, 100 do t[i] = t end return cmsgpack.pack(t)".to_owned(),
+        format!("{long} return cmsgpack.pack(t)"),
+        format!("{long} return struct.pack(('s'):rep(7000), unpack(t))"),
+        "local s = (' '):rep(2^24) while true do struct.size(s) end".to_owned(),
         "while true do pcall(string.rep, 'x', 2^30) end".to_owned(),
     ] {
         client.send(&request(&[b"EVAL_RO", script.as_bytes(), b"0"]));
@@ -218,6 +226,22 @@ fn the_guards_leave_clear_errors() {
                 "-ERR user_script:1: pattern too complex...",
             ),
             ("return string.find(1, ('a*'):rep(100000))", "-ERR user_script:1: pattern too complex..."),
+            (
+                "return cmsgpack.unpack(('\\145'):rep(1001) .. '\\1')",
+                "-ERR user_script:1: the input has more than 1000 levels of tables...",
+            ),
+            (
+                "return cmsgpack.unpack(('\\161x'):rep(7901))",
+                "-ERR user_script:1: the call has more than 7900 results...",
+            ),
+            (
+                "return cmsgpack.unpack(('\\161x'):rep(7899) .. ('\\129\\161x'):rep(999) .. '\\1')",
+                "-ERR user_script:1: too many arguments...",
+            ),
+            (
+                "return struct.unpack(('c'):rep(9000), ('x'):rep(9000))",
+                "-ERR user_script:1: the call has more than 7900 results...",
+            ),
             (&many(7900), ":0"),
             (&many(7995), "-ERR user_script:1: too many arguments; pass at most 7900 in one call..."),
             // A quick run has little memory, and a script must not notice that.

@@ -71,6 +71,24 @@ fn a_refused_command_or_discard_cancels_the_transaction() {
     });
 }
 
+/// arq drops a job if this `EXEC` fails.
+#[test]
+fn the_watch_of_a_missing_key_outlasts_deletes_of_other_keys() {
+    on_both(|server| {
+        let (mut client, mut other) = (server.client(), server.client());
+        let mut churn = |keys: std::ops::Range<u32>| {
+            let pairs: String = keys.clone().map(|key| format!(" {key} v")).collect();
+            other.say(&format!("MSET{pairs}"));
+            keys.for_each(|key| assert_eq!(other.say(&format!("DEL {key}")), ":1"));
+        };
+        for (watched, reply) in [("job", "[+PONG]"), ("7", "_")] {
+            client.play(&format!("WATCH {watched} => +OK\nMULTI => +OK\nPING => +QUEUED"));
+            churn(0..1000);
+            assert_eq!(client.say("EXEC"), reply);
+        }
+    });
+}
+
 #[test]
 fn a_watch_notices_every_kind_of_change() {
     on_both(|server| {

@@ -1,4 +1,4 @@
-//! Reads replies as bytes, and compares those of Redis and Esker.
+//! Reads replies as bytes, and takes them apart.
 
 use super::requests::Request;
 use crate::client::request;
@@ -17,32 +17,55 @@ pub(super) struct Connection {
 }
 
 /// The read timeout. No reply takes this long unless something is wrong.
-const PATIENCE: Option<Duration> = Some(Duration::from_secs(60));
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 impl Connection {
     pub(super) fn tcp(address: SocketAddr) -> Connection {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(PATIENCE).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_nodelay(true).unwrap();
         Connection { stream: Box::new(stream), received: Vec::new() }
     }
 
     pub(super) fn unix(path: &Path) -> Connection {
         let stream = UnixStream::connect(path).unwrap();
-        stream.set_read_timeout(PATIENCE).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         Connection { stream: Box::new(stream), received: Vec::new() }
     }
 
-    /// Sends a request and returns the bytes of the reply. If the connection closes, returns what has arrived.
+    /// Sends a request and returns the bytes of the reply.
     pub(super) fn ask(&mut self, args: &Request) -> Vec<u8> {
-        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-        self.stream.write_all(&request(&args)).unwrap();
+        self.ask_all(std::slice::from_ref(args)).remove(0)
+    }
+
+    /// Sends requests in one write, and returns their replies.
+    pub(super) fn ask_all(&mut self, requests: &[Request]) -> Vec<Vec<u8>> {
+        self.send(requests);
+        requests.iter().map(|_| self.reply()).collect()
+    }
+
+    pub(super) fn send(&mut self, requests: &[Request]) {
+        let encode = |args: &Request| request(&args.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        self.stream.write_all(&requests.iter().map(encode).collect::<Vec<_>>().concat()).unwrap();
+    }
+
+    /// Reads up to a reply whose last text is `mark`, and returns those before it.
+    pub(super) fn replies_before(&mut self, mark: &[u8]) -> Vec<Vec<u8>> {
+        let end = [b"\n", mark, b"\r\n"].concat();
+        std::iter::repeat_with(|| self.reply())
+            .take_while(|reply| !reply.is_empty() && !reply.ends_with(&end))
+            .collect()
+    }
+
+    /// Reads a reply. If the connection closes or stays silent, returns what has arrived.
+    pub(super) fn reply(&mut self) -> Vec<u8> {
         loop {
             if let Some(end) = end_of(&self.received, 0) {
                 return self.received.drain(..end).collect();
             }
-            let mut more = [0; 65536];
-            match self.stream.read(&mut more).unwrap() {
+            // The room grows, so that a long reply is not searched for its end too often.
+            let mut more = vec![0; 65536.max(4 * self.received.len())];
+            match self.stream.read(&mut more).unwrap_or(0) {
                 0 => return std::mem::take(&mut self.received),
                 len => self.received.extend_from_slice(&more[..len]),
             }
@@ -76,7 +99,9 @@ fn end_of(bytes: &[u8], at: usize) -> Option<usize> {
 
 /// The elements of an array.
 pub(super) fn parts(answer: &[u8]) -> Vec<&[u8]> {
-    let Some((_, mut at)) = line(answer, 1) else { return Vec::new() };
+    let Some((_, mut at)) = line(answer, 1).filter(|_| b"*~%".contains(&answer[0])) else {
+        return Vec::new();
+    };
     let mut parts = Vec::new();
     while at < answer.len()
         && let Some(end) = end_of(answer, at)
@@ -96,33 +121,11 @@ pub(super) fn is_error(answer: &[u8]) -> bool {
     answer.first() == Some(&b'-')
 }
 
-fn number(answer: &[u8]) -> Option<i64> {
-    std::str::from_utf8(answer.strip_prefix(b":")?).ok()?.trim_end().parse().ok()
+pub(super) fn is_nil(answer: &[u8]) -> bool {
+    [&b"*-1\r\n"[..], b"$-1\r\n", b"_\r\n"].contains(&answer)
 }
 
-/// Returns whether the two replies to `request` are equivalent. Times may differ by `passed`, the time since the first request,
-/// plus a tolerance. The keys from `KEYS` and `SCAN` may come in any order.
-pub(super) fn same(request: &Request, redis: &[u8], esker: &[u8], passed: Duration) -> bool {
-    if redis == esker {
-        return true;
-    }
-    let name = request[0].to_ascii_lowercase();
-    let near = |a: &[u8], b: &[u8]| match (number(a), number(b)) {
-        (Some(a), Some(b)) if a > 1000 && b > 1000 => a.abs_diff(b) <= passed.as_millis() as u64 + 1000,
-        _ => false,
-    };
-    let mut sorted = [parts(redis), parts(esker)];
-    match name.as_slice() {
-        b"lastsave" | b"ttl" | b"pttl" | b"expiretime" | b"pexpiretime" => near(redis, esker),
-        b"keys" => {
-            sorted.iter_mut().for_each(|parts| parts.sort());
-            sorted[0] == sorted[1] && redis.first() == esker.first()
-        }
-        b"scan" if sorted.iter().all(|parts| parts.len() == 2) => {
-            let mut keys = sorted.map(|answer| (answer[0], parts(answer[1])));
-            keys.iter_mut().for_each(|(_, keys)| keys.sort());
-            keys[0] == keys[1]
-        }
-        _ => false,
-    }
+/// The command of a request, in lower case.
+pub(super) fn name(request: &Request) -> String {
+    String::from_utf8_lossy(&request[0]).to_lowercase()
 }

@@ -1,7 +1,9 @@
-//! The differences between Redis and Esker, and their reasons. `docs/redis.md` has the same list.
+//! The differences between Redis and Esker, and their reasons. The tables of `docs/redis.md` and `docs/streams.md` have the same rows.
 
-use super::answers::is_error;
+use super::answers::{PATIENCE, is_error, name};
+use super::forms::{content, same, without};
 use super::requests::Request;
+use std::time::Duration;
 
 /// An intended difference.
 pub(super) struct Exception {
@@ -48,7 +50,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         },
     },
     Exception {
-        what: "`MULTI` and scripts refuse `SELECT` of another database, `FLUSHDB`, `FLUSHALL`, `KEYS`, `SCAN`, `DBSIZE`, `RANDOMKEY`, `INFO`, `HELLO`, `AUTH` and `CLUSTER`.",
+        what: "`MULTI` and scripts refuse `SELECT` of another database, `FLUSHDB`, `FLUSHALL`, `SCAN`, `DBSIZE`, `RANDOMKEY`, `INFO`, `HELLO`, `AUTH` and `CLUSTER`. `MULTI` also refuses `KEYS`.",
         why: "A transaction or script is atomic only for the keys that its commands name, and these commands name none. The error comes at once, and `EXEC` does nothing.",
         applies: |name, _, redis, esker| {
             NOT_WITHIN_MULTI.contains(&name)
@@ -67,7 +69,7 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         applies: |name, _, redis, esker| name == "object" && is_error(redis) == is_error(esker),
     },
     Exception {
-        what: "`CONFIG SET` and `CONFIG REWRITE` are refused.",
+        what: "`CONFIG SET` takes only `notify-keyspace-events`, and `CONFIG REWRITE` is refused.",
         why: "The configuration is fixed while the server runs.",
         applies: |name, _, redis, esker| name == "config" && is_error(redis) && is_error(esker),
     },
@@ -82,9 +84,26 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
     Exception {
         what: "`EXEC` may return nil although no watched key was written.",
-        why: "If a watched key did not exist, any delete may look like a write to it. Try again, as after any nil.",
+        why: "If a watched key did not exist, a flush or some ten thousand deletes may look like a write to it. Try again, as after any nil.",
         applies: |name, _, redis, esker| {
             name == "exec" && redis.first() == Some(&b'*') && [&b"*-1\r\n"[..], b"_\r\n"].contains(&esker)
+        },
+    },
+    Exception {
+        what: "A score of `-0` becomes `0`.",
+        why: "The two are equal, and scores are stored in a form that sorts as bytes.",
+        applies: |name, request, redis, esker| {
+            let unsigned = replaced(&replaced(redis, b"$2\r\n-0\r\n", b"$1\r\n0\r\n"), b",-0\r\n", b",0\r\n");
+            name.trim_start_matches('b').starts_with('z') && same(request, &unsigned, esker, Duration::ZERO)
+        },
+    },
+    Exception {
+        what: "`radix-tree-keys` and `radix-tree-nodes` of `XINFO STREAM` are estimates.",
+        why: "Entries are stored in another way.",
+        applies: |name, request, redis, esker| {
+            let is_estimate = |before: &[u8], _, _| content(before).starts_with(b"radix-tree");
+            let [redis, esker] = [redis, esker].map(|reply| without(reply, is_estimate, &mut Vec::new()));
+            name == "xinfo" && same(request, &redis, &esker, PATIENCE)
         },
     },
     Exception {
@@ -94,9 +113,18 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
     },
 ];
 
+fn replaced(mut bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
+    let mut result = Vec::new();
+    while let Some(at) = bytes.windows(old.len()).position(|part| part == old) {
+        result.extend([&bytes[..at], new].concat());
+        bytes = &bytes[at + old.len()..];
+    }
+    [&result, bytes].concat()
+}
+
 /// Finds the exception that explains a difference.
 pub(super) fn explain(request: &Request, redis: &[u8], esker: &[u8]) -> Option<&'static Exception> {
-    let name = String::from_utf8_lossy(&request[0]).to_lowercase();
+    let name = name(request);
     EXCEPTIONS.iter().find(|exception| (exception.applies)(&name, request, redis, esker))
 }
 

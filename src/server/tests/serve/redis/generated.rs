@@ -3,7 +3,7 @@
 use super::requests::{Dice, LIST_KEYS, Request, list_request};
 
 /// Writes bytes as a string of Lua.
-fn quoted(bytes: &[u8]) -> String {
+pub(super) fn quoted(bytes: &[u8]) -> String {
     format!("'{}'", bytes.iter().map(|byte| format!("\\{byte:03}")).collect::<String>())
 }
 
@@ -113,4 +113,107 @@ pub(super) fn functions(dice: &mut Dice) -> Request {
     let show =
         "local function show(list, ok, ...) return ok and {select('#', ...), {...}, list} or 'failed' end";
     eval(&format!("math.randomseed({}) {show} return {{{calls}}}", dice.below(1000)))
+}
+
+/// Shows the results of a call with their types, or its error without the position and the function's name.
+const SHOW: &str = r"
+    local function show(value)
+        if type(value) == 'number' then return value ~= value and 'nan' or string.format('%.17g', value) end
+        if type(value) ~= 'table' then return type(value) .. ' ' .. tostring(value) end
+        local all = {}
+        for key, inner in pairs(value) do all[#all + 1] = show(key) .. '=' .. show(inner) end
+        table.sort(all)
+        return '{' .. table.concat(all, ',') .. '}'
+    end
+    local function results(...) return show({n = select('#', ...), ...}) end
+    local function try(call) return select(2, pcall(function() return results(call()) end)) end";
+
+/// A script that returns the results of 40 expressions.
+fn tries(dice: &mut Dice, expression: fn(&mut Dice) -> String) -> Request {
+    // In a tail call, a function does not know its name.
+    let calls = (0..40)
+        .map(|_| format!("try(function() return (function(...) return ... end)({}) end)", expression(dice)));
+    eval(&format!("{SHOW} return {{{}}}", calls.collect::<Vec<_>>().join(",\n")))
+}
+
+/// A number near a power of two, or one that is not whole.
+fn number(dice: &mut Dice) -> String {
+    match dice.below(5) {
+        0 => dice.of(&["0", "0.5", "-0.1", "1e300", "1/0", "-1/0", "1e-40", "'12'"]).to_owned(),
+        _ => {
+            let power = dice.of(&["0", "4", "5", "7", "8", "15", "16", "31", "32", "53", "62"]);
+            format!("{}2^{power} + {}", dice.of(&["", "-"]), dice.of(&["0", "1", "-1"]))
+        }
+    }
+}
+
+fn value(dice: &mut Dice, depth: usize) -> String {
+    let size = dice.of(&["0", "1", "15", "16", "31", "32", "255", "256"]);
+    match dice.below(if depth < 3 { 9 } else { 6 }) {
+        0..3 => number(dice),
+        3 => format!("('x'):rep({size})"),
+        4 => dice.of(&["nil", "true", "false", "cjson.null", "type", "'\\0\\255'"]).to_owned(),
+        5 => format!("{{('x'):rep({size}):byte(1, -1)}}"),
+        _ => {
+            let keys = if dice.below(2) == 0 {
+                &[""][..]
+            } else {
+                &["", "a = ", "[2] = ", "[0] = ", "[1.5] = ", "[true] = "]
+            };
+            let fields = (0..dice.below(4)).map(|_| format!("{}{}", dice.of(keys), value(dice, depth + 1)));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+/// A script that packs random values, and unpacks them and random bytes.
+pub(super) fn msgpack(dice: &mut Dice) -> Request {
+    tries(dice, |dice| {
+        let packed = format!("cmsgpack.pack({}, {})", value(dice, 0), value(dice, 2));
+        let byte = |dice: &mut Dice| match dice.below(4) {
+            0 => 0xc0 + dice.below(32) as u8,
+            1 => [0x81, 0x91, 0x92, 0xa1, 0xff][dice.below(5)],
+            _ => dice.below(3) as u8,
+        };
+        let random = quoted(&(0..dice.below(14)).map(|_| byte(dice)).collect::<Vec<_>>());
+        let (input, small) = (dice.of(&[packed.as_str(), &random]), ["0", "0", "1", "2", "3", "-1", "nil"]);
+        match dice.below(5) {
+            0 => packed,
+            1 => format!("cmsgpack.unpack_one({input}, {})", dice.of(&small)),
+            2 => format!("cmsgpack.unpack_limit({input}, {}, {})", dice.of(&small), dice.of(&small)),
+            _ => format!("cmsgpack.unpack({input})"),
+        }
+    })
+}
+
+const FORMATS: &[&str] = &[
+    "b", "B", "h", "H", "l", "L", "T", "i", "I", "i1", "i3", "I5", "i8", "I16", "f", "d", "x", "c", "c2",
+    "c0", "Bc0", "s", " ", ">", ">", "<", "!", "!2", "!4",
+];
+
+/// A script that packs and unpacks with random formats.
+pub(super) fn structs(dice: &mut Dice) -> Request {
+    tries(dice, |dice| {
+        let mut format: String = (0..dice.below(5)).map(|_| dice.of(FORMATS)).collect();
+        if dice.below(10) == 0 {
+            format += dice.of(&["y", "?", "!3", "i33", "i0", "c99999999999"]);
+        }
+        match dice.below(5) {
+            0 => format!("struct.size('{format}')"),
+            1 | 2 => {
+                let values: String = (0..2 + dice.below(4)).map(|_| format!(", {}", number(dice))).collect();
+                // C does not define the integer of such a number.
+                format!("struct.pack('{format}'{})", values.replace("1e300", "'ab'").replace("1/0", "3"))
+            }
+            _ => {
+                let data: Vec<u8> =
+                    (0..dice.below(40)).map(|_| [0, 1, 2, b'3', 0x80, 0xfe][dice.below(6)]).collect();
+                format!(
+                    "struct.unpack('{format}', {}{})",
+                    quoted(&data),
+                    dice.of(&["", "", ", 2", ", 5", ", 0", ", 50"])
+                )
+            }
+        }
+    })
 }

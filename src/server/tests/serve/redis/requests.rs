@@ -23,7 +23,7 @@ impl Dice {
 /// There are few keys, so that requests affect each other.
 pub(super) const KEYS: &[&[u8]] = &[b"a", b"b", b"c", b"user:1", b"", b"\x00\r\n\xff", b"A"];
 
-const VALUES: &[&[u8]] = &[
+pub(super) const VALUES: &[&[u8]] = &[
     b"",
     b"0",
     b"1",
@@ -51,7 +51,7 @@ const VALUES: &[&[u8]] = &[
     b"0x10",
 ];
 
-const NUMBERS: &[&[u8]] = &[
+pub(super) const NUMBERS: &[&[u8]] = &[
     b"0",
     b"1",
     b"-1",
@@ -69,7 +69,7 @@ const NUMBERS: &[&[u8]] = &[
     b" 1",
 ];
 
-const FRACTIONS: &[&[u8]] = &[
+pub(super) const FRACTIONS: &[&[u8]] = &[
     b"0.1",
     b"0.2",
     b"-0.3",
@@ -113,8 +113,8 @@ const SPANS: &[&[u8]] = &[
 const TIMES: &[&[u8]] =
     &[b"33177117420", b"33177117420000", b"33177117420123", b"1", b"0", b"-1", b"9223372036854775807", b"x"];
 
-/// Templates of requests. `K` is a key, `V` a value, `N` an integer, `F` a fraction, `S` a duration, `T` a time. `{a|b}` is one
-/// of the choices, and `{a|b}*` is up to three of them.
+/// Templates of requests. `K` is a key, `V` a value, `N` an integer, `F` a fraction, `S` a duration, `T` a time. [`expand`] says what
+/// braces mean. Collections have [templates of their own](super::families). Here they only meet the other commands.
 pub(super) const SHAPES: &[&str] = &[
     "acl {whoami|whoami x|bogus}",
     "append K V",
@@ -138,6 +138,7 @@ pub(super) const SHAPES: &[&str] = &[
     "eval return(redis.call('mset',KEYS[1],ARGV[1],KEYS[2],ARGV[2])) 2 K K V V",
     "eval return(redis.call('getset',ARGV[1],redis.call('exists',ARGV[2]))) 0 K K",
     "eval return(redis.call('getset',KEYS[1],redis.call('getdel',KEYS[2]))) 2 K K",
+    "eval return(#redis.call('keys',ARGV[1])) 0 {*|a*|?}",
     "eval_ro {return(redis.call('set',KEYS[1],1))|return(redis.call('get',KEYS[1]))} 1 K",
     "evalsha {e0e1f9fabfc9d4800c877a703b823ac0578ff8db|x} {0|1|x} K",
     "evalsha_ro {e0e1f9fabfc9d4800c877a703b823ac0578ff8db|x} {0|1|x} K",
@@ -159,6 +160,7 @@ pub(super) const SHAPES: &[&str] = &[
     "getrange K N N",
     "getset K V",
     "hello {2|3|4|x|N|2 bogus|2 setname x|2 auth a}",
+    "hset K V V",
     "incr K",
     "incr K",
     "incrby K N",
@@ -180,6 +182,7 @@ pub(super) const SHAPES: &[&str] = &[
     "ltrim K N N",
     "memory {usage K|usage K samples N|usage K bogus 1|usage|doctor|purge|bogus}",
     "mget K {K}*",
+    "move K {0|1|1|1|16|-1|x}",
     "mset K V {K V}*",
     "mset K V K",
     "module {list|bogus|list x}",
@@ -194,6 +197,8 @@ pub(super) const SHAPES: &[&str] = &[
     "ping {V}*",
     "psetex K S V",
     "pttl K",
+    "publish K V",
+    "pubsub {channels|channels V|numsub {K}*|numpat|shardchannels|shardnumsub {K}*|help|bogus}",
     "randomkey",
     "readonly",
     "readwrite",
@@ -205,8 +210,9 @@ pub(super) const SHAPES: &[&str] = &[
     "rpush K V {V}*",
     "rpush K V {V}*",
     "rpushx K V {V}*",
+    "sadd K V {V}*",
     // A valid `COUNT` is high enough to return all keys in one call, because the two servers may split a scan differently.
-    "scan {0|x} {MATCH a*|MATCH *|TYPE string|TYPE list|TYPE hash|COUNT 1000|COUNT 0|COUNT x|BOGUS}*",
+    "scan {0|x} {MATCH a*|MATCH *|TYPE string|TYPE list|TYPE hash|TYPE set|TYPE zset|TYPE stream|COUNT 1000|COUNT 0|COUNT x|BOGUS}*",
     "script {load return(1)|load return(|exists e0e1f9fabfc9d4800c877a703b823ac0578ff8db x|flush|flush sync|flush bogus|kill|help|bogus}",
     "select {0|0|1|15|16|-1|x}",
     "set K V",
@@ -218,6 +224,7 @@ pub(super) const SHAPES: &[&str] = &[
     "setnx K V",
     "setrange K {0|1|3|100|-1|x|536870912} V",
     "slowlog {get|len|reset|bogus|get x}",
+    "spublish K V",
     "strlen K",
     "substr K N N",
     "time",
@@ -229,6 +236,8 @@ pub(super) const SHAPES: &[&str] = &[
     "wait 0 {0|1|x|-1}",
     "watch K {K}*",
     "watch K",
+    "xadd K {1-1|2-*} V V",
+    "zadd K {1|2.5} V",
     "hset-is-no-command N N",
 ];
 
@@ -285,26 +294,49 @@ pub(super) fn request(dice: &mut Dice) -> Request {
     request
 }
 
-/// Appends the words of a template.
-fn fill(dice: &mut Dice, shape: &str, out: &mut Request) {
+/// Splits `text` at the first `mark` that is outside of braces.
+fn split_outside(text: &str, mark: u8) -> Option<(&str, &str)> {
+    let mut depth = 0;
+    let at = text.bytes().position(|byte| {
+        let is_found = depth == 0 && byte == mark;
+        depth += i32::from(byte == b'{') - i32::from(byte == b'}');
+        is_found
+    })?;
+    Some((&text[..at], &text[at + 1..]))
+}
+
+/// Passes the words of a template to `take`. `{a|b}` is one of the choices, `{a|b}?` is one or none, and `{a|b}*` is up to three.
+pub(super) fn expand(dice: &mut Dice, shape: &str, take: &mut dyn FnMut(&mut Dice, &str)) {
     let mut rest = shape;
     while !rest.is_empty() {
-        if let Some(group) = rest.strip_prefix('{') {
-            let (choices, behind) = group.split_once('}').unwrap();
-            let (times, behind) = match behind.strip_prefix('*') {
-                Some(behind) => (dice.below(4), behind),
-                None => (1, behind),
-            };
-            let choices: Vec<&str> = choices.split('|').collect();
-            for _ in 0..times {
-                let choice = dice.of(&choices);
-                fill(dice, choice, out);
-            }
-            rest = behind.trim_start();
+        let item;
+        (item, rest) = split_outside(rest, b' ').unwrap_or((rest, ""));
+        let Some((mut group, suffix)) = item.strip_prefix('{').and_then(|group| group.rsplit_once('}'))
+        else {
+            take(dice, item);
             continue;
+        };
+        let mut choices = Vec::new();
+        while let Some((choice, others)) = split_outside(group, b'|') {
+            choices.push(choice);
+            group = others;
         }
-        let (word, behind) = rest.split_once(' ').unwrap_or((rest, ""));
-        rest = behind;
+        choices.push(group);
+        let times = match suffix {
+            "*" => dice.below(4),
+            "?" => dice.below(2),
+            _ => 1,
+        };
+        for _ in 0..times {
+            let choice = dice.of(&choices);
+            expand(dice, choice, take);
+        }
+    }
+}
+
+/// Appends the words of a template.
+fn fill(dice: &mut Dice, shape: &str, out: &mut Request) {
+    expand(dice, shape, &mut |dice, word| {
         out.push(match word {
             "K" => dice.of(KEYS).to_vec(),
             "L" => dice.of(LIST_KEYS).to_vec(),
@@ -318,5 +350,5 @@ fn fill(dice: &mut Dice, shape: &str, out: &mut Request) {
             word if dice.below(8) == 0 => word.to_lowercase().into_bytes(),
             word => word.as_bytes().to_vec(),
         });
-    }
+    });
 }

@@ -94,7 +94,7 @@ pub(super) const SCRIPTS: &[&str] = &[
     "return {pcall(error, 'x')}",
     "return {pcall(nil)}",
     // What scripts can reach.
-    "local all = {} for name, value in pairs(_G) do if name ~= 'cmsgpack' and name ~= 'struct' and not name:find('^__') then for inner in pairs(type(value) == 'table' and name ~= '_G' and value or {''}) do all[#all + 1] = name .. '.' .. inner end end end table.sort(all) return all",
+    "local all = {} for name, value in pairs(_G) do if not name:find('^__') then for inner in pairs(type(value) == 'table' and name ~= '_G' and value or {''}) do all[#all + 1] = name .. '.' .. inner end end end table.sort(all) return all",
     "return {type(rawget(_G, 'redis')), type(rawget(_G, 'x')), next(bit) ~= nil}",
     "redis.call = 5",
     "KEYS = 5",
@@ -177,6 +177,19 @@ pub(super) const SCRIPTS: &[&str] = &[
     "return {bit.band(255, 15), bit.tohex(255), bit.tohex(255, -4), bit.bxor(1, 2, 4), bit.lshift(1, 31), bit.rshift(-1, 28)}",
     "return {bit.arshift(-256, 4), bit.rol(0x12345678, 12), bit.bswap(0x12345678), bit.tobit(0xffffffff), bit.bnot(0)}",
     "return {tostring(3.14159265358979), tostring(1e100), table.concat({1, 2}, ','), ('x'):rep(3), math.floor(2.7)}",
+    "return cmsgpack.pack()",
+    "return cmsgpack.pack(2^63, -2^63, 2^64, ('x'):rep(65536)):sub(1, 30)",
+    "local t = {} t[1] = t return cmsgpack.pack(t)",
+    "local t = {} for i = 1, 16 do t['k' .. i] = i end return {cmsgpack.pack(t):sub(1, 3), cmsgpack.unpack(cmsgpack.pack(t)).k16}",
+    "return #cmsgpack.unpack(('\\145'):rep(1000) .. '\\1')",
+    "return select('#', cmsgpack.unpack(('\\161x'):rep(7800)))",
+    "return cmsgpack.unpack('\\221\\255\\255\\255\\255\\1')",
+    "return cmsgpack.unpack('\\129\\192\\1')",
+    "return cmsgpack.unpack('\\196\\1x')",
+    // What msgpackr writes for `[null, 1700000000000, {a: -5n}]`.
+    "local t = cmsgpack.unpack('\\147\\192\\203\\66\\120\\188\\254\\86\\128\\0\\0\\222\\0\\1\\161a\\211' .. ('\\255'):rep(7) .. '\\251') return {type(t[1]), t[2], t[3].a}",
+    "return {struct.unpack('>HBc0s', struct.pack('>HBc0s', 258, 2, 'ab', 'c'))}",
+    "return struct.size('!bdc2147483647')",
     // Lists.
     "return {redis.call('rpush', 'l', 1, 'x', ''), redis.call('lpop', 'l', 2), redis.call('lrange', 'l', 0, -1)}",
     "return {redis.pcall('get', 'l'), redis.call('rpop', 'l'), redis.call('rpop', 'l'), redis.call('rpop', 'l', 1)}",

@@ -21,6 +21,8 @@ impl Redis {
             .args(["--hz", "500"])
             .args(["--save", "", "--appendonly", "no", "--dir"])
             .arg(dir.path())
+            // `SORT` compares texts as the locale says.
+            .env("LC_ALL", "C")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

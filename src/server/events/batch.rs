@@ -1,0 +1,211 @@
+//! The bytes of a batch of events, as one node sends it to all others in `Frames.events`.
+//!
+//! Numbers are little-endian. `bytes` is a `u32` length, and that many bytes.
+//!
+//! ```text
+//! batch   u8    version: 1. A batch of another version is ignored
+//!         u128  id of the cluster
+//!         u64   id of the sender
+//!         u64   run: changes when the sender restarts
+//!         u64   sequence number: one more than in the batch before, unless events are missing
+//!         u8    flags: 1 the sender wants changes, 2 it sends its own; other bits are ignored
+//!         u64   when `notify-keyspace-events` was set, in ms since 1970, or 0 if CONFIG SET never did
+//!         u16   its value: from bit 0 on, the letters g$lshzxetdnKEm
+//!         event, until the batch ends. Each begins in the first 64 KiB. A heartbeat has none
+//! event   u8 1, u32 database, bytes key, u8 class, bytes name in UTF-8, u64 expiry or 0     changed
+//!         u8 2, u32 database                                                               cleared
+//!         u8 3, u32 database, bytes key                                                    ready
+//!         u8 4, bytes channel, bytes message                                               published
+//!         u8 5, bytes channel, bytes message                                               published to a shard
+//! ```
+
+use crate::config::Classes;
+use esker_redis::Event;
+
+const VERSION: u8 = 1;
+
+/// A value of `notify-keyspace-events`. The greatest one holds in the whole cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Setting {
+    pub(super) set_at: u64,
+    pub(super) classes: Classes,
+}
+
+/// What a node says about itself in each batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Stance {
+    pub(super) wants_changes: bool,
+    pub(super) sends_changes: bool,
+    pub(super) setting: Setting,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) cluster: u128,
+    pub(super) sender: u64,
+    pub(super) run: u64,
+    pub(super) sequence: u64,
+    pub(super) stance: Stance,
+}
+
+/// A batch cannot be decoded.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Malformed;
+
+impl Header {
+    /// Begins a batch.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let Stance { wants_changes, sends_changes, setting } = self.stance;
+        let mut out = vec![VERSION];
+        out.extend(self.cluster.to_le_bytes());
+        out.extend([self.sender, self.run, self.sequence].into_iter().flat_map(u64::to_le_bytes));
+        out.push(u8::from(wants_changes) | u8::from(sends_changes) << 1);
+        out.extend(setting.set_at.to_le_bytes());
+        out.extend(setting.classes.0.to_le_bytes());
+        out
+    }
+}
+
+/// Appends an event to a batch.
+pub(super) fn append(out: &mut Vec<u8>, event: &Event) {
+    let number = |out: &mut Vec<u8>, number: usize| out.extend((number as u32).to_le_bytes());
+    let bytes = |out: &mut Vec<u8>, bytes: &[u8]| {
+        number(out, bytes.len());
+        out.extend_from_slice(bytes);
+    };
+    match event {
+        Event::Changed { database, key, class, name, expires_at } => {
+            out.push(1);
+            number(out, *database);
+            bytes(out, key);
+            out.push(*class);
+            bytes(out, name.as_bytes());
+            out.extend(expires_at.unwrap_or(0).to_le_bytes());
+        }
+        Event::Cleared { database } => {
+            out.push(2);
+            number(out, *database);
+        }
+        Event::Ready { database, key } => {
+            out.push(3);
+            number(out, *database);
+            bytes(out, key);
+        }
+        Event::Published { channel, message, is_sharded } => {
+            out.push(4 + u8::from(*is_sharded));
+            bytes(out, channel);
+            bytes(out, message);
+        }
+    }
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl Reader<'_> {
+    fn take<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
+        let (taken, rest) = self.0.split_first_chunk().ok_or(Malformed)?;
+        self.0 = rest;
+        Ok(*taken)
+    }
+
+    fn byte(&mut self) -> Result<u8, Malformed> {
+        self.take().map(u8::from_le_bytes)
+    }
+
+    fn number(&mut self) -> Result<usize, Malformed> {
+        Ok(u32::from_le_bytes(self.take()?) as usize)
+    }
+
+    fn long(&mut self) -> Result<u64, Malformed> {
+        self.take().map(u64::from_le_bytes)
+    }
+
+    fn bytes(&mut self) -> Result<Vec<u8>, Malformed> {
+        let len = self.number()?;
+        Ok(self.0.split_off(..len).ok_or(Malformed)?.to_vec())
+    }
+
+    fn event(&mut self) -> Result<Event, Malformed> {
+        Ok(match self.byte()? {
+            1 => Event::Changed {
+                database: self.number()?,
+                key: self.bytes()?,
+                class: self.byte()?,
+                name: String::from_utf8(self.bytes()?).map_err(|_| Malformed)?.into(),
+                expires_at: Some(self.long()?).filter(|at| *at != 0),
+            },
+            2 => Event::Cleared { database: self.number()? },
+            3 => Event::Ready { database: self.number()?, key: self.bytes()? },
+            kind @ (4 | 5) => {
+                Event::Published { channel: self.bytes()?, message: self.bytes()?, is_sharded: kind == 5 }
+            }
+            _ => return Err(Malformed),
+        })
+    }
+}
+
+/// A sender ends a batch once it is this long, so a batch has a bounded number of events.
+pub(super) const FULL_BYTES: usize = 64 << 10;
+
+/// Decodes a batch. Returns `None` for another version.
+pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Header, Vec<Event>)>, Malformed> {
+    let mut reader = Reader(bytes);
+    if reader.byte()? != VERSION {
+        return Ok(None);
+    }
+    let cluster = u128::from_le_bytes(reader.take()?);
+    let (sender, run, sequence, flags) = (reader.long()?, reader.long()?, reader.long()?, reader.byte()?);
+    let setting = Setting { set_at: reader.long()?, classes: Classes(u16::from_le_bytes(reader.take()?)) };
+    let stance = Stance { wants_changes: flags & 1 != 0, sends_changes: flags & 2 != 0, setting };
+    let mut events = Vec::new();
+    while !reader.0.is_empty() {
+        if bytes.len() - reader.0.len() >= FULL_BYTES {
+            return Err(Malformed);
+        }
+        events.push(reader.event()?);
+    }
+    Ok(Some((Header { cluster, sender, run, sequence, stance }, events)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_are_as_specified_and_damage_is_rejected() {
+        let setting = Setting { set_at: 5, classes: Classes(0x0801) };
+        let stance = Stance { wants_changes: false, sends_changes: true, setting };
+        let header = Header { cluster: 1, sender: 2, run: 3, sequence: 4, stance };
+        let events = [
+            Event::Changed {
+                database: 1,
+                key: b"k".into(),
+                class: b'g',
+                name: "n".into(),
+                expires_at: Some(9),
+            },
+            Event::Cleared { database: 2 },
+            Event::Ready { database: 3, key: b"q".into() },
+            Event::Published { channel: b"c".into(), message: Vec::new(), is_sharded: true },
+        ];
+        let mut bytes = header.encode();
+        events.iter().for_each(|event| append(&mut bytes, event));
+        let expected = "01 01000000000000000000000000000000 0200000000000000 0300000000000000 0400000000000000 02 \
+            0500000000000000 0108  01 01000000 010000006b 67 010000006e 0900000000000000  02 02000000  \
+            03 03000000 0100000071  05 0100000063 00000000";
+        assert_eq!(
+            bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
+            expected.replace(' ', "")
+        );
+        assert_eq!(format!("{:?}", decode(&bytes)), format!("Ok(Some({:?}))", (header, events)));
+        let whole: Vec<usize> = (0..bytes.len()).filter(|len| decode(&bytes[..*len]).is_ok()).collect();
+        assert_eq!(whole, [52, 76, 81, 91]);
+        for at in 0..bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[at] = 0xff;
+            assert!(decode(&damaged).is_err() || ![52, 57, 60, 67, 76].contains(&at));
+        }
+        assert!(matches!(decode(&[2]), Ok(None)));
+        assert!(decode(&[header.encode(), [2, 0, 0, 0, 0].repeat(FULL_BYTES)].concat()).is_err());
+    }
+}

@@ -1,0 +1,213 @@
+//! [`CollectionClients`]: the commands of clients on two collections of one hash tag, and the servers that run them.
+
+use super::model::{Command, draw, whole_reads};
+use super::order::Call;
+use super::runtime::{Runtime, on_thread};
+use super::server::{NodeHandle, Notes, ReplicatedKeyspace, Requester};
+use crate::history::{MachineId, OpId};
+use crate::schedule::COMES_BACK;
+use crate::trace::short;
+use crate::world::{ScheduledEvent, World};
+use esker_cluster::request::Response;
+use esker_redis::keyspace::{Keyspace, PAGE_LEASE};
+use esker_redis::value::{SIMULATED, Simulated};
+use esker_redis::{COMMANDS, Collector, Executor, Options, Redis, Table};
+use real_tokio::sync::oneshot::{self, error::TryRecvError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The part of a process that runs commands.
+struct Server {
+    life: u64,
+    runtime: Runtime,
+    redis: Arc<Redis>,
+    requester: Arc<Requester>,
+    /// The calls that wait for their replies, and their clients.
+    calls: Vec<(Option<usize>, Call, oneshot::Receiver<Vec<u8>>)>,
+    requests: BTreeMap<OpId, oneshot::Sender<Response>>,
+    wake_at: Option<Duration>,
+}
+
+/// The servers of the running processes.
+#[derive(Default)]
+pub(crate) struct CollectionClients {
+    servers: BTreeMap<MachineId, Server>,
+    notes: Arc<Mutex<Notes>>,
+    /// How many calls without a client have succeeded.
+    last_reads: usize,
+}
+
+impl World {
+    /// The types of the two keys. The seeds go through all pairs, and through all focuses with each.
+    fn types(&self) -> [usize; 2] {
+        let turn = (self.plan.seed + self.plan.seed / 20) as usize;
+        [turn % 5, if turn / 5 % 2 == 0 { turn % 5 } else { turn / 10 % 5 }]
+    }
+
+    /// Starts a client's next command, and sometimes a pass of the collector.
+    pub(crate) fn next_command(&mut self, client: usize, running: &[MachineId]) {
+        // Clients of one server share rounds.
+        let machine = running[if self.random.chance(400) { 0 } else { self.random.index(running.len()) }];
+        let commands = if self.random.chance(60) {
+            whole_reads(self.types())
+        } else {
+            draw(self.types(), &mut self.random)
+        };
+        self.call(Some(client), machine, commands);
+        if self.random.chance(40) {
+            let machine = running[self.random.index(running.len())];
+            let Server { runtime, redis, requester, .. } = self.server(machine);
+            let (redis, requester) = (redis.clone(), requester.clone());
+            // To this collector, the lease of every page has ended.
+            runtime.add(on_thread(PAGE_LEASE * 3, async move {
+                let (mut collector, keyspace) =
+                    (Collector::default(), requester.clone() as Arc<dyn Keyspace>);
+                while collector.step(&redis, &keyspace) == Ok(true) {}
+                requester.keyspace.node.count("pages collected", collector.removed);
+            }));
+            self.wake_server(machine);
+        }
+    }
+
+    fn call(&mut self, client: Option<usize>, machine: MachineId, commands: Vec<Command>) {
+        self.trace.note(self.now, || format!("client {client:?} sends machine {machine} {commands:?}"));
+        let mut lines: Vec<_> = commands.iter().map(Command::words).collect();
+        if lines.len() > 1 {
+            lines = [vec![vec!["MULTI".to_owned()]], lines, vec![vec!["EXEC".to_owned()]]].concat();
+        }
+        let (call, (done, reply)) =
+            (Call { commands, began: self.now, ended: self.now, reply: None }, oneshot::channel());
+        let server = self.server(machine);
+        let mut executor = Executor::new(server.redis.clone(), server.requester.clone());
+        server.calls.push((client, call, reply));
+        server.runtime.add(on_thread(Duration::ZERO, async move {
+            let mut reply = Vec::new();
+            for words in lines {
+                reply = executor.call(&words).await;
+            }
+            drop(done.send(reply));
+        }));
+        self.wake_server(machine);
+    }
+
+    /// The server of a running process. It starts when it is first used.
+    fn server(&mut self, machine: MachineId) -> &mut Server {
+        let life = self.machines[machine].life;
+        if self.collections.servers.get(&machine).is_none_or(|server| server.life != life) {
+            self.end_server(machine);
+            let store = Arc::downgrade(&self.machines[machine].process.as_ref().unwrap().store);
+            let node = NodeHandle {
+                store,
+                notes: self.collections.notes.clone(),
+                flaw: self.plan.flaw,
+                joined: Mutex::new(0),
+            };
+            let timeout = Duration::from_millis(300 + self.random.below(1200));
+            let requester =
+                Arc::new(Requester::new(ReplicatedKeyspace { node, timeout, rounds: Default::default() }));
+            // Small pairs make small headers and pages. The smaller batches leave room for hardly a page in the cache.
+            let options = Options {
+                max_pair_bytes: 1024 << (self.plan.seed % 3 / 2),
+                max_key_bytes: 1024,
+                max_request_bytes: 1 << 20,
+                client_output_limit: 1 << 20,
+                script_time_limit: Duration::ZERO,
+                max_batch_bytes: if self.random.chance(700) { 24 << 10 } else { 1 << 20 },
+                batch_limit_source: "the simulation allows",
+            };
+            SIMULATED.set(Some(Simulated { now_ms: 0, salt: self.random.next() }));
+            let redis = Redis::new(Table::new(COMMANDS), options);
+            let (runtime, calls, requests) = Default::default();
+            self.collections
+                .servers
+                .insert(machine, Server { life, runtime, redis, requester, calls, requests, wake_at: None });
+        }
+        self.collections.servers.get_mut(&machine).unwrap()
+    }
+
+    fn wake_server(&mut self, machine: MachineId) {
+        let delay = self.random.time(Duration::from_micros(20), Duration::from_micros(400));
+        self.after(delay, ScheduledEvent::Serve { machine, life: self.machines[machine].life });
+    }
+
+    /// Runs a server until all its tasks wait. Then passes on its requests and replies.
+    pub(crate) fn serve(&mut self, machine: MachineId, life: u64) {
+        let (now, host) = (self.now, &self.machines[machine]);
+        let is_alive =
+            |server: &&mut Server| server.life == life && host.life == life && host.process.is_some();
+        let Some(server) = self.collections.servers.get_mut(&machine).filter(is_alive) else { return };
+        SIMULATED.set(Some(Simulated { now_ms: host.moment(now).wall_millis, salt: 0 }));
+        let timer =
+            server.runtime.run(now).filter(|at| server.wake_at.is_none_or(|set| set <= now || *at < set));
+        server.wake_at = timer.or(server.wake_at);
+        let mut events: Vec<_> =
+            timer.map(|at| (at, ScheduledEvent::Serve { machine, life })).into_iter().collect();
+        let mut notes = self.collections.notes.lock().unwrap();
+        for (request, answer) in notes.requests.drain(..) {
+            let op = self.clients.extra_op();
+            self.trace.note(now, || format!("server {machine} asks {op} {}", short(&request)));
+            server.requests.insert(op, answer);
+            events.push((now, ScheduledEvent::Ask { machine, life, op, request: Box::new(request) }));
+        }
+        let counts = &mut self.history.transcript.counts;
+        std::mem::take(&mut notes.counts)
+            .into_iter()
+            .for_each(|(what, more)| *counts.entry(what).or_default() += more);
+        drop(notes);
+        let ended: Vec<_> = server.calls.extract_if(.., |(_, _, reply)| !reply.is_empty()).collect();
+        events.into_iter().for_each(|(at, event)| self.at(at, event));
+        ended.into_iter().for_each(|(client, call, mut reply)| self.end_call(client, call, reply.try_recv()));
+    }
+
+    /// Passes a response to the server that waits for it. Returns it if none does.
+    pub(crate) fn answer_server(
+        &mut self,
+        machine: MachineId,
+        op: OpId,
+        response: Response,
+    ) -> Option<Response> {
+        let Some(answer) =
+            self.collections.servers.get_mut(&machine).and_then(|server| server.requests.remove(&op))
+        else {
+            return Some(response);
+        };
+        drop(answer.send(response));
+        self.wake_server(machine);
+        None
+    }
+
+    /// Ends the server of a process that has ended.
+    pub(crate) fn end_server(&mut self, machine: MachineId) {
+        let Some(Server { runtime, calls, .. }) = self.collections.servers.remove(&machine) else { return };
+        drop(runtime);
+        calls.into_iter().for_each(|(client, call, mut reply)| self.end_call(client, call, reply.try_recv()));
+    }
+
+    fn end_call(&mut self, client: Option<usize>, call: Call, reply: Result<Vec<u8>, TryRecvError>) {
+        let reply = reply.ok().map(|reply| String::from_utf8(reply).unwrap());
+        self.trace.note(self.now, || format!("client {client:?} gets {reply:?}").replace('.', ""));
+        let has_succeeded = self.history.transcript.add(Call { ended: self.now, ..call }, reply.as_deref());
+        self.collections.last_reads += usize::from(has_succeeded && client.is_none());
+        self.next_turn(client);
+    }
+
+    /// Reads the count and the members of both keys through every machine, with an empty cache. The model judges the replies.
+    pub(crate) fn read_collections(&mut self) {
+        (0..self.machines.len()).for_each(|machine| self.end_server(machine));
+        for machine in 0..self.plan.machines.len() {
+            let is_read = (0..10).any(|_| {
+                let before = self.collections.last_reads;
+                self.call(None, machine, whole_reads(self.types()));
+                self.run_until(self.now + Duration::from_secs(2), |world| {
+                    world.collections.last_reads > before
+                })
+            });
+            if !is_read && !self.history.was_warned {
+                return self.violated(COMES_BACK, format!("machine {machine} cannot read the collections"));
+            }
+        }
+        // A call that is still open may have taken effect.
+        (0..self.machines.len()).for_each(|machine| self.end_server(machine));
+    }
+}

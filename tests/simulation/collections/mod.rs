@@ -1,0 +1,68 @@
+//! Tests of lists, hashes, sets, sorted sets and streams in a linearizable keyspace, with all faults and changes of the ring.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `clients` | sends commands to the servers of machines, and records the replies |
+//! | `server` | the real commands and the server's own files for rounds and pages, on a simulated node |
+//! | `runtime` | runs the tasks of a server one at a time, in simulated time |
+//! | `model`, `order` | what each command must reply; searches for an order in which all do |
+
+mod clients;
+mod model;
+mod order;
+pub(crate) mod runtime;
+pub(crate) mod server;
+
+pub(crate) use clients::CollectionClients;
+pub(crate) use order::Transcript;
+pub(crate) use server::Flaw;
+
+use crate::atomic::LINEARIZABLE;
+use crate::linearizable::{CHANGES, plan as plan_of_keys};
+use crate::plan::{FOCUSES, Plan};
+use crate::seeds::run_seed;
+use crate::trace::TraceMode;
+use crate::{all_pass, schedule};
+use std::time::Duration;
+
+/// A plan with few requests beside the commands. It is short, because a command takes several requests.
+fn plan(seed: u64, flaw: Option<Flaw>) -> Plan {
+    let plan = plan_of_keys(seed, &[FOCUSES, &CHANGES].concat(), None).with_all_faults();
+    let (run_for, fault_every) = (plan.run_for / 3, plan.fault_every / 3);
+    let thinking = Duration::from_millis(10) + plan.thinking / 2;
+    Plan { has_collections: true, flaw, hot_keys: 1, cold_keys: 0, run_for, fault_every, thinking, ..plan }
+}
+
+#[test]
+fn collections_and_streams_are_linearizable() {
+    let events = ["attempts lost", "rounds shared", "pages fetched", "pages not found", "pages collected"];
+    all_pass(|seed| plan(seed, None), 20, &events);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_commands_and_pages() {
+    let hash = || schedule::run(plan(14, None), TraceMode::Hash).trace.hash();
+    assert_eq!(hash(), hash());
+}
+
+/// Searches for a schedule, from the seed `first` on, that fails only because of the flaw.
+fn is_noticed(first: u64, flaw: Flaw) {
+    let noticed = (first..first + crate::PATIENCE).find_map(|seed| {
+        let (violations, _) = run_seed(plan(seed, Some(flaw)));
+        Some((seed, violations.into_iter().find(|violation| violation.checker == LINEARIZABLE)?))
+    });
+    let (seed, violation) = noticed.expect("no schedule shows the flaw");
+    println!("with {flaw:?} the schedule {seed} fails: {}", violation.what);
+    let (sound, _) = run_seed(plan(seed, None));
+    assert!(sound.is_empty(), "seed {seed} fails without the flaw too: {sound:?}");
+}
+
+#[test]
+fn without_the_condition_on_a_header_the_checker_fails() {
+    is_noticed(1, Flaw::NoConditions);
+}
+
+#[test]
+fn without_the_fence_of_the_collector_the_checker_fails() {
+    is_noticed(1, Flaw::NoFence);
+}

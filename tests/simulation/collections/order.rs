@@ -1,0 +1,152 @@
+//! [`Transcript`]: the commands of a schedule and their replies, and the search for an order in which the model gives those replies.
+//!
+//! It is the search of [`linearizability`](crate::linearizability), on the states of the model instead of single values.
+
+use super::model::{Command, Numbers, Value, numbers_in};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::time::Duration;
+
+/// A search gives up after this many states. Histories that have an order need far fewer.
+const MAX_STATES: usize = 20_000;
+
+/// How the errors begin that promise that nothing was done. `ERR a page of the collection is missing` is not among them: no client
+/// may ever get it.
+const REFUSALS: [&str; 4] = ["CLUSTERDOWN", "TIMEOUT", "OVERLOADED", "TRYAGAIN"];
+
+/// A command, or a transaction.
+#[derive(Clone, Debug)]
+pub(super) struct Call {
+    pub(super) commands: Vec<Command>,
+    pub(super) began: Duration,
+    pub(super) ended: Duration,
+    /// `None` if the outcome is unknown: the call takes effect at any time after it began, or never.
+    pub(super) reply: Option<Numbers>,
+}
+
+impl Call {
+    fn only_reads(&self) -> bool {
+        self.commands.iter().all(Command::only_reads)
+    }
+
+    /// Returns what the keys hold afterwards, if the reply fits.
+    fn on(&self, values: &[Value; 2]) -> Option<[Value; 2]> {
+        let mut values = values.clone();
+        let reply: Numbers = self.commands.iter().flat_map(|command| command.apply(&mut values)).collect();
+        self.reply.as_ref().is_none_or(|given| *given == reply).then_some(values)
+    }
+}
+
+/// The calls that took effect, or may have.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Transcript {
+    calls: Vec<Call>,
+    errors: Vec<String>,
+    /// How often various things have happened.
+    pub(crate) counts: BTreeMap<&'static str, u64>,
+}
+
+/// A point of the search.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+struct Point {
+    values: [Value; 2],
+    /// The calls from this index on began after an open one ended.
+    next: usize,
+    /// The calls before `next` that are not in the order yet.
+    open: BTreeSet<usize>,
+}
+
+impl Transcript {
+    /// Records a call with its encoded reply, or none if the connection broke. Returns whether it has succeeded.
+    pub(super) fn add(&mut self, mut call: Call, reply: Option<&str>) -> bool {
+        let reply = reply.map_or(Err("UNKNOWN"), numbers_in);
+        let cause = reply
+            .as_ref()
+            .err()
+            .map(|error| error.trim_start_matches("ERR nothing of the transaction was done: "));
+        let what = match cause {
+            None if call.only_reads() => "commands that read",
+            None => "commands that wrote",
+            Some(cause) if cause.starts_with("UNKNOWN") => "commands with an unknown outcome",
+            Some(cause) => {
+                let is_refusal = REFUSALS.iter().any(|code| cause.starts_with(code));
+                self.errors.extend((!is_refusal).then(|| format!("{call:?} got {cause}")));
+                *self.counts.entry("commands refused").or_default() += 1;
+                return false;
+            }
+        };
+        *self.counts.entry(what).or_default() += 1;
+        let has_succeeded = reply.is_ok();
+        call.reply = reply.ok();
+        self.calls.extend((has_succeeded || !call.only_reads()).then_some(call));
+        has_succeeded
+    }
+
+    /// Returns the violations.
+    pub(crate) fn check(&self) -> Vec<String> {
+        if !self.errors.is_empty() {
+            return self.errors.clone();
+        }
+        let mut calls = self.calls.clone();
+        calls.sort_by_key(|call| call.began);
+        // Calls with unknown outcomes multiply the states. Nearly all take effect soon or never, so such orders are tried first.
+        let found = search(&calls, 2).or_else(|_| search(&calls, 16)).or_else(|_| search(&calls, usize::MAX));
+        found.err().into_iter().collect()
+    }
+}
+
+/// Searches for an order in which at most `patience` later calls succeed before a call with an unknown outcome takes effect.
+fn search(calls: &[Call], patience: usize) -> Result<(), String> {
+    let later = |call: &Call| {
+        let mut later = calls.iter().filter(|other| other.reply.is_some() && other.began > call.ended);
+        later.nth(patience).map_or(Duration::MAX, |other| other.ended)
+    };
+    let ends: Vec<_> =
+        calls.iter().map(|call| if call.reply.is_some() { call.ended } else { later(call) }).collect();
+    let (mut stack, mut visited, mut furthest) = (vec![Point::default()], HashSet::new(), (0, 0));
+    while let Some(mut point) = stack.pop().filter(|_| visited.len() < MAX_STATES) {
+        let Some(due) = point.advance(calls, &ends) else { return Ok(()) };
+        furthest = furthest.max((point.next, due));
+        if !visited.insert(point.clone()) {
+            continue;
+        }
+        // The stack returns the call that ended first.
+        let mut open: Vec<usize> = point.open.iter().copied().collect();
+        open.sort_by_key(|&call| std::cmp::Reverse((calls[call].reply.is_none(), ends[call])));
+        for call in open {
+            let others = point.open.iter().copied().filter(|other| *other != call);
+            let after = calls[call]
+                .on(&point.values)
+                .filter(|after| calls[call].reply.is_some() || *after != point.values);
+            stack.extend(after.map(|values| Point { values, next: point.next, open: others.collect() }));
+        }
+    }
+    Err(format!(
+        "no order of {} calls has a place for {:?} ({} states)",
+        calls.len(),
+        calls[furthest.1],
+        visited.len()
+    ))
+}
+
+impl Point {
+    /// Opens the calls that can come next, and takes the reads that fit. Returns the open call with a reply that ended first.
+    fn advance(&mut self, calls: &[Call], ends: &[Duration]) -> Option<usize> {
+        self.open.retain(|&call| !calls[call].only_reads() || calls[call].on(&self.values).is_none());
+        loop {
+            let due = self
+                .open
+                .iter()
+                .copied()
+                .filter(|&call| calls[call].reply.is_some())
+                .min_by_key(|&call| ends[call]);
+            let Some(next) =
+                calls.get(self.next).filter(|next| due.is_none_or(|due| next.began <= ends[due]))
+            else {
+                return due;
+            };
+            self.open.retain(|&call| next.began <= ends[call]);
+            self.open.extend((!next.only_reads() || next.on(&self.values).is_none()).then_some(self.next));
+            self.next += 1;
+        }
+    }
+}
