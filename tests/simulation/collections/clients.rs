@@ -42,7 +42,7 @@ impl World {
     /// The types of the two keys. The seeds go through all pairs, and through all focuses with each.
     fn types(&self) -> [usize; 2] {
         let turn = (self.plan.seed + self.plan.seed / 20) as usize;
-        [turn % 5, if turn / 5 % 2 == 0 { turn % 5 } else { turn / 10 % 5 }]
+        [turn % 5, if (turn / 5).is_multiple_of(2) { turn % 5 } else { turn / 10 % 5 }]
     }
 
     /// Starts a client's next command, and sometimes a pass of the collector.

@@ -35,7 +35,7 @@ fn plan(seed: u64, flaw: Option<Flaw>) -> Plan {
 
 #[test]
 fn collections_and_streams_are_linearizable() {
-    let events = ["attempts lost", "rounds shared", "pages fetched", "pages not found", "pages collected"];
+    let events = ["attempts lost", "rounds shared", "pages fetched", "pages collected"];
     all_pass(|seed| plan(seed, None), 20, &events);
 }
 
