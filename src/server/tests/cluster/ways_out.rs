@@ -83,8 +83,10 @@ fn writes_that_only_lost_disks_had_are_not_dropped_in_silence() {
         (503, 503)
     );
     assert!(cluster.nodes[0].say("GET n").unwrap().text().contains("CLUSTERDOWN"));
-    let (is_done, said) = command(&cluster.nodes[0], &["accept-loss", &advice(&cluster.nodes[0]).unwrap()]);
-    assert!(is_done, "{said}");
+    // One look at the status may lack the advice, although an earlier one had it.
+    cluster.nodes[0].until("accept the loss", |node| {
+        advice(node).is_some_and(|id| command(node, &["accept-loss", &id]).0)
+    });
     cluster.heal();
     assert_eq!(cluster.nodes[0].say("GET n").unwrap().text(), "0");
 }
