@@ -167,6 +167,10 @@ impl World {
     pub(crate) fn answered(&mut self, machine: MachineId, op: OpId, response: Response) {
         self.trace.note(self.now, || format!("machine {machine} answers {op}: {}", short(&response)));
         let Some(response) = self.answer_server(machine, op, response) else { return };
+        if self.plan.has_collections && !self.requests.waiting.contains_key(&op) {
+            // The server that has asked is gone.
+            return;
+        }
         if let Some(atomic) = &mut self.history.atomic {
             atomic.on_response(op, &response, self.now);
             if self.requests.waiting.get(&op).is_none_or(|waiting| waiting.read.is_none()) {

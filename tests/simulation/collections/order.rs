@@ -6,8 +6,8 @@ use super::model::{Command, Numbers, Value, numbers_in};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
-/// A search gives up after this many states. Histories that have an order need far fewer.
-const MAX_STATES: usize = 20_000;
+/// A search gives up after this many states, and the schedule fails.
+const MAX_STATES: usize = 600_000;
 
 /// How the errors begin that promise that nothing was done. `ERR a page of the collection is missing` is not among them: no client
 /// may ever get it.
@@ -121,7 +121,8 @@ fn search(calls: &[Call], patience: usize) -> Result<(), String> {
         }
     }
     Err(format!(
-        "no order of {} calls has a place for {:?} ({} states)",
+        "{}no order of {} calls has a place for {:?} ({} states)",
+        if visited.len() < MAX_STATES { "" } else { "undecided, because the search has given up; so far, " },
         calls.len(),
         calls[furthest.1],
         visited.len()
