@@ -39,6 +39,12 @@ fn collections_and_streams_are_linearizable() {
     all_pass(|seed| plan(seed, None), 20, &events);
 }
 
+/// Few schedules have a reader whose page a writer has removed. These two do.
+#[test]
+fn a_reader_that_misses_a_page_stays_linearizable() {
+    all_pass(|turn| plan(63 + turn % 2, None), 2, &["pages not found"]);
+}
+
 #[test]
 fn the_same_seed_gives_the_same_commands_and_pages() {
     let hash = || schedule::run(plan(14, None), TraceMode::Hash).trace.hash();

@@ -84,9 +84,11 @@ fn writes_that_only_lost_disks_had_are_not_dropped_in_silence() {
     );
     assert!(cluster.nodes[0].say("GET n").unwrap().text().contains("CLUSTERDOWN"));
     // One look at the status may lack the advice, although an earlier one had it.
-    cluster.nodes[0].until("accept the loss", |node| {
-        advice(node).is_some_and(|id| command(node, &["accept-loss", &id]).0)
-    });
+    let id = std::cell::OnceCell::new();
+    cluster.nodes[0]
+        .until("repeat the advice", |node| advice(node).is_some_and(|found| id.set(found).is_ok()));
+    let (is_done, said) = command(&cluster.nodes[0], &["accept-loss", id.get().unwrap()]);
+    assert!(is_done, "{said}");
     cluster.heal();
     assert_eq!(cluster.nodes[0].say("GET n").unwrap().text(), "0");
 }
