@@ -76,10 +76,11 @@ impl World {
         if lines.len() > 1 {
             lines = [vec![vec!["MULTI".to_owned()]], lines, vec![vec!["EXEC".to_owned()]]].concat();
         }
-        let (call, (done, reply)) =
-            (Call { commands, began: self.now, ended: self.now, reply: None }, oneshot::channel());
-        let server = self.server(machine);
-        let mut executor = Executor::new(server.redis.clone(), server.requester.clone());
+        let call = Call { commands, began: self.now, ended: self.now, reply: None, headers: Arc::default() };
+        let (server, (done, reply)) = (self.server(machine), oneshot::channel());
+        let mut requester = Requester::clone(&server.requester);
+        requester.headers = call.headers.clone();
+        let mut executor = Executor::new(server.redis.clone(), Arc::new(requester));
         server.calls.push((client, call, reply));
         server.runtime.add(on_thread(Duration::ZERO, async move {
             let mut reply = Vec::new();

@@ -1,17 +1,30 @@
 //! [`Transcript`]: the commands of a schedule and their replies, and the search for an order in which the model gives those replies.
 //!
-//! It is the search of [`linearizability`](crate::linearizability), on the states of the model instead of single values.
+//! It is the search of [`linearizability`](crate::linearizability), on the states of the model instead of single values. Each call with
+//! an unknown outcome would double its states. So an order must also fit the [`Headers`] that the calls have run on. That rules
+//! out orders, and admits none: the model and the times alone justify the one that is found.
 
 use super::model::{Command, Numbers, Value, numbers_in};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A search gives up after this many states, and the schedule fails.
-const MAX_STATES: usize = 600_000;
+const MAX_STATES: usize = 100_000;
 
 /// How the errors begin that promise that nothing was done. `ERR a page of the collection is missing` is not among them: no client
 /// may ever get it.
 const REFUSALS: [&str; 4] = ["CLUSTERDOWN", "TIMEOUT", "OVERLOADED", "TRYAGAIN"];
+
+/// Hashes of the stored values that the last attempt of a call has read and written, by key. 0 stands for no value.
+#[derive(Debug, Default)]
+pub(super) struct Headers {
+    pub(super) read: [Option<u64>; 2],
+    pub(super) written: [Option<u64>; 2],
+}
+
+/// What the keys hold: in the model, and as hashes of their headers.
+type State = ([Value; 2], [u64; 2]);
 
 /// A command, or a transaction.
 #[derive(Clone, Debug)]
@@ -21,6 +34,7 @@ pub(super) struct Call {
     pub(super) ended: Duration,
     /// `None` if the outcome is unknown: the call takes effect at any time after it began, or never.
     pub(super) reply: Option<Numbers>,
+    pub(super) headers: Arc<Mutex<Headers>>,
 }
 
 impl Call {
@@ -28,11 +42,14 @@ impl Call {
         self.commands.iter().all(Command::only_reads)
     }
 
-    /// Returns what the keys hold afterwards, if the reply fits.
-    fn on(&self, values: &[Value; 2]) -> Option<[Value; 2]> {
-        let mut values = values.clone();
+    /// Returns what the keys hold afterwards, if the headers and the reply fit.
+    fn on(&self, (values, headers): &State) -> Option<State> {
+        let Headers { read, written } = *self.headers.lock().unwrap();
+        let with = |own: [Option<u64>; 2]| [0, 1].map(|key| own[key].unwrap_or(headers[key]));
+        let mut values = (with(read) == *headers).then(|| values.clone())?;
         let reply: Numbers = self.commands.iter().flat_map(|command| command.apply(&mut values)).collect();
-        self.reply.as_ref().is_none_or(|given| *given == reply).then_some(values)
+        let fits = self.reply.as_ref().map_or(with(written) != *headers, |given| *given == reply);
+        fits.then(|| (values, with(written)))
     }
 }
 
@@ -48,7 +65,7 @@ pub(crate) struct Transcript {
 /// A point of the search.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct Point {
-    values: [Value; 2],
+    state: State,
     /// The calls from this index on began after an open one ended.
     next: usize,
     /// The calls before `next` that are not in the order yet.
@@ -88,36 +105,26 @@ impl Transcript {
         }
         let mut calls = self.calls.clone();
         calls.sort_by_key(|call| call.began);
-        // Calls with unknown outcomes multiply the states. Nearly all take effect soon or never, so such orders are tried first.
-        let found = search(&calls, 2).or_else(|_| search(&calls, 16)).or_else(|_| search(&calls, usize::MAX));
-        found.err().into_iter().collect()
+        search(&calls).err().into_iter().collect()
     }
 }
 
-/// Searches for an order in which at most `patience` later calls succeed before a call with an unknown outcome takes effect.
-fn search(calls: &[Call], patience: usize) -> Result<(), String> {
-    let later = |call: &Call| {
-        let mut later = calls.iter().filter(|other| other.reply.is_some() && other.began > call.ended);
-        later.nth(patience).map_or(Duration::MAX, |other| other.ended)
-    };
-    let ends: Vec<_> =
-        calls.iter().map(|call| if call.reply.is_some() { call.ended } else { later(call) }).collect();
+/// Searches for an order of calls that are sorted by their beginnings.
+fn search(calls: &[Call]) -> Result<(), String> {
     let (mut stack, mut visited, mut furthest) = (vec![Point::default()], HashSet::new(), (0, 0));
     while let Some(mut point) = stack.pop().filter(|_| visited.len() < MAX_STATES) {
-        let Some(due) = point.advance(calls, &ends) else { return Ok(()) };
+        let Some(due) = point.advance(calls) else { return Ok(()) };
         furthest = furthest.max((point.next, due));
         if !visited.insert(point.clone()) {
             continue;
         }
         // The stack returns the call that ended first.
         let mut open: Vec<usize> = point.open.iter().copied().collect();
-        open.sort_by_key(|&call| std::cmp::Reverse((calls[call].reply.is_none(), ends[call])));
+        open.sort_by_key(|&call| std::cmp::Reverse((calls[call].reply.is_none(), calls[call].ended)));
         for call in open {
             let others = point.open.iter().copied().filter(|other| *other != call);
-            let after = calls[call]
-                .on(&point.values)
-                .filter(|after| calls[call].reply.is_some() || *after != point.values);
-            stack.extend(after.map(|values| Point { values, next: point.next, open: others.collect() }));
+            let after = calls[call].on(&point.state);
+            stack.extend(after.map(|state| Point { state, next: point.next, open: others.collect() }));
         }
     }
     Err(format!(
@@ -131,22 +138,21 @@ fn search(calls: &[Call], patience: usize) -> Result<(), String> {
 
 impl Point {
     /// Opens the calls that can come next, and takes the reads that fit. Returns the open call with a reply that ended first.
-    fn advance(&mut self, calls: &[Call], ends: &[Duration]) -> Option<usize> {
-        self.open.retain(|&call| !calls[call].only_reads() || calls[call].on(&self.values).is_none());
+    fn advance(&mut self, calls: &[Call]) -> Option<usize> {
+        self.open.retain(|&call| !calls[call].only_reads() || calls[call].on(&self.state).is_none());
         loop {
             let due = self
                 .open
                 .iter()
                 .copied()
                 .filter(|&call| calls[call].reply.is_some())
-                .min_by_key(|&call| ends[call]);
+                .min_by_key(|&call| calls[call].ended);
             let Some(next) =
-                calls.get(self.next).filter(|next| due.is_none_or(|due| next.began <= ends[due]))
+                calls.get(self.next).filter(|next| due.is_none_or(|due| next.began <= calls[due].ended))
             else {
                 return due;
             };
-            self.open.retain(|&call| next.began <= ends[call]);
-            self.open.extend((!next.only_reads() || next.on(&self.values).is_none()).then_some(self.next));
+            self.open.extend((!next.only_reads() || next.on(&self.state).is_none()).then_some(self.next));
             self.next += 1;
         }
     }

@@ -33,18 +33,22 @@ mod requester {
     pub(super) use super::Requester;
 }
 
+use super::order::Headers;
 use super::runtime::{blocking, time::Instant};
 use crate::workload::KEYSPACE;
 use esker::{Durability, Slice};
 use esker_cluster::request::{AtomicKey, Condition, Level, Operation, Request, Response};
 use esker_cluster::store::{Change, KeyspaceId, Store};
 use esker_redis::keyspace::*;
+use esker_redis::value::StoredValue;
 use esker_redis::{Args, ErrorReply};
 use real_tokio::sync::oneshot;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// A safeguard that a test takes away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,11 +150,17 @@ pub(super) struct Requester {
     pub(super) keyspace: Arc<ReplicatedKeyspace>,
     id: Option<KeyspaceId>,
     acks: Arc<AtomicU32>,
+    pub(super) headers: Arc<Mutex<Headers>>,
 }
 
 impl Requester {
     pub(super) fn new(keyspace: ReplicatedKeyspace) -> Requester {
-        Requester { keyspace: Arc::new(keyspace), id: Some(KEYSPACE), acks: Arc::default() }
+        Requester {
+            keyspace: Arc::new(keyspace),
+            id: Some(KEYSPACE),
+            acks: Arc::default(),
+            headers: Arc::default(),
+        }
     }
 
     fn id(&self) -> Result<KeyspaceId, ErrorReply> {
@@ -189,7 +199,7 @@ impl Pages for Requester {
     }
 }
 
-/// An attempt whose time is simulated: the commands measure it by the real clock.
+/// An attempt whose time is simulated, since the commands measure it by the real clock. It records its [`Headers`].
 struct Timed {
     attempt: Box<dyn Attempt>,
     requester: Requester,
@@ -197,9 +207,41 @@ struct Timed {
     is_skipped: bool,
 }
 
+/// The index of one of the two keys.
+fn index(key: &[u8]) -> usize {
+    usize::from(key.ends_with(b"1"))
+}
+
+impl Transaction for Timed {
+    fn get(&mut self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
+        let stored = self.attempt.transaction().get(key)?;
+        let hash = stored.as_ref().map_or(0, |stored| xxh3_64(&stored.value));
+        self.requester.headers.lock().unwrap().read[index(key)] = Some(hash);
+        Ok(stored)
+    }
+
+    fn put(&mut self, key: &[u8], value: Cow<'_, [u8]>, expires_at: Option<u64>) {
+        self.requester.headers.lock().unwrap().written[index(key)] = Some(xxh3_64(&value));
+        self.attempt.transaction().put(key, value, expires_at);
+    }
+
+    fn delete(&mut self, key: &[u8]) {
+        self.requester.headers.lock().unwrap().written[index(key)] = Some(0);
+        self.attempt.transaction().delete(key);
+    }
+
+    fn has_changes(&self) -> bool {
+        self.requester.headers.lock().unwrap().written != [None; 2]
+    }
+
+    fn add_pages(&mut self, pages: PageChanges) {
+        self.attempt.transaction().add_pages(pages);
+    }
+}
+
 impl Attempt for Timed {
     fn transaction(&mut self) -> &mut dyn Transaction {
-        self.attempt.transaction()
+        self
     }
 
     fn commit(self: Box<Self>) -> Later<Option<Box<dyn Attempt>>> {
@@ -215,6 +257,7 @@ impl Attempt for Timed {
                 usize::from(attempt.transaction().has_changes());
             let Some(attempt) = attempt.commit().await? else { return Ok(None) };
             requester.keyspace.node.count("attempts lost", 1);
+            *requester.headers.lock().unwrap() = Headers::default();
             Ok(Some(Box::new(Timed { attempt, requester, began: Instant::now(), is_skipped }) as _))
         }))
     }
