@@ -1,9 +1,9 @@
-//! Publish and subscribe. Counts are those of this node's subscribers, as in Redis Cluster.
+//! Publish and subscribe. `PUBLISH` counts only this node's subscribers, as in Redis Cluster, because it waits for no other node.
 
 use super::caller::{Caller, not_for_subscribers};
-use crate::events::Family;
-use esker_redis::keyspace::Glob;
-use esker_redis::{Args, CommandContext, CommandResult, Completion, ErrorReply, Event};
+use crate::events::{Counts, Family, Wanted};
+use crate::keyspaces::STOPPING;
+use esker_redis::{Args, CommandContext, CommandResult, Completion, ErrorReply, Event, Reply};
 
 /// The family of a command by its name, which without a prefix has `plain_len` letters.
 fn family(name: &[u8], plain_len: usize) -> Family {
@@ -72,30 +72,40 @@ pub(super) fn pubsub(context: &mut CommandContext<'_>, args: Args<'_>) -> Comman
     }
     let Some(word) = word else { return Ok(Completion::Done) };
     let family = if word.starts_with("SHARD") { Family::Shard } else { Family::Plain };
-    let (channels, reply) = (&Caller::of(context.host).server.events.state().channels, &mut context.reply);
-    match word.trim_start_matches("SHARD") {
-        "NUMPAT" => reply.size(channels.names(Family::Pattern).len()),
-        "NUMSUB" => {
-            reply.array(2 * args.from(2).len());
-            for name in args.from(2).iter() {
-                reply.bulk(name);
-                reply.size(channels.subscribers(family, name));
-            }
-        }
-        _ if args.len() > 3 => {
+    let (word, names) =
+        (word.trim_start_matches("SHARD"), Vec::from_iter(args.from(2).iter().map(<[u8]>::to_vec)));
+    let (family, wanted) = match (word, &names[..]) {
+        ("NUMPAT", _) => (Family::Pattern, vec![Wanted::All]),
+        ("NUMSUB", _) => (family, names.iter().cloned().map(Wanted::Named).collect()),
+        (_, []) => (family, vec![Wanted::All]),
+        (_, [pattern]) => (family, vec![Wanted::Matching(pattern.clone())]),
+        _ => {
             return Err(ErrorReply::new(format!(
                 "ERR unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
                 String::from_utf8_lossy(args.get(1))
             )));
         }
-        _ => {
-            let glob = args.iter().nth(2).map(Glob::new);
-            let names =
-                channels.names(family).filter(|name| glob.as_ref().is_none_or(|glob| glob.matches(name)));
-            reply.bulks(&names.cloned().collect::<Vec<_>>());
+    };
+    let answer = move |counts: Counts, reply: &mut Reply<'_>| match word {
+        "NUMPAT" => reply.size(counts.len()),
+        "NUMSUB" => {
+            reply.array(2 * names.len());
+            for name in &names {
+                reply.bulk(name);
+                reply.size(counts.get(name).copied().unwrap_or(0));
+            }
         }
+        _ => reply.bulks(&Vec::from_iter(counts.into_keys())),
+    };
+    let server = Caller::of(context.host).server.clone();
+    // A transaction or script cannot wait for other nodes.
+    if context.is_in_transaction() || server.node.cluster_state().is_none_or(|state| state.members.len() < 2)
+    {
+        answer(server.events.state().channels.count(family, &wanted), &mut context.reply);
+        return Ok(Completion::Done);
     }
-    Ok(Completion::Done)
+    let counted = server.events.clone().count(family, wanted);
+    context.reply_later(Box::pin(async { tokio::spawn(counted).await.map_err(|_| STOPPING) }), answer)
 }
 
 /// Takes the place of the `PING` of `esker-redis`, because a subscriber in RESP2 expects every reply in the form of a message.

@@ -30,7 +30,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     Command::new("ping", -1, NoKeys, NONE, "connection", "Returns PONG.", pubsub::ping),
     Command::new("psubscribe", -2, NoKeys, NONE, "pubsub", "Subscribes to the channels that match patterns.", pubsub::subscribe).with(&[NoScript, Alone]),
     Command::new("publish", 3, NoKeys, NONE, "pubsub", "Sends a message to the subscribers of a channel on all nodes.", pubsub::publish),
-    Command::new("pubsub", -2, NoKeys, NONE, "pubsub", "Shows the subscriptions on this node.", pubsub::pubsub).subcommands(pubsub::SUBCOMMANDS),
+    Command::new("pubsub", -2, NoKeys, NONE, "pubsub", "Shows the subscriptions on all nodes.", pubsub::pubsub).subcommands(pubsub::SUBCOMMANDS),
     Command::new("punsubscribe", -1, NoKeys, NONE, "pubsub", "Ends subscriptions to patterns.", pubsub::unsubscribe).with(&[NoScript, Alone]),
     Command::new("quit", -1, NoKeys, NONE, "connection", "Ends the connection.", connection::quit).with(&[NoAuth, NoScript, Immediate]),
     Command::new("readonly", 1, NoKeys, NONE, "cluster", "Accepted: each node answers for all keys.", connection::accept),

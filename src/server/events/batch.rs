@@ -17,12 +17,20 @@
 //!         u8 3, u32 database, bytes key                                                    ready
 //!         u8 4, bytes channel, bytes message                                               published
 //!         u8 5, bytes channel, bytes message                                               published to a shard
+//!         u8 6, u64 id, step                                                               a step in a count of subscribers
+//! step    u8 1 to 3, u8 family: 0 channels, 1 patterns, 2 shards; bytes text               ask: all, those that match, one by name
+//!         u8 4                                                                             asked
+//!         u8 5, bytes channel, u32 subscribers                                             count
+//!         u8 6                                                                             counted
 //! ```
 
+use super::census::Step;
+use super::channels::{Family, Wanted};
 use crate::config::Classes;
 use esker_redis::Event;
 
 const VERSION: u8 = 1;
+const STEP: u8 = 6;
 
 /// A value of `notify-keyspace-events`. The greatest one holds in the whole cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,13 +74,41 @@ impl Header {
     }
 }
 
+fn number(out: &mut Vec<u8>, number: usize) {
+    out.extend((number as u32).to_le_bytes());
+}
+
+fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    number(out, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
+/// Appends a step of the count `id` to a batch.
+pub(super) fn append_step(out: &mut Vec<u8>, (id, step): (u64, Step)) {
+    out.push(STEP);
+    out.extend(id.to_le_bytes());
+    match step {
+        Step::Ask(family, wanted) => {
+            let (kind, text) = match wanted {
+                Wanted::All => (1, Vec::new()),
+                Wanted::Matching(pattern) => (2, pattern),
+                Wanted::Named(name) => (3, name),
+            };
+            out.extend([kind, family as u8]);
+            bytes(out, &text);
+        }
+        Step::Asked => out.push(4),
+        Step::Count(name, count) => {
+            out.push(5);
+            bytes(out, &name);
+            number(out, count);
+        }
+        Step::Counted => out.push(6),
+    }
+}
+
 /// Appends an event to a batch.
 pub(super) fn append(out: &mut Vec<u8>, event: &Event) {
-    let number = |out: &mut Vec<u8>, number: usize| out.extend((number as u32).to_le_bytes());
-    let bytes = |out: &mut Vec<u8>, bytes: &[u8]| {
-        number(out, bytes.len());
-        out.extend_from_slice(bytes);
-    };
     match event {
         Event::Changed { database, key, class, name, expires_at } => {
             out.push(1);
@@ -125,8 +161,27 @@ impl Reader<'_> {
         Ok(self.0.split_off(..len).ok_or(Malformed)?.to_vec())
     }
 
-    fn event(&mut self) -> Result<Event, Malformed> {
+    fn family(&mut self) -> Result<Family, Malformed> {
+        [Family::Plain, Family::Pattern, Family::Shard]
+            .get(usize::from(self.byte()?))
+            .copied()
+            .ok_or(Malformed)
+    }
+
+    fn step(&mut self) -> Result<Step, Malformed> {
         Ok(match self.byte()? {
+            1 => Step::Ask(self.family()?, self.bytes().map(|_| Wanted::All)?),
+            2 => Step::Ask(self.family()?, Wanted::Matching(self.bytes()?)),
+            3 => Step::Ask(self.family()?, Wanted::Named(self.bytes()?)),
+            4 => Step::Asked,
+            5 => Step::Count(self.bytes()?, self.number()?),
+            6 => Step::Counted,
+            _ => return Err(Malformed),
+        })
+    }
+
+    fn event(&mut self, kind: u8) -> Result<Event, Malformed> {
+        Ok(match kind {
             1 => Event::Changed {
                 database: self.number()?,
                 key: self.bytes()?,
@@ -136,7 +191,7 @@ impl Reader<'_> {
             },
             2 => Event::Cleared { database: self.number()? },
             3 => Event::Ready { database: self.number()?, key: self.bytes()? },
-            kind @ (4 | 5) => {
+            4 | 5 => {
                 Event::Published { channel: self.bytes()?, message: self.bytes()?, is_sharded: kind == 5 }
             }
             _ => return Err(Malformed),
@@ -147,8 +202,11 @@ impl Reader<'_> {
 /// A sender ends a batch once it is this long, so a batch has a bounded number of events.
 pub(super) const FULL_BYTES: usize = 64 << 10;
 
+/// A batch: its header, its events, and its steps with the ids of their counts.
+type Batch = (Header, Vec<Event>, Vec<(u64, Step)>);
+
 /// Decodes a batch. Returns `None` for another version.
-pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Header, Vec<Event>)>, Malformed> {
+pub(super) fn decode(bytes: &[u8]) -> Result<Option<Batch>, Malformed> {
     let mut reader = Reader(bytes);
     if reader.byte()? != VERSION {
         return Ok(None);
@@ -157,14 +215,17 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Header, Vec<Event>)>, Malfo
     let (sender, run, sequence, flags) = (reader.long()?, reader.long()?, reader.long()?, reader.byte()?);
     let setting = Setting { set_at: reader.long()?, classes: Classes(u16::from_le_bytes(reader.take()?)) };
     let stance = Stance { wants_changes: flags & 1 != 0, sends_changes: flags & 2 != 0, setting };
-    let mut events = Vec::new();
+    let (mut events, mut steps) = (Vec::new(), Vec::new());
     while !reader.0.is_empty() {
         if bytes.len() - reader.0.len() >= FULL_BYTES {
             return Err(Malformed);
         }
-        events.push(reader.event()?);
+        match reader.byte()? {
+            STEP => steps.push((reader.long()?, reader.step()?)),
+            kind => events.push(reader.event(kind)?),
+        }
     }
-    Ok(Some((Header { cluster, sender, run, sequence, stance }, events)))
+    Ok(Some((Header { cluster, sender, run, sequence, stance }, events, steps)))
 }
 
 #[cfg(test)]
@@ -190,16 +251,20 @@ mod tests {
         ];
         let mut bytes = header.encode();
         events.iter().for_each(|event| append(&mut bytes, event));
+        let steps =
+            || [(7, Step::Ask(Family::Shard, Wanted::Named(b"c".into()))), (8, Step::Count(b"c".into(), 2))];
+        steps().into_iter().for_each(|step| append_step(&mut bytes, step));
         let expected = "01 01000000000000000000000000000000 0200000000000000 0300000000000000 0400000000000000 02 \
             0500000000000000 0108  01 01000000 010000006b 67 010000006e 0900000000000000  02 02000000  \
-            03 03000000 0100000071  05 0100000063 00000000";
+            03 03000000 0100000071  05 0100000063 00000000  06 0700000000000000 03 02 0100000063  \
+            06 0800000000000000 05 0100000063 02000000";
         assert_eq!(
             bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>(),
             expected.replace(' ', "")
         );
-        assert_eq!(format!("{:?}", decode(&bytes)), format!("Ok(Some({:?}))", (header, events)));
+        assert_eq!(format!("{:?}", decode(&bytes)), format!("Ok(Some({:?}))", (header, events, steps())));
         let whole: Vec<usize> = (0..bytes.len()).filter(|len| decode(&bytes[..*len]).is_ok()).collect();
-        assert_eq!(whole, [52, 76, 81, 91]);
+        assert_eq!(whole, [52, 76, 81, 91, 101, 117]);
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] = 0xff;

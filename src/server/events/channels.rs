@@ -17,6 +17,17 @@ pub(crate) enum Family {
     Shard,
 }
 
+/// The channels of a family that are to be counted.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Wanted {
+    All,
+    Matching(Vec<u8>),
+    Named(Vec<u8>),
+}
+
+/// The numbers of subscribers by channel, without zeros.
+pub(crate) type Counts = BTreeMap<Vec<u8>, usize>;
+
 #[derive(Debug)]
 struct Channel {
     /// Only a pattern has one.
@@ -136,8 +147,19 @@ impl Channels {
         self.by_name[family as usize].keys()
     }
 
-    pub(crate) fn subscribers(&self, family: Family, name: &[u8]) -> usize {
-        self.by_name[family as usize].get(name).map_or(0, |channel| channel.clients.len())
+    pub(crate) fn count(&self, family: Family, wanted: &[Wanted]) -> Counts {
+        let (all, mut found) = (&self.by_name[family as usize], Vec::new());
+        for wanted in wanted {
+            match wanted {
+                Wanted::All => found.extend(all),
+                Wanted::Matching(pattern) => {
+                    let glob = Glob::new(pattern);
+                    found.extend(all.iter().filter(|(name, _)| glob.matches(name)));
+                }
+                Wanted::Named(name) => found.extend(all.get_key_value(name)),
+            }
+        }
+        found.into_iter().map(|(name, channel)| (name.clone(), channel.clients.len())).collect()
     }
 
     /// The channel of this name, and the patterns that match it.

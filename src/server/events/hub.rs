@@ -4,7 +4,8 @@
 //! wants them. A node with tracking clients says so in each batch, and the others then say that they send theirs.
 
 use super::batch::{self, Header, Setting, Stance};
-use super::channels::Channels;
+use super::census::{Census, Step};
+use super::channels::{Channels, Counts, Family, Wanted};
 use super::peers::{HEARTBEAT, Missed, Peers, SILENCE};
 use super::post::Post;
 use super::timers::{Key, Timer, Timers};
@@ -16,6 +17,7 @@ use esker_redis::value::{StoredValue, now_ms};
 use esker_redis::{ErrorReply, Event, Redis};
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::iter::repeat;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -52,6 +54,7 @@ pub(crate) struct State {
     /// By client, the keys that it is about to read, and whose expiry is not known yet.
     awaited: HashMap<u64, Vec<Key>>,
     peers: Peers,
+    census: Census,
     /// Of the last batch that was sent.
     own: Header,
     setting: Setting,
@@ -82,7 +85,7 @@ impl Events {
         let sends_changes = state.own.stance.sends_changes;
         let mut wanted = events.iter().filter(|event| sends_changes || !is_change(event)).peekable();
         if wanted.peek().is_some() {
-            self.send(state, &mut wanted);
+            self.send(state, wanted, batch::append);
         }
         self.deliver(state, events, Some(writer));
     }
@@ -101,22 +104,22 @@ impl Events {
         let state = &mut *self.state();
         // The other nodes will see a gap.
         state.own.sequence += 1;
-        self.send(state, &mut std::iter::empty());
+        self.send(state, [], batch::append);
         self.needs_scan.notify_one();
         self.invalidate_all(state);
     }
 
     /// Sends at least one batch, if there are other members.
-    fn send(&self, state: &mut State, events: &mut dyn Iterator<Item = &Event>) {
+    fn send<T>(&self, state: &mut State, events: impl IntoIterator<Item = T>, append: fn(&mut Vec<u8>, T)) {
         let view = self.node.view();
         let Some(cluster) = view.state.as_ref().filter(|cluster| cluster.members.len() > 1) else { return };
         (state.own.cluster, state.own.sender) = (cluster.cluster, view.id.0);
-        let mut events = events.peekable();
+        let mut events = events.into_iter().peekable();
         loop {
             state.own.sequence += 1;
             let mut bytes = state.own.encode();
             while let Some(event) = events.next_if(|_| bytes.len() < batch::FULL_BYTES) {
-                batch::append(&mut bytes, event);
+                append(&mut bytes, event);
             }
             self.node.send_events(bytes.into());
             if events.peek().is_none() {
@@ -135,7 +138,7 @@ impl Events {
     }
 
     fn receive(&self, bytes: &[u8]) -> Result<(), batch::Malformed> {
-        let Some((header, events)) = batch::decode(bytes)? else { return Ok(()) };
+        let Some((header, events, steps)) = batch::decode(bytes)? else { return Ok(()) };
         let state = &mut *self.state();
         let is_ours = self.note_members(state) == Some(header.cluster);
         let Some(missed) = is_ours.then(|| state.peers.hear(header, Instant::now())).flatten() else {
@@ -153,6 +156,13 @@ impl Events {
             header.stance.sends_changes.then(|| self.needs_scan.notify_one());
         }
         self.deliver(state, &events, None);
+        let mut answers = Vec::new();
+        for (id, step) in steps {
+            answers.extend(repeat(id).zip(state.census.hear(header.sender, id, step, &state.channels)));
+        }
+        if !answers.is_empty() {
+            self.send(state, answers, batch::append_step);
+        }
         self.progress.notify_waiters();
         Ok(())
     }
@@ -171,7 +181,7 @@ impl Events {
             self.invalidate_all(state);
         }
         self.review(state);
-        self.send(state, &mut std::iter::empty());
+        self.send(state, [], batch::append);
     }
 
     /// Decides again what is recorded, sent and timed, and tells the other nodes of a change.
@@ -188,7 +198,7 @@ impl Events {
         }
         let stance = Stance { wants_changes, sends_changes, setting };
         if std::mem::replace(&mut state.own.stance, stance) != stance {
-            self.send(state, &mut std::iter::empty());
+            self.send(state, [], batch::append);
         }
         let times_all = classes.publishes(b'x') || state.tracking.has_broadcast();
         match (std::mem::replace(&mut state.times_all, times_all), times_all) {
@@ -222,6 +232,29 @@ impl Events {
             }
         };
         let _ = tokio::time::timeout(LONGEST_WAIT, done).await;
+    }
+
+    /// Counts the subscribers of all nodes that answer in time. The future must run to its end.
+    pub(crate) async fn count(self: Arc<Self>, family: Family, mut wanted: Vec<Wanted>) -> Counts {
+        wanted.sort();
+        wanted.dedup();
+        let id = {
+            let state = &mut *self.state();
+            let id = state.census.begin(state.own.run, state.channels.count(family, &wanted));
+            let steps = wanted.into_iter().map(|wanted| Step::Ask(family, wanted)).chain([Step::Asked]);
+            self.send(state, repeat(id).zip(steps), batch::append_step);
+            id
+        };
+        self.wait_until(|| {
+            let state = self.state();
+            state
+                .census
+                .open
+                .get(&id)
+                .is_none_or(|(_, finished)| state.peers.heard().all(|peer| finished.contains(peer)))
+        })
+        .await;
+        self.state().census.open.remove(&id).unwrap_or_default().0
     }
 
     pub(crate) fn classes(&self) -> Classes {

@@ -10,6 +10,7 @@
 //! once. An expiry has no writer: each node finds it for itself.
 
 mod batch;
+mod census;
 mod channels;
 mod expiry;
 mod hub;
@@ -18,7 +19,7 @@ mod post;
 mod timers;
 mod tracking;
 
-pub(crate) use channels::Family;
+pub(crate) use channels::{Counts, Family, Wanted};
 pub(crate) use expiry::{Keyspaces, watch_expiries};
 pub(crate) use hub::Events;
 pub(crate) use post::Post;

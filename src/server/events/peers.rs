@@ -60,6 +60,11 @@ impl Peers {
         silent.map(|peer| (peer.since, peer.is_silent) = (now, true)).count() > 0
     }
 
+    /// The members that have sent a batch of late.
+    pub(super) fn heard(&self) -> impl Iterator<Item = &u64> {
+        self.0.iter().filter(|(_, peer)| !peer.is_silent && peer.header.is_some()).map(|(id, _)| id)
+    }
+
     /// What each member that is not silent has said last.
     pub(super) fn stances(&self) -> impl Iterator<Item = Stance> {
         let reachable = self.0.values().filter(|peer| !peer.is_silent);

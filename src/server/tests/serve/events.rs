@@ -179,6 +179,20 @@ fn events_cross_nodes_once() {
     clients[0].play("SPUBLISH s m => :0\nPUBLISH c 3 => :1");
     assert_eq!(shard.answer(), "[$smessage, $s, $m]");
     hear("c", "3");
+
+    let _more = [(0, "a"), (1, "a"), (2, "b")]
+        .map(|(at, name)| subscriber(&servers[at], &format!("SUBSCRIBE {name}")));
+    for server in &servers {
+        // A stalled machine may leave a node out.
+        until(server, "PUBSUB NUMSUB a b a s", "[$a, :2, $b, :1, $a, :2, $s, :0]");
+        until(server, "PUBSUB CHANNELS", "[$a, $b]");
+        until(server, "PUBSUB CHANNELS b*", "[$b]");
+        until(server, "PUBSUB SHARDNUMSUB s", "[$s, :1]");
+        server.client().play("PUBSUB NUMPAT => :1");
+    }
+    let [first, _second, third] = servers;
+    third.kill();
+    until(&first, "PUBSUB NUMSUB a b", "[$a, :2, $b, :0]");
 }
 
 #[test]
