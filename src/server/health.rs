@@ -7,6 +7,7 @@ use crate::backup::unfinished_restore;
 use crate::config::{Config, show_conflicts};
 use crate::database::{Database, ServedKeyspace};
 use crate::server::Server;
+use esker_cluster::membership::Liveness;
 use esker_cluster::request::Level;
 use esker_cluster::{NodeId, NodeStatus, Problem, Severity};
 use std::sync::Arc;
@@ -207,8 +208,15 @@ pub(crate) async fn watch(server: Arc<Server>) {
     for look in 0u32.. {
         let bits = announcement(&server, &own_problems(&server));
         server.node.call(move |node| node.announce(bits)).await;
-        let announced = server.node.call(|node| node.announced()).await.unwrap_or_default();
-        let has_old_nodes = announced.iter().any(|(_, theirs)| theirs & KNOWS_COLLECTIONS == 0);
+        let (announced, node) =
+            server.node.call(|node| (node.announced(), node.status())).await.unwrap_or_default();
+        // Releases before 0.1.2 announce nothing at all.
+        let is_new = |id| {
+            id == node.id
+                || announced.iter().any(|(member, theirs)| *member == id && theirs & KNOWS_COLLECTIONS != 0)
+        };
+        let has_old_nodes = node.members.is_empty()
+            || node.members.iter().any(|member| member.liveness != Liveness::Down && !is_new(member.id));
         server.has_old_nodes.store(has_old_nodes, Ordering::Relaxed);
         if look % LOG_EVERY == 1 {
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));

@@ -6,6 +6,7 @@ use crate::health::{Health, severity_name};
 use crate::server::Server;
 use esker_cluster::{MemberStatus, NodeStatus, Problem};
 use serde_json::{Value, json};
+use std::sync::atomic::Ordering;
 
 /// Builds the `/status` document. Its field `node` is null if the node is stopped.
 pub(super) async fn document(Call { server, .. }: Call) -> Result<Value, Refused> {
@@ -14,6 +15,7 @@ pub(super) async fn document(Call { server, .. }: Call) -> Result<Value, Refused
     let addresses = server.addresses.get();
     Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
+        "has_old_nodes": server.has_old_nodes.load(Ordering::Relaxed),
         "run_id": server.run_id,
         "uptime_seconds": server.started.elapsed().as_secs(),
         "ready": readiness.is_ok(),

@@ -1,4 +1,4 @@
-//! A cluster of 0.1.0 is upgraded node by node. `tests/upgrade/run` builds the old binary and runs this test.
+//! Clusters of 0.1.0 and 0.1.1 are upgraded node by node. `tests/upgrade/run` builds the old binaries and runs these tests.
 //!
 //! Afterwards the cluster must change like a new one: it elects another leader, gains a node and drains its founder.
 
@@ -10,18 +10,53 @@ use super::repair::{own_keys, repair};
 /// How many keys the test writes at each step.
 const KEYS: usize = 500;
 
-#[test]
-#[ignore = "needs a binary of 0.1.0, which tests/upgrade/run builds"]
-fn a_cluster_of_0_1_0_is_upgraded_node_by_node() {
-    let old = std::env::var_os("ESKER_FIRST_RELEASE").expect("ESKER_FIRST_RELEASE names the binary of 0.1.0");
-    let mut cluster = Cluster::start_at(3, |scratch, number| Settings {
+/// Starts three nodes of the binary that an environment variable names.
+fn start_old(variable: &str, flags: &[&str]) -> Cluster {
+    let old = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} must name the old binary"));
+    Cluster::start_at(3, |scratch, number| Settings {
         data: scratch.join(format!("node{number}")),
         addresses: Addresses::free(),
         join: Vec::new(),
-        flags: Vec::new(),
+        flags: flags.iter().map(|flag| flag.to_string()).collect(),
         namespace: None,
         binary: Some(old.clone().into()),
-    });
+    })
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.1, which tests/upgrade/run builds"]
+fn nodes_of_0_1_1_share_a_long_list_with_upgraded_ones() {
+    let mut cluster = start_old("ESKER_SECOND_RELEASE", &["--conflicts=linearizable"]);
+    let (mut pushed, mut popped) = (0, 0);
+    let mut use_list = |nodes: &[Process]| {
+        for node in nodes {
+            let say = |line: &str| node.say(line).unwrap().text();
+            let elements: String = (pushed..pushed + KEYS).map(|n| format!(" {n}")).collect();
+            pushed += KEYS;
+            assert_eq!(say(&format!("RPUSH {{q}}{elements}")), (pushed - popped).to_string());
+            assert_eq!([say("LPOP {q}"), say("KEYS *")], [&popped.to_string(), "{q}"]);
+            popped += 1;
+        }
+    };
+    use_list(&cluster.nodes);
+    for upgraded in 0..3 {
+        cluster.nodes[upgraded].signal("TERM");
+        assert_eq!(cluster.nodes[upgraded].ends(), Some(0));
+        cluster.nodes[upgraded].settings.binary = None;
+        cluster.restart(upgraded);
+        cluster.heal();
+        let expected = format!(r#""has_old_nodes":{}"#, upgraded < 2);
+        cluster.nodes[upgraded]
+            .until("know the releases", |node| http(node, "/status").1.contains(&expected));
+        assert_eq!(cluster.nodes[upgraded].say("PUBLISH channel text").unwrap().text(), "0");
+        use_list(&cluster.nodes);
+    }
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.0, which tests/upgrade/run builds"]
+fn a_cluster_of_0_1_0_is_upgraded_node_by_node() {
+    let mut cluster = start_old("ESKER_FIRST_RELEASE", &[]);
     let mut written = 0;
     let mut write = |nodes: &[Process], through: &[usize]| {
         for n in written..written + KEYS {
