@@ -13,6 +13,9 @@ const _: () = assert!((MAX_KEYS as u64) < super::ballot::STEP);
 /// The suffix of a journal's key. The whole key is `{`, the hash tag, and this suffix.
 const JOURNAL: &[u8] = b"}\0esker.journal";
 
+/// The suffix of a receipt's key. The whole key is the hash tag in braces, eight bytes that name the writer, and this suffix.
+const RECEIPT: &[u8] = b"\0esker.receipt";
+
 /// The keys with one hash tag, or one key without a tag.
 ///
 /// ```
@@ -50,6 +53,12 @@ impl Group {
         is_journal(&self.0).then_some(&self.0)
     }
 
+    /// Returns a hidden key of the group. If `writer` changes it together with other keys, it can find out later whether they have
+    /// changed. `None` for a key without a hash tag.
+    pub fn receipt(&self, writer: u64) -> Option<Slice> {
+        Some(Slice::from([b"{", hash_tag(self.journal()?)?, b"}", &writer.to_be_bytes(), RECEIPT].concat()))
+    }
+
     pub(crate) fn hash(&self) -> u64 {
         xxh3_64(&self.0)
     }
@@ -59,4 +68,10 @@ impl Group {
 /// keyspaces, and scans skip them.
 pub fn is_journal(key: &[u8]) -> bool {
     key.ends_with(JOURNAL) && hash_tag(key).is_some_and(|tag| 1 + tag.len() + JOURNAL.len() == key.len())
+}
+
+/// Whether `key` names a [journal](is_journal) or a [receipt](Group::receipt). Scans, counts, exports and restores skip both.
+pub fn is_bookkeeping(key: &[u8]) -> bool {
+    let fills_key = |tag: &[u8]| tag.len() + "{}".len() + size_of::<u64>() + RECEIPT.len() == key.len();
+    is_journal(key) || key.ends_with(RECEIPT) && hash_tag(key).is_some_and(fills_key)
 }

@@ -10,7 +10,7 @@ use super::coverage::Coverage;
 use super::read::{refusal_text, versions};
 use super::task::{Begun, Progress, Task, TaskEnv, Terms};
 use crate::causality::{ConflictMode, SiblingSet};
-use crate::consensus::is_journal;
+use crate::consensus::is_bookkeeping;
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::Response;
@@ -120,7 +120,9 @@ impl Task for ScanTask {
             .into_iter()
             .filter(|(storage_key, _)| is_inside(storage_key))
             .map(|(_, (key, set))| (key, versions(&set, wall)))
-            .filter(|(key, versions)| !versions.is_empty() && !is_journal(key) && !is_collection_page(key))
+            .filter(|(key, versions)| {
+                !versions.is_empty() && !is_bookkeeping(key) && !is_collection_page(key)
+            })
             .map(|(key, versions)| (key, if self.values { versions } else { Vec::new() }))
             .collect();
         env.finish(Response::Scanned { pairs, next: end })

@@ -126,7 +126,7 @@ pub fn is_collection_page(key: &[u8]) -> bool {
 
 /// Whether a storage key is that of a key which clients see.
 pub(crate) fn is_counted(storage_key: &[u8]) -> bool {
-    let is_hidden = |key| is_collection_page(key) || crate::consensus::is_journal(key);
+    let is_hidden = |key| is_collection_page(key) || crate::consensus::is_bookkeeping(key);
     !storage_key.get(size_of::<Token>()..).is_some_and(is_hidden)
 }
 

@@ -5,6 +5,7 @@ use super::store::{KeyspaceName, Location, open_any_for_reading};
 use crate::database::{ExpiryLookup, now_ms};
 use esker::{Cursor, Db, Keyspace, Slice};
 use esker_cluster::causality::{Sibling, SiblingSet};
+use esker_cluster::consensus::is_bookkeeping;
 use esker_cluster::store::{Offline, is_internal};
 use std::ops::{Bound, RangeBounds as _};
 
@@ -88,10 +89,14 @@ impl PairSource {
                 let records = directed(offline.records(name), reverse);
                 Box::new(records.flat_map(move |record| {
                     match record {
-                        Ok(record) if bounds.contains(&record.key.to_vec()) => values(&record.set)
-                            .into_iter()
-                            .map(|(value, expires)| Ok(Pair { key: record.key.clone(), value, expires }))
-                            .collect(),
+                        Ok(record)
+                            if bounds.contains(&record.key.to_vec()) && !is_bookkeeping(&record.key) =>
+                        {
+                            values(&record.set)
+                                .into_iter()
+                                .map(|(value, expires)| Ok(Pair { key: record.key.clone(), value, expires }))
+                                .collect()
+                        }
                         Ok(_) => Vec::new(),
                         Err(failure) => vec![Err(failure.into())],
                     }

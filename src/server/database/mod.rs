@@ -4,6 +4,7 @@
 mod adoption;
 mod databases;
 mod old_expiries;
+mod receipt;
 mod replicated;
 mod rounds;
 mod sweep;

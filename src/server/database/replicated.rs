@@ -3,12 +3,14 @@
 //! If the node is alone in its cluster, its store has the only copy. Then commands use the store directly, and read-modify-writes
 //! are atomic. Otherwise requests go to the node, which coordinates them.
 
+use super::receipt::Receipts;
 use super::rounds::Rounds;
 use crate::node::NodeHandle;
 use esker::{Durability, Slice};
 use esker_cluster::causality::Context;
 use esker_cluster::request::{Level, Operation, Request, Response};
 use esker_cluster::store::{Change, KeyspaceId};
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 /// A replicated keyspace, as one node serves it.
@@ -19,6 +21,7 @@ pub(crate) struct ReplicatedKeyspace {
     pub(crate) durability: Durability,
     pub(crate) timeout: Duration,
     pub(crate) rounds: Rounds,
+    pub(crate) receipts: Receipts,
 }
 
 impl ReplicatedKeyspace {
@@ -28,7 +31,15 @@ impl ReplicatedKeyspace {
         durability: Durability,
         timeout: Duration,
     ) -> ReplicatedKeyspace {
-        ReplicatedKeyspace { node, name: name.to_owned(), durability, timeout, rounds: Rounds::default() }
+        let receipts = Receipts::new(RandomState::new().hash_one(name));
+        ReplicatedKeyspace {
+            node,
+            name: name.to_owned(),
+            durability,
+            timeout,
+            rounds: Rounds::default(),
+            receipts,
+        }
     }
 
     /// Returns another handle to this keyspace, whose writes use `Durability::Synced`.

@@ -8,6 +8,7 @@
 //! The lock is held while other nodes are asked. So it cannot be that of a local store, which blocks a thread, and cannot be
 //! striped: a group that is unavailable would hold up others.
 
+use super::receipt::was_done;
 use crate::node::NodeHandle;
 use esker::Slice;
 use esker_cluster::consensus::{Group, MAX_KEYS};
@@ -40,6 +41,14 @@ pub(crate) struct Entry {
     pub(crate) change: Option<Change>,
 }
 
+impl Entry {
+    /// The old and the new value, as far as there are any.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Slice> {
+        let new = if let Some(Change::Put { value, .. }) = &self.change { Some(value) } else { None };
+        self.held.iter().map(|held| &held.value).chain(new)
+    }
+}
+
 /// What has become of the commands of a round.
 pub(crate) enum Verdict {
     /// The keys held what was assumed. If there were changes, this many replicas have them.
@@ -57,6 +66,8 @@ pub(crate) struct Round {
     pub(crate) entries: BTreeMap<Slice, Entry>,
     /// The answer to the last round, if that was lost.
     pub(crate) known: Option<Known>,
+    /// The key of its [receipt](super::receipt), if one of the entries is that.
+    pub(crate) receipt: Option<Slice>,
     members: Vec<oneshot::Sender<Verdict>>,
     /// The most losses that a member claims.
     losses: u8,
@@ -112,12 +123,12 @@ pub(crate) fn queue_for(lock: Arc<FairLock<Round>>) -> Place {
 pub(crate) async fn send_round(
     round: &mut HeldRound,
     node: &NodeHandle,
-    request: impl FnOnce(Operation) -> Request,
+    request: impl Fn(Operation) -> Request,
 ) {
     if round.is_empty() {
         return;
     }
-    let Round { entries, members, losses, .. } = std::mem::take(&mut **round);
+    let Round { entries, receipt, members, losses, .. } = std::mem::take(&mut **round);
     let writes = entries.values().any(|entry| entry.change.is_some());
     let key = |(key, entry): (&Slice, &Entry)| AtomicKey {
         key: key.clone(),
@@ -128,7 +139,18 @@ pub(crate) async fn send_round(
         keys: entries.iter().map(key).collect(),
         losses: if writes { losses } else { 0 },
     };
-    let (response, is_shared) = (node.request(request(operation)).await, members.len() > 1);
+    let (mut response, is_shared) = (node.request(request(operation)).await, members.len() > 1);
+    if let Response::Unknown { .. } = response
+        && let Some(receipt) = receipt.and_then(|receipt| entries.get_key_value(&receipt))
+        && let earlier = receipt.1.held.as_ref().map(|held| &held.value)
+        && let Some(is_done) = was_done(key(receipt), earlier, node, request).await
+    {
+        response = match is_done {
+            // A majority has it, but its size is not known.
+            true => Response::Written { context: Default::default(), acks: 1, fallbacks: 0 },
+            false => Response::Scanned { pairs: Vec::new(), next: None },
+        };
+    }
     if let Response::Scanned { pairs, .. } = &response {
         let known: Known =
             Arc::new(pairs.iter().map(|(key, versions)| (key.clone(), versions.last().cloned())).collect());

@@ -12,7 +12,7 @@ use esker_cluster::request::{self, Condition};
 use esker_cluster::store::{Change, StoreOperation, StoreOutcome};
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{PageChanges, Reader, Transaction, Watch};
-use esker_redis::value::{StoredValue, now_ms};
+use esker_redis::value::{StoredValue, is_collection, now_ms};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +27,10 @@ pub(super) fn too_many_keys(count: usize) -> ErrorReply {
         "ERR {count} keys of one hash tag are more than the {MAX_KEYS} that can be used in one step"
     ))
 }
+
+/// An attempt with more bytes of values, or with a longer hash tag, gets no receipt. That could take it past a limit of the cluster.
+const RECEIPT_VALUE_BYTES: usize = 4 << 20;
+const RECEIPT_KEY_BYTES: usize = 32 << 10;
 
 /// The keys of an attempt.
 pub(super) struct Keys {
@@ -93,6 +97,24 @@ impl Keys {
             dot: newest.dot,
             expires_at: newest.expires_at,
         })
+    }
+
+    /// Adds a receipt if the attempt changes a collection, and returns its key. Beside a single key it costs two more rounds of
+    /// consensus, which only a pop is worth.
+    pub(super) fn add_receipt(&mut self, pops: bool) -> Option<Slice> {
+        let changed = self.entries.values().filter(|entry| entry.change.is_some());
+        let bytes: usize = self.entries.values().flat_map(Entry::values).map(|value| value.len()).sum();
+        let is_wanted = (pops || self.entries.len() > 1)
+            && changed.flat_map(Entry::values).any(|value| is_collection(value));
+        // Older releases would list the key.
+        if !is_wanted || bytes > RECEIPT_VALUE_BYTES || self.requester.has_old_nodes() {
+            return None;
+        }
+        let receipt = self.requester.keyspace.receipts.issue(self.group.as_ref()?);
+        let (key, change) = receipt.filter(|(key, _)| key.len() <= RECEIPT_KEY_BYTES)?;
+        self.slot(&key).ok()?;
+        self.entry(&key).change = Some(change);
+        Some(key)
     }
 
     /// Adds a key without a condition, unless it is there.

@@ -28,6 +28,7 @@ struct Course {
     id: KeyspaceId,
     group: Option<Group>,
     may_write: bool,
+    pops: bool,
     /// Whether it needs a round of its own.
     is_alone: bool,
     /// How many losses the request claims. The more it has, the longer the proposer waits for the next attempt.
@@ -41,11 +42,13 @@ struct CompareAndSet {
     began: Instant,
 }
 
-/// Prepares the first attempt. Unless the command may write, it asks the cluster for the values.
+/// Prepares the first attempt. Unless the command may write, it asks the cluster for the values. `pops` says whether its reply
+/// has the only copy of what it removes.
 pub(super) async fn begin(
     requester: Requester,
     keys: Vec<Slice>,
     may_write: bool,
+    pops: bool,
 ) -> Result<Box<dyn Attempt>, ErrorReply> {
     let (id, deadline) = (requester.id()?, Instant::now() + requester.keyspace.timeout);
     let group = match Group::of_all(keys.iter().map(|key| &key[..])) {
@@ -53,7 +56,7 @@ pub(super) async fn begin(
         _ if keys.len() > MAX_KEYS => return Err(too_many_keys(keys.len())),
         group => group,
     };
-    let course = Course { requester, id, group, may_write, is_alone: false, losses: 0, deadline };
+    let course = Course { requester, id, group, may_write, pops, is_alone: false, losses: 0, deadline };
     let attempt = course.attempt(None, None).await?;
     if may_write || keys.is_empty() {
         return Ok(attempt);
@@ -107,9 +110,12 @@ impl CompareAndSet {
                 "ERR nothing was done: writing the collection took more than five minutes; use smaller steps",
             ));
         }
+        // The lock of a private round would not protect a receipt.
+        let receipt = course.group.as_ref().and_then(|_| keys.add_receipt(course.pops));
         let Some(mut round) = keys.round.take().filter(|round| round.has_room(&keys.entries)) else {
             return Ok(None);
         };
+        round.receipt = receipt.or(round.receipt.take());
         let (is_first, verdict) =
             (round.is_empty(), round.join(std::mem::take(&mut keys.entries), course.losses));
         if is_first {

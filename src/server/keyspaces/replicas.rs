@@ -148,7 +148,9 @@ impl Remote for Replicas {
         let (requester, keys) =
             (self.requester.clone(), keys.iter().map(|key| Slice::copy_from(key)).collect());
         match self.copies {
-            Copies::Linearizable => Ok(Box::pin(linearizable::begin(requester, keys, access.writes()))),
+            Copies::Linearizable => {
+                Ok(Box::pin(linearizable::begin(requester, keys, access.writes(), command.contains("pop"))))
+            }
             Copies::Unsealed => Ok(Box::pin(async { quorum::begin_unsealed(requester, keys) })),
             _ if access == KeyAccess::Atomic => Err(ErrorReply::new(format!(
                 "ERR {} reads and writes atomically, which this replicated keyspace cannot do: read with EK.GET and write with EK.SET \

@@ -13,7 +13,6 @@ use esker_redis::keyspace::{
 };
 use std::any::Any;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// A replicated keyspace. Scans work alike whatever copies it has.
 pub(crate) struct Replicated {
@@ -66,7 +65,7 @@ impl Pages for Replicated {
 
 impl Keyspace for Replicated {
     fn has_old_nodes(&self) -> bool {
-        self.is_shared() && self.replicas.requester.server.has_old_nodes.load(Ordering::Relaxed)
+        self.is_shared() && self.replicas.requester.has_old_nodes()
     }
 
     fn reach(&self) -> Reach<'_> {

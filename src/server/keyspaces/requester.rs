@@ -42,6 +42,11 @@ impl Requester {
         self.id.ok_or(NO_KEYSPACE)
     }
 
+    /// Whether a member may run a release before 0.1.2.
+    pub(super) fn has_old_nodes(&self) -> bool {
+        self.server.has_old_nodes.load(Ordering::Relaxed)
+    }
+
     /// What a Redis command does if a key has several siblings.
     pub(super) fn siblings(&self) -> Siblings {
         let shows_newest = || self.server.node.cluster_state().is_some_and(|state| state.shows_newest());

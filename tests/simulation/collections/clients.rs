@@ -3,6 +3,7 @@
 use super::model::{Command, draw, whole_reads};
 use super::order::Call;
 use super::runtime::{Runtime, on_thread};
+use super::server::receipt::Receipts;
 use super::server::{NodeHandle, Notes, ReplicatedKeyspace, Requester};
 use crate::history::{MachineId, OpId};
 use crate::schedule::COMES_BACK;
@@ -105,8 +106,13 @@ impl World {
                 joined: Mutex::new(0),
             };
             let timeout = Duration::from_millis(300 + self.random.below(1200));
-            let requester =
-                Arc::new(Requester::new(ReplicatedKeyspace { node, timeout, rounds: Default::default() }));
+            let receipts = Receipts::new((machine as u64) << 56 | self.now.as_nanos() as u64);
+            let requester = Arc::new(Requester::new(ReplicatedKeyspace {
+                node,
+                timeout,
+                rounds: Default::default(),
+                receipts,
+            }));
             // Small pairs make small headers and pages. The smaller batches leave room for hardly a page in the cache.
             let options = Options {
                 max_pair_bytes: 1024 << (self.plan.seed % 3 / 2),

@@ -35,7 +35,14 @@ fn plan(seed: u64, flaw: Option<Flaw>) -> Plan {
 
 #[test]
 fn collections_and_streams_are_linearizable() {
-    let events = ["attempts lost", "rounds shared", "pages fetched", "pages collected"];
+    let events = [
+        "attempts lost",
+        "rounds shared",
+        "pages fetched",
+        "pages collected",
+        "receipts read",
+        "receipts voided",
+    ];
     all_pass(|seed| plan(seed, None), 20, &events);
 }
 
@@ -71,4 +78,9 @@ fn without_the_condition_on_a_header_the_checker_fails() {
 #[test]
 fn without_the_fence_of_the_collector_the_checker_fails() {
     is_noticed(1, Flaw::NoFence);
+}
+
+#[test]
+fn without_a_look_at_the_receipt_the_checker_fails() {
+    is_noticed(1, Flaw::NoReceipts);
 }

@@ -15,6 +15,8 @@ mod fetched;
 mod linearizable;
 #[path = "../../../src/server/keyspaces/pages.rs"]
 mod pages;
+#[path = "../../../src/server/database/receipt.rs"]
+pub(super) mod receipt;
 #[path = "../../../src/server/keyspaces/responses.rs"]
 mod responses;
 
@@ -37,6 +39,7 @@ use super::order::Headers;
 use super::runtime::{blocking, time::Instant};
 use crate::workload::KEYSPACE;
 use esker::{Durability, Slice};
+use esker_cluster::consensus::is_bookkeeping;
 use esker_cluster::request::{AtomicKey, Condition, Level, Operation, Request, Response};
 use esker_cluster::store::{Change, KeyspaceId, Store};
 use esker_redis::keyspace::*;
@@ -57,6 +60,8 @@ pub(crate) enum Flaw {
     NoConditions,
     /// The collector only reads the header. So it may remove pages before the commit that names them.
     NoFence,
+    /// A receipt is overwritten whatever it holds. So a round that was done runs again.
+    NoReceipts,
 }
 
 /// What the servers of a schedule tell the simulation.
@@ -94,8 +99,14 @@ impl NodeHandle {
     }
 
     pub(crate) async fn request(&self, mut request: Request) -> Response {
-        let mut headers = Vec::new();
+        let (mut headers, mut voids_receipt) = (Vec::new(), false);
         if let Operation::Atomic { keys, .. } = &mut request.operation
+            && let [AtomicKey { key, condition, .. }] = &mut keys[..]
+            && is_bookkeeping(key)
+        {
+            voids_receipt = true;
+            *condition = if self.flaw == Some(Flaw::NoReceipts) { Condition::Any } else { *condition };
+        } else if let Operation::Atomic { keys, .. } = &mut request.operation
             && keys.iter().any(|key| key.change.is_some() && !is_page(&key.key))
         {
             self.count("rounds shared", usize::from(std::mem::take(&mut *self.joined.lock().unwrap()) > 1));
@@ -111,8 +122,11 @@ impl NodeHandle {
         let (answer, answered) = oneshot::channel();
         self.notes().requests.push((request, answer));
         let response = blocking(answered).await.unwrap();
-        if matches!(response, Response::Written { .. }) {
-            self.notes().headers.append(&mut headers);
+        match response {
+            Response::Written { .. } if voids_receipt => self.count("receipts voided", 1),
+            Response::Scanned { .. } if voids_receipt => self.count("receipts read", 1),
+            Response::Written { .. } => self.notes().headers.append(&mut headers),
+            _ => {}
         }
         response
     }
@@ -123,6 +137,7 @@ pub(super) struct ReplicatedKeyspace {
     pub(super) node: NodeHandle,
     pub(super) timeout: Duration,
     pub(super) rounds: database::Rounds,
+    pub(super) receipts: receipt::Receipts,
 }
 
 impl ReplicatedKeyspace {
@@ -161,6 +176,10 @@ impl Requester {
             acks: Arc::default(),
             headers: Arc::default(),
         }
+    }
+
+    fn has_old_nodes(&self) -> bool {
+        false
     }
 
     fn id(&self) -> Result<KeyspaceId, ErrorReply> {
@@ -273,10 +292,11 @@ const UNUSED: ErrorReply = ErrorReply::fixed("ERR commands on collections do not
 impl Remote for Requester {
     fn begin(&self, keys: &[&[u8]], access: KeyAccess, command: &str) -> Result<Later<Box<dyn Attempt>>, ErrorReply> {
         let (requester, keys) = (self.clone(), keys.iter().map(|key| Slice::copy_from(key)).collect());
+        let pops = command.contains("pop");
         // Clients send `DEL` only in transactions.
         let is_skipped = command == "del" && self.keyspace.node.flaw == Some(Flaw::NoFence);
         Ok(Box::pin(blocking(async move {
-            let attempt = linearizable::begin(requester.clone(), keys, access.writes() && !is_skipped).await?;
+            let attempt = linearizable::begin(requester.clone(), keys, access.writes() && !is_skipped, pops).await?;
             Ok(Box::new(Timed { attempt, requester, began: Instant::now(), is_skipped }) as _)
         })))
     }

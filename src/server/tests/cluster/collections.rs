@@ -1,6 +1,6 @@
 //! Large collections on linearizable keyspaces: they go wherever their keys go.
 
-use super::cluster::{Cluster, esker_cluster, info, printed};
+use super::cluster::{Cluster, esker_cluster, http, info, printed};
 use super::connection::Answer;
 use super::growing::{drain, joins, members, wait_until_grown};
 use super::process::Process;
@@ -127,4 +127,47 @@ fn clients_of_all_nodes_share_a_queue_while_one_is_killed() {
     let jobs: BTreeSet<&str> = both.split(' ').collect();
     assert_eq!(jobs.len(), both.split(' ').count(), "a job is there twice");
     assert!(acknowledged.len() >= 240 && acknowledged.iter().all(|job| jobs.contains(&job[..])));
+}
+
+#[test]
+fn pops_get_each_element_once_while_their_proposer_is_killed() {
+    const ELEMENTS: usize = 40;
+    let mut cluster = Cluster::start_with(3, &FLAGS);
+    say(&cluster.nodes[0], "SET ready 1");
+    cluster.heal();
+    // Each node is the proposer of some of these.
+    let queues: Vec<String> = (0..16).map(|queue| format!("{{{queue}}}queue")).collect();
+    let elements: Vec<String> = (0..ELEMENTS).map(|n| n.to_string()).collect();
+    queues
+        .iter()
+        .for_each(|queue| drop(say(&cluster.nodes[0], &format!("RPUSH {queue} {}", elements.join(" ")))));
+    // The node looks at the releases of the others twice a second.
+    std::thread::sleep(std::time::Duration::from_millis(600));
+    cluster.nodes[0]
+        .until("know that all are new", |node| http(node, "/status").1.contains(r#""has_old_nodes":false"#));
+    let popped = AtomicUsize::new(0);
+    std::thread::scope(|scope| {
+        let mut clients = Vec::new();
+        for queue in &queues {
+            let (mut connection, popped, elements) =
+                (cluster.nodes[0].connect().unwrap(), &popped, &elements);
+            clients.push(scope.spawn(move || {
+                let answers = (0..100 * ELEMENTS).map(|_| connection.say(&format!("LPOP {queue}")).unwrap());
+                let taken = answers
+                    .filter(|answer| !matches!(answer, Answer::Error(_)))
+                    .take_while(|answer| *answer != Answer::Nothing);
+                let taken = taken.inspect(|_| _ = popped.fetch_add(1, Ordering::Relaxed));
+                assert_eq!(&taken.map(|answer| answer.text()).collect::<Vec<_>>(), elements);
+            }));
+        }
+        while popped.load(Ordering::Relaxed) < 200 && !clients.iter().all(|client| client.is_finished()) {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+        cluster.nodes[1].kill();
+    });
+    // The receipts are hidden.
+    assert_eq!([say(&cluster.nodes[0], "KEYS *"), say(&cluster.nodes[0], "DBSIZE")], ["ready", "1"]);
+    cluster.nodes[0].kill();
+    let data = cluster.nodes[0].data().to_str().unwrap();
+    assert_eq!(printed(&super::cluster::esker(&["scan", "--db", data])).lines().count(), 1);
 }

@@ -7,7 +7,7 @@ use crate::cli::failure::Failure;
 use crate::database::ExpiryLookup;
 use esker::{Db, Slice};
 use esker_cluster::causality::Sibling;
-use esker_cluster::consensus::is_journal;
+use esker_cluster::consensus::is_bookkeeping;
 use esker_cluster::store::Record;
 
 pub(super) type Pairs<'a> = Box<dyn Iterator<Item = Result<Pair, Failure>> + 'a>;
@@ -27,8 +27,8 @@ fn of_record(Record { key, set }: &Record, now: u64) -> Result<Option<Pair>, Fai
     let values: Option<Vec<Value>> = visible.into_iter().map(value).collect();
     let values =
         values.ok_or_else(|| unreadable(format!("a value of `{}` is missing", key.escape_ascii())))?;
-    // Skip journals, the hidden keys that make multi-key writes atomic. They hold only changes that were not yet acknowledged.
-    Ok((!values.is_empty() && !is_journal(key)).then(|| Pair { key: key.to_vec(), values }))
+    // A journal holds only changes that were not yet acknowledged.
+    Ok((!values.is_empty() && !is_bookkeeping(key)).then(|| Pair { key: key.to_vec(), values }))
 }
 
 pub(super) fn of_plain<'a>(db: &'a Db, name: &'a str, now: u64) -> Result<Pairs<'a>, Failure> {

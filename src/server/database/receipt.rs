@@ -1,0 +1,75 @@
+//! [`Receipts`]: how a server finds out what has become of a round whose answer is lost.
+//!
+//! A client can repeat a push with an unknown outcome. It cannot repeat a pop, because the element may be gone. So such a round
+//! also writes a *receipt*: a new number, in a hidden key of the group that only this process writes. The round's changes take
+//! effect together with the receipt, and only if that key is unchanged.
+//!
+//! If the answer is lost, the server tries to overwrite the key. Either it finds the round's number there, and the round was done.
+//! Or the write succeeds, and the round can never be done. The round's lock is held meanwhile, so no later number hides this one.
+//!
+//! Receipts expire, and a clock may be wrong. So an absent receipt proves nothing, and a round that has expected none can only be
+//! found done.
+
+use crate::node::NodeHandle;
+use esker::Slice;
+use esker_cluster::consensus::Group;
+use esker_cluster::request::{AtomicKey, Condition, Operation, Request, Response};
+use esker_cluster::store::Change;
+use esker_redis::value::now_ms;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// A receipt expires after this time, which is longer than the errors of most clocks.
+const LIFETIME_MS: u64 = 3_600_000;
+
+/// The pause after a question that the cluster could not answer.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Issues the receipts of one writer.
+#[derive(Debug)]
+pub(crate) struct Receipts {
+    writer: u64,
+    issued: AtomicU64,
+}
+
+impl Receipts {
+    /// `writer` is a number that no other process has or had.
+    pub(crate) fn new(writer: u64) -> Receipts {
+        Receipts { writer, issued: AtomicU64::new(0) }
+    }
+
+    /// The key and the write of a new receipt. `None` for a key without a hash tag: no other key can change with it.
+    pub(crate) fn issue(&self, group: &Group) -> Option<(Slice, Change)> {
+        let value = Slice::copy_from(&self.issued.fetch_add(1, Ordering::Relaxed).to_le_bytes());
+        Some((group.receipt(self.writer)?, Change::Put { value, expires_at: Some(now_ms() + LIFETIME_MS) }))
+    }
+}
+
+/// Whether the round was done that replaces the receipt `earlier` by `receipt`. If not, it never will be. `None` if the cluster
+/// cannot tell within the timeout of a request.
+pub(super) async fn was_done(
+    mut receipt: AtomicKey,
+    earlier: Option<&Slice>,
+    node: &NodeHandle,
+    request: impl Fn(Operation) -> Request,
+) -> Option<bool> {
+    let Some(Change::Put { value: number, expires_at }) = receipt.change else { return None };
+    let (void, began) = (Slice::from([&number, &b"void"[..]].concat()), Instant::now());
+    receipt.change = earlier.map(|_| Change::Put { value: void.clone(), expires_at });
+    loop {
+        let mut question = request(Operation::Atomic { keys: vec![receipt.clone()], losses: 0 });
+        question.timeout = question.timeout.checked_sub(began.elapsed())?;
+        match node.request(question).await {
+            Response::Written { .. } => return Some(false),
+            Response::Scanned { pairs, .. } => match pairs.first()?.1.last()? {
+                held if held.value == number => return Some(true),
+                held if held.value == void => return Some(false),
+                // A proposer has confirmed the value under a new dot.
+                held if Some(&held.value) == earlier => receipt.condition = Condition::Holds(Some(held.dot)),
+                _ => return None,
+            },
+            _ => sleep(PAUSE).await,
+        }
+    }
+}
