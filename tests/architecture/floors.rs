@@ -118,9 +118,9 @@ const FLOORS: &[(&str, &str)] = &[
          warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
          runtime < cli",
     ),
-    ("src/server/events", "batch post timers < channels peers < tracking < hub < expiry"),
+    ("src/server/events", "post timers < channels < census < batch < peers < tracking < hub < expiry"),
     ("src/server/clients", "mailbox < connected < memory"),
-    ("src/server/database", "old_expiries rounds < replicated < adoption < databases < sweep"),
+    ("src/server/database", "old_expiries receipt < rounds < replicated < adoption < databases < sweep"),
     (
         "src/server/keyspaces",
         "fetched responses < absent node_requests single_copy < requester < assumed key_scan pages quorum < \
