@@ -15,6 +15,10 @@ use std::sync::atomic::Ordering;
 /// Buffers up to this size are kept for the next write.
 const KEPT_BYTES: usize = 64 << 10;
 
+/// How the header of a Redis collection begins. Each command rewrites it, so it stays in the record up to this size.
+const COLLECTION: &[u8] = b"\xe8esker-";
+const COLLECTION_BYTES: usize = 2 << 10;
+
 /// New records of one keyspace, which are written together. The caller must hold the stripes of their keys from reading the
 /// previous records until [`submit`](RecordBatch::submit) returns.
 #[derive(Default)]
@@ -85,7 +89,14 @@ impl RecordBatch {
         set: &SiblingSet,
     ) {
         let (batch, inline_bytes) = (&mut self.writes, self.inline_bytes);
-        let is_long = |bytes: &[u8]| bytes.len() > inline_bytes;
+        let is_long = |bytes: &[u8]| {
+            bytes.len()
+                > if bytes.starts_with(COLLECTION) {
+                    COLLECTION_BYTES.max(inline_bytes)
+                } else {
+                    inline_bytes
+                }
+        };
         let is_separate = |sibling: &Sibling| before.separate.contains(&sibling.dot);
         if set.is_empty() {
             replicated.heads.delete_to(batch, storage_key);
