@@ -38,7 +38,13 @@ fn paused_compactions_neither_run_nor_stop_writers() {
     assert_eq!((db.stats().compactions, db.stats().keyspaces[0].entries), (0, 300));
     db.resume_compaction().unwrap();
     assert!(db.is_stalled());
+    assert_eq!(db.stats().keyspaces[0].stall, Some("L0 has too many runs"));
     settle(&db);
+    let own = &db.stats().keyspaces[0];
+    assert_eq!(
+        (own.flushes, own.compactions, own.is_compacting, own.stall),
+        (100, db.stats().compactions, false, None)
+    );
     assert!(!db.is_stalled() && db.stats().keyspaces[0].entries < 30);
 }
 

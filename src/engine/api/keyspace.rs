@@ -439,7 +439,7 @@ impl Keyspace {
     /// # Errors
     /// `NoSuchKeyspace`, `Closed`.
     pub fn keyspace_stats(&self) -> Result<super::KeyspaceStats> {
-        Ok(super::stats::keyspace_stats(&*self.newest()?))
+        Ok(super::stats::keyspace_stats(self.core(), &*self.newest()?))
     }
 
     /// A consistent view of the keyspace: the bytes that its collector stored in each table, and every put and delete that is

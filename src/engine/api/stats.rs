@@ -2,6 +2,7 @@
 
 use crate::store::Core;
 use crate::write::keyspace_state::KeyspaceState;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::Ordering;
 
@@ -103,6 +104,14 @@ pub struct KeyspaceStats {
     pub value_tables: u64,
     /// Bytes in them that are known to be overwritten or deleted, and are not freed yet.
     pub dead_value_bytes: u64,
+    /// Its flushes since the store was opened.
+    pub flushes: u64,
+    /// Its compactions since then.
+    pub compactions: u64,
+    /// Whether one is running.
+    pub is_compacting: bool,
+    /// Why its writers are slowed or stopped now, if they are.
+    pub stall: Option<&'static str>,
 }
 
 /// One level.
@@ -117,6 +126,8 @@ pub struct LevelStats {
     pub tables: u64,
     /// Their total size in bytes, with the long values that they point to.
     pub bytes: u64,
+    /// The same bytes by the name of the table format.
+    pub formats: BTreeMap<&'static str, u64>,
     /// Entries, including deletes.
     pub entries: u64,
     /// Deletes.
@@ -129,7 +140,7 @@ fn ratio(a: u64, b: u64) -> f64 {
     if b == 0 { 0.0 } else { a as f64 / b as f64 }
 }
 
-pub(super) fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
+pub(super) fn keyspace_stats(core: &Core, keyspace: &KeyspaceState) -> KeyspaceStats {
     let version = keyspace.version();
     let used = &version.levels[..version.bottom().map_or(0, |bottom| bottom + 1)];
     let levels = Vec::from_iter(used.iter().enumerate().map(|(number, level)| LevelStats {
@@ -137,6 +148,11 @@ pub(super) fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
         runs: level.runs.len() as u64,
         tables: level.tables().count() as u64,
         bytes: level.tables().map(|t| t.size_with_values()).sum(),
+        formats: level.tables().fold(BTreeMap::new(), |mut formats, t| {
+            let name = core.formats.by_id(t.format).map_or("unknown", |format| format.name());
+            *formats.entry(name).or_default() += t.size_with_values();
+            formats
+        }),
         entries: level.tables().map(|t| t.entries).sum(),
         deletes: level.tables().map(|t| t.deletes).sum(),
         range_deletes: level.tables().map(|t| t.range_tombstones).sum(),
@@ -156,6 +172,10 @@ pub(super) fn keyspace_stats(keyspace: &KeyspaceState) -> KeyspaceStats {
         sealed_memtables,
         value_tables,
         dead_value_bytes,
+        flushes: keyspace.work.flushes.load(Ordering::Relaxed),
+        compactions: keyspace.work.compactions.load(Ordering::Relaxed),
+        is_compacting: keyspace.work.is_compacting.load(Ordering::Relaxed),
+        stall: core.committer.backpressure.stall_of(keyspace),
     }
 }
 
@@ -164,7 +184,7 @@ pub(super) fn stats(core: &Core) -> Stats {
     let backpressure = &core.committer.backpressure;
     let stalls = &backpressure.counters;
     let all = core.all_keyspaces();
-    let keyspaces: Vec<KeyspaceStats> = all.iter().map(|keyspace| keyspace_stats(keyspace)).collect();
+    let keyspaces: Vec<KeyspaceStats> = all.iter().map(|keyspace| keyspace_stats(core, keyspace)).collect();
     let bytes_of =
         |one: &KeyspaceStats| one.levels.iter().map(|level| level.bytes).sum::<u64>() + one.dead_value_bytes;
     let table_bytes = keyspaces.iter().map(bytes_of).sum();

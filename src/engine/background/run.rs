@@ -39,7 +39,10 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
     }
     let ended = || pick.choice.tables().map(|table| keyspace.droppable.ended(table)).sum::<u64>();
     let ended_before = ended();
-    let done = match compaction::run(&context, &pick.choice) {
+    keyspace.work.is_compacting.store(true, Ordering::Relaxed);
+    let done = compaction::run(&context, &pick.choice);
+    keyspace.work.is_compacting.store(false, Ordering::Relaxed);
+    let done = match done {
         Err(error) if leave_out_unreadable(core, keyspace, &pick.choice, &error) => return Err(error),
         done => core.note_failure(done)?,
     };
@@ -67,6 +70,7 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
     core.store.health.table_space.recover();
     core.choose_read_mode();
     let took = core.store.env.monotonic().saturating_sub(began);
+    keyspace.work.compactions.fetch_add(1, Ordering::Relaxed);
     count(core, &pick.choice, &report, tables);
     if report.bytes_read > 0 && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::Lapsed) {
         keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took);

@@ -170,6 +170,14 @@ impl Backpressure {
         !matches!(self.pace(None), Pace::Free)
     }
 
+    /// Why writers of a keyspace are slowed or stopped now, if they are.
+    pub(crate) fn stall_of(&self, keyspace: &KeyspaceState) -> Option<&'static str> {
+        match self.pace_of(keyspace) {
+            Pace::Free => None,
+            Pace::Slow { why, .. } | Pace::Stop { why } => Some(why),
+        }
+    }
+
     /// Returns the keyspace in `ops` that slows writers most. `None` means that the caller must check all keyspaces.
     fn busiest(&self, ops: &Ops<'_>) -> Option<Arc<KeyspaceState>> {
         let keyspaces = self.keyspaces.read();

@@ -109,7 +109,17 @@ pub(crate) struct KeyspaceState {
     pub(crate) droppable: DroppableEntries,
     pub(crate) old_tables: OldTables,
     pub(crate) unreadable: UnreadableTables,
+    pub(crate) work: WorkCounters,
     activity: Activity,
+}
+
+/// The background work on a keyspace, for statistics.
+#[derive(Debug, Default)]
+pub(crate) struct WorkCounters {
+    pub(crate) flushes: AtomicU64,
+    pub(crate) compactions: AtomicU64,
+    /// Trying the lock `compacting` would tell as much, but could make the scheduler skip the keyspace.
+    pub(crate) is_compacting: AtomicBool,
 }
 
 /// Tracks when the keyspace was last written. Each time is the environment's clock in milliseconds, plus one. 0 means never.
@@ -175,6 +185,7 @@ impl KeyspaceState {
             lifetimes,
             droppable: DroppableEntries::default(),
             unreadable: UnreadableTables::default(),
+            work: WorkCounters::default(),
             activity: Activity::default(),
         }
     }
