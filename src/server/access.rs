@@ -186,7 +186,8 @@ pub(crate) fn check_basic(access: &Access, header: Option<&str>) -> Result<(), N
     Ok(())
 }
 
-fn user_of(access: &Access, header: &str) -> Option<Arc<User>> {
+/// The user whose name and password are in the header `authorization: Basic …`.
+pub(crate) fn user_of(access: &Access, header: &str) -> Option<Arc<User>> {
     let encoded = header.strip_prefix("Basic ")?;
     let decoded = base64::engine::general_purpose::STANDARD.decode(encoded.trim()).ok()?;
     let at = decoded.iter().position(|byte| *byte == b':')?;

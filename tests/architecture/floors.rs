@@ -130,8 +130,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),
     (
         "src/server/http",
-        "call client machine port < adopt checkpoint exposition node_state permission < backup drain \
-         keyspace opening operator repair restore status < forget plan < routes",
+        "client machine port recent < call console < adopt checkpoint exposition node_state permission < backup drain \
+         key keyspace opening operator repair restore status < forget plan < routes",
     ),
     (
         "src/server/cli",

@@ -7,7 +7,7 @@ use super::tree::Words;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{PageKey, PageSource};
 use crate::reply::show_score;
-use crate::value::Kind;
+use crate::value::{Kind, type_name};
 use std::sync::Arc;
 
 /// A command ends once it has this many elements, or this many bytes.
@@ -56,6 +56,21 @@ impl Export {
         })
     }
 
+    /// Passes `element` the words of each element, until it returns `false`: a member, a field and its value, a score and its member,
+    /// or an id and its fields. Returns the type, as `TYPE` names it, and the number of all elements.
+    ///
+    /// # Errors
+    /// If the collection is damaged or cannot be read.
+    pub fn elements(
+        &self,
+        key: &[u8],
+        header: &[u8],
+        element: &mut dyn FnMut(&[&[u8]]) -> bool,
+    ) -> Result<(&'static str, usize), ErrorReply> {
+        let collection = self.open(key, header)?;
+        visit(&collection, |words| Ok(element(words))).map(|()| (type_name(header), collection.len()))
+    }
+
     /// Passes `command` the commands that replace `key` by the collection, in Esker or in Redis.
     ///
     /// # Errors
@@ -70,19 +85,10 @@ impl Export {
             Kind::SortedSet => b"ZADD",
             Kind::Stream => return stream::export(key, &collection, command),
         };
-        let tree = if collection.kind == Kind::SortedSet { &collection.side } else { &collection.main };
-        let (mut words, mut bytes, mut left) = (Vec::<Vec<u8>>::new(), 0, tree.len());
-        tree.visit(0..left, false, &mut |field, value| {
-            match collection.kind {
-                Kind::List => words.push(value.to_vec()),
-                Kind::Set => words.push(field.to_vec()),
-                Kind::SortedSet => words.extend([
-                    show_score(score_of(field)).into(),
-                    field.get(8..).unwrap_or_default().to_vec(),
-                ]),
-                _ => words.extend([field.to_vec(), value.to_vec()]),
-            }
-            (bytes, left) = (bytes + field.len() + value.len(), left - 1);
+        let (mut words, mut bytes, mut left) = (Vec::<Vec<u8>>::new(), 0, collection.len());
+        visit(&collection, |element| {
+            words.extend(element.iter().map(|word| word.to_vec()));
+            (bytes, left) = (bytes + element.iter().map(|word| word.len()).sum::<usize>(), left - 1);
             if left == 0 || words.len() >= ELEMENTS || bytes >= BYTES {
                 command(&[name, key].into_iter().chain(words.iter().map(Vec::as_slice)).collect::<Vec<_>>())?;
                 (words, bytes) = (Vec::new(), 0);
@@ -90,4 +96,23 @@ impl Export {
             Ok(true)
         })
     }
+}
+
+/// Passes `element` the words of each element, as the command that adds it takes them. It returns whether to go on.
+fn visit(
+    collection: &Collection,
+    mut element: impl FnMut(&[&[u8]]) -> Result<bool, ErrorReply>,
+) -> Result<(), ErrorReply> {
+    let tree = if collection.kind == Kind::SortedSet { &collection.side } else { &collection.main };
+    tree.visit(0..tree.len(), false, &mut |field, value| match collection.kind {
+        Kind::List => element(&[value]),
+        Kind::Set => element(&[field]),
+        Kind::Hash => element(&[field, value]),
+        Kind::SortedSet => {
+            element(&[show_score(score_of(field)).as_bytes(), field.get(8..).unwrap_or_default()])
+        }
+        Kind::Stream => element(
+            &[&[stream::Id::of(field)?.to_string().as_bytes()][..], &stream::decode_fields(value)?].concat(),
+        ),
+    })
 }

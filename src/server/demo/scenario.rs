@@ -90,9 +90,11 @@ impl Scenario<'_> {
         for node in 0..self.count() {
             self.nodes.until(node, |status| self.is_whole(status))?;
         }
-        for node in 0..self.count() {
-            let port = self.resp(node);
-            self.say.line(&format!("node {}   redis-cli -p {port}", node + 1))?;
+        for (node, ports) in (1..).zip(&self.nodes.ports) {
+            self.say.line(&format!(
+                "node {node}   redis-cli -p {}   console at http://127.0.0.1:{}/",
+                ports.resp, ports.http
+            ))?;
         }
         self.say.line(&format!(
             "They found each other in {:.1} s. Any of them answers for all; nobody is the master.",

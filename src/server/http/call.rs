@@ -1,16 +1,20 @@
 //! [`Call`]: a request as a route gets it, and the ways to refuse it.
 
+use super::recent::Recent;
 use crate::backup::Checkpoints;
 use crate::server::Server;
 use std::fmt::Display;
 use std::sync::Arc;
 use tonic::body::Body;
 use tonic::codegen::http::StatusCode;
+use tonic::codegen::http::request::Parts;
 
 /// A request that its sender may make, and the state that the routes share.
 pub(super) struct Call {
     pub(super) server: Arc<Server>,
     pub(super) checkpoints: Arc<Checkpoints>,
+    pub(super) recent: Arc<Recent>,
+    pub(super) head: Parts,
     /// For a command that runs for a while: POST begins it, and GET only asks for its progress.
     pub(super) is_post: bool,
     pub(super) query: Query,
@@ -45,6 +49,13 @@ impl Query {
         self.0.as_ref()?.split('&').find_map(|word| value(word, name))
     }
 
+    /// The value of a parameter that may be empty, and need not be text. As in forms, `+` stands for a space.
+    pub(super) fn bytes(&self, name: &str) -> Option<Vec<u8>> {
+        let given =
+            self.0.as_ref()?.split('&').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))?;
+        decoded_bytes(&given.replace('+', " "))
+    }
+
     /// The value of a parameter, or an empty text.
     pub(super) fn get(&self, name: &str) -> String {
         self.given(name).unwrap_or_default()
@@ -58,6 +69,10 @@ pub(super) fn value(word: &str, name: &str) -> Option<String> {
 
 /// Decodes a percent-encoded text. `None` if it is invalid.
 fn decoded(text: &str) -> Option<String> {
+    String::from_utf8(decoded_bytes(text)?).ok().filter(|name| !name.is_empty())
+}
+
+fn decoded_bytes(text: &str) -> Option<Vec<u8>> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
@@ -65,7 +80,7 @@ fn decoded(text: &str) -> Option<String> {
         bytes.push(u8::from_str_radix(digits, 16).ok()?);
         bytes.extend_from_slice(rest.as_bytes());
     }
-    String::from_utf8(bytes).ok().filter(|name| !name.is_empty())
+    Some(bytes)
 }
 
 #[cfg(test)]

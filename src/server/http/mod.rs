@@ -1,13 +1,15 @@
-//! The HTTP port: health, readiness, metrics and status, and the commands of an operator. [`routes`] lists them all.
+//! The HTTP port: health, readiness, metrics, status, the console, and the commands of an operator. [`routes`] lists them all.
 
 mod adopt;
 mod backup;
 mod call;
 mod checkpoint;
 mod client;
+mod console;
 mod drain;
 mod exposition;
 mod forget;
+mod key;
 mod keyspace;
 mod machine;
 mod node_state;
@@ -16,6 +18,7 @@ mod operator;
 mod permission;
 mod plan;
 mod port;
+mod recent;
 mod repair;
 mod restore;
 mod routes;

@@ -2,8 +2,8 @@
 //!
 //! Each response closes its connection, so that a check after the store has opened reaches the regular HTTP routes.
 
-use super::exposition;
 use super::port::{self, Reply};
+use super::{console, exposition};
 use crate::addresses::Addresses;
 use crate::serving::Handler;
 use crate::tls::Tls;
@@ -61,7 +61,10 @@ impl Opening {
                 "node": null,
             })),
             "/metrics" => exposition::while_opening(uptime),
-            _ => return (StatusCode::SERVICE_UNAVAILABLE, Reply::line(&self.message())),
+            _ => match console::file(path) {
+                Some(file) => file,
+                None => return (StatusCode::SERVICE_UNAVAILABLE, Reply::line(&self.message())),
+            },
         };
         (StatusCode::OK, reply)
     }

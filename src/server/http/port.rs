@@ -20,6 +20,19 @@ use tonic::transport::server::Connected as _;
 /// The most connections at once.
 pub(crate) const CONNECTIONS: usize = 128;
 
+/// What every response tells browsers: load only from this port, make no markup or code of a string, and keep nothing.
+const FOR_BROWSERS: [(&str, &str); 5] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "no-referrer"),
+    ("cache-control", "no-store"),
+];
+
 /// Serves HTTP until the future is dropped. Each connection then answers the request that it has, and closes. A connection also
 /// closes once it has been idle for `silence`.
 pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, silence: Duration, handler: Handler) {
@@ -76,6 +89,9 @@ impl Reply {
     pub(super) fn response(self, status: StatusCode, method: &Method) -> Response<Body> {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = status;
+        for (name, value) in FOR_BROWSERS {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
         if let Some(content_type) = self.content_type {
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
         }

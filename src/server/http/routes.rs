@@ -3,8 +3,10 @@
 use super::call::{Call, Query, Refused, unavailable};
 use super::permission::check_operator;
 use super::port::{self, Reply};
+use super::recent::Recent;
 use super::{
-    adopt, backup, checkpoint, drain, exposition, forget, keyspace, operator, plan, repair, restore, status,
+    adopt, backup, checkpoint, console, drain, exposition, forget, key, keyspace, operator, plan, repair,
+    restore, status,
 };
 use crate::backup::Checkpoints;
 use crate::health::Health;
@@ -26,13 +28,14 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// The methods, the path, and the function that answers. HEAD counts as GET.
 type Route = (&'static [&'static str], &'static str, Form);
 
-/// The routes that anybody may use. They change nothing.
-static OPEN: [Route; 7] = [
+/// The routes that change nothing. Anybody may use them, but `/key` asks for the right to read.
+static OPEN: [Route; 8] = [
     (&["GET"], "/healthz", Line(|_| Box::pin(async { Ok("ok".to_owned()) }))),
     (&["GET"], "/readyz", Line(|call| Box::pin(ready(call)))),
     (&["GET"], "/safe-to-stop", Line(|call| Box::pin(safe_to_stop(call)))),
     (&["GET"], "/metrics", Bare(|call| Box::pin(exposition::metrics(call)))),
     (&["GET"], "/status", Json(|call| Box::pin(status::document(call)))),
+    (&["GET"], "/key", Json(|call| Box::pin(key::look_up(call)))),
     (&["GET"], "/plan", Json(|call| Box::pin(plan::plan(call)))),
     (&["GET"], "/forget", Line(|call| Box::pin(forget::risks(call)))),
 ];
@@ -61,7 +64,7 @@ static COMMANDS: [Route; 20] = [
     (&["POST"], "/restore/pairs", Bare(|call| Box::pin(restore::pairs(call)))),
 ];
 
-const NO_ROUTE: &str = "there are /healthz, /readyz, /safe-to-stop, /metrics, /status, /plan?change=NAME, and by POST \
+const NO_ROUTE: &str = "there are /, /healthz, /readyz, /safe-to-stop, /metrics, /status, /key?key=KEY, /plan?change=NAME, and by POST \
                         /adopt?keyspace=NAME, /drain, /keyspace?name=NAME, /forget?node=ID, /move?node=ID, /replace?node=ID, \
                         /accept-loss and /repair";
 
@@ -98,20 +101,26 @@ pub(crate) async fn serve(server: Arc<Server>, listener: TcpListener) {
     let tls = server.node.tls().cloned();
     let checkpoints = Arc::new(Checkpoints::new(server.config.data.join(checkpoint::DIRECTORY)));
     tasks::spawn(checkpoints.clone().keep_sweeping());
+    let recent = Arc::new(Recent::default());
+    let recording = recent.clone().record(server.clone());
     let handler = Handler(Arc::new(move |request| {
-        let responding = respond(server.clone(), checkpoints.clone(), request);
+        let responding = respond(server.clone(), checkpoints.clone(), recent.clone(), request);
         Box::pin(async { Ok(responding.await) })
     }));
-    port::serve(listener, tls, SILENCE, handler).await;
+    tokio::join!(port::serve(listener, tls, SILENCE, handler), recording);
 }
 
 async fn respond(
     server: Arc<Server>,
     checkpoints: Arc<Checkpoints>,
+    recent: Arc<Recent>,
     request: Request<Body>,
 ) -> Response<Body> {
     let (head, body) = request.into_parts();
     let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
+    if let Some(file) = console::file(head.uri.path()).filter(|_| method == "GET") {
+        return file.response(StatusCode::OK, &head.method);
+    }
     let is_it = |(methods, path, _): &&Route| *path == head.uri.path() && methods.contains(&method);
     let caller = head.extensions.get::<Caller>();
     let (form, allowed) = match (OPEN.iter().find(is_it), COMMANDS.iter().find(is_it).zip(caller)) {
@@ -120,13 +129,14 @@ async fn respond(
         _ => return no_route(&head.method, head.uri.path()),
     };
     let query = Query(head.uri.query().map(str::to_owned));
+    let (is_post, method) = (method == "POST", head.method.clone());
     let answer = match allowed {
-        Ok(()) => form.answer(Call { server, checkpoints, is_post: method == "POST", query, body }).await,
+        Ok(()) => form.answer(Call { server, checkpoints, recent, head, is_post, query, body }).await,
         Err(refused) => Err(refused),
     };
     match answer {
-        Ok(reply) => reply.response(StatusCode::OK, &head.method),
-        Err((status, why)) => form.refusal(why).response(status, &head.method),
+        Ok(reply) => reply.response(StatusCode::OK, &method),
+        Err((status, why)) => form.refusal(why).response(status, &method),
     }
 }
 

@@ -8,10 +8,11 @@ use esker_cluster::{MemberStatus, NodeStatus, Problem};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 
-/// Builds the `/status` document. Its field `node` is null if the node is stopped.
-pub(super) async fn document(Call { server, .. }: Call) -> Result<Value, Refused> {
+/// Builds the `/status` document. Its field `node` is null if the node is stopped, and `recent` unless it is asked for.
+pub(super) async fn document(Call { server, query, recent, .. }: Call) -> Result<Value, Refused> {
     let Health { node, problems, readiness, may_stop } = &Health::of(&server).await;
     let (Ok(reason) | Err(reason)) = may_stop;
+    let stats = server.served_db().stats();
     let addresses = server.addresses.get();
     Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
@@ -25,6 +26,8 @@ pub(super) async fn document(Call { server, .. }: Call) -> Result<Value, Refused
         "warnings": server.warnings(),
         "problems": problems.iter().map(of_problem).collect::<Vec<_>>(),
         "databases": databases(&server),
+        "keyspaces": server.databases.existing().map(|(_, database)| &database.name).collect::<Vec<_>>(),
+        "needs_password": server.access.unauthenticated_user().is_none(),
         "clients": {
             "connected": server.clients.count(),
             "accepted": server.metrics.connections_opened.get(),
@@ -32,6 +35,9 @@ pub(super) async fn document(Call { server, .. }: Call) -> Result<Value, Refused
         },
         "commands": server.metrics.total_commands(),
         "store": store(&server),
+        "memory": memory(&server, &stats),
+        "trees": stats.keyspaces.iter().map(of_tree).collect::<Vec<_>>(),
+        "recent": (query.get("recent") == "true").then(|| recent.samples()),
         "node": node.as_ref().map(|node| of_node(node, problems)),
         "traffic": object(&traffic(&server.node.traffic().counts())),
     }))
@@ -58,6 +64,34 @@ fn store(server: &Server) -> Value {
         "wal_segments": stats.wal_segments,
         "unreadable_tables": stats.unreadable_tables,
         "read_only": stats.read_only,
+    })
+}
+
+/// A cache has its pairs in memory, and `maxmemory` is its budget.
+fn memory(server: &Server, stats: &esker::Stats) -> Value {
+    match server.served_db().memory_usage() {
+        Some(usage) => json!({ "budget_bytes": server.config.maxmemory, "pair_bytes": usage.used_bytes }),
+        None => json!({
+            "budget_bytes": server.config.memory_budget,
+            "memtable_bytes": stats.memtable_bytes,
+            "sealed_bytes": stats.sealed_bytes,
+            "cache_bytes": stats.cache_bytes + stats.cache_overhead_bytes,
+            "open_table_bytes": stats.open_table_bytes,
+        }),
+    }
+}
+
+/// The LSM tree of one of the engine's keyspaces.
+fn of_tree(keyspace: &esker::KeyspaceStats) -> Value {
+    let of_level = |level: &esker::LevelStats| json!({ "level": level.level, "runs": level.runs, "tables": level.tables, "bytes": level.bytes, "formats": level.formats });
+    let filled = keyspace.memtables.iter().filter(|(_, entries)| *entries > 0);
+    json!({
+        "keyspace": keyspace.name,
+        "memtable_bytes": filled.map(|(bytes, _)| bytes).sum::<u64>(),
+        "levels": keyspace.levels.iter().map(of_level).collect::<Vec<_>>(),
+        "flushing": keyspace.sealed_memtables > 0,
+        "compacting": keyspace.is_compacting,
+        "stall": keyspace.stall,
     })
 }
 

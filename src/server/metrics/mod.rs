@@ -2,7 +2,7 @@
 
 mod histogram;
 
-pub(crate) use histogram::Histogram;
+pub(crate) use histogram::{BOUNDS, Histogram};
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -110,7 +110,7 @@ pub(crate) fn start_with(
     let node = Node::new(config, store.identity(), kept, store.hints_waiting(), store.marks(), entropy, now)
         .with_decisions(decisions.unwrap_or_default());
     let (inbox, traffic, listener) = (Inbox::new(), Traffic::default(), OnceLock::new());
-    let shared = Arc::new(Shared { inbox, store, traffic, tls, listener });
+    let shared = Arc::new(Shared { inbox, store, traffic, calls: Default::default(), tls, listener });
     let (views, view) =
         watch::channel(Arc::new(View { id: node.id(), state: None, undecided: BTreeSet::new() }));
     let (fatal_sender, fatal) = oneshot::channel();

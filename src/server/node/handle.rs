@@ -4,6 +4,7 @@ use super::inbox::{Inbox, InboxItem, reject};
 use super::responders::{BatchResponder, ResponseCallback, ResponseSink, STOPPED, interrupted};
 use super::traffic::{Traffic, count};
 use super::view::View;
+use crate::metrics::Histogram;
 use crate::tasks;
 use crate::tls::Tls;
 use bytes::Bytes;
@@ -24,6 +25,7 @@ pub(super) struct Shared {
     pub(super) inbox: Inbox,
     pub(super) store: Arc<Store>,
     pub(super) traffic: Traffic,
+    pub(super) calls: Histogram,
     /// The certificates, if connections are encrypted.
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) listener: OnceLock<Listener>,
@@ -148,6 +150,11 @@ impl NodeHandle {
     /// The node's store.
     pub fn store(&self) -> &Arc<Store> {
         &self.shared.store
+    }
+
+    /// How long the gets, puts and deletes of gRPC clients have taken.
+    pub(crate) fn calls(&self) -> &Histogram {
+        &self.shared.calls
     }
 
     /// Counters of the traffic with other nodes.

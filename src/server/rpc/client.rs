@@ -18,7 +18,7 @@ use esker_cluster::store::{Change, KeyspaceId};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
@@ -122,7 +122,8 @@ impl Clients {
         };
         let (pending, key) =
             (token.map(|token| self.node.in_session(token, &mut request)), request.context_key());
-        let response = self.node.request(request).await;
+        let (began, response) = (Instant::now(), self.node.request(request).await);
+        self.node.calls().observe(began.elapsed(), 1);
         let next = pending.and_then(|pending| pending.after(&response).to_string().parse().ok());
         let mut answer = Answer::new(convert(response, key));
         if let Some(next) = next {

@@ -183,10 +183,14 @@ fn split_listener(listener: TcpListener) -> io::Result<(TcpListener, TcpListener
     Ok((TcpListener::from_std(listener)?, TcpListener::from_std(other)?))
 }
 
-/// Returns the lines to print once the server is ready, one for each listener.
-fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String; 3] {
+/// Returns the lines to print once the server is ready, one for each listener and one for the console.
+fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String; 4] {
     let authority = config.tls_files().map(|files| files.authority.display().to_string());
     let cli = authority.as_ref().map_or_else(String::new, |file| format!(" --tls --cacert {file}"));
+    let scheme = if authority.is_some() { "https" } else { "http" };
+    // Browsers refuse the address 0.0.0.0.
+    let local =
+        if http.ip().is_unspecified() { format!("localhost:{}", http.port()) } else { http.to_string() };
     let curl = authority.map_or_else(|| "http".to_owned(), |file| format!("--cacert {file} https"));
     [
         format!("resp  {resp}  redis-cli{cli}{} -p {}", host_flag(resp), resp.port()),
@@ -197,6 +201,7 @@ fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String;
             false => format!("peer  {peer}  esker serve --data DIR --join {peer}"),
         },
         format!("http  {http}  curl {curl}://{http}/status"),
+        format!("console  {scheme}://{}/", config.advertise_http.as_ref().unwrap_or(&local)),
     ]
 }
 

@@ -9,6 +9,7 @@ mod cache;
 mod client;
 mod collections;
 mod commands;
+mod console;
 mod crowds;
 mod durability;
 mod events;

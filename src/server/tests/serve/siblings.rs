@@ -18,7 +18,7 @@ pub(crate) fn two(dirs: &[tempfile::TempDir; 2], flags: &[&str]) -> [Server; 2] 
 }
 
 /// Writes two concurrent values of a key.
-fn write_twice(client: &mut Client) {
+pub(crate) fn write_twice(client: &mut Client) {
     let seen = client.say("EK.GET k");
     let context = seen.trim_start_matches("[$").trim_end_matches(']');
     for value in ["first", "second"] {
