@@ -90,6 +90,14 @@ groups:
           summary: "Writes at {{ $labels.instance }} wait for flushes or compactions."
           description: "Its console gives the reason. Use a faster disk or a larger `memory-budget`, or add a node."
 
+      - alert: EskerCommandsFail
+        expr: sum without (command) (rate(esker_command_errors_total[5m])) / sum without (command) (rate(esker_commands_total[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} answers over a tenth of its commands with an error."
+          description: "Find the command in esker_command_errors_total, and its error in the client's log."
+
       - alert: EskerOverloaded
         expr: rate(esker_coordinator_shed_total[5m]) > 0
         for: 10m

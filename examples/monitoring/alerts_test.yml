@@ -126,6 +126,19 @@ tests:
         expr: sum without (job, alertstate) (ALERTS{alertstate="firing", instance!=""})
         exp_samples: [{labels: '{alertname="EskerWritesStall", instance="ill", severity="warning"}', value: 1}]
 
+  - name: CommandsFail
+    interval: 1m
+    input_series:
+      - {series: 'esker_command_errors_total{command="set", job="esker", instance="ill"}', values: 0+15x30}
+      - {series: 'esker_command_errors_total{command="set", job="esker", instance="well"}', values: 0+5x30}
+      - {series: 'esker_commands_total{command="set", job="esker", instance="ill"}', values: 0+100x30}
+      - {series: 'esker_commands_total{command="set", job="esker", instance="well"}', values: 0+100x30}
+    promql_expr_test:
+      - {eval_time: 9m, expr: 'ALERTS{alertstate="firing", instance!=""}', exp_samples: []}
+      - eval_time: 12m
+        expr: sum without (job, alertstate) (ALERTS{alertstate="firing", instance!=""})
+        exp_samples: [{labels: '{alertname="EskerCommandsFail", instance="ill", severity="warning"}', value: 1}]
+
   - name: Overloaded
     interval: 1m
     input_series:

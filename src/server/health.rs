@@ -87,6 +87,9 @@ impl Health {
             Level::All if node.members.len() > 1 => {
                 format!("{yes}; but requests at ALL fail while a node is down")
             }
+            _ if server.config.is_cache() => {
+                "this is a cache, and stopping it loses all its pairs".to_owned()
+            }
             _ => yes,
         });
         Health { node: Some(node), problems, readiness, may_stop }
@@ -110,6 +113,12 @@ fn own_problems(server: &Server) -> Vec<Problem> {
     let stats = server.db.stats();
     let read_only = stats.read_only.map(|why| format!("the store takes no writes: {why}"));
     problems.extend(read_only.map(|text| Problem::new("read_only", Severity::NotReady, text)));
+    let usage =
+        server.served_db().memory_usage().filter(|_| server.config.maxmemory_policy == esker::Eviction::None);
+    if usage.is_some_and(|usage| usage.used_bytes > usage.max_bytes / 10 * 9) {
+        let text = "the cache is over 90 % full, and refuses writes at its limit: raise `maxmemory`, or set `maxmemory-policy`";
+        problems.push(Problem::new("cache_full", Severity::Warning, text.to_owned()));
+    }
     if stats.unreadable_tables > 0 {
         let text = "a table is damaged, and reads of its keys need other replicas. It is replaced once they have filled the gaps; if there \
                     are none, stop the node and run `esker repair`";

@@ -17,6 +17,9 @@ use std::sync::atomic::Ordering;
 const SHOWN_BYTES: usize = 16 << 10;
 const SHOWN_ELEMENTS: usize = 100;
 
+/// How often a collection is read while it changes.
+const TRIES: usize = 50;
+
 /// If the read fails, the answer has `error` instead of `values`: the replicas matter most then.
 pub(super) async fn look_up(Call { server, query, head, .. }: Call) -> Result<Value, Refused> {
     let name = query.bytes("keyspace").map(|name| text(&name));
@@ -39,8 +42,7 @@ pub(super) async fn look_up(Call { server, query, head, .. }: Call) -> Result<Va
         None => vec![server.node.view().id.to_string()],
     };
     let mut answer = json!({ "keyspace": name, "key": text(&key), "slot": Token::of_key(&key).slot(), "replicas": replicas });
-    let values = siblings(&keyspace, &key).await;
-    match values.and_then(|values| values.iter().map(|stored| shown(&keyspace, &key, stored)).collect()) {
+    match values(&keyspace, &key).await {
         Ok(values) => answer["values"] = values,
         Err(error) => answer["error"] = error.text().into(),
     }
@@ -53,6 +55,22 @@ fn replicas(server: &Server, keyspace: &str, key: &[u8]) -> Option<Vec<String>> 
     let (ring, copies) = (view.state.as_ref()?.ring.as_ref()?, view.keyspace(keyspace)?.replicas);
     let nodes = ring.preference_list(ring.partition_of(Token::of_key(key)));
     Some(nodes.take(copies.into()).map(|node| node.to_string()).collect())
+}
+
+/// The values as they are shown. A writer may replace the pages of a collection after its header was read, so an error counts
+/// only if the header is still the same.
+async fn values(keyspace: &Arc<dyn Keyspace>, key: &[u8]) -> Result<Value, ErrorReply> {
+    let mut failed = Vec::new();
+    for _ in 0..TRIES {
+        let siblings = siblings(keyspace, key).await?;
+        let result = siblings.iter().map(|stored| shown(keyspace, key, stored)).collect();
+        let headers = Vec::from_iter(siblings.into_iter().map(|stored| stored.value));
+        match result {
+            Err(_) if headers != failed => failed = headers,
+            result => return result,
+        }
+    }
+    Err(ErrorReply::CONTENDED)
 }
 
 /// Reads the values of a key, the newest first.

@@ -87,16 +87,23 @@ function problems({ problems, warnings, node: { deletes } }) {
   return notes.length ? notes : note('good', 'No problems.');
 }
 
+// Only a member can answer. The only one says yes, but with a warning.
+function mayStop({ node, problems, safe_to_stop: { safe, reason } }) {
+  const why = problems.some(({ text }) => text === reason) ? 'see the problem above' : reason;
+  const tone = safe && node.members.length > 1 ? 'good' : 'warn';
+  return node.members.some(({ id }) => id === node.id) && note(tone, `May I stop a node? ${safe ? 'Yes' : 'No'}:`, why);
+}
+
 export function cluster(status) {
-  const { node, safe_to_stop: { safe, reason } } = status;
+  const { node } = status;
   const members = placed(node.members);
   const copies = [...new Set([node.fewest_copies, node.replicas].map((copies) => Math.min(copies, members.length)))];
-  const shape = node.sealed ? `each key on ${copies.join(' to ')}` : 'the first write assigns the keys to the nodes';
-  const isListed = status.problems.some(({ text }) => text === reason);
+  let shape = node.sealed ? `each key on ${copies.join(' to ')}` : 'the first write assigns the keys to the nodes';
+  // A cache or a plain keyspace never seals the ring.
+  if (members.length === 1) [shape, members[0].share_per_mille] = ['it has all keys', 1000];
   return [
     el('h2', 'Cluster ', members.length > 0 && el('small.quiet', `${count(members.length, 'node')} · ${shape} · epoch ${node.epoch}`)),
-    el('div.notes', problems(status), change(members, node),
-      note(safe ? 'good' : 'warn', `May I stop a node? ${safe ? 'Yes' : 'No'}:`, isListed ? 'see the problem above' : reason)),
+    el('div.notes', problems(status), change(members, node), mayStop(status)),
     members.length > 0 && el('div.card.members', ring(members), table(members, node)),
   ];
 }

@@ -49,6 +49,30 @@ fn every_type_is_shown_as_text_and_cut() {
 }
 
 #[test]
+fn a_busy_collection_does_not_look_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir, &["--threads", "2", "--durability", "buffered"]);
+    let mut client = server.client();
+    client.say(&format!("RPUSH l{}", format!(" {}", "x".repeat(150)).repeat(1000)));
+    for _ in 0..esker_test_depth::by_depth(5, 60) {
+        client.send(&request(&[b"LMOVE", b"l", b"l", b"LEFT", b"RIGHT"]).repeat(50));
+        let found = document(&server, "/key?key=l");
+        assert!(found["values"][0]["length"] == 1000, "{found}");
+        (0..50).for_each(|_| drop(client.answer()));
+    }
+}
+
+#[test]
+fn a_full_cache_is_a_problem() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir, &["--maxmemory", "16MiB"]);
+    assert_eq!(document(&server, "/status")["problems"], json!([]));
+    assert!((0..100).any(|n| server.client().say(&format!("SETRANGE {n} 500000 x")).starts_with("-OOM")));
+    assert_eq!(document(&server, "/status")["problems"][0]["kind"], "cache_full");
+    assert!(get(server.http, "/safe-to-stop").1.contains("loses all its pairs"));
+}
+
+#[test]
 fn siblings_are_shown_and_replicas_also_if_the_read_fails() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [first, second] = two(&dirs, &["--durability", "buffered"]);
