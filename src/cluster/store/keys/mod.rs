@@ -14,6 +14,7 @@ use crate::store::failure::{self, Result, StoreFailure};
 use crate::store::identity::Author;
 use crate::store::keyspace::KeyspaceId;
 use crate::store::layout;
+use crate::store::lock::locked;
 use crate::store::operation::{Change, Executed, StoreOutcome, joined, sibling_of};
 use crate::store::record::{each_intact, each_record, newest};
 use crate::store::replicated::{CLEARED, DELETED, PreviousRecord, Registry, ReplicatedKeyspace, UNTIDY};
@@ -245,6 +246,9 @@ impl Records {
         if replicated.bodies.get(UNTIDY).map_err(failure::of_read)?.is_none() {
             return Ok(None);
         }
+        // A pass that began before the last clear goes back. What it has passed would return once that clear is forgotten.
+        let mut tidied_to = locked(&replicated.cleared.tidied_to);
+        let from = from.min(&tidied_to);
         let (mut batch, mut seen, mut result) = (RecordBatch::new(&self.engine.config), 0, Ok(()));
         let is_cleared = |dot| cleared.clock().covers(dot);
         let visit = |storage_key: &Slice, head: Option<&Slice>| {
@@ -276,8 +280,9 @@ impl Records {
             replicated.bodies.delete_to(&mut batch.writes, DELETED);
         }
         batch.submit_or_wait(&self.engine, &replicated, no_stall(Durability::Buffered))?;
-        if next.is_none() {
-            replicated.cleared.set_untidy(false);
+        match &next {
+            Some(next) => *tidied_to = next.max(&tidied_to).clone(),
+            None => replicated.cleared.set_untidy(false),
         }
         if forgets {
             replicated.cleared.replace(SiblingSet::new());

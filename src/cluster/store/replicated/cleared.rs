@@ -37,6 +37,8 @@ pub(crate) struct Cleared {
     set: RwLock<Arc<SiblingSet>>,
     /// Whether records may contain cleared writes.
     untidy: AtomicBool,
+    /// The records before this storage key were tidied after the last clear.
+    pub(crate) tidied_to: Mutex<Vec<u8>>,
     /// Serializes writes and deletes of the key [`DELETED`].
     pub(super) marking: Mutex<()>,
 }

@@ -262,6 +262,7 @@ impl ReplicatedKeyspace {
         let commit = engine.submit(&batch, deferred(Durability::Synced))?;
         self.cleared.replace(cleared);
         self.cleared.set_untidy(true);
+        locked(&self.cleared.tidied_to).clear();
         self.doubt_files();
         // The next query counts the remaining keys.
         self.key_counter.reset();

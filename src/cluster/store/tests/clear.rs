@@ -184,3 +184,22 @@ fn scans_do_not_step_over_removed_records_again_and_again() {
         assert!(passed < 2 * KEYS, "{how}: {passed}");
     }
 }
+
+#[test]
+fn a_clear_during_the_tidying_of_another_brings_nothing_back() {
+    let store = open(&SimEnv::new(), 1);
+    let step = |from: &[u8]| store.records.tidy(CAUSAL, from, 7).unwrap();
+    let write_and_clear = || {
+        (0..40).for_each(|n| drop(create_version(&store, &format!("k{n}"), put("value"), None)));
+        assert!(clear(&store, &look(&store)));
+    };
+    write_and_clear();
+    let mut earlier = (0..3).try_fold(Vec::new(), |from, _| step(&from));
+    write_and_clear();
+    // The second clear starts a pass of its own, but the earlier one ends first.
+    step(&[]);
+    while let Some(from) = earlier {
+        earlier = step(&from);
+    }
+    assert_eq!(tidied(&store), 0);
+}
