@@ -1,5 +1,6 @@
 //! [`Contents`]: the open stores of a backup, and the list of keyspaces to restore from them.
 
+use super::collections::Collections;
 use super::joined::Joined;
 use super::pairs::{self, Pairs};
 use super::source::{Source, unreadable};
@@ -9,12 +10,16 @@ use crate::database::{ExpiryLookup, now_ms};
 use esker::Db;
 use esker_cluster::store::{KeyspaceDefinition, Offline, is_internal};
 use esker_cluster::{ClusterState, NodeId};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// An open backup.
 pub(super) struct Contents {
     pub(super) state: ClusterState,
-    replicas: Vec<(NodeId, Offline)>,
+    /// How many collections have lacked pages so far.
+    pub(super) damaged: Cell<usize>,
+    replicas: Arc<[(NodeId, Offline)]>,
     /// The nodes that had all their data.
     ready: BTreeSet<NodeId>,
     /// For the name of each plain keyspace, the nodes whose stores have pairs in it.
@@ -40,10 +45,11 @@ struct Plain {
 impl Contents {
     pub(super) fn of(Source { cluster, stores, .. }: &Source) -> Result<Contents, Failure> {
         let (state, ready) = (cluster.state.clone(), cluster.ready.clone());
-        let mut contents = Contents { state, ready, replicas: Vec::new(), plain: BTreeMap::new() };
+        let replicas = stores.iter().map(|(node, db)| Offline::of(db).map(|store| (*node, store)));
+        let replicas = replicas.collect::<Result<_, _>>().map_err(unreadable)?;
+        let mut contents = Contents { state, ready, replicas, damaged: Cell::new(0), plain: BTreeMap::new() };
         for &(node, ref db) in stores {
             let names = db.keyspaces();
-            contents.replicas.push((node, Offline::of(db).map_err(unreadable)?));
             for name in names.iter().filter(|name| !is_internal(name)) {
                 let belongs_to_another =
                     ExpiryLookup::is_name(name, |base| names.iter().any(|other| other == base));
@@ -86,7 +92,11 @@ impl Contents {
     pub(super) fn pairs<'a>(&'a self, part: &'a Part) -> Result<Pairs<'a>, Failure> {
         match (&part.plain, &part.definition) {
             (Some(Plain { db, name, .. }), _) => pairs::of_plain(db, name, now_ms()),
-            (None, Some(keyspace)) => Ok(self.replicated(keyspace, now_ms())),
+            (None, Some(keyspace)) => {
+                let collections =
+                    Collections { stores: self.replicas.clone(), keyspace: keyspace.name.clone() };
+                Ok(collections.whole(self.replicated(keyspace, now_ms()), &self.damaged))
+            }
             (None, None) => Ok(Box::new(std::iter::empty())),
         }
     }

@@ -4,6 +4,7 @@
 //! and [uploaded](upload) to one node. That node treats the pairs as new writes, so the target cluster may have any number of
 //! nodes.
 
+mod collections;
 mod contents;
 mod joined;
 mod members;
@@ -104,11 +105,11 @@ impl Restore {
             let _ = print_line(part.summary(keys));
         }
         members.end()?;
-        match upload.left_out {
+        match upload.left_out + contents.damaged.get() {
             0 => finish_with("the restore is complete"),
             left_out => {
                 say(&format!(
-                    "the restore is complete, except for {left_out} values; `esker restore --node` gives the store of a node that has them"
+                    "the restore is complete, except for {left_out} values; `esker restore --node` gives the store of a node with what it has of them"
                 ));
                 Ok(Outcome::Negative)
             }
@@ -132,5 +133,5 @@ fn count(contents: &Contents, parts: &[Part]) -> RunResult {
             .try_fold(0u64, |keys, pair| pair.map(|pair| keys + u64::from(!is_page(&pair.key))))?;
         print_line(part.summary(keys))?;
     }
-    finish_with("the backup is intact")
+    if contents.damaged.get() > 0 { Ok(Outcome::Negative) } else { finish_with("the backup is intact") }
 }
