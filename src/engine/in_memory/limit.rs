@@ -128,7 +128,8 @@ impl Limit {
             core.committer.check_reads(reads, options.no_stall)?;
         }
         let mut turn = self.take_turn(core, options.no_stall)?;
-        let changes = self.admit(core, &mut turn, || NewSizes::of(core, &self.ledger, ops))?;
+        let sizes = || NewSizes::of(core, &self.ledger, ops);
+        let changes = if options.unlimited { sizes() } else { self.admit(core, &mut turn, sizes)? };
         let committed = core
             .committer
             .write(keyspace, ops, reads, options, Until::Visible, &|| background::step(core))?;

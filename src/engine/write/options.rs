@@ -26,12 +26,14 @@ pub struct WriteOptions {
     pub deferred: bool,
     /// Whether the write stays out of the log.
     pub unlogged: bool,
+    /// Whether the write may take a store in memory past its limit.
+    pub unlimited: bool,
 }
 
 impl WriteOptions {
     /// Options for a write that waits for this durability. It also waits while the store slows or stops writers.
     pub fn new(durability: Durability) -> WriteOptions {
-        WriteOptions { durability, no_stall: false, deferred: false, unlogged: false }
+        WriteOptions { durability, no_stall: false, deferred: false, unlogged: false, unlimited: false }
     }
 
     /// Sets whether the write fails with [`Error::Busy`](crate::Error::Busy) instead of waiting while the store stops writers. While the
@@ -59,6 +61,14 @@ impl WriteOptions {
     #[must_use]
     pub fn unlogged(mut self, yes: bool) -> Self {
         self.unlogged = yes;
+        self
+    }
+
+    /// Sets whether the write succeeds where a store in memory would fail with [`Error::Full`](crate::Error::Full). The store then
+    /// exceeds its limit. This is for a write that must come before a larger delete.
+    #[must_use]
+    pub fn unlimited(mut self, yes: bool) -> Self {
+        self.unlimited = yes;
         self
     }
 }

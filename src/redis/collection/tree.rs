@@ -49,11 +49,20 @@ pub(crate) struct Tree {
     len: usize,
     /// How often it was changed.
     pub(super) changes: u64,
+    /// Whether one of these changes has added or replaced an entry.
+    pub(crate) has_gained: bool,
 }
 
 impl Tree {
     pub(super) fn new(home: Arc<Home>) -> Tree {
-        Tree { base: Base::new(home), pieces: Vec::new(), buffer: Vec::new(), len: 0, changes: 0 }
+        Tree {
+            base: Base::new(home),
+            pieces: Vec::new(),
+            buffer: Vec::new(),
+            len: 0,
+            changes: 0,
+            has_gained: false,
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -174,6 +183,7 @@ impl Tree {
         self.len = self.len - positions.len() + usize::from(piece.is_some());
         self.pieces.splice(pieces, piece);
         self.changes += 1;
+        self.has_gained |= entry.is_some();
         if may_fold && (self.pieces.len() > OPEN_PIECES || self.buffer.len() > OPEN_BYTES) {
             self.fold()?;
         }

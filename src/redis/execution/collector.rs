@@ -73,11 +73,14 @@ fn collect(place: Place<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> Resul
     pages.sort_unstable();
     let unused = match place.keyspace.reach() {
         Reach::Local(local) => {
-            let header = {
-                let _held = place.redis.headers.lock([owner].into_iter());
-                local.get(owner)?
-            };
-            unused(place, owner, header, pages)?
+            let (held, mut header) = (place.redis.headers.lock([owner].into_iter()), Ok(None));
+            // Without the key's own lock, a key could look expired while a command extends its life.
+            local.transact(&[owner], &mut |transaction| {
+                header = transaction.get(owner);
+                false
+            })?;
+            drop(held);
+            unused(place, owner, header?, pages)?
         }
         Reach::Remote(remote) => {
             match unused(place, owner, wait_for(read(place.keyspace.clone(), owner.to_vec()))?, pages)? {

@@ -8,7 +8,7 @@ use super::workspace::{Place, Workspace};
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{Keyspace, PageChanges, Transaction, by_collection};
-use crate::value::{StoredValue, now_ms};
+use crate::value::{MARK, StoredValue, now_ms};
 use esker::Commit;
 
 /// What a commit rests on, besides the values that were read.
@@ -41,6 +41,9 @@ pub(super) fn write(
     if let Some(preparation) = place.keyspace.preparation().filter(|_| workspace.has_changes()) {
         return Err(Unwritten::Unprepared(preparation));
     }
+    // Removing elements takes memory before it frees any.
+    let unlimited = workspace.only_removes().then(|| place.keyspace.without_limit()).flatten();
+    let place = Place { keyspace: unlimited.as_ref().unwrap_or(place.keyspace), ..place };
     let needs_locks = !terms.is_locked && !workspace.homes.is_empty();
     let _held = needs_locks.then(|| place.redis.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
     let mut pages = PageChanges::default();
@@ -75,7 +78,12 @@ fn compare_and_write(
         check_watches(transaction, watched, database)?;
         for key in workspace.keys() {
             let (before, now) = (workspace.first_read(key), transaction.get(key)?);
-            let has_expired = || before.and_then(|before| before.expires_at).is_some_and(|at| at <= now_ms());
+            // The collector may have removed the pages of a collection that has expired.
+            let has_expired = || {
+                before.is_some_and(|before| {
+                    !before.value.starts_with(MARK) && before.expires_at.is_some_and(|at| at <= now_ms())
+                })
+            };
             if !(is_same(before, now.as_ref()) || now.is_none() && turn.covers(key) && has_expired()) {
                 return Err(Unwritten::Changed);
             }

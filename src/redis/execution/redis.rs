@@ -85,6 +85,8 @@ pub struct Redis {
     /// Whether commands record their changes as [events](crate::Event).
     pub records_changes: AtomicBool,
     pub(crate) pages: Arc<PageCache>,
+    /// Holds nothing. A keyspace that evicts must see each use of a page, or it would evict the hottest.
+    pub(crate) no_pages: Arc<PageCache>,
     pub(crate) headers: Arc<HeaderLocks>,
     pub(crate) scripts: Scripts,
     pub(crate) turns: Arc<Turns>,
@@ -98,6 +100,7 @@ impl Redis {
         let (records_changes, headers, scripts, turns, waiters, scan_positions) = Default::default();
         let pages = Arc::new(PageCache::new((options.max_batch_bytes / 4).min(PAGE_CACHE_BYTES)));
         Arc::new(Redis {
+            no_pages: Arc::new(PageCache::new(0)),
             table,
             options,
             records_changes,

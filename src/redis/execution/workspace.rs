@@ -127,7 +127,7 @@ impl Place<'_> {
         let stays_short = kind == Kind::List && !header.starts_with(MARK) && self.keyspace.has_old_nodes();
         Home {
             source: self.keyspace.clone(),
-            cache: self.redis.pages.clone(),
+            cache: if self.keyspace.evicts() { &self.redis.no_pages } else { &self.redis.pages }.clone(),
             owner: key.to_vec(),
             layout: if stays_short { Layout::WHOLE } else { self.layout() },
             max_pair_bytes: self.redis.options.max_pair_bytes,
@@ -340,6 +340,13 @@ impl Workspace {
             .iter()
             .filter(|(_, state)| state.changed)
             .map(|(key, state)| (&key[..], state.stored.is_some()))
+    }
+
+    /// Whether no change adds a key, a string or an element. The consumers of a stream may still note what they have read.
+    pub(super) fn only_removes(&self) -> bool {
+        self.keys.values().filter(|state| state.changed && state.stored.is_some()).all(|state| {
+            matches!(state.edited(), Some(Open::Collection(open)) if state.read.is_some() && !open.is_copy && !open.main.has_gained)
+        })
     }
 
     /// The key of a collection of which a page was not found. The commands have then stopped halfway.

@@ -64,6 +64,11 @@ pub trait Keyspace: Any + Pages {
         false
     }
 
+    /// If this is a cache: the same keyspace, but its writes succeed even if it is full.
+    fn without_limit(&self) -> Option<Arc<dyn Keyspace>> {
+        None
+    }
+
     /// Returns a page of `SCAN`.
     fn scan(self: Arc<Self>, scan: Scan) -> Later<ScanPage>;
 

@@ -28,19 +28,20 @@ thread_local! {
     static BLIND_WRITES: RefCell<WriteBatch> = RefCell::default();
 }
 
-/// A keyspace of the engine, with keys and values as the user wrote them. All connections to it must share one of these, because
-/// it has the locks.
-#[derive(Debug)]
+/// A keyspace of the engine, with keys and values as the user wrote them. All connections to it must share one of these or its
+/// clones, because it has the locks.
+#[derive(Clone, Debug)]
 pub struct PlainKeyspace {
     db: Db,
     data: esker::Keyspace,
-    locks: KeyLocks,
+    locks: Arc<KeyLocks>,
     watches: Arc<Watches>,
     /// Whether writes are refused. A writer checks this flag while it holds its key's lock. So once `close` has set the flag and
     /// taken every lock, no write is in progress.
-    closed: AtomicBool,
-    why_closed: OnceLock<ErrorReply>,
-    durability: Durability,
+    closed: Arc<AtomicBool>,
+    why_closed: Arc<OnceLock<ErrorReply>>,
+    options: WriteOptions,
+    is_cache: bool,
 }
 
 impl PlainKeyspace {
@@ -53,11 +54,12 @@ impl PlainKeyspace {
         Ok(PlainKeyspace {
             db: db.clone(),
             data,
-            locks: KeyLocks::default(),
+            locks: Arc::default(),
             watches: Arc::default(),
-            closed: AtomicBool::new(false),
-            why_closed: OnceLock::new(),
-            durability,
+            closed: Arc::default(),
+            why_closed: Arc::default(),
+            options: WriteOptions::new(durability),
+            is_cache: db.memory_usage().is_some(),
         })
     }
 
@@ -129,7 +131,7 @@ impl PlainKeyspace {
         {
             return Err(why.clone());
         }
-        let options = WriteOptions::new(self.durability).deferred(is_deferred);
+        let options = self.options.deferred(is_deferred);
         match self.db.submit(batch, options.no_stall(true)) {
             Err(esker::Error::Busy { .. }) => {
                 Ok(tokio::task::block_in_place(|| self.db.submit(batch, options))?)
@@ -179,7 +181,12 @@ impl Pages for PlainKeyspace {
 
 impl Keyspace for PlainKeyspace {
     fn evicts(&self) -> bool {
-        self.db.memory_usage().is_some()
+        self.is_cache
+    }
+
+    fn without_limit(&self) -> Option<Arc<dyn Keyspace>> {
+        self.is_cache
+            .then(|| Arc::new(PlainKeyspace { options: self.options.unlimited(true), ..self.clone() }) as _)
     }
 
     fn reach(&self) -> Reach<'_> {

@@ -126,7 +126,7 @@ fn large_collections_stay_whole_through_export_adoption_and_backup() {
     assert_eq!((shown.lines().count(), shown.matches("member-").count()), (3, 1000));
 
     std::fs::write(path(0, "export"), scan(&[])).unwrap();
-    esker(&["load", "--db", &path(1, "db"), "--no-header", &path(0, "export")]);
+    esker(&["load", "--db", &path(1, "db"), &path(0, "export")]);
     let second = Server::start(&dirs[1], &BUFFERED);
     assert_eq!(contents(&mut second.client()), all);
     esker(&["cluster", "adopt", "default", "--at", &second.http.to_string()]);
@@ -190,4 +190,37 @@ fn a_cache_that_has_evicted_a_page_drops_the_collection() {
     let elements = client.say("LRANGE q 0 -1").matches('$').count();
     assert!(elements < 2000, "{elements}");
     assert_eq!(client.say("LLEN q"), format!(":{elements}"));
+}
+
+#[test]
+fn a_full_cache_can_be_drained() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir, &["--maxmemory", "2mb"]);
+    let mut client = server.client();
+    fill(&mut client, 500);
+    for size in [100_000, 1000, 0] {
+        assert!((0..200).any(|n| client.say(&format!("SETRANGE {size}-{n} {size} x")).starts_with("-OOM")));
+    }
+    client.play(&format!("RPUSH list {} => -OOM...", "x".repeat(5000)));
+    for left in (0..500).step_by(10).rev() {
+        for command in
+            ["SPOP set 10", "ZPOPMIN zset 10", "LPOP list 10", &format!("XTRIM stream MAXLEN {left}")]
+        {
+            assert!(!client.say(command).starts_with('-'), "{command}");
+        }
+    }
+    client.play("EXISTS set zset list => :0\nSETRANGE new 10000 x => :10001");
+}
+
+#[test]
+fn a_cache_keeps_the_pages_of_a_collection_that_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir, &["--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru"]);
+    let mut client = server.client();
+    client.play(&format!("RPUSH hot{} => :10", format!(" {}", "x".repeat(1000)).repeat(10)));
+    for n in 0..500 {
+        client.play(&format!("SETRANGE {n} 20000 x => :20001\nLPOS hot y => _"));
+    }
+    // This route reads the pages from the store.
+    assert_eq!(crate::http::get(server.http, "/key?key=hot").1.matches(&"x".repeat(1000)).count(), 10);
 }

@@ -46,6 +46,12 @@ pub(super) fn find(trial: &Trial, choices: &Choices) -> Result<Header, Malformed
             // In a short file, such an order may be chance.
             Order::Other if is_named => return ask(first),
             Order::Ascending | Order::Other => return pair,
+            // The pages of a large collection break the order of an export.
+            Order::None
+                if rows.iter().any(|row| memchr::memmem::find(&row.text, b"esker-page").is_some()) =>
+            {
+                return pair;
+            }
             Order::None => {}
         }
     }
