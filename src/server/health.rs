@@ -9,7 +9,7 @@ use crate::database::{Database, ServedKeyspace};
 use crate::server::Server;
 use esker_cluster::membership::Liveness;
 use esker_cluster::request::Level;
-use esker_cluster::{NodeId, NodeStatus, Problem, Severity};
+use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem, Severity};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -213,7 +213,7 @@ fn plain_keyspaces(server: &Server) -> impl Iterator<Item = Problem> {
 
 /// Announces this server's state to the other members, and logs their problems and each option that differs. Runs until the future is dropped.
 pub(crate) async fn watch(server: Arc<Server>) {
-    let mut logged = Vec::new();
+    let (mut logged, mut old) = (Vec::new(), Vec::new());
     for look in 0u32.. {
         let bits = announcement(&server, &own_problems(&server));
         server.node.call(move |node| node.announce(bits)).await;
@@ -224,9 +224,15 @@ pub(crate) async fn watch(server: Arc<Server>) {
             id == node.id
                 || announced.iter().any(|(member, theirs)| *member == id && theirs & KNOWS_COLLECTIONS != 0)
         };
-        let has_old_nodes = node.members.is_empty()
-            || node.members.iter().any(|member| member.liveness != Liveness::Down && !is_new(member.id));
-        server.has_old_nodes.store(has_old_nodes, Ordering::Relaxed);
+        // A member that fails may come back as it was.
+        let judged = node
+            .members
+            .iter()
+            .filter(|member| member.liveness == Liveness::Alive || old.contains(&member.id));
+        old = judged.map(|member| member.id).filter(|id| !is_new(*id)).collect();
+        let is_unheard = |member: &MemberStatus| member.liveness == Liveness::Suspect && !is_new(member.id);
+        let may_have_old = node.members.is_empty() || !old.is_empty() || node.members.iter().any(is_unheard);
+        server.has_old_nodes.store(may_have_old, Ordering::Relaxed);
         if look % LOG_EVERY == 1 {
             let others = announced.into_iter().flat_map(|(member, theirs)| problems_of(member, theirs, bits));
             let all = differing_keyspaces(&server).into_iter().chain(others);

@@ -39,7 +39,7 @@ pub(crate) struct Server {
     pub(crate) addresses: OnceLock<Addresses>,
     /// Whether a restore into the cluster is unfinished. Clients then get no keys.
     pub(crate) is_restoring: AtomicBool,
-    /// Whether a member that is up has not said that it knows large collections and events.
+    /// Whether a member that is or was up has not said that it knows large collections and events.
     pub(crate) has_old_nodes: AtomicBool,
     ready: AtomicBool,
     /// The engine's counts of removed keys at the last `CONFIG RESETSTAT`.

@@ -204,7 +204,10 @@ fn no_two_names_in_a_folder_differ_only_by_an_ending() {
 fn links_of_the_manual_lead_to_files() {
     let mut dead = Vec::new();
     let pages = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    for page in pages.chain([root().join("README.md")]).filter(|path| path.is_file()) {
+    for page in pages
+        .chain([root().join("README.md")])
+        .filter(|path| path.extension().is_some_and(|kind| kind == "md"))
+    {
         for link in fs::read_to_string(&page).unwrap().split("](").skip(1) {
             let file = link.split([')', '#']).next().unwrap();
             if !file.contains("://") && !page.with_file_name(file).exists() {

@@ -92,8 +92,8 @@ impl Scenario<'_> {
         }
         for (node, ports) in (1..).zip(&self.nodes.ports) {
             self.say.line(&format!(
-                "node {node}   redis-cli -p {}   console at http://127.0.0.1:{}/",
-                ports.resp, ports.http
+                "node {node}   console at http://127.0.0.1:{}/   redis-cli -p {}",
+                ports.http, ports.resp
             ))?;
         }
         self.say.line(&format!(

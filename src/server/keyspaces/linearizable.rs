@@ -42,8 +42,12 @@ struct CompareAndSet {
     began: Instant,
 }
 
-/// Prepares the first attempt. Unless the command may write, it asks the cluster for the values. `pops` says whether its reply
-/// has the only copy of what it removes.
+/// Whether the reply to a command may have the only copy of what it removes.
+pub(super) fn may_pop(command: &str) -> bool {
+    ["pop", "exec", "eval"].iter().any(|part| command.contains(part))
+}
+
+/// Prepares the first attempt. Unless the command may write, it asks the cluster for the values. `pops` is from [`may_pop`].
 pub(super) async fn begin(
     requester: Requester,
     keys: Vec<Slice>,

@@ -148,9 +148,12 @@ impl Remote for Replicas {
         let (requester, keys) =
             (self.requester.clone(), keys.iter().map(|key| Slice::copy_from(key)).collect());
         match self.copies {
-            Copies::Linearizable => {
-                Ok(Box::pin(linearizable::begin(requester, keys, access.writes(), command.contains("pop"))))
-            }
+            Copies::Linearizable => Ok(Box::pin(linearizable::begin(
+                requester,
+                keys,
+                access.writes(),
+                linearizable::may_pop(command),
+            ))),
             Copies::Unsealed => Ok(Box::pin(async { quorum::begin_unsealed(requester, keys) })),
             _ if access == KeyAccess::Atomic => Err(ErrorReply::new(format!(
                 "ERR {} reads and writes atomically, which this replicated keyspace cannot do: read with EK.GET and write with EK.SET \

@@ -49,7 +49,7 @@ fn collections_and_streams_are_linearizable() {
 /// Few schedules have a reader whose page a writer has removed. These two do.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    all_pass(|turn| plan([27, 52][turn as usize % 2], None), 2, &["pages not found"]);
+    all_pass(|turn| plan([68, 133][turn as usize % 2], None), 2, &["pages not found"]);
 }
 
 #[test]
@@ -77,10 +77,10 @@ fn without_the_condition_on_a_header_the_checker_fails() {
 
 #[test]
 fn without_the_fence_of_the_collector_the_checker_fails() {
-    is_noticed(16, Flaw::NoFence);
+    is_noticed(342, Flaw::NoFence);
 }
 
 #[test]
 fn without_a_look_at_the_receipt_the_checker_fails() {
-    is_noticed(8, Flaw::NoReceipts);
+    is_noticed(10, Flaw::NoReceipts);
 }

@@ -292,7 +292,7 @@ const UNUSED: ErrorReply = ErrorReply::fixed("ERR commands on collections do not
 impl Remote for Requester {
     fn begin(&self, keys: &[&[u8]], access: KeyAccess, command: &str) -> Result<Later<Box<dyn Attempt>>, ErrorReply> {
         let (requester, keys) = (self.clone(), keys.iter().map(|key| Slice::copy_from(key)).collect());
-        let pops = command.contains("pop");
+        let pops = linearizable::may_pop(command);
         // Clients send `DEL` only in transactions.
         let is_skipped = command == "del" && self.keyspace.node.flaw == Some(Flaw::NoFence);
         Ok(Box::pin(blocking(async move {
