@@ -82,5 +82,5 @@ fn without_the_fence_of_the_collector_the_checker_fails() {
 
 #[test]
 fn without_a_look_at_the_receipt_the_checker_fails() {
-    is_noticed(10, Flaw::NoReceipts);
+    is_noticed(10, Flaw::UnreadReceipts);
 }

@@ -61,7 +61,7 @@ pub(crate) enum Flaw {
     /// The collector only reads the header. So it may remove pages before the commit that names them.
     NoFence,
     /// A receipt is overwritten whatever it holds. So a round that was done runs again.
-    NoReceipts,
+    UnreadReceipts,
 }
 
 /// What the servers of a schedule tell the simulation.
@@ -105,7 +105,7 @@ impl NodeHandle {
             && is_bookkeeping(key)
         {
             voids_receipt = true;
-            *condition = if self.flaw == Some(Flaw::NoReceipts) { Condition::Any } else { *condition };
+            *condition = if self.flaw == Some(Flaw::UnreadReceipts) { Condition::Any } else { *condition };
         } else if let Operation::Atomic { keys, .. } = &mut request.operation
             && keys.iter().any(|key| key.change.is_some() && !is_page(&key.key))
         {
