@@ -32,4 +32,5 @@ def play(check, work, send):
             send(int(line))
             print("ok", flush=True)
         except Exception as error:
-            print(repr(error), flush=True)
+            # The `repr` of redis-py's errors lacks their text.
+            print(type(error).__name__, *str(error).split(), flush=True)

@@ -35,7 +35,7 @@ def work():
                     client.hset("squares", fields["square"], int(fields["square"]) ** 2)
                 client.xack(STREAM, GROUP, entry)
         except redis.RedisError as error:
-            print(repr(error), file=sys.stderr)
+            print(error, file=sys.stderr)
             time.sleep(0.2)
 
 
