@@ -186,6 +186,7 @@ impl Db {
     pub fn submit(&self, batch: &WriteBatch, options: WriteOptions) -> Result<Commit> {
         let core = self.core();
         let ops = batch.checked(core.id)?;
+        let options = options.or_durability(|| self.handle.durability_of(&ops));
         let committed = match batch.is_empty() {
             true => core.store.health.check_writable().map(|()| None)?,
             false => Some(self.run_write(None, &ops, options, Until::Visible)?),

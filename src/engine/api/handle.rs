@@ -4,6 +4,7 @@ use crate::background::{self, Pool, Threads};
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::manifest::VersionEdit;
+use crate::options::Durability;
 use crate::store::{Core, Settings, directory, ttl};
 use crate::sync::std_lock;
 use crate::write::WriteOptions;
@@ -71,6 +72,16 @@ impl Handle {
             && !self.has_limit()
     }
 
+    /// The durability of a write that chooses none: that of the store, if any of its keyspaces has a log.
+    pub(super) fn durability_of(&self, ops: &Ops<'_>) -> Durability {
+        if self.core.durability == Durability::Buffered {
+            return Durability::Buffered;
+        }
+        let keyspaces = self.core.keyspaces.read();
+        let has_log = |id| keyspaces.by_id.get(&id).is_some_and(|keyspace| keyspace.options.log);
+        if ops.iter().any(|op| has_log(op.keyspace)) { self.core.durability } else { Durability::Buffered }
+    }
+
     /// Sends operations through the [write path](crate::write::committer::Committer::write), within the limit if there is one.
     #[inline]
     pub(crate) fn write(
@@ -82,6 +93,7 @@ impl Handle {
         until: Until,
     ) -> Result<Committed> {
         let core = &*self.core;
+        let options = options.or_durability(|| self.durability_of(ops));
         core.committer.claims.wait(ops, options.no_stall)?;
         if let Some(pool) = &self.pool {
             pool.admit(ops, options.no_stall)?;

@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::expiry::Expiry;
 use crate::operator::Counter;
 use crate::transaction::{Transaction, TransactionOptions, retry};
+use crate::write::WriteOptions;
 use esker_table::Slice;
 use std::time::{Duration, SystemTime};
 
@@ -15,7 +16,8 @@ type Within<'a> = Scoped<'a, &'a Transaction>;
 
 /// Changes of one key that depend on its value, in a keyspace or a transaction.
 ///
-/// Outside of a transaction, each is one of its own, with the store's default durability. It runs until it commits, so it never
+/// Outside of a transaction, each is one of its own, with the store's default durability or [with options](Keyspace::with).
+/// It runs until it commits, so without `no_stall` it never
 /// fails because of other writers. A change keeps the [expiry](Keyspace::put_expiring) of the value. If the value expires during the
 /// call, the change counts as made just before.
 ///
@@ -141,12 +143,19 @@ fn replace(
     }
 }
 
-impl Atomic for Keyspace {
+impl Atomic for Scoped<'_, WriteOptions> {
     fn atomically<T, E: From<Error>>(
         &self,
         mut body: impl FnMut(Within<'_>) -> Result<T, E>,
     ) -> Result<T, E> {
-        retry::run(self, TransactionOptions::new().timeout(Duration::MAX), |tx| body(tx.keyspace(self)))
+        let patient = TransactionOptions::new().timeout(Duration::MAX);
+        retry::run(self.keyspace, patient, self.scope, |tx| body(tx.keyspace(self.keyspace)))
+    }
+}
+
+impl Atomic for Keyspace {
+    fn atomically<T, E: From<Error>>(&self, body: impl FnMut(Within<'_>) -> Result<T, E>) -> Result<T, E> {
+        self.with(WriteOptions::default()).atomically(body)
     }
 }
 

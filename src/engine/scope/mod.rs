@@ -10,7 +10,7 @@
 //! | snapshot | `snapshot` | `snapshot.keyspace(&users)` | yes | | |
 //! | batch | `batch.keyspace(&db)` | `batch.keyspace(&users)` | | yes | |
 //! | [`ReadOptions`](crate::ReadOptions) | `db.with(options)` | `users.with(options)` | yes | | |
-//! | [`WriteOptions`](crate::WriteOptions) | `db.with(options)` | `users.with(options)` | | yes | |
+//! | [`WriteOptions`](crate::WriteOptions) | `db.with(options)` | `users.with(options)` | yes | yes | yes |
 //!
 //! `users` may also be a [`Typed`](crate::Typed) keyspace. Its methods need no import.
 //!

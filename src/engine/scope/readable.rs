@@ -6,6 +6,7 @@ use crate::api::{Db, Keyspace, Snapshot};
 use crate::error::Result;
 use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions};
 use crate::transaction::{Transaction, TransactionCursor, TransactionRange};
+use crate::write::WriteOptions;
 use esker_table::Slice;
 use std::time::SystemTime;
 
@@ -133,6 +134,7 @@ stored_reads! {
     Keyspace => |_| &ReadOptions::default();
     Db => |_| &ReadOptions::default();
     Snapshot => |snapshot| &snapshot.options();
+    Scoped<'_, WriteOptions> => |_| &ReadOptions::default();
     Scoped<'_, ReadOptions> => |scoped| &scoped.scope;
 }
 

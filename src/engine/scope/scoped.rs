@@ -101,8 +101,8 @@ impl<K: Sealed> Sealed for &K {
 }
 
 impl Keyspace {
-    /// This keyspace with options: [`Readable`](crate::Readable) with [`ReadOptions`], or [`Writable`](crate::Writable) with
-    /// [`WriteOptions`].
+    /// This keyspace with options: [`Readable`](crate::Readable) with [`ReadOptions`], and also [`Writable`](crate::Writable) and
+    /// [`Atomic`](crate::Atomic) with [`WriteOptions`].
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

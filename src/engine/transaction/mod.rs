@@ -291,14 +291,19 @@ impl Transaction {
     /// `Conflict`: nothing was written. Those of [`Db::write`]. Those of [`Keyspace::get`], if tables had to be searched for
     /// conflicts; nothing was written then.
     pub fn commit(mut self) -> Result<()> {
-        self.finish(None)
+        self.finish(WriteOptions::default())
     }
 
-    /// Commits with these options, or with those of the transaction, and waits for the durability.
-    fn finish(&mut self, options: Option<WriteOptions>) -> Result<()> {
+    /// Gives options without a durability that of the transaction, or else that of the store.
+    fn with_durability(&mut self, options: WriteOptions) -> WriteOptions {
         let is_logged = exclusive(&mut self.state).first_logged.is_some();
-        let default = if is_logged { self.default.core().durability } else { Durability::Buffered };
-        let options = options.unwrap_or(WriteOptions::new(self.options.durability.unwrap_or(default)));
+        let of_store = if is_logged { self.default.core().durability } else { Durability::Buffered };
+        options.or_durability(|| self.options.durability.unwrap_or(of_store))
+    }
+
+    /// Commits, and waits for the durability.
+    fn finish(&mut self, options: WriteOptions) -> Result<()> {
+        let options = self.with_durability(options);
         let Some(committed) = self.make_visible(options)? else { return Ok(()) };
         self.default.core().committer.persist(committed.lsn, options.durability)
     }
@@ -319,7 +324,7 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn commit_with(mut self, options: WriteOptions) -> Result<()> {
-        self.finish(Some(options))
+        self.finish(options)
     }
 
     /// Commits without waiting for the durability, like [`Db::submit`]. The handle can be awaited. A
@@ -340,6 +345,7 @@ impl Transaction {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn submit(mut self, options: WriteOptions) -> Result<Commit> {
+        let options = self.with_durability(options);
         let committed = self.make_visible(options)?;
         Ok(Commit::submitted(&self.default.core().committer, committed, options))
     }

@@ -3,6 +3,7 @@
 use super::{Transaction, TransactionOptions, exclusive};
 use crate::api::{Db, Keyspace};
 use crate::error::{Error, Result};
+use crate::write::WriteOptions;
 use crate::write::claims::{Claims, Turn};
 use crate::write::locks::LockedKey;
 use crate::write::read_set::ReadSet;
@@ -80,7 +81,7 @@ impl Db {
         &self,
         body: impl FnMut(&mut Transaction) -> Result<T, E>,
     ) -> Result<T, E> {
-        run(self, TransactionOptions::new(), body)
+        run(self, TransactionOptions::new(), WriteOptions::default(), body)
     }
 
     /// Like [`try_transaction`](Db::try_transaction), with options.
@@ -106,7 +107,7 @@ impl Db {
         options: TransactionOptions,
         body: impl FnMut(&mut Transaction) -> Result<T, E>,
     ) -> Result<T, E> {
-        run(self, options, body)
+        run(self, options, WriteOptions::default(), body)
     }
 }
 
@@ -114,6 +115,7 @@ impl Db {
 pub(crate) fn run<T, E: From<Error>>(
     default: &Keyspace,
     options: TransactionOptions,
+    commit: WriteOptions,
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<T, E> {
     let mut losses: Option<Losses<'_>> = None;
@@ -124,7 +126,7 @@ pub(crate) fn run<T, E: From<Error>>(
         }
         let began = Instant::now();
         let error = match body(&mut transaction) {
-            Ok(result) => match transaction.finish(None) {
+            Ok(result) => match transaction.finish(commit) {
                 Ok(()) => return Ok(result),
                 Err(conflict @ Error::Conflict { .. }) => conflict.into(),
                 Err(error) => return Err(error.into()),

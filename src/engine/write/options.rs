@@ -4,6 +4,9 @@ use crate::options::Durability;
 
 /// What a write waits for, and what it survives.
 ///
+/// [`new`](WriteOptions::new) chooses a durability. `default()` leaves it to the [store](crate::Builder::durability) or the transaction,
+/// as a write without options does.
+///
 /// ```
 /// # let dir = tempfile::tempdir()?;
 /// # let db = esker::Db::open(dir.path())?;
@@ -18,7 +21,7 @@ use crate::options::Durability;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WriteOptions {
-    /// How durable the write must be before it counts as done.
+    /// How durable the write must be before it counts as done. In options from `default()`, the store may ask for more.
     pub durability: Durability,
     /// Whether the write fails with [`Error::Busy`](crate::Error::Busy) instead of waiting while the store stops writers.
     pub no_stall: bool,
@@ -28,12 +31,23 @@ pub struct WriteOptions {
     pub unlogged: bool,
     /// Whether the write may take a store in memory past its limit.
     pub unlimited: bool,
+    is_durability_chosen: bool,
 }
 
 impl WriteOptions {
     /// Options for a write that waits for this durability. It also waits while the store slows or stops writers.
     pub fn new(durability: Durability) -> WriteOptions {
-        WriteOptions { durability, no_stall: false, deferred: false, unlogged: false, unlimited: false }
+        WriteOptions { durability, is_durability_chosen: true, ..WriteOptions::default() }
+    }
+
+    /// Takes the durability from `default`, unless the program has chosen one or the write stays out of the log.
+    #[inline]
+    pub(crate) fn or_durability(mut self, default: impl FnOnce() -> Durability) -> WriteOptions {
+        if !self.is_durability_chosen && !self.unlogged {
+            self.durability = self.durability.max(default());
+            self.is_durability_chosen = true;
+        }
+        self
     }
 
     /// Sets whether the write fails with [`Error::Busy`](crate::Error::Busy) instead of waiting while the store stops writers. While the
