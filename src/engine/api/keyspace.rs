@@ -158,6 +158,9 @@ impl Keyspace {
     /// Returns the value of a key and its expiry time, if it has one. For scans, see
     /// [`Cursor::expires_at`](crate::Cursor::expires_at).
     ///
+    /// That is the entry's [own time](Keyspace::put_expiring) or the end of its [time to live](KeyspaceOptions::ttl), whichever comes first.
+    /// Writes that follow closely can put off the latter by up to a 32nd of the time to live.
+    ///
     /// # Errors
     /// Those of [`get`](Keyspace::get).
     pub fn get_expiring(&self, key: impl AsRef<[u8]>) -> Result<Option<(Slice, Option<SystemTime>)>> {
@@ -172,7 +175,18 @@ impl Keyspace {
         options: &ReadOptions,
     ) -> Result<Option<(Slice, Option<SystemTime>)>> {
         let value = self.get_value(key.as_ref(), options)?;
-        Ok(value.map(|value| (value.bytes, value.lapse.expires_at().map(expiry::system_time))))
+        Ok(value.map(|value| self.with_expiry(value)))
+    }
+
+    /// The bytes of a value that was read here, and the time at which it expires.
+    pub(crate) fn with_expiry(&self, value: Value) -> (Slice, Option<SystemTime>) {
+        let newest = self.core().reader.as_ref().and_then(|_| self.newest().ok());
+        let lifetimes = &newest.as_ref().unwrap_or(&self.state).lifetimes;
+        let now = || self.core().store.env.now_millis();
+        (
+            value.bytes,
+            lifetimes.expiry_of(value.seqno, value.lapse.expires_at(), now).map(expiry::system_time),
+        )
     }
 
     /// Like [`get_with`](Keyspace::get_with), with the expiry.

@@ -233,7 +233,8 @@ impl Keyspace {
     }
 
     /// Sets a key to a value that expires after a [`Duration`](std::time::Duration) or at a [`SystemTime`](std::time::SystemTime), with the store's
-    /// default durability. A later put replaces the expiry together with the value.
+    /// default durability. A later put replaces the expiry together with the value. The keyspace's
+    /// [time to live](crate::KeyspaceOptions::ttl) limits this entry like any other, and [`get_expiring`](Keyspace::get_expiring) shows the earlier time.
     ///
     /// From that millisecond on, the key has no value, and no older value comes back. A snapshot, transaction, range or cursor
     /// judges by the time at which it began. The next flush or compaction that reads the entry removes it, unless a snapshot

@@ -9,7 +9,6 @@ use super::flush::flush_keyspace;
 use super::scheduler::compact_range;
 use super::space::is_fifo;
 use crate::error::Result;
-use crate::expiry::Expiry;
 use crate::read::{Bounds, Cursor, ReadOptions};
 use crate::store::Core;
 use crate::sync::std_try_lock;
@@ -81,7 +80,7 @@ fn note_stored_expiries(core: &Core, keyspace: &KeyspaceState) -> Result<u64> {
     let mut cursor = Cursor::at(state, point, Bounds::all(), &ReadOptions::new().fill_cache(false));
     let mut more = bytes <= SMALL_BYTES && cursor.seek_first()?;
     while more {
-        cursor.expires_at().inspect(|&at| keyspace.note_expiry(Expiry::from(at).millis(|| 0)));
+        cursor.own_expiry().inspect(|&at| keyspace.note_expiry(at));
         more = cursor.next()?;
     }
     Ok(bytes)

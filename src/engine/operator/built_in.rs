@@ -1,4 +1,4 @@
-//! The merge operators that every program knows: [`Counter`], [`Append`] and [`Set`]. Their encodings are stored on disk, and
+//! The merge operators that every program knows: [`Counter`], [`CheckedCounter`], [`Append`] and [`Set`]. Their encodings are stored on disk, and
 //! so must never change.
 
 use super::MergeOperator;
@@ -8,18 +8,30 @@ use std::sync::Arc;
 
 /// The built-in operator of this name.
 pub(crate) fn by_name(name: &str) -> Option<Arc<dyn MergeOperator>> {
-    let all: [Arc<dyn MergeOperator>; 3] = [Arc::new(Counter), Arc::new(Append), Arc::new(Set)];
+    let all: [Arc<dyn MergeOperator>; 4] =
+        [Arc::new(Counter), Arc::new(CheckedCounter), Arc::new(Append), Arc::new(Set)];
     all.into_iter().find(|operator| operator.name() == name)
+}
+
+/// Whether only a built-in operator can have this name.
+pub(crate) fn is_built_in(name: &str) -> bool {
+    name.starts_with("esker.")
+}
+
+/// Whether the operator of this name adds `i64`s.
+pub(crate) fn adds(name: &str) -> bool {
+    name == Counter.name() || name == CheckedCounter.name()
 }
 
 /// Returns whether a custom operator uses a name that is reserved for built-in ones. If such a name were allowed, a program
 /// without the custom operator would read the keyspace with the built-in operator of that name.
 pub(crate) fn has_reserved_name(operator: &dyn MergeOperator) -> bool {
     let is_this = |built_in: Arc<dyn MergeOperator>| (*built_in).type_id() == operator.type_id();
-    operator.name().starts_with("esker.") && !by_name(operator.name()).is_some_and(is_this)
+    is_built_in(operator.name()) && !by_name(operator.name()).is_some_and(is_this)
 }
 
-/// Adds numbers. Values and operands are big-endian `i64`s of 8 bytes. A missing value counts as 0. Sums wrap around.
+/// Adds numbers. Values and operands are big-endian `i64`s of 8 bytes. A missing value counts as 0. Sums wrap around, unlike
+/// those of [`CheckedCounter`].
 ///
 /// ```
 /// # let dir = tempfile::tempdir()?;
@@ -72,6 +84,39 @@ impl MergeOperator for Counter {
 
     fn check(&self, operand: &[u8]) -> Result<(), String> {
         Counter::number(operand).map(drop)
+    }
+}
+
+/// Adds numbers with the bytes of [`Counter`], but never wraps around. A merge reads nothing, so it cannot refuse an overflow as
+/// [`increment`](crate::Atomic::increment) does. Instead, reads of the key fail with `Unmergeable` until it is put or deleted.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CheckedCounter;
+
+impl MergeOperator for CheckedCounter {
+    fn name(&self) -> &str {
+        "esker.checked-counter"
+    }
+
+    fn merge(&self, _: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {
+        let mut sum = 0i64;
+        for bytes in value.iter().chain(operands) {
+            let amount = Counter::number(bytes)?;
+            sum = sum
+                .checked_add(amount)
+                .ok_or_else(|| format!("the counter overflows at {sum} + {amount}"))?;
+        }
+        Ok(Counter::encode(sum).to_vec())
+    }
+
+    fn combine(&self, key: &[u8], operands: &[&[u8]]) -> Option<Vec<u8>> {
+        // The sum of amounts with both signs could hide an overflow on the way, which a reader has already seen.
+        let negative =
+            operands.iter().filter(|bytes| Counter::decode(bytes).is_some_and(i64::is_negative)).count();
+        if negative == 0 || negative == operands.len() { self.merge(key, None, operands).ok() } else { None }
+    }
+
+    fn check(&self, operand: &[u8]) -> Result<(), String> {
+        Counter.check(operand)
     }
 }
 

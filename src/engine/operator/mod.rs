@@ -1,15 +1,15 @@
 //! Merge operators: change a value without reading it first.
 //!
 //! [`Keyspace::merge`](crate::Keyspace::merge) stores an *operand*, such as "add 1". The keyspace's [`MergeOperator`] applies
-//! the operands of a key to its value when the key is read, flushed or compacted. [`Counter`], [`Append`] and [`Set`] are built
-//! in, so every program, including the `esker` command, can read and compact keyspaces that use them.
+//! the operands of a key to its value when the key is read, flushed or compacted. [`Counter`], [`CheckedCounter`], [`Append`] and
+//! [`Set`] are built in, so every program, including the `esker` command, can read and compact keyspaces that use them.
 
 mod built_in;
 mod operands;
 
-pub use built_in::{Append, Counter, Set};
+pub use built_in::{Append, CheckedCounter, Counter, Set};
 
-pub(crate) use built_in::{by_name, has_reserved_name};
+pub(crate) use built_in::{adds, by_name, has_reserved_name, is_built_in};
 pub(crate) use operands::Operands;
 
 use std::any::Any;

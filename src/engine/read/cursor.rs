@@ -56,7 +56,7 @@ impl Cursor {
 
     /// The current value with its expiry.
     pub(crate) fn expiring_value(&self) -> Value {
-        Value { bytes: self.value_slice(), lapse: self.visible.lapse() }
+        Value { bytes: self.value_slice(), lapse: self.visible.lapse(), seqno: self.visible.seqno() }
     }
 
     /// Tells the cursor that the caller will read values with `value_slice`, so that the cursor need not copy them.
@@ -140,9 +140,20 @@ impl Cursor {
         self.visible.value_slice()
     }
 
-    /// When the current entry [expires](crate::Keyspace::put_expiring). `None` if it does not, or if the cursor stands on no entry.
+    /// When the current entry [expires](crate::Keyspace::get_expiring). `None` if it does not, or if the cursor stands on no entry.
     pub fn expires_at(&self) -> Option<std::time::SystemTime> {
-        self.visible.lapse().expires_at().map(crate::expiry::system_time)
+        if !self.valid() {
+            return None;
+        }
+        self.visible
+            .state()
+            .expiry_of(self.visible.seqno(), self.own_expiry())
+            .map(crate::expiry::system_time)
+    }
+
+    /// The time that is stored with the current entry, in milliseconds since 1970.
+    pub(crate) fn own_expiry(&self) -> Option<u64> {
+        self.visible.lapse().expires_at()
     }
 }
 

@@ -4,6 +4,7 @@
 //! covers the key also ends the search, unless the same memtable or table has a newer entry for the key. If the entry is a merge
 //! operand, the lookup starts over in [`super::operand_chain`].
 
+use super::lifetimes::UNCOMMITTED;
 use super::point::ReadPoint;
 use super::read_state::ReadState;
 use crate::entry::{Entry, is_delete, is_lasting, place_of};
@@ -21,6 +22,8 @@ const AHEAD: usize = 128;
 pub(crate) struct Value {
     pub(crate) bytes: Slice,
     pub(crate) lapse: Lapse,
+    /// The newest write in it, from which a time to live counts. Lookups and cursors set it.
+    pub(crate) seqno: SeqNo,
 }
 
 /// What the expiry of a single entry does to a value, and when, in milliseconds since 1970.
@@ -47,7 +50,7 @@ impl Lapse {
 impl Value {
     /// Creates a value that never expires.
     pub(crate) fn lasting(bytes: Slice) -> Value {
-        Value { bytes, lapse: Lapse::Never }
+        Value { bytes, lapse: Lapse::Never, seqno: UNCOMMITTED }
     }
 
     /// Creates the result of operands that were applied to `base`.
@@ -55,6 +58,7 @@ impl Value {
         Value {
             bytes,
             lapse: base.and_then(|base| base.lapse.changes_at()).map_or(Lapse::Never, Lapse::Changes),
+            seqno: UNCOMMITTED,
         }
     }
 
@@ -65,7 +69,7 @@ impl Value {
         now: impl FnOnce() -> u64,
     ) -> Option<Value> {
         let lapse = expires_at.map_or(Lapse::Never, Lapse::Expires);
-        expires_at.is_none_or(|millis| now() < millis).then_some(Value { bytes, lapse })
+        expires_at.is_none_or(|millis| now() < millis).then_some(Value { lapse, ..Value::lasting(bytes) })
     }
 }
 
@@ -82,14 +86,15 @@ impl ReadState {
         options: &ReadOptions,
     ) -> Result<Option<Value>> {
         let key = &LookupKey::new(key, point.seqno);
-        let mut lookup = Lookup { state: self, key, point: Some(point), options, lapse: Lapse::Never };
-        Ok(lookup.run()?.map(|bytes| Value { bytes, lapse: lookup.lapse }))
+        let mut lookup =
+            Lookup { state: self, key, point: Some(point), options, lapse: Lapse::Never, seqno: 0 };
+        Ok(lookup.run()?.map(|bytes| Value { bytes, lapse: lookup.lapse, seqno: lookup.seqno }))
     }
 
     /// Like [`value_at`](ReadState::value_at), for a state in which nothing expires. This is the hot path, so it takes no point.
     #[inline]
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Slice>> {
-        Lookup { state: self, key, point: None, options, lapse: Lapse::Never }.run()
+        Lookup { state: self, key, point: None, options, lapse: Lapse::Never, seqno: 0 }.run()
     }
 
     /// The value of `put`, a value or a pointer with the sequence number `seqno`. `None` if it has expired at `point`.
@@ -129,8 +134,15 @@ impl ReadState {
                 wanted.iter().for_each(|(_, key)| self.prefetch(key, options));
             }
             for (i, key) in wanted.drain(..) {
-                values[i] =
-                    Lookup { state: self, key: &key, point: Some(point), options, lapse: Lapse::Never }.run();
+                values[i] = Lookup {
+                    state: self,
+                    key: &key,
+                    point: Some(point),
+                    options,
+                    lapse: Lapse::Never,
+                    seqno: 0,
+                }
+                .run();
             }
         }
         values
@@ -166,6 +178,8 @@ struct Lookup<'a> {
     options: &'a ReadOptions,
     /// What expiry does to the value that was found. It is not part of the result, which the hot path would have to repack.
     lapse: Lapse,
+    /// The sequence number of the entry that was found.
+    seqno: SeqNo,
 }
 
 /// The counters of one lookup. They are added to the shared metrics once, at the end.
@@ -220,6 +234,7 @@ impl Lookup<'_> {
     #[inline(always)]
     fn value_of(&mut self, found: Found, cover: Option<SeqNo>, path: Option<&Path>) -> Result<Option<Slice>> {
         let seqno = found.trailer.seqno();
+        self.seqno = seqno;
         let has_outlived = self.point.is_some_and(|point| seqno <= point.horizon);
         if cover > Some(seqno) || has_outlived || is_delete(found.trailer) {
             return Ok(None);

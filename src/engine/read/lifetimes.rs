@@ -29,6 +29,9 @@ const TICKS: u64 = 32;
 /// The end of the newest cohort while it takes all further writes. So only the first write of a millisecond changes the cohorts.
 const OPEN: SeqNo = SeqNo::MAX;
 
+/// Stands for the sequence number of a transaction's own write, which has none yet.
+pub(super) const UNCOMMITTED: SeqNo = SeqNo::MAX;
+
 /// The cohorts of an open keyspace. See the head of this file.
 #[derive(Debug)]
 pub(crate) struct Lifetimes {
@@ -170,6 +173,28 @@ impl Lifetimes {
         let cohorts = self.read();
         let (seqno, millis) = instant();
         ReadPoint { seqno, millis, horizon: cohorts.horizon(millis).min(seqno) }
+    }
+
+    /// When the time to live ends the write `seqno`, in milliseconds since 1970. Further writes of its tick can still put that off. A
+    /// write that is in no cohort counts as made `now`.
+    fn end_of(&self, seqno: SeqNo, now: impl FnOnce() -> u64) -> Option<u64> {
+        let cohorts = self.read();
+        let time_in =
+            |list: &[AgeSample]| list.iter().find(|cohort| cohort.seqno >= seqno).map(|cohort| cohort.millis);
+        if let Some(ended) = time_in(&cohorts.ended) {
+            return Some(ended);
+        }
+        let ttl = cohorts.ttl?;
+        let written = if seqno == UNCOMMITTED { None } else { time_in(&cohorts.living) };
+        Some(written.unwrap_or_else(now).saturating_add(ttl))
+    }
+
+    /// When the write `seqno` expires: at its `own` time or by the time to live, whichever comes first.
+    pub(crate) fn expiry_of(&self, seqno: SeqNo, own: Option<u64>, now: impl FnOnce() -> u64) -> Option<u64> {
+        if !self.has_ttl() {
+            return own;
+        }
+        own.into_iter().chain(self.end_of(seqno, now)).min()
     }
 
     /// The sequence numbers at which cohorts end, ascending. Entries between two of them expire together for every reader.

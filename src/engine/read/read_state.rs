@@ -151,6 +151,12 @@ impl ReadState {
         if point.is_timeless() { self.cache.env().now_millis() } else { point.millis }
     }
 
+    /// See [`Lifetimes::expiry_of`].
+    pub(super) fn expiry_of(&self, seqno: SeqNo, own: Option<u64>) -> Option<u64> {
+        let Some(lifetimes) = &self.lifetimes else { return own };
+        lifetimes.expiry_of(seqno, own, || self.cache.env().now_millis())
+    }
+
     /// The sequence number of the newest entry. 0 if there is none.
     pub(crate) fn max_seqno(&self) -> SeqNo {
         let tables = self.version.tables().map(|table| table.max_seqno);

@@ -19,14 +19,16 @@ pub(super) struct SavedValue {
     shared: Option<Slice>,
     longest_copy: Option<usize>,
     state: Saved,
+    /// The sequence number of the entry.
+    pub(super) seqno: SeqNo,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Saved {
     /// The value is there.
     Value(Lapse),
-    /// A pointer, with its sequence number. The value must still be read.
-    Pointer(SeqNo, Place, Lapse),
+    /// A pointer. The value must still be read.
+    Pointer(Place, Lapse),
     /// A merge operand. A point lookup must compute the value.
     Operand,
 }
@@ -38,6 +40,7 @@ impl SavedValue {
             shared: None,
             longest_copy: Some(COPIED),
             state: Saved::Value(Lapse::Never),
+            seqno: 0,
         }
     }
 
@@ -78,9 +81,10 @@ impl SavedValue {
     pub(super) fn save(&mut self, merge: &MergeCursor) {
         let entry = Entry::decode(merge.trailer(), merge.value());
         let lapse = entry.and_then(|entry| entry.expires_at()).map_or(Lapse::Never, Lapse::Expires);
+        self.seqno = merge.trailer().seqno();
         self.state = match entry {
             Some(Entry::Value { .. }) => Saved::Value(lapse),
-            Some(Entry::Pointer { to, .. }) => Saved::Pointer(merge.trailer().seqno(), to, lapse),
+            Some(Entry::Pointer { to, .. }) => Saved::Pointer(to, lapse),
             _ => Saved::Operand,
         };
         let value = entry.and_then(Entry::bytes).unwrap_or_default();
@@ -102,9 +106,11 @@ impl SavedValue {
         options: &ReadOptions,
     ) -> Result<()> {
         let value = match self.state {
-            Saved::Pointer(seqno, place, lapse) => {
-                Value { bytes: state.values().get(key, seqno, place, options)?, lapse }
-            }
+            Saved::Pointer(place, lapse) => Value {
+                bytes: state.values().get(key, self.seqno, place, options)?,
+                lapse,
+                seqno: self.seqno,
+            },
             _ => state.merged(key, point, options)?.unwrap_or_else(|| Value::lasting(Slice::new())),
         };
         (self.shared, self.state) = (Some(value.bytes), Saved::Value(value.lapse));

@@ -35,7 +35,7 @@ use super::skipped_deletes::{SkippedDeletes, put};
 use super::tombstones::ScanTombstones;
 use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
-use esker_table::{ReadOptions, Slice, Trailer};
+use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use std::sync::Arc;
 
 /// After this many steps over versions of one key, a seek is cheaper.
@@ -179,6 +179,14 @@ impl VisibleCursor {
             self.value.lapse()
         } else {
             Lapse::Never
+        }
+    }
+
+    /// The sequence number of the current entry. The cursor must stand on one.
+    pub(crate) fn seqno(&self) -> SeqNo {
+        match self.position {
+            Position::Forward | Position::Backward => self.merge.trailer().seqno(),
+            _ => self.value.seqno,
         }
     }
 

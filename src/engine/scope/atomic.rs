@@ -5,8 +5,8 @@ use super::scoped::Scoped;
 use super::writable::Writable;
 use crate::api::{Db, Keyspace};
 use crate::error::{Error, Result};
-use crate::expiry::Expiry;
-use crate::operator::Counter;
+use crate::expiry::{Expiry, system_time};
+use crate::operator::{self, Counter};
 use crate::transaction::{Transaction, TransactionOptions, retry};
 use crate::write::WriteOptions;
 use esker_table::Slice;
@@ -48,7 +48,7 @@ pub trait Atomic: Readable + Writable {
         expected: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<Result<(), Option<Slice>>> {
-        self.atomically(|tx| match tx.get_expiring(&key)?.unzip() {
+        self.atomically(|tx| match with_own_expiry(tx, key.as_ref())?.unzip() {
             (current, expires_at) if current.as_deref() == expected => {
                 replace(tx, key.as_ref(), new, expires_at).map(Ok)
             }
@@ -77,7 +77,7 @@ pub trait Atomic: Readable + Writable {
         mut change: impl FnMut(Option<&[u8]>) -> Result<Option<V>, E>,
     ) -> Result<Option<V>, E> {
         self.atomically(|tx| {
-            let (old, expires_at) = tx.get_expiring(&key)?.unzip();
+            let (old, expires_at) = with_own_expiry(tx, key.as_ref())?.unzip();
             let new = change(old.as_deref())?;
             replace(tx, key.as_ref(), new.as_ref().map(V::as_ref), expires_at)?;
             Ok(new)
@@ -87,26 +87,23 @@ pub trait Atomic: Readable + Writable {
     /// Adds `amount` to a counter, and returns the sum. A missing counter begins at 0 and gets `expiry`. An existing one keeps the
     /// expiry that it has. The value has the bytes of [`Counter`], but the keyspace needs no operator.
     ///
+    /// A [time to live](crate::KeyspaceOptions::ttl) is not renewed either: its end becomes the counter's own expiry. With the operator
+    /// `Counter`, each amount expires by itself instead, like a [merge](Keyspace::merge). [`update`](Atomic::update) renews it.
+    ///
     /// Fails with `Invalid` if the value is no counter, if the sum does not fit, or for an expiry in a keyspace with an operator.
     fn increment(&self, key: impl AsRef<[u8]>, amount: i64, expiry: Option<Expiry>) -> Result<i64> {
-        self.atomically(|tx| {
-            let (old, expiry) = match tx.get_expiring(&key)? {
-                Some((old, expires_at)) => (Counter::decode(old), expires_at.map(Expiry::At)),
-                None => (Some(0), expiry),
-            };
-            let refused =
-                |why| Error::invalid("increment", format!("`{}` {why}", key.as_ref().escape_ascii()));
-            let old = old.ok_or_else(|| refused("has a value that is not a counter of 8 bytes"))?;
-            let sum = old.checked_add(amount).ok_or_else(|| refused("would overflow"))?;
-            put(tx, key.as_ref(), &Counter::encode(sum), expiry).map(|()| sum)
-        })
+        self.atomically(|tx| change_counter(tx, key.as_ref(), expiry, |old| old.checked_add(amount)))
     }
 
     /// Gives a value another expiry, or none. Returns whether the key has a value. The value is written again, so this costs a get
     /// and a put, and feeds show a put.
+    ///
+    /// Fails with `Invalid` if the keyspace's [time to live](crate::KeyspaceOptions::ttl) would end the value sooner.
     fn set_expiry(&self, key: impl AsRef<[u8]>, expiry: Option<Expiry>) -> Result<bool> {
         self.atomically(|tx| {
-            tx.get(&key)?.map_or(Ok(false), |value| put(tx, key.as_ref(), &value, expiry).map(|()| true))
+            let Some(value) = tx.get(&key)? else { return Ok(false) };
+            check_within_ttl(tx.keyspace, expiry)?;
+            put(tx, key.as_ref(), &value, expiry).map(|()| true)
         })
     }
 
@@ -119,6 +116,51 @@ pub trait Atomic: Readable + Writable {
     fn pop_last(&self) -> Result<Option<(Slice, Slice)>> {
         self.atomically(|tx| tx.last()?.map(|pair| tx.delete(&pair.0).map(|()| pair)).transpose())
     }
+}
+
+/// Replaces a counter by the result of `add`, which is `None` for an overflow. See [`Atomic::increment`].
+pub(crate) fn change_counter(
+    tx: Within<'_>,
+    key: &[u8],
+    expiry: Option<Expiry>,
+    add: impl FnOnce(i64) -> Option<i64>,
+) -> Result<i64> {
+    let refused = |why| Error::invalid("increment", format!("`{}` {why}", key.escape_ascii()));
+    let found = tx.get_expiring(key)?;
+    let old = found.as_ref().map_or(Some(0), |(old, _)| Counter::decode(old));
+    let old = old.ok_or_else(|| refused("has a value that is not a counter of 8 bytes"))?;
+    let sum = add(old).ok_or_else(|| refused("would overflow"))?;
+    let state = &tx.keyspace.state;
+    let adds_operands = || state.operator.get().is_some_and(|operator| operator::adds(operator.name()));
+    match found {
+        None => put(tx, key, &Counter::encode(sum), expiry)?,
+        // Beside an operator no value has an expiry of its own, and a plain put would renew the time to live.
+        Some(_) if state.lifetimes.has_ttl() && adds_operands() => {
+            tx.merge(key, Counter::encode(sum.wrapping_sub(old)))?
+        }
+        Some((_, expires_at)) => put(tx, key, &Counter::encode(sum), expires_at.map(Expiry::At))?,
+    }
+    Ok(sum)
+}
+
+/// Refuses an expiry that an entry which is written now would not live to see.
+fn check_within_ttl(keyspace: &Keyspace, expiry: Option<Expiry>) -> Result<()> {
+    let Some(ttl) = keyspace.state.options().ttl else { return Ok(()) };
+    let now = keyspace.core().store.env.now_millis();
+    if expiry.is_some_and(|expiry| expiry.millis(|| now) <= Expiry::After(ttl).millis(|| now)) {
+        return Ok(());
+    }
+    let name = keyspace.name();
+    let what = format!(
+        "keyspace `{name}` has a time to live of {ttl:?}; give an expiry within it, or use another keyspace"
+    );
+    Err(Error::invalid("expiry", what))
+}
+
+/// The value of a key, and the expiry that is stored with it. This leaves out the time to live, which counts anew from each write.
+fn with_own_expiry(tx: Within<'_>, key: &[u8]) -> Result<Option<(Slice, Option<SystemTime>)>> {
+    let value = tx.scope.get_value(tx.keyspace, key)?;
+    Ok(value.map(|value| (value.bytes, value.lapse.expires_at().map(system_time))))
 }
 
 fn put(tx: Within<'_>, key: &[u8], value: &[u8], expiry: Option<Expiry>) -> Result<()> {

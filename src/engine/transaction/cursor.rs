@@ -4,7 +4,6 @@ use super::own_writes::OwnView;
 use super::{Transaction, TransactionRange};
 use crate::api::Keyspace;
 use crate::error::{Error, Result};
-use crate::expiry::system_time;
 use crate::read::{Bounds, Value};
 use esker_table::Slice;
 use std::fmt;
@@ -113,7 +112,8 @@ impl<'a> TransactionCursor<'a> {
 
     /// When the current entry expires. `None` if it does not, or if the cursor stands on no entry.
     pub fn expires_at(&self) -> Option<SystemTime> {
-        self.current.as_ref()?.1.lapse.expires_at().map(system_time)
+        let (_, value) = self.current.clone()?;
+        self.keyspace.with_expiry(value).1
     }
 }
 

@@ -5,7 +5,7 @@ use crate::api::Keyspace;
 use crate::error::Result;
 use crate::read::{Bounds, KeyRange, Value};
 use crate::write::read_set::ReadRange;
-use crate::{Slice, expiry};
+use esker_table::Slice;
 use std::time::SystemTime;
 
 impl Transaction {
@@ -39,7 +39,7 @@ impl Transaction {
         key: impl AsRef<[u8]>,
     ) -> Result<Option<(Slice, Option<SystemTime>)>> {
         let value = self.get_value(keyspace, key.as_ref())?;
-        Ok(value.map(|value| (value.bytes, value.lapse.expires_at().map(expiry::system_time))))
+        Ok(value.map(|value| keyspace.with_expiry(value)))
     }
 
     /// [Locks](Transaction::lock) a key of the default keyspace, and then reads it.
@@ -113,7 +113,7 @@ impl Transaction {
         keyspace.count(&state.view)
     }
 
-    fn get_value(&self, keyspace: &Keyspace, key: &[u8]) -> Result<Option<Value>> {
+    pub(crate) fn get_value(&self, keyspace: &Keyspace, key: &[u8]) -> Result<Option<Value>> {
         self.check(keyspace)?;
         let state = &mut *self.state();
         self.begin_reading(state);
