@@ -11,6 +11,7 @@ use crate::write::WriteOptions;
 use crate::write::batch::Ops;
 use crate::write::committer::{Committed, Until};
 use crate::write::keyspace_state::KeyspaceState;
+use crate::write::outside_writes::OutsideWrites;
 use crate::write::read_set::ReadSet;
 use std::fmt;
 use std::sync::Arc;
@@ -94,14 +95,22 @@ impl Handle {
     ) -> Result<Committed> {
         let core = &*self.core;
         let options = options.or_durability(|| self.durability_of(ops));
+        let is_in_closure = OutsideWrites::are_watched();
+        if is_in_closure {
+            OutsideWrites::check(core.id, ops)?;
+        }
         core.committer.claims.wait(ops, options.no_stall)?;
         if let Some(pool) = &self.pool {
             pool.admit(ops, options.no_stall)?;
         }
-        match &self.limit {
+        let committed = match &self.limit {
             None => core.committer.write(keyspace, ops, reads, options, until, &|| background::step(core)),
             Some(limit) => limit.write(core, keyspace, ops, reads, options, until),
+        }?;
+        if is_in_closure {
+            OutsideWrites::note(core.id, ops, committed.last_seqno);
         }
+        Ok(committed)
     }
 
     /// Tells the limit, if there is one, that a key is looked up.

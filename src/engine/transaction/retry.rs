@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::write::WriteOptions;
 use crate::write::claims::{Claims, Turn};
 use crate::write::locks::LockedKey;
+use crate::write::outside_writes::OutsideWrites;
 use crate::write::read_set::ReadSet;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
@@ -35,7 +36,8 @@ impl Db {
     ///
     /// # Errors
     /// The error of `body`. Those of [`Transaction::commit`]. `Conflict` or `Deadlock` only if no attempt succeeded within the
-    /// [time limit](TransactionOptions::timeout).
+    /// [time limit](TransactionOptions::timeout). `Invalid` if `body` changes what the transaction has read through a keyspace's own
+    /// handle, and does so again in a later attempt. A second such write of the same key is refused, so only the first takes effect.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -119,13 +121,14 @@ pub(crate) fn run<T, E: From<Error>>(
     mut body: impl FnMut(&mut Transaction) -> Result<T, E>,
 ) -> Result<T, E> {
     let mut losses: Option<Losses<'_>> = None;
+    let mut outside = OutsideWrites::new(default.core().id);
     loop {
         let mut transaction = Transaction::new(default, options);
         if let Some(losses) = &losses {
             transaction.lock_again(&losses.locked);
         }
         let began = Instant::now();
-        let error = match body(&mut transaction) {
+        let error = match outside.watch(|| body(&mut transaction)) {
             Ok(result) => match transaction.finish(commit) {
                 Ok(()) => return Ok(result),
                 Err(conflict @ Error::Conflict { .. }) => conflict.into(),
@@ -135,6 +138,9 @@ pub(crate) fn run<T, E: From<Error>>(
             Err(error) => return Err(error),
         };
         let (took, state) = (began.elapsed(), exclusive(&mut transaction.state));
+        if let Some(snapshot) = &state.view.snapshot {
+            outside.blame(&mut state.reads, snapshot.seqno())?;
+        }
         let (reads, locked) = (std::mem::take(&mut state.reads), state.locks.held().to_vec());
         // Release the locks before the wait.
         drop(transaction);

@@ -16,6 +16,7 @@ pub(crate) mod locks;
 mod old_tables;
 pub(crate) mod open_ends;
 mod options;
+pub(crate) mod outside_writes;
 mod publish_queue;
 pub(crate) mod range_map;
 pub(crate) mod read_set;
