@@ -146,13 +146,29 @@ impl fmt::Display for CompactionStrategy {
 /// let choice = ByLevel::levels([Compression::None, Compression::Lz4]);
 /// assert_eq!((choice.at(0), choice.at(6)), (&Compression::None, &Compression::Lz4));
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ByLevel<T>(Vec<T>);
+#[derive(Clone, Eq)]
+pub struct ByLevel<T> {
+    choices: Vec<T>,
+    /// Marks the default format. A program that assigns `dict` to the field has made a choice, and may mean its own format.
+    pub(crate) is_default: bool,
+}
+
+impl<T: PartialEq> PartialEq for ByLevel<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.choices == other.choices
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for ByLevel<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ByLevel").field(&self.choices).finish()
+    }
+}
 
 impl<T> ByLevel<T> {
     /// The same choice for every level.
     pub fn all(choice: T) -> ByLevel<T> {
-        ByLevel(vec![choice])
+        ByLevel::levels([choice])
     }
 
     /// One choice for each level from 0. The last one applies to all deeper levels.
@@ -162,17 +178,17 @@ impl<T> ByLevel<T> {
     pub fn levels(choices: impl IntoIterator<Item = T>) -> ByLevel<T> {
         let choices: Vec<T> = choices.into_iter().collect();
         assert!(!choices.is_empty(), "a choice by level needs at least one level");
-        ByLevel(choices)
+        ByLevel { choices, is_default: false }
     }
 
     /// The choice for this level.
     pub fn at(&self, level: usize) -> &T {
-        &self.0[level.min(self.0.len() - 1)]
+        &self.choices[level.min(self.choices.len() - 1)]
     }
 
     /// All choices, from level 0.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
-        self.0.iter()
+        self.choices.iter()
     }
 }
 
@@ -209,7 +225,7 @@ pub struct KeyspaceOptions {
     ///   values above that size or a store that is larger than memory, it compresses as `block` does. If all levels have `dict`,
     ///   values of 8 KiB or more are [kept apart](crate#long-values), with the compression of the last level.
     /// - `block` compresses whole blocks. It is slower to read, unless the block cache has the block. It is the default of
-    ///   keyspaces that 0.1.0 or 0.1.1 created.
+    ///   keyspaces that 0.1.0 or 0.1.1 created, and in a program whose own format has the name or the number of `dict`.
     /// - `plain` is uncompressed. It has the fastest reads from memory, and takes two or three times the space.
     pub format: ByLevel<String>,
     /// Compression of data blocks, by level. Default: lz4 at every level.
@@ -275,7 +291,7 @@ pub struct KeyspaceOptions {
 impl Default for KeyspaceOptions {
     fn default() -> KeyspaceOptions {
         KeyspaceOptions {
-            format: ByLevel::all("dict".to_owned()),
+            format: ByLevel { is_default: true, ..ByLevel::all("dict".to_owned()) },
             compression: ByLevel::all(Compression::Lz4),
             filter_bits: ByLevel::all(10),
             block_bytes: 4096,

@@ -40,7 +40,7 @@ impl Chosen {
         }
         let (given, default) = (options.given, KeyspaceOptions::default());
         Chosen {
-            format: choice(given.format, &options.format, &default.format),
+            format: choice(given.format || !options.format.is_default, &options.format, &default.format),
             compression: choice(given.compression, &options.compression, &default.compression),
             filter_bits: choice(given.filter_bits, &options.filter_bits, &default.filter_bits),
             block_bytes: choice(given.block_bytes, &options.block_bytes, &default.block_bytes),

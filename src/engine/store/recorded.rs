@@ -22,6 +22,7 @@ use crate::manifest::KeyspaceRecord;
 use crate::operator;
 use crate::options::{ByLevel, Chosen, CompactionStrategy, KeyspaceOptions};
 use crate::tables::FormatRegistry;
+use esker_table::FormatId;
 
 /// Returns the MANIFEST record for a new keyspace with this `name` and `options`.
 fn record_of(name: &str, options: &KeyspaceOptions) -> KeyspaceRecord {
@@ -152,6 +153,14 @@ pub(super) fn reopen(
     recorded: &KeyspaceRecord,
     last: &Chosen,
 ) -> Result<(KeyspaceRecord, KeyspaceOptions)> {
+    if recorded.prefers_dict && registry.is_added(FormatId::DICT) {
+        let what = format!(
+            "keyspace `{}` uses the number {} for the built-in format `dict`; give your format a number above 1000",
+            recorded.name,
+            FormatId::DICT
+        );
+        return Err(Error::invalid("table_format", what));
+    }
     let mut given = Given::by(settings, registry, &recorded.name, Some(recorded))?;
     if let Given::Own(own) = &mut given {
         // A keyspace cannot be written without the fold and the collector that it took from the defaults when it was created.
@@ -204,7 +213,7 @@ fn apply(
     };
     check_operator(recorded, &given)?;
     name_hooks(&mut record, &given);
-    let mut options = in_force(&record, &given);
+    let mut options = in_force(registry, &record, &given);
     // In memory, dead values would cost more than copying the live ones does.
     options.may_separate = !settings.is_in_memory && registry.has_own_dict();
     if !settings.read_only {
@@ -256,7 +265,7 @@ pub(crate) fn change(
     }
     together.merge_operator = together.merge_operator.or_else(|| given.merge_operator.clone());
     together.keep_unreadable |= given.keep_unreadable;
-    let options = in_force(&record, &together);
+    let options = in_force(registry, &record, &together);
     check_writable(registry, &record.name, &options)?;
     Ok((record, options))
 }
@@ -271,9 +280,9 @@ fn name_hooks(record: &mut KeyspaceRecord, given: &KeyspaceOptions) {
 }
 
 /// The recorded options, with the hooks of `given`.
-fn in_force(record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions {
+fn in_force(registry: &FormatRegistry, record: &KeyspaceRecord, given: &KeyspaceOptions) -> KeyspaceOptions {
     let mut options = KeyspaceOptions::new();
-    if !record.prefers_dict {
+    if !record.prefers_dict || !registry.has_own_dict() {
         options.format = ByLevel::all("block".to_owned());
     }
     options.log = record.log;

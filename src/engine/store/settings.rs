@@ -5,7 +5,7 @@ use crate::event::EventListener;
 use crate::fs::{Env, LocalEnv};
 #[cfg(not(loom))]
 use crate::memtable::Memtable;
-use crate::options::{Durability, KeyspaceOptions, Recovery, TableIo};
+use crate::options::{ByLevel, Chosen, Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::record::MAX_PAYLOAD_LEN;
 use crate::tables::{CachedBlocks, FormatRegistry};
 use crate::write::batch::MAX_TIME_HEADER_LEN;
@@ -132,9 +132,9 @@ impl Settings {
     }
 }
 
-/// Refuses formats that are unknown or cannot be written.
+/// Refuses formats that are unknown or cannot be written. The default always stands for a built-in format.
 pub(crate) fn check_formats(registry: &FormatRegistry, options: &KeyspaceOptions) -> Result<()> {
-    for name in options.format.iter() {
+    for name in Chosen::of(options).format.iter().flat_map(ByLevel::iter) {
         let capabilities = registry.by_name(name)?.capabilities();
         if !(capabilities.write && capabilities.deletes && capabilities.versions) {
             let what = format!(

@@ -11,6 +11,8 @@ const TAIL_LEN: u64 = 64;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormatRegistry {
     formats: Vec<Arc<dyn TableFormat>>,
+    /// The numbers of the formats that the program has added.
+    added: Vec<FormatId>,
 }
 
 impl FormatRegistry {
@@ -26,20 +28,23 @@ impl FormatRegistry {
                 #[cfg(feature = "rocksdb")]
                 Arc::new(esker_format_rocksdb::RocksDbFormat::new()),
             ],
+            added: Vec::new(),
         }
     }
 
-    /// Adds a format. It may take the name `dict`, which was free before 0.1.2. It also takes the place of `leveldb` or `rocksdb`,
-    /// which a program may get through a feature that another crate has chosen.
+    /// Adds a format. It may take the name or the number of `dict`, `leveldb` or `rocksdb`, which were free before 0.1.2.
     ///
     /// # Errors
     /// `Invalid` if another format has its number or its name.
     pub(crate) fn register(&mut self, format: Arc<dyn TableFormat>) -> Result<()> {
-        let optional = [FormatId::LEVELDB, FormatId::ROCKSDB];
-        self.formats.retain(|f| f.id() != format.id() || !optional.contains(&f.id()));
         let clashes = |f: &&Arc<dyn TableFormat>| {
-            let yields_name = f.id() == FormatId::DICT || optional.contains(&f.id());
-            f.id() == format.id() || (f.name() == format.name() && !yields_name)
+            let yields = match f.id() {
+                FormatId::DICT => !self.is_added(f.id()),
+                // The reader of another engine's store adds these with its own settings, whatever the program has added.
+                FormatId::LEVELDB | FormatId::ROCKSDB => true,
+                _ => false,
+            };
+            !yields && (f.id() == format.id() || f.name() == format.name())
         };
         if let Some(other) = self.formats.iter().find(clashes) {
             return Err(Error::invalid(
@@ -53,13 +58,23 @@ impl FormatRegistry {
                 ),
             ));
         }
-        self.formats.push(format);
+        self.formats.retain(|f| f.id() != format.id());
+        self.added.push(format.id());
+        // A search by name, or by the end of a file, must meet it before the built-in format of that name.
+        let namesake = self.formats.iter().position(|f| f.name() == format.name());
+        self.formats.insert(namesake.unwrap_or(self.formats.len()), format);
         Ok(())
     }
 
     /// Whether the name `dict` means the built-in format.
     pub(crate) fn has_own_dict(&self) -> bool {
         self.by_name("dict").is_ok_and(|format| format.id() == FormatId::DICT)
+            && !self.is_added(FormatId::DICT)
+    }
+
+    /// Whether the format with this number is the program's.
+    pub(crate) fn is_added(&self, id: FormatId) -> bool {
+        self.added.contains(&id)
     }
 
     /// The format with this number.
@@ -72,7 +87,7 @@ impl FormatRegistry {
     /// # Errors
     /// `Invalid` if there is none. The message lists the known names.
     pub(crate) fn by_name(&self, name: &str) -> Result<&Arc<dyn TableFormat>> {
-        self.formats.iter().rfind(|f| f.name() == name).ok_or_else(|| {
+        self.formats.iter().find(|f| f.name() == name).ok_or_else(|| {
             let known: Vec<_> = self.formats.iter().map(|f| f.name()).collect();
             Error::invalid(
                 "table_format",
