@@ -1,4 +1,4 @@
-//! Counts the keys of a keyspace, exactly or roughly.
+//! Counts the keys of a keyspace exactly.
 
 use super::bounds::Bounds;
 use super::cursor::Cursor;
@@ -11,20 +11,6 @@ use esker_table::Trailer;
 use std::sync::Arc;
 
 impl ReadState {
-    /// The writes, less twice the deletes: a delete is no key, and ends one.
-    pub(crate) fn approximate_len(&self) -> u64 {
-        let tables = self.slots().map(|(_, slot)| (slot.meta().entries, slot.meta().deletes));
-        let memtables = self.memtables().map(|mem| {
-            (
-                mem.entries().saturating_sub(mem.range_delete_count()),
-                mem.deletes().saturating_sub(mem.expiring()),
-            )
-        });
-        let (entries, deletes) =
-            tables.chain(memtables).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
-        entries.saturating_sub(2 * deletes)
-    }
-
     /// The number of keys at `point`. Scans only between the tables that know their number.
     pub(crate) fn count(self: Arc<Self>, point: ReadPoint, options: &ReadOptions) -> Result<u64> {
         let mut known = Vec::new();

@@ -13,6 +13,7 @@ mod bounds;
 mod chain_cache;
 mod count;
 mod cursor;
+mod estimate;
 mod get;
 mod key_range;
 mod level_cursor;

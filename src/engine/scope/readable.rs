@@ -80,10 +80,11 @@ pub trait Readable: Sealed {
         Ok(self.first()?.is_none())
     }
 
-    /// Estimates the number of keys that the keyspace has now, in any scope. Reads no file, and takes microseconds.
+    /// Estimates the number of keys that the keyspace has now, in any scope.
     ///
-    /// It takes each write for a new key, and each delete for the end of one. So it is too high by the overwritten, expired and
-    /// range-deleted entries that no compaction has removed yet.
+    /// It takes each write for a new key. So it is too high by the overwritten, expired and range-deleted entries that no compaction
+    /// has removed yet. Up to one delete for 16 writes, it takes each delete for the end of a key, reads no file, and takes microseconds.
+    /// Beyond that, it looks up at most 512 deletes to learn which share of them has ended a key.
     fn approximate_len(&self) -> Result<u64> {
         Ok(self.target().newest()?.read_state().approximate_len())
     }

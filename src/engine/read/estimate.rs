@@ -1,0 +1,144 @@
+//! Estimates the number of keys: the writes, less the deletes that end one.
+//!
+//! No counter tells whether a delete has ended a key, because a delete reads nothing. If there are enough deletes to matter, a
+//! sample of them is looked up.
+
+use super::get::table_for;
+use super::read_state::ReadState;
+use crate::entry::is_delete;
+use crate::error::Result;
+use crate::memtable::Memtable;
+use crate::tables::TableSlot;
+use esker_table::{LookupKey, ReadOptions, Run, Trailer};
+use std::sync::Arc;
+
+/// With more writes than this for each delete, every delete counts as the end of a key.
+const WRITES_PER_DELETE: u64 = 16;
+
+/// The sample has this many places, and at each place this many neighbouring entries.
+const PLACES: u64 = 32;
+const NEIGHBOURS: usize = 16;
+
+/// A memtable or a table.
+enum Part<'a> {
+    Memtable(&'a Arc<Memtable>),
+    Table(&'a TableSlot),
+}
+
+impl Part<'_> {
+    /// Its entries, without range deletes.
+    fn entries(&self) -> u64 {
+        match self {
+            Part::Memtable(mem) => mem.entries().saturating_sub(mem.range_delete_count()),
+            Part::Table(slot) => slot.meta().entries,
+        }
+    }
+
+    fn deletes(&self) -> u64 {
+        match self {
+            Part::Memtable(mem) => mem.deletes().saturating_sub(mem.expiring()),
+            Part::Table(slot) => slot.meta().deletes,
+        }
+    }
+
+    /// Some neighbouring entries that have about `share` of all entries before them.
+    fn entries_at(&self, share: f64) -> Result<Vec<(Vec<u8>, Trailer)>> {
+        let mut entries = Vec::new();
+        match self {
+            Part::Memtable(mem) => {
+                let (mut cursor, mut last) = (mem.cursor(), mem.cursor());
+                if cursor.first() && last.last() {
+                    let key = key_at(share, cursor.key(), last.key(), |key| mem.entries_between(&[], key));
+                    cursor.seek(&key, Trailer::FIRST);
+                }
+                while cursor.valid() && entries.len() < NEIGHBOURS {
+                    entries.push((cursor.key().to_vec(), cursor.trailer()));
+                    cursor.next();
+                }
+            }
+            Part::Table(slot) => {
+                let (table, meta, mut run) = (slot.table()?, slot.meta(), Run::default());
+                let key = key_at(share, &meta.smallest, &meta.largest, |key| table.estimated_offset(key));
+                table.runs(&ReadOptions::default()).seek(&key, Trailer::FIRST, &mut run, NEIGHBOURS)?;
+                entries.extend((0..run.len().min(NEIGHBOURS)).map(|i| (run.key(i).to_vec(), run.trailer(i))));
+            }
+        }
+        Ok(entries)
+    }
+}
+
+/// Finds a key whose `rank` is about `share` of that of `last`. Bisects the 16 bytes after those that `first` and `last` have in common.
+fn key_at(share: f64, first: &[u8], last: &[u8], rank: impl Fn(&[u8]) -> u64) -> Vec<u8> {
+    let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
+    let number =
+        |key: &[u8]| u128::from_be_bytes(std::array::from_fn(|i| *key.get(common + i).unwrap_or(&0)));
+    let key = |number: u128| [&first[..common], &number.to_be_bytes()].concat();
+    let total = rank(last);
+    let wanted = (total as f64 * share) as u64;
+    let (mut low, mut high) = (number(first), number(last));
+    while low < high {
+        let middle = low.midpoint(high);
+        match rank(&key(middle)) {
+            found if found.abs_diff(wanted) < total / PLACES / 2 => return key(middle),
+            found if found < wanted => low = middle + 1,
+            _ => high = middle,
+        }
+    }
+    // The zeros that fill up a short key would put the result after it.
+    if low == number(first) { first.to_vec() } else { key(low).min(last.to_vec()) }
+}
+
+impl ReadState {
+    /// See the head of this file.
+    pub(crate) fn approximate_len(&self) -> u64 {
+        let tables = self.slots().map(|(_, slot)| Part::Table(slot));
+        let parts: Vec<Part<'_>> = self.memtables().map(Part::Memtable).chain(tables).collect();
+        let deletes: u64 = parts.iter().map(Part::deletes).sum();
+        let writes = parts.iter().map(Part::entries).sum::<u64>().saturating_sub(deletes);
+        if deletes <= writes / WRITES_PER_DELETE {
+            return writes - deletes;
+        }
+        // A table that cannot be read makes the estimate worse. The reads of its keys report the error.
+        writes.saturating_sub(self.ended_keys(&parts, deletes).unwrap_or(deletes))
+    }
+
+    /// Estimates how many of the `deletes` in `parts` end a key. Each part gets places in proportion to its deletes.
+    fn ended_keys(&self, parts: &[Part<'_>], deletes: u64) -> Result<u64> {
+        let (mut passed, mut ended, mut judged) = (0, 0.0, 0);
+        for part in parts {
+            let before = passed;
+            passed = deletes.min(passed + part.deletes());
+            let places = passed * PLACES / deletes - before * PLACES / deletes;
+            let (mut sampled, mut hits) = (0u32, 0u32);
+            for place in 0..places {
+                let entries = part.entries_at((place as f64 + 0.5) / places as f64)?;
+                for (key, trailer) in entries.iter().filter(|(_, trailer)| is_delete(*trailer)) {
+                    sampled += 1;
+                    hits +=
+                        u32::from(self.is_written(&LookupKey::new(key, trailer.seqno().saturating_sub(1)))?);
+                }
+            }
+            if sampled > 0 {
+                ended += (passed - before) as f64 * f64::from(hits) / f64::from(sampled);
+                judged += passed - before;
+            }
+        }
+        Ok(if judged == 0 { deletes } else { (ended * deletes as f64 / judged as f64).round() as u64 })
+    }
+
+    /// Whether the lookup meets an entry that counts as a write, even if that has expired or lies in a deleted range.
+    fn is_written(&self, key: &LookupKey<'_>) -> Result<bool> {
+        if let Some(found) = self.memtables().find_map(|mem| mem.get(key)) {
+            return Ok(!is_delete(found.trailer));
+        }
+        for slot in self.runs().iter().filter_map(|run| table_for(run, key)) {
+            let table = slot.table()?;
+            if table.may_contain(key.hash)?
+                && let Some(found) = table.get(key, &ReadOptions::default())?
+            {
+                return Ok(!is_delete(found.trailer));
+            }
+        }
+        Ok(false)
+    }
+}
