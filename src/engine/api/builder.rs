@@ -184,8 +184,15 @@ impl Builder {
     }
 
     /// Lets the store use the memory and the threads of a pool, instead of its own [budget](Builder::memory_budget) and
-    /// [threads](Builder::background_threads).
-    pub fn pool(mut self, pool: &Pool) -> Self {
+    /// [threads](Builder::background_threads). [`pool_with_budget`](Builder::pool_with_budget) also limits its part.
+    pub fn pool(self, pool: &Pool) -> Self {
+        self.pool_with_budget(pool, usize::MAX)
+    }
+
+    /// Like [`pool`](Builder::pool), but the store's memtables, batches and compactions also stay within a
+    /// [budget](Builder::memory_budget) of `bytes`. So one busy store cannot take the whole pool. The block cache stays the pool's.
+    pub fn pool_with_budget(mut self, pool: &Pool, bytes: usize) -> Self {
+        self.settings.pool_share = bytes;
         self.pool = Some(pool.clone());
         self
     }

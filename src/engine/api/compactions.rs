@@ -42,7 +42,7 @@ impl Keyspace {
     /// let db = esker::Db::in_memory()?;
     /// db.pause_compaction()?;
     /// (0..1000u32).try_for_each(|i| db.put(i.to_le_bytes(), "loaded"))?;
-    /// db.compact(..)?;
+    /// db.compact_all()?;
     /// db.resume_compaction()?;
     /// # Ok::<(), esker::Error>(())
     /// ```
@@ -122,6 +122,14 @@ impl Db {
     /// `Closed`.
     pub fn resume_compaction(&self) -> Result<()> {
         self.for_each_keyspace(Keyspace::resume_compaction)
+    }
+
+    /// [Compacts](Keyspace::compact) all keys of all keyspaces. `db.compact(..)` covers only the default keyspace.
+    ///
+    /// # Errors
+    /// Those of [`Keyspace::compact`].
+    pub fn compact_all(&self) -> Result<()> {
+        self.for_each_keyspace(|keyspace| keyspace.compact(..))
     }
 
     fn for_each_keyspace(&self, change: fn(&Keyspace) -> Result<()>) -> Result<()> {

@@ -38,8 +38,10 @@ impl Handle {
         open: impl FnOnce(Settings) -> Result<(Core, usize)>,
     ) -> Result<Arc<Handle>> {
         settings.shared = pool.as_ref().map(|pool| pool.shared().clone());
-        settings.memory_budget =
-            settings.shared.as_ref().map_or(settings.memory_budget, |shared| shared.memory_budget);
+        settings.memory_budget = settings
+            .shared
+            .as_ref()
+            .map_or(settings.memory_budget, |shared| shared.memory_budget.min(settings.pool_share));
         let (core, replayed) = open(settings)?;
         let core = Arc::new(core);
         if !core.read_only {

@@ -32,6 +32,8 @@ pub(crate) struct Settings {
     pub(crate) is_reader: bool,
     pub(crate) is_in_memory: bool,
     pub(crate) shared: Option<Shared>,
+    /// How much of a pool's budget the store may use.
+    pub(crate) pool_share: usize,
     pub(crate) memory_budget: usize,
     pub(crate) durability: Durability,
     pub(crate) table_io: TableIo,
@@ -70,6 +72,7 @@ impl Default for Settings {
             is_reader: false,
             is_in_memory: false,
             shared: None,
+            pool_share: usize::MAX,
             memory_budget: 256 << 20,
             durability: Durability::Buffered,
             table_io: TableIo::Mmap,
