@@ -257,7 +257,7 @@ impl Builder {
     /// and do not know which exist before the store is open. Options with a [kind](KeyspaceOptions::kind) apply only to
     /// keyspaces of that kind.
     ///
-    /// `choose` is called while the store is opened, and when a keyspace is created. It must not use the store.
+    /// `choose` is called while the store is opened, and when a keyspace is created or renamed. It must not use the store.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;

@@ -1,9 +1,9 @@
-//! Creates and drops keyspaces, and changes their options.
+//! Creates, renames and drops keyspaces, and changes their options.
 
 use super::{Db, Keyspace};
 use crate::error::{Error, Result};
 use crate::in_memory::Limit;
-use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, VersionEdit};
+use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 use crate::memtable::Memtable;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::retention::Marked;
@@ -134,6 +134,55 @@ impl Db {
                 created => return created,
             }
         }
+    }
+
+    /// Gives a keyspace another name, atomically and durably, after a [`sync`](Db::sync). It keeps its data, its options and its types.
+    /// Its handles stay valid, and feeds that begin later show all its changes under the new name. Existing tables are not rewritten, so
+    /// a repair without the MANIFEST may bring the old name back.
+    ///
+    /// # Errors
+    /// `NoSuchKeyspace`, `KeyspaceExists`, `ReadOnly`, `Closed`, `Io`. `Invalid`:
+    /// - for the default keyspace, or if the name is not acceptable;
+    /// - if the [builder](crate::Builder::keyspace_options) would give the keyspace other options under the new name;
+    /// - while the store has a feed, a watch or a subscription, because those know keyspaces by name. For the same reason, a
+    ///   [reader](Db::open_reader) must drop its feeds before it can catch up with the new name.
+    ///
+    /// ```
+    /// let db = esker::Db::in_memory()?;
+    /// db.create_keyspace("draft", Default::default())?.put("k", "v")?;
+    /// db.rename_keyspace("draft", "live")?;
+    /// assert!(db.keyspace("live")?.contains_key("k")?);
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn rename_keyspace(&self, from: &str, to: &str) -> Result<()> {
+        let core = self.core();
+        check_name(to)?;
+        // A new name often says that a load is complete. So it must not survive a power loss that the load does not.
+        self.sync()?;
+        let _ddl = std_lock(&core.locks.ddl);
+        let keyspace = core.keyspace(from)?;
+        if keyspace.id == DEFAULT_KEYSPACE {
+            return Err(Error::invalid("keyspace", "the default keyspace cannot be renamed"));
+        }
+        if core.keyspace(to).is_ok() {
+            return Err(Error::KeyspaceExists { name: to.to_owned() });
+        }
+        let (before, options) = keyspace.record_and_options();
+        recorded::check_new_name(&core.settings, &core.formats, &before, to)?;
+        // Held to the end, so that no feed begins meanwhile.
+        let retention = std_lock(&core.retention);
+        core.store.health.check_writable()?;
+        if !retention.feeds.is_empty() || !retention.ledger.subscriptions.is_empty() {
+            let what =
+                format!("feeds know `{from}` by its name; end the store's feeds and subscriptions first");
+            return Err(Error::invalid("keyspace", what));
+        }
+        let record = KeyspaceRecord { name: to.to_owned(), ..(*before).clone() };
+        let edit = KeyspaceEdit { id: keyspace.id, record: Some(record.clone()), ..KeyspaceEdit::default() };
+        core.log_and_apply(VersionEdit::of(edit), |_| ())?;
+        keyspace.change_options(record, (*options).clone());
+        core.keyspaces.rename(&keyspace, to);
+        Ok(())
     }
 
     /// Drops a keyspace and everything in it. This takes the same time for any size. Reads in progress continue, and new

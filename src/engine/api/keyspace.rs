@@ -50,6 +50,10 @@ impl Keyspace {
 
     /// The name.
     pub fn name(&self) -> &str {
+        // A reader learns of a new name with a new state, and the handle keeps its first one.
+        if let Some(newest) = self.core().reader.as_ref().and_then(|_| self.find_newest()) {
+            self.state.set_name(newest.name());
+        }
         self.state.name()
     }
 
@@ -111,8 +115,11 @@ impl Keyspace {
     /// The state of the keyspace as it is now. A reader replaces the states when it catches up.
     pub(crate) fn newest(&self) -> Result<Arc<KeyspaceState>> {
         self.check_open()?;
-        let newest = self.core().keyspaces.read().by_id.get(&self.state.id).cloned();
-        newest.ok_or_else(|| Error::NoSuchKeyspace { name: self.name().to_owned() })
+        self.find_newest().ok_or_else(|| Error::NoSuchKeyspace { name: self.name().to_owned() })
+    }
+
+    fn find_newest(&self) -> Option<Arc<KeyspaceState>> {
+        self.core().keyspaces.read().by_id.get(&self.state.id).cloned()
     }
 
     /// The exact number of keys.

@@ -28,6 +28,13 @@ impl<T> Values<T> {
 }
 
 impl<T> Lent<T> {
+    /// The value that was kept last. Takes no lock if there is none.
+    pub(crate) fn last(&self) -> Option<&T> {
+        let values = self.0.get()?;
+        let count = values.count.lock().unwrap_or_else(PoisonError::into_inner);
+        values.place(*count).get().map(|value| &**value)
+    }
+
     /// Keeps `value`, unless it is the one that was kept last.
     pub(crate) fn lend(&self, value: Arc<T>) -> &T {
         let empty = || {

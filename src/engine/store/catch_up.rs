@@ -63,6 +63,7 @@ fn recover_anew(core: &Core, reader: &Reader) -> Result<Recovered> {
     if repaired != core.recovery.repaired || recovered.last_seqno < core.committer.visible() {
         return Err(Error::replaced(dir));
     }
+    check_names(core, &set)?;
     let retention = Retention::load(&**env, dir, &set.state(), recovered.last_seqno, &replay)?;
     recovered.begin_ages(settings, &set);
 
@@ -74,6 +75,20 @@ fn recover_anew(core: &Core, reader: &Reader) -> Result<Recovered> {
     old.iter().for_each(|keyspace| keyspace.forget_contents());
     core.choose_read_mode();
     Ok(recovered)
+}
+
+/// Refuses a new name while a feed is open, as the writer does for its own feeds.
+fn check_names(core: &Core, set: &VersionSet) -> Result<()> {
+    for old in core.all_keyspaces() {
+        let is_renamed = set.with_state(|state| {
+            state.keyspaces.get(&old.id).is_some_and(|new| new.record.name != old.name())
+        });
+        if is_renamed && !std_lock(&core.retention).feeds.is_empty() {
+            let what = format!("keyspace `{}` was renamed; drop the feeds of this reader first", old.name());
+            return Err(Error::invalid("catch_up", what));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the old keyspaces.

@@ -187,6 +187,30 @@ pub(super) fn reopen(
     apply(settings, registry, &record, given)
 }
 
+/// Refuses a new name under which the next opening would give the keyspace other options or hooks. Those could delete its data, or
+/// keep the store from opening.
+pub(crate) fn check_new_name(
+    settings: &Settings,
+    registry: &FormatRegistry,
+    recorded: &KeyspaceRecord,
+    name: &str,
+) -> Result<()> {
+    let opened_as = |name: &str| {
+        let record = KeyspaceRecord { name: name.to_owned(), ..recorded.clone() };
+        reopen(settings, registry, &record, &Chosen::default())
+            .ok()
+            .map(|(_, options)| record_of("", &options))
+    };
+    if opened_as(&recorded.name) == opened_as(name) {
+        return Ok(());
+    }
+    let what = format!(
+        "the builder gives `{name}` other options than `{}`; give both names the same",
+        recorded.name
+    );
+    Err(Error::invalid("keyspace_options", what))
+}
+
 /// Applies what `settings` give a keyspace to its record.
 fn apply(
     settings: &Settings,

@@ -11,7 +11,7 @@ use crate::hook::{CollectorFactory, Fold};
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Version};
 use crate::memtable::{Gaps, Memtable, entry_bound};
 use crate::operator::MergeOperator;
-use crate::options::{CompactionStrategy, KeyspaceOptions};
+use crate::options::{CompactionStrategy, KeyspaceOptions, Lent};
 use crate::pin::Pinned;
 use crate::read::{Lifetimes, ReadContext, ReadPoint, ReadState, SnapshotGuard};
 use crate::sync::{Mutex, lock, std_lock};
@@ -76,7 +76,9 @@ pub(crate) struct FixedOptions {
 /// and never lock `layers`.
 pub(crate) struct KeyspaceState {
     pub(crate) id: KeyspaceId,
+    /// The name at the opening, and the later ones.
     name: String,
+    new_names: Lent<String>,
     pub(crate) options: FixedOptions,
     /// The record and all options. They may be replaced at any time. Work that has begun keeps the old ones.
     current: std::sync::Mutex<(Arc<KeyspaceRecord>, Arc<KeyspaceOptions>)>,
@@ -160,6 +162,7 @@ impl KeyspaceState {
             old_tables: OldTables::new(&layers.version),
             id,
             name: record.name.clone(),
+            new_names: Lent::default(),
             options: FixedOptions {
                 log: options.log,
                 kind: record.kind.clone(),
@@ -237,7 +240,7 @@ impl KeyspaceState {
     pub(crate) fn refuse_range_delete(&self) -> Error {
         Error::invalid(
             "delete_range",
-            format!("keyspace `{}` has a fold, which a range delete would pass by", self.name),
+            format!("keyspace `{}` has a fold, which a range delete would pass by", self.name()),
         )
     }
 
@@ -310,7 +313,13 @@ impl KeyspaceState {
     }
 
     pub(crate) fn name(&self) -> &str {
-        &self.name
+        self.new_names.last().unwrap_or(&self.name)
+    }
+
+    pub(crate) fn set_name(&self, name: &str) {
+        if name != self.name() {
+            self.new_names.lend(Arc::new(name.to_owned()));
+        }
     }
 
     pub(crate) fn memtable(&self) -> Arc<Memtable> {
@@ -431,7 +440,7 @@ impl KeyspaceState {
 
 impl fmt::Debug for KeyspaceState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keyspace").field("id", &self.id).field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Keyspace").field("id", &self.id).field("name", &self.name()).finish_non_exhaustive()
     }
 }
 
@@ -455,6 +464,13 @@ impl Keyspaces {
         let mut map = self.0.write().unwrap_or_else(PoisonError::into_inner);
         map.by_id.insert(keyspace.id, keyspace.clone());
         map.by_name.insert(keyspace.name().to_owned(), keyspace);
+    }
+
+    pub(crate) fn rename(&self, keyspace: &Arc<KeyspaceState>, name: &str) {
+        let mut map = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        map.by_name.remove(keyspace.name());
+        keyspace.set_name(name);
+        map.by_name.insert(name.to_owned(), keyspace.clone());
     }
 
     /// Replaces all keyspaces at once. Returns the old ones.
