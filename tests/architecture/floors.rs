@@ -25,7 +25,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
     ("src/engine/transaction", "options own_range_deletes < own_writes retry writes < range < cursor reads"),
     ("src/engine/scope", "moves scoped < readable writable < atomic"),
-    ("src/engine/typed", "value < json key < pairs prefix < keyspace < changes"),
+    ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
     ("src/engine/image", "frozen < capture"),
     ("src/engine/tools", "table_writer < assembly checkpoint inspect kept_files repair < verify < backup"),
     (

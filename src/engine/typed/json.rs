@@ -51,4 +51,8 @@ impl<T: Serialize + DeserializeOwned> Value for Json<T> {
     fn decode(bytes: Slice) -> Result<T, ValueError> {
         Ok(serde_json::from_slice(&bytes)?)
     }
+
+    fn suits_operator(_: &str) -> bool {
+        false
+    }
 }

@@ -1,6 +1,6 @@
 //! [`Key`] and [`AsKey`]: keys whose bytes sort as their values do.
 
-use super::value::Text;
+use super::value::{Text, Value, ValueError};
 use esker_table::Slice;
 
 /// A type of keys. If one key is less than another, its bytes must be less too.
@@ -68,8 +68,9 @@ impl KeyWriter {
         KeyWriter { len: 0, inline: [0; INLINE], long: Vec::new() }
     }
 
+    /// The bytes of a whole key of the type `K`, for the calls that take bytes.
     #[inline]
-    pub(super) fn of<K>(key: &impl AsKey<K>) -> KeyWriter {
+    pub fn of<K>(key: &impl AsKey<K>) -> KeyWriter {
         let mut out = KeyWriter::new();
         key.write_key(&mut out, true);
         out
@@ -168,6 +169,31 @@ numbers!(f32 as u32, f64 as u64 =>
     |key| if key.is_sign_negative() { !key.to_bits() } else { (-key).to_bits() },
     |bits| if bits.leading_zeros() > 0 { _Key::from_bits(!bits) } else { -_Key::from_bits(bits) });
 
+/// Implements numbers of the machine's width as those of 64 bits, so that every machine reads the same store.
+macro_rules! sizes {
+    ($($key:ty as $stored:ty),*) => {$(
+        impl AsKey<$key> for $key {
+            #[inline]
+            fn write_key(&self, out: &mut KeyWriter, is_last: bool) {
+                (*self as $stored).write_key(out, is_last);
+            }
+        }
+
+        impl Key for $key {
+            fn name() -> String {
+                stringify!($stored).to_owned()
+            }
+
+            #[inline]
+            fn read_key(bytes: &mut &[u8], is_last: bool) -> Option<$key> {
+                <$stored>::read_key(bytes, is_last)?.try_into().ok()
+            }
+        }
+    )*};
+}
+
+sizes!(usize as u64, isize as i64);
+
 #[inline]
 fn write_bytes(bytes: &[u8], out: &mut KeyWriter, is_last: bool) {
     if is_last {
@@ -240,7 +266,8 @@ impl Key for String {
     }
 }
 
-/// Implements a tuple. Each part has its type, the type that is passed for it, and its index. The last part comes after the semicolon.
+/// Implements a tuple, as a key and as a value.
+/// Each part has its type, the type that is passed for it, and its index. The last part comes after the semicolon.
 macro_rules! tuples {
     ($(($($part:ident $passed:ident $at:tt),*; $last:ident $last_passed:ident $last_at:tt))*) => {$(
         impl<$($part, $passed: AsKey<$part>,)* $last, $last_passed: AsKey<$last>> AsKey<($($part,)* $last)>
@@ -261,6 +288,27 @@ macro_rules! tuples {
             #[inline]
             fn read_key(bytes: &mut &[u8], is_last: bool) -> Option<Self> {
                 Some(($($part::read_key(bytes, false)?,)* $last::read_key(bytes, is_last)?))
+            }
+        }
+
+        impl<$($part: Key,)* $last: Key> Value for ($($part,)* $last) {
+            type Written = Self;
+            type Read = Self;
+
+            fn name() -> String {
+                <Self as Key>::name()
+            }
+
+            fn encode(value: &Self) -> Result<impl AsRef<[u8]>, ValueError> {
+                Ok(KeyWriter::of::<Self>(value))
+            }
+
+            fn decode(bytes: Slice) -> Result<Self, ValueError> {
+                decode(&bytes).ok_or_else(|| "its bytes do not make up these parts".into())
+            }
+
+            fn suits_operator(_: &str) -> bool {
+                false
             }
         }
     )*};

@@ -2,21 +2,24 @@
 
 use super::key::{AsKey, Key, KeyWriter};
 use super::pairs::{Pairs, TypedCursor, Types, pair_of, value_of};
-use super::prefix::{Prefix, PrefixRange};
+use super::prefix::{Prefix, PrefixRange, exact_bounds};
 use super::value::Value;
 use crate::api::{Db, Keyspace};
 use crate::error::{Error, Result};
 use crate::expiry::Expiry;
-use crate::operator::{Counter, MergeOperator};
+use crate::operator::{self, MergeOperator};
 use crate::options::KeyspaceOptions;
-use crate::scope::atomic::Atomic;
+use crate::read::KeyRange;
+use crate::scope::atomic::{Atomic, change_counter};
 use crate::scope::readable::Readable;
 use crate::scope::writable::Writable;
 use crate::scope::{AnyKeyspace, Options, Scoped, Sealed};
+use crate::store::recorded;
 use crate::transaction::Transaction;
 use std::borrow::Borrow;
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 /// The kind of a typed keyspace begins with this. The names of the types follow.
@@ -53,8 +56,8 @@ impl Db {
     /// names of the types as its [kind](Keyspace::kind). The calls for bytes open it too, and check nothing.
     ///
     /// # Errors
-    /// `WrongTypes` if the keyspace was made with other types, or without. `Invalid` if `options` has a kind, or the
-    /// operator `Counter` for floats. Those of [`keyspace_or_create`](Db::keyspace_or_create).
+    /// `WrongTypes` if the keyspace was made with other types, or without. `Invalid` if `options` has a kind, or if the keyspace would
+    /// get an operator that does not [suit](Value::suits_operator) `V`. Those of [`keyspace_or_create`](Db::keyspace_or_create).
     pub fn typed_keyspace<K: Key, V: Value + ?Sized>(
         &self,
         name: &str,
@@ -66,13 +69,10 @@ impl Db {
                 "the types of a typed keyspace are its kind; leave this option out",
             ));
         }
-        // The operator would take their eight bytes for an integer.
-        if V::name() == "f64" && options.merge_operator.as_ref().is_some_and(|it| it.name() == Counter.name())
-        {
-            return Err(Error::invalid("merge_operator", "`Counter` adds integers; use values of `i64`"));
-        }
         let given = format!("{} -> {}", K::name(), V::name());
-        let opened = self.keyspace_or_create(name, options.kind(format!("{KIND}{given}")));
+        let options = options.kind(format!("{KIND}{given}"));
+        check_operator::<V>(self.new_operator(name, &options).as_deref())?;
+        let opened = self.keyspace_or_create(name, options);
         // The types are compared last, because another thread may have created the keyspace meanwhile.
         let Ok(keyspace) = self.keyspace(name) else { return opened.map(Typed::assume) };
         match keyspace.kind().strip_prefix(KIND) {
@@ -83,6 +83,30 @@ impl Db {
             }
         }
     }
+
+    /// The operator that a keyspace would get by being opened with `options`. One that it has already does not count, so that its
+    /// data stays within reach.
+    fn new_operator(&self, name: &str, options: &KeyspaceOptions) -> Option<Arc<dyn MergeOperator>> {
+        let core = self.core();
+        match self.keyspace(name) {
+            Ok(keyspace) => options.merge_operator.clone().filter(|_| keyspace.operator_name().is_none()),
+            // The creation itself reports any error.
+            Err(_) => recorded::create(&core.settings, &core.formats, name, options).ok()?.1.merge_operator,
+        }
+    }
+}
+
+/// Refuses a built-in operator that would misread values of the type `V`.
+fn check_operator<V: Value + ?Sized>(operator: Option<&dyn MergeOperator>) -> Result<()> {
+    let Some(name) = operator.map(MergeOperator::name) else { return Ok(()) };
+    if V::suits_operator(name) || !operator::is_built_in(name) {
+        return Ok(());
+    }
+    let what = format!(
+        "`{name}` cannot merge values of the type `{}`; use `update`, or an operator of your own",
+        V::name()
+    );
+    Err(Error::invalid("merge_operator", what))
 }
 
 impl<K, V: ?Sized, S> Typed<K, V, S> {
@@ -101,6 +125,19 @@ impl<K, V: ?Sized> Typed<K, V> {
     /// This keyspace with options; see [`Keyspace::with`].
     pub fn with<O: Options>(&self, options: O) -> Typed<K, V, Scoped<'_, O>> {
         self.within(options)
+    }
+
+    /// The bytes of a range of keys, for the methods of [`raw`](Typed::raw).
+    ///
+    /// ```
+    /// let db = esker::Db::in_memory()?;
+    /// let mail = db.typed_keyspace::<(String, u64), str>("mail", Default::default())?;
+    /// mail.raw().compact(mail.raw_range("ada"..="ada"))?;
+    /// assert_eq!(mail.raw().approximate_size(mail.raw_range(("ada", 7)..))?, 0);
+    /// # Ok::<(), esker::Error>(())
+    /// ```
+    pub fn raw_range<M>(&self, range: impl PrefixRange<K, M>) -> impl KeyRange {
+        range.key_bounds()
     }
 }
 
@@ -140,9 +177,25 @@ impl<K: Key, V: Value + ?Sized, S: Readable> Typed<K, V, S> {
     }
 
     /// The pairs whose keys begin with these parts. A part must be equal as a whole: `"ada"` does not find `("adam", 1)`. But if the
-    /// last part of the key is text or bytes, its beginning is enough: `(1, "ada")` finds `(1, "adam")`.
+    /// last part of the key is text or bytes, its beginning is enough: `(1, "ada")` finds `(1, "adam")`, unlike with
+    /// [`exact_prefix`](Typed::exact_prefix).
     pub fn prefix<M>(&self, prefix: impl Prefix<K, M>) -> Pairs<K, V, S::Range<'_>> {
         Pairs(self.0.prefix(prefix.prefix_bytes()), PhantomData)
+    }
+
+    /// The pairs whose keys begin with exactly these parts, even if one of them is the last: `(1, "ada")` never finds `(1, "adam")`.
+    pub fn exact_prefix<M>(&self, prefix: impl Prefix<K, M>) -> Pairs<K, V, S::Range<'_>> {
+        Pairs(self.0.range(exact_bounds(&prefix)), PhantomData)
+    }
+
+    /// All pairs, from both ends.
+    pub fn iter(&self) -> Pairs<K, V, S::Range<'_>> {
+        self.range(..)
+    }
+
+    /// All keys, from both ends. For those of a range, see [`Pairs::keys`].
+    pub fn keys(&self) -> impl DoubleEndedIterator<Item = Result<K>> {
+        self.iter().keys()
     }
 
     /// The first key and its value.
@@ -176,8 +229,17 @@ impl<K: Key, V: Value + ?Sized, S: Readable> Typed<K, V, S> {
     }
 }
 
+/// The bytes of an operand for the operator of `keyspace`, which may have come after the types were checked.
+pub(super) fn operand_of<V: Value + ?Sized>(
+    keyspace: &Keyspace,
+    operand: &V::Written,
+) -> Result<impl AsRef<[u8]>> {
+    check_operator::<V>(keyspace.state.operator.get().map(Arc::as_ref))?;
+    bytes_of::<V>(operand)
+}
+
 #[inline]
-fn bytes_of<V: Value + ?Sized>(value: &V::Written) -> Result<impl AsRef<[u8]>> {
+pub(super) fn bytes_of<V: Value + ?Sized>(value: &V::Written) -> Result<impl AsRef<[u8]>> {
     V::encode(value)
         .map_err(|why| Error::invalid("value", format!("it cannot be stored as `{}`: {why}", V::name())))
 }
@@ -202,8 +264,9 @@ impl<K: Key, V: Value + ?Sized, S: Writable> Typed<K, V, S> {
     }
 
     /// Merges an operand that is encoded like a value. With the operator [`Counter`](crate::operator::Counter), this adds an `i64`.
+    /// Fails with `Invalid` if the operator does not [suit](Value::suits_operator) the type.
     pub fn merge(&self, key: impl AsKey<K>, operand: &V::Written) -> Result<()> {
-        self.0.merge(KeyWriter::of(&key), bytes_of::<V>(operand)?)
+        self.0.merge(KeyWriter::of(&key), operand_of::<V>(self.0.target(), operand)?)
     }
 
     /// Deletes a key.
@@ -216,9 +279,20 @@ impl<K: Key, V: Value + ?Sized, S: Writable> Typed<K, V, S> {
         self.0.delete_range(range.key_bounds())
     }
 
-    /// Deletes the keys that [`prefix`](Typed::prefix) would find. So `(1, "ada")` also deletes the key `(1, "adam")`.
+    /// Deletes the keys that [`prefix`](Typed::prefix) would find. So `(1, "ada")` also deletes the key `(1, "adam")`,
+    /// which [`delete_exact_prefix`](Typed::delete_exact_prefix) spares.
     pub fn delete_prefix<M>(&self, prefix: impl Prefix<K, M>) -> Result<()> {
         self.0.delete_prefix(prefix.prefix_bytes())
+    }
+
+    /// Deletes the keys that [`exact_prefix`](Typed::exact_prefix) would find.
+    pub fn delete_exact_prefix<M>(&self, prefix: impl Prefix<K, M>) -> Result<()> {
+        self.0.delete_range(exact_bounds(&prefix))
+    }
+
+    /// Deletes all keys, by one range delete.
+    pub fn clear(&self) -> Result<()> {
+        self.0.delete_range(..)
     }
 }
 
@@ -293,6 +367,24 @@ impl<K: Key, S: Atomic> Typed<K, i64, S> {
     /// Adds `amount` to a counter, and returns the sum. A missing counter gets `expiry`; see [`Atomic::increment`].
     pub fn increment(&self, key: impl AsKey<K>, amount: i64, expiry: Option<Expiry>) -> Result<i64> {
         self.0.increment(KeyWriter::of(&key), amount, expiry)
+    }
+}
+
+#[allow(clippy::missing_errors_doc)]
+impl<K: Key, S: Atomic> Typed<K, u64, S> {
+    /// Adds `amount`, which may be negative, and returns the sum. A sum below 0 is an overflow; see [`Atomic::increment`].
+    pub fn increment(
+        &self,
+        key: impl AsKey<K>,
+        amount: impl Into<i128>,
+        expiry: Option<Expiry>,
+    ) -> Result<u64> {
+        let (key, amount) = (KeyWriter::of(&key), amount.into());
+        let add = |old: i64| {
+            let sum = amount.checked_add(old.cast_unsigned().into())?;
+            u64::try_from(sum).ok().map(u64::cast_signed)
+        };
+        self.0.atomically(|tx| change_counter(tx, key.as_ref(), expiry, add)).map(i64::cast_unsigned)
     }
 }
 

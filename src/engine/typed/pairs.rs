@@ -38,6 +38,14 @@ fn undecodable(key: &[u8], what: String) -> Error {
 pub struct Pairs<K, V: ?Sized, R = Range>(pub(super) R, pub(super) Types<K, V>);
 
 impl<K, V: ?Sized, R: Pages> Pairs<K, V, R> {
+    /// Only the keys. The values are not decoded.
+    pub fn keys(self) -> impl DoubleEndedIterator<Item = Result<K>>
+    where
+        K: Key,
+    {
+        self.0.map(|pair| key_of(&pair?.0))
+    }
+
     /// Leaves out `key` and all keys before it. Pass the last key of a page to get the next page.
     #[must_use]
     pub fn after(self, key: impl AsKey<K>) -> Self {

@@ -98,6 +98,13 @@ macro_rules! ranges {
 
 ranges!(Range<P>, RangeFrom<P>, RangeTo<P>, RangeInclusive<P>, RangeToInclusive<P>, (Bound<P>, Bound<P>));
 
+/// The keys whose first parts equal those of `prefix`.
+pub(super) fn exact_bounds<K, M, P: Prefix<K, M>>(prefix: &P) -> Bounds {
+    let bytes = prefix.prefix_bytes();
+    let bytes = bytes.as_ref();
+    if P::IS_WHOLE { Bounds::new(Included(bytes), Included(bytes)) } else { Bounds::prefix(bytes) }
+}
+
 fn between_prefixes(start: Bound<&[u8]>, end: Bound<&[u8]>) -> Bounds {
     let upper = match end {
         Included(end) => Bounds::prefix(end).upper,

@@ -1,5 +1,6 @@
 //! [`Value`]: how a value becomes bytes, and back.
 
+use crate::operator::{self, Append, Counter, MergeOperator};
 use esker_table::Slice;
 use std::fmt;
 use std::ops::Deref;
@@ -60,6 +61,13 @@ pub trait Value {
     /// # Errors
     /// The read then fails with `Undecodable`.
     fn decode(bytes: Slice) -> Result<Self::Read, ValueError>;
+
+    /// Whether the built-in [operator](crate::operator) of this name makes right values of this type. If not, a typed keyspace refuses
+    /// the operator and its merges. The default accepts all.
+    fn suits_operator(name: &str) -> bool {
+        let _ = name;
+        true
+    }
 }
 
 /// Text that shares the store's memory, as a [`Slice`] does. It dereferences to `str`, and checks the bytes each time, because they
@@ -100,6 +108,19 @@ impl fmt::Debug for Text {
     }
 }
 
+/// Whether the built-in type and the built-in operator of these names go together.
+#[inline]
+fn suits(value: &str, operator: &str) -> bool {
+    match value {
+        "bytes" => true,
+        "text" | "()" => operator == Append.name(),
+        "i64" => operator::adds(operator),
+        // A sum that wraps around has the same bytes with and without a sign.
+        "u64" => operator == Counter.name(),
+        _ => false,
+    }
+}
+
 macro_rules! values {
     ($($value:ty, $name:expr, $written:ty => $read:ty: |$new:pat_param| $encode:expr, |$bytes:ident| $decode:expr;)*) => {$(
         impl Value for $value {
@@ -118,6 +139,11 @@ macro_rules! values {
             #[inline]
             fn decode($bytes: Slice) -> Result<$read, ValueError> {
                 Ok($decode)
+            }
+
+            #[inline]
+            fn suits_operator(name: &str) -> bool {
+                suits($name, name)
             }
         }
     )*};
@@ -140,6 +166,27 @@ macro_rules! numbers {
 }
 
 numbers!(u8, u16, u32, u64, u128, i8, i16, i32, i64, i128, f32, f64);
+
+impl<const N: usize> Value for [u8; N] {
+    type Written = [u8; N];
+    type Read = [u8; N];
+
+    fn name() -> String {
+        format!("[u8; {N}]")
+    }
+
+    fn encode(value: &[u8; N]) -> Result<impl AsRef<[u8]>, ValueError> {
+        Ok(value)
+    }
+
+    fn decode(bytes: Slice) -> Result<[u8; N], ValueError> {
+        exactly(&bytes)
+    }
+
+    fn suits_operator(_: &str) -> bool {
+        false
+    }
+}
 
 #[inline]
 fn exactly<const N: usize>(bytes: &[u8]) -> Result<[u8; N], ValueError> {
