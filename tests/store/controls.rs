@@ -307,6 +307,16 @@ fn stores_of_a_pool_share_its_memory_and_its_threads_but_no_blocks() {
 }
 
 #[test]
+fn a_store_keeps_to_its_own_budget_within_a_pool() {
+    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::new(64 << 20, 2).unwrap());
+    let db = Db::builder().pool_with_budget(&pool, 1 << 20).open(dir.path()).unwrap();
+    for i in 0..3000 {
+        db.put(key(i), [0; 1000]).unwrap();
+        assert!(pool.used_bytes() < 1 << 20);
+    }
+}
+
+#[test]
 fn a_store_that_cannot_flush_does_not_stop_its_pool() {
     let (pool, envs) = (
         Pool::new(1 << 20, 1).unwrap(),

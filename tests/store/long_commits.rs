@@ -187,7 +187,8 @@ fn a_transaction_that_conflicts_with_itself_lets_others_write() {
                 }
                 is_seen.store(written.load(SeqCst) > before + 3, SeqCst);
                 if !is_seen.load(SeqCst) {
-                    db.put("own", "")?;
+                    // A put would be refused when it comes again.
+                    db.ingest(|writer| writer.put("own", ""))?;
                 }
                 tx.put("done", "")
             })

@@ -1,7 +1,9 @@
 //! Transactions: locks, limits, long transactions, and commits that are awaited. The suite `model` checks their answers.
 
 use esker::testing::{SimEnv, steps};
-use esker::{Db, Durability, Error, KeyspaceOptions, TransactionOptions, WriteBatch, WriteOptions};
+use esker::{
+    Atomic, Db, Durability, Error, Isolation, KeyspaceOptions, TransactionOptions, WriteBatch, WriteOptions,
+};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Barrier};
 use std::task::{Context, Poll, Wake, Waker};
@@ -105,10 +107,43 @@ fn a_long_transaction_conflicts_only_with_writes_to_what_it_read() {
 #[test]
 fn a_closure_that_always_conflicts_ends_with_the_conflict() {
     let db = open(&SimEnv::new());
-    let result = db.transaction_with(impatient(), |tx| tx.get("k").and(db.put("k", "")).and(tx.put("l", "")));
+    let rival = || std::thread::scope(|scope| scope.spawn(|| db.put("k", "")).join().unwrap());
+    let result = db.transaction_with(impatient(), |tx| tx.get("k").and(rival()).and(tx.put("l", "")));
     assert!(result.unwrap_err().to_string().starts_with("`k` in keyspace `default` has changed"));
     assert!(!db.contains_key("l").unwrap());
     assert_eq!(db.stats().snapshots, 0);
+}
+
+#[test]
+fn a_write_past_the_transaction_does_not_repeat_itself() {
+    let is_refused = |error: Error| error.to_string().contains("conflicts with itself");
+    for isolation in [Isolation::Serializable, Isolation::Snapshot] {
+        let db = open(&SimEnv::new());
+        let options = TransactionOptions::new().isolation(isolation);
+        let twice =
+            db.transaction_with(options, |tx| tx.increment("n", 100, None).and(db.increment("n", 1, None)));
+        assert!(twice.is_err_and(is_refused));
+        assert_eq!(db.increment("n", 0, None).unwrap(), 1);
+    }
+    let db = open(&SimEnv::new());
+    assert!(db.try_update("k", |_| db.put("k", "outside").map(|()| Some("inside"))).is_err_and(is_refused));
+    // Each attempt takes another key, so only its conflict shows the repetition.
+    (0..9).for_each(|job| db.put([job], "").unwrap());
+    assert!(db.transaction(|tx| tx.pop_first().and(db.pop_first())).is_err_and(is_refused));
+    assert_eq!(db.first().unwrap().unwrap().0, [2]);
+}
+
+#[test]
+fn a_closure_may_create_what_it_misses_and_write_what_it_has_not_read_yet() {
+    let db = open(&SimEnv::new());
+    let attempts = db.transaction(|tx| {
+        db.increment("attempts", 1, None)?;
+        if tx.get("settings")?.is_none() {
+            db.put("settings", "")?;
+        }
+        tx.increment("attempts", 0, None)
+    });
+    assert_eq!(attempts.unwrap(), 2);
 }
 
 #[test]

@@ -1,13 +1,15 @@
 //! Typed keyspaces: the order of keys, ranges over their first parts, and what happens with wrong types.
 
-use esker::typed::{AsKey, Json, Key, TypedChange};
+use esker::operator::{Append, CheckedCounter, Counter, MergeOperator, Set};
+use esker::typed::{AsKey, Json, Key, Numeric, TypedChange, Value};
 use esker::{Db, Durability, Error, KeyspaceOptions, Readable, Typed, WriteBatch};
 use esker_tests::bytes::Random;
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Numbers near the places where a byte carries over or a sign changes.
@@ -46,7 +48,13 @@ fn encoded_keys_sort_as_their_values_do() {
             check_order(|random| (u128::from(edgy(random)) << (64 * random.below(2))) as $number, Ord::cmp);
         )*};
     }
-    numbers!(u8, u16, u32, u64, u128, i8, i16, i32, i64, i128);
+    numbers!(u8, u16, u32, u64, u128, i8, i16, i32, i64, i128, usize, isize);
+    check_order(|random| Reverse(bytes(random)), Ord::cmp);
+    check_order(|random| (Reverse((text(random), Reverse(edgy(random) as i8))), bytes(random)), Ord::cmp);
+    check_order(
+        |random| Numeric(f64::from_bits(edgy(random))),
+        |a, b| a.partial_cmp(b).unwrap_or(a.0.is_nan().cmp(&b.0.is_nan())),
+    );
     check_order(|random| f64::from_bits(edgy(random)), f64::total_cmp);
     check_order(|random| f32::from_bits(edgy(random) as u32), f32::total_cmp);
     check_order(bytes, Ord::cmp);
@@ -89,6 +97,8 @@ fn check_ranges<S: Readable>(
     expect(stored.prefix(&a.0).after(&b).collect(), &|key| key.0 == a.0 && *key > b);
     expect(stored.prefix((&a.0, a.1)).collect(), &|key| (&key.0, key.1) == (&a.0, a.1));
     expect(stored.prefix(&a).collect(), &|key| (&key.0, key.1) == (&a.0, a.1) && key.2.starts_with(&a.2));
+    expect(stored.exact_prefix(&a).collect(), &|key| *key == a);
+    expect(stored.exact_prefix(&a.0).collect(), &|key| key.0 == a.0);
     let found = stored.multi_get([&a, &b]).into_iter().map(Result::unwrap);
     assert!(found.eq([model.get(&a).copied(), model.get(&b).copied()]));
     let mut cursor = stored.cursor().unwrap();
@@ -119,6 +129,11 @@ fn ranges_of_first_parts_agree_with_a_map_in_every_scope() {
             2 => {
                 tx.keyspace(&stored).delete_prefix((&gone.0, gone.1)).unwrap();
                 model.retain(|key, _| (&key.0, key.1) != (&gone.0, gone.1));
+            }
+            3 => {
+                let gone = (gone.0, gone.1, Vec::new());
+                tx.keyspace(&stored).delete_exact_prefix(&gone).unwrap();
+                model.remove(&gone);
             }
             _ => {}
         }
@@ -198,7 +213,7 @@ fn what_could_not_be_read_back_is_refused() {
     assert!(matches!(open(&reader), Err(Error::NoSuchKeyspace { .. })));
     reader.catch_up().unwrap();
     assert_eq!(open(&reader).unwrap().get(1).unwrap(), Some(with(0.5)));
-    let counter = KeyspaceOptions::new().merge_operator(std::sync::Arc::new(esker::operator::Counter));
+    let counter = KeyspaceOptions::new().merge_operator(Arc::new(Counter));
     assert!(matches!(db.typed_keyspace::<u8, f64>("sums", counter), Err(Error::Invalid { .. })));
 }
 
@@ -222,4 +237,74 @@ fn atomic_changes_and_feeds_have_types() {
     let changes: Vec<_> = changes.map(|change| lists.decode(&change).unwrap().unwrap()).collect();
     let a = || (7, "a".to_owned());
     assert_eq!(changes, [TypedChange::Put(a(), vec![1], None), TypedChange::Delete(a()), TypedChange::Many]);
+}
+
+/// Gives the operator to a keyspace of `V` in each possible way.
+fn check_unsuited<V: Value + ?Sized>(operator: impl MergeOperator, value: &V::Written) {
+    let is_refused = |error| matches!(error, Error::Invalid { option: "merge_operator", .. });
+    let options = KeyspaceOptions::new().merge_operator(Arc::new(operator));
+    let db = Db::builder().keyspace_options("by builder", options.clone()).in_memory().unwrap();
+    assert!(db.typed_keyspace::<u8, V>("by builder", KeyspaceOptions::new()).is_err_and(is_refused));
+    assert!(db.typed_keyspace::<u8, V>("by call", options.clone()).is_err_and(is_refused));
+    assert_eq!(db.keyspaces(), ["default"]);
+    let later = db.typed_keyspace::<u8, V>("later", KeyspaceOptions::new()).unwrap();
+    later.put(1, value).unwrap();
+    assert!(db.typed_keyspace::<u8, V>("later", options.clone()).is_err_and(is_refused));
+    later.raw().set_options(options.clone()).unwrap();
+    assert!(later.merge(1, value).is_err_and(is_refused));
+    assert!(db.begin().keyspace(&later).merge(1, value).is_err_and(is_refused));
+    assert!(later.ingest(|writer| writer.merge(1, value)).is_err_and(is_refused));
+    assert!(db.typed_keyspace::<u8, V>("later", options).unwrap().get(1).unwrap().is_some());
+}
+
+#[test]
+fn an_operator_that_would_misread_the_values_is_refused() {
+    check_unsuited::<f64>(Counter, &1.5);
+    check_unsuited::<str>(Counter, "8 bytes!");
+    check_unsuited::<(u32, u32)>(Counter, &(1, 2));
+    check_unsuited::<u64>(CheckedCounter, &1);
+    check_unsuited::<u32>(Append, &1);
+    check_unsuited::<[u8; 2]>(Append, &[1, 2]);
+    check_unsuited::<Json<u32>>(Append, &1);
+    check_unsuited::<u16>(Set, &256);
+}
+
+#[test]
+fn a_checked_counter_reports_an_overflow_before_and_after_a_flush() {
+    let (db, checked) =
+        (Db::in_memory().unwrap(), KeyspaceOptions::new().merge_operator(Arc::new(CheckedCounter)));
+    let sums = db.typed_keyspace::<i64, i64>("sums", checked).unwrap();
+    sums.ingest(|writer| (1..=2).try_for_each(|key| writer.put(key, &(i64::MAX - 1)))).unwrap();
+    (1..=2).for_each(|key| sums.merge(key, &key).and(sums.merge(key, &-5)).unwrap());
+    for step in [Db::sync, Db::flush, Db::compact_all] {
+        step(&db).unwrap();
+        assert_eq!(sums.get(1).unwrap(), Some(i64::MAX - 5));
+        assert!(matches!(sums.get(2), Err(Error::Unmergeable { .. })));
+    }
+}
+
+#[test]
+fn an_unsigned_counter_has_its_whole_range_and_no_more() {
+    let stock = Db::in_memory().unwrap().typed_keyspace::<u8, u64>("stock", KeyspaceOptions::new()).unwrap();
+    assert!(stock.increment(1, -1, None).is_err());
+    assert_eq!(stock.increment(1, u64::MAX, None).unwrap(), u64::MAX);
+    assert!(stock.increment(1, 1, None).is_err() && stock.increment(1, i128::MAX, None).is_err());
+    assert_eq!(stock.increment(1, -2, None).unwrap(), u64::MAX - 2);
+    assert_eq!(stock.get(1).unwrap(), Some(u64::MAX - 2));
+}
+
+#[test]
+fn a_keyspace_is_loaded_measured_listed_and_cleared_with_types() {
+    let db = Db::in_memory().unwrap();
+    let rows = db.typed_keyspace::<usize, (String, i8)>("rows", KeyspaceOptions::new()).unwrap();
+    let row = |i| (format!("row\0{i}"), -1);
+    assert_eq!(rows.ingest(|writer| (0..5000).try_for_each(|i| writer.put(i, &row(i)))).unwrap(), 5000);
+    assert!(rows.iter().map(Result::unwrap).eq((0..5000).map(|i| (i, row(i)))));
+    assert!(rows.keys().rev().map(Result::unwrap).eq((0..5000).rev()));
+    let size = |end| rows.raw().approximate_size(rows.raw_range(..end)).unwrap();
+    assert!((4..=6).contains(&(size(2500) * 10 / size(5000))));
+    rows.clear().unwrap();
+    assert!(rows.is_empty().unwrap());
+    db.compact_all().unwrap();
+    assert_eq!(size(5000), 0);
 }

@@ -19,6 +19,9 @@ const WRITES_PER_DELETE: u64 = 16;
 const PLACES: u64 = 32;
 const NEIGHBOURS: usize = 16;
 
+/// The usual size of a block.
+const BLOCK_BYTES: u64 = 4096;
+
 /// A memtable or a table.
 enum Part<'a> {
     Memtable(&'a Arc<Memtable>),
@@ -41,8 +44,9 @@ impl Part<'_> {
         }
     }
 
-    /// Some neighbouring entries that have about `share` of all entries before them.
-    fn entries_at(&self, share: f64) -> Result<Vec<(Vec<u8>, Trailer)>> {
+    /// The deletes among some neighbouring entries, at one of `places` even distances.
+    fn deletes_at(&self, place: u64, places: u64) -> Result<Vec<(Vec<u8>, Trailer)>> {
+        let share = (place as f64 + 0.5) / places as f64;
         let mut entries = Vec::new();
         match self {
             Part::Memtable(mem) => {
@@ -55,12 +59,24 @@ impl Part<'_> {
                     entries.push((cursor.key().to_vec(), cursor.trailer()));
                     cursor.next();
                 }
+                entries.retain(|(_, trailer)| is_delete(*trailer));
             }
             Part::Table(slot) => {
                 let (table, meta, mut run) = (slot.table()?, slot.meta(), Run::default());
                 let key = key_at(share, &meta.smallest, &meta.largest, |key| table.estimated_offset(key));
-                table.runs(&ReadOptions::default()).seek(&key, Trailer::FIRST, &mut run, NEIGHBOURS)?;
-                entries.extend((0..run.len().min(NEIGHBOURS)).map(|i| (run.key(i).to_vec(), run.trailer(i))));
+                // A table knows only the offsets of its blocks, so the sample is spread over the block there.
+                let in_block = (meta.entries * BLOCK_BYTES / meta.size.max(BLOCK_BYTES)) as usize;
+                table.runs(&ReadOptions::default()).seek(
+                    &key,
+                    Trailer::FIRST,
+                    &mut run,
+                    in_block.max(NEIGHBOURS),
+                )?;
+                let deletes = (0..run.len()).filter(|&i| is_delete(run.trailer(i)));
+                // Places that meet the same block take different entries of it.
+                let step = run.len().div_ceil(NEIGHBOURS).max(1);
+                let spread = deletes.skip(place as usize % step).step_by(step);
+                entries.extend(spread.map(|i| (run.key(i).to_vec(), run.trailer(i))));
             }
         }
         Ok(entries)
@@ -111,8 +127,7 @@ impl ReadState {
             let places = passed * PLACES / deletes - before * PLACES / deletes;
             let (mut sampled, mut hits) = (0u32, 0u32);
             for place in 0..places {
-                let entries = part.entries_at((place as f64 + 0.5) / places as f64)?;
-                for (key, trailer) in entries.iter().filter(|(_, trailer)| is_delete(*trailer)) {
+                for (key, trailer) in &part.deletes_at(place, places)? {
                     sampled += 1;
                     hits +=
                         u32::from(self.is_written(&LookupKey::new(key, trailer.seqno().saturating_sub(1)))?);

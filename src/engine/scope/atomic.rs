@@ -17,8 +17,8 @@ type Within<'a> = Scoped<'a, &'a Transaction>;
 /// Changes of one key that depend on its value, in a keyspace or a transaction.
 ///
 /// Outside of a transaction, each is one of its own, with the store's default durability or [with options](Keyspace::with).
-/// It runs until it commits, so without `no_stall` it never
-/// fails because of other writers. A change keeps the [expiry](Keyspace::put_expiring) of the value. If the value expires during the
+/// It runs until it commits, so without `no_stall` it never fails because of other writers.
+/// A change keeps the [expiry](Keyspace::put_expiring) of the value. If the value expires during the
 /// call, the change counts as made just before.
 ///
 /// ```

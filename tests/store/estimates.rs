@@ -1,0 +1,29 @@
+//! How close `approximate_len` comes when there are many deletes.
+
+use esker::testing::SimEnv;
+use esker::{Db, Readable};
+use std::sync::Arc;
+
+#[test]
+fn only_deletes_that_end_a_key_lower_the_estimate() {
+    let absent_keys: [fn(u64) -> String; 2] = [|i| format!("key/{i}+"), |i| format!("key/3/{i}")];
+    for absent in absent_keys {
+        for (keys, ended, missed) in [(1000, 0, 1000), (1000, 1000, 0), (100, 50, 100), (6000, 3000, 3000)] {
+            let db = Db::builder().env(Arc::new(SimEnv::new())).open("store").unwrap();
+            (0..keys).for_each(|i| db.put(format!("key/{i}"), "").unwrap());
+            db.flush().unwrap();
+            (0..ended).for_each(|i| db.delete(format!("key/{i}")).unwrap());
+            (0..missed).for_each(|i| db.delete(absent(i)).unwrap());
+            // A sample is exact if all deletes are alike.
+            let tolerance = if ended == 0 || missed == 0 { 0 } else { keys / 5 };
+            for place in ["memtable", "table"] {
+                let found = db.approximate_len().unwrap();
+                assert!(
+                    found.abs_diff(keys - ended) <= tolerance,
+                    "{found} for {keys} - {ended} in a {place}"
+                );
+                db.flush().unwrap();
+            }
+        }
+    }
+}
