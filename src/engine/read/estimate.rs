@@ -89,19 +89,24 @@ fn key_at(share: f64, first: &[u8], last: &[u8], rank: impl Fn(&[u8]) -> u64) ->
     let number =
         |key: &[u8]| u128::from_be_bytes(std::array::from_fn(|i| *key.get(common + i).unwrap_or(&0)));
     let key = |number: u128| [&first[..common], &number.to_be_bytes()].concat();
-    let total = rank(last);
-    let wanted = (total as f64 * share) as u64;
-    let (mut low, mut high) = (number(first), number(last));
-    while low < high {
-        let middle = low.midpoint(high);
-        match rank(&key(middle)) {
-            found if found.abs_diff(wanted) < total / PLACES / 2 => return key(middle),
-            found if found < wanted => low = middle + 1,
-            _ => high = middle,
+    let total = rank(&[last, &[0]].concat());
+    let first_with = |wanted: u64| {
+        let (mut low, mut high) = (number(first), number(last));
+        while low < high {
+            let middle = low.midpoint(high);
+            if rank(&key(middle)) < wanted {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
         }
-    }
+        low
+    };
+    // All keys of a block have one rank. Go back to the beginning of the block in which the share ends.
+    let beyond = first_with((total as f64 * share) as u64 + 1);
+    let found = first_with(rank(&key(beyond.saturating_sub(1))));
     // The zeros that fill up a short key would put the result after it.
-    if low == number(first) { first.to_vec() } else { key(low).min(last.to_vec()) }
+    if found == number(first) { first.to_vec() } else { key(found).min(last.to_vec()) }
 }
 
 impl ReadState {

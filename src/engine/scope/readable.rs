@@ -84,7 +84,7 @@ pub trait Readable: Sealed {
     ///
     /// It takes each write for a new key. So it is too high by the overwritten, expired and range-deleted entries that no compaction
     /// has removed yet. Up to one delete for 16 writes, it takes each delete for the end of a key, reads no file, and takes microseconds.
-    /// Beyond that, it looks up at most 512 deletes to learn which share of them has ended a key.
+    /// Beyond that, it looks up at most 512 deletes to learn which share of them has ended a key. That takes milliseconds.
     fn approximate_len(&self) -> Result<u64> {
         Ok(self.target().newest()?.read_state().approximate_len())
     }
