@@ -49,7 +49,7 @@ impl Campaign {
                 let mut peers = self.peers.clone();
                 while !peers.is_empty() {
                     let peer = peers.swap_remove(choice.below(peers.len() as u64) as usize);
-                    if needs_loaded(*workload) && !loaded.contains(&peer) {
+                    if workload.needs_records() && !loaded.contains(&peer) {
                         outcome.failed += 1;
                         continue;
                     }
@@ -79,7 +79,7 @@ impl Campaign {
 
     /// Fills a store for each peer, if a workload needs that. Returns the peers for which it worked.
     fn load(&self) -> Vec<PeerName> {
-        let Some(workload) = self.workloads.iter().find(|workload| needs_loaded(**workload)) else {
+        let Some(workload) = self.workloads.iter().find(|workload| workload.needs_records()) else {
             return Vec::new();
         };
         let fill = |peer: &PeerName| {
@@ -125,10 +125,13 @@ impl Campaign {
             .args(["--keys", &keys.to_string(), "--value-size", &value_size.to_string()])
             .args(["--data", &data.name(), "--tree", &tree.name()])
             .args(file.iter().flat_map(|file| ["--file".as_ref(), file.as_os_str()]))
-            .args(["--seconds", &seconds.to_string(), "--cache", &cache.to_string()])
+            .args(["--seconds", &seconds.to_string()])
             .args(["--write-buffer", &write_buffer.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::piped());
+        if let Some(cache) = cache {
+            command.args(["--cache", &cache.to_string()]);
+        }
         if let Some(limit) = memory_limit {
             command.args(["--memory-limit", &limit.to_string()]);
         }
@@ -190,8 +193,4 @@ fn link_tables(from: &Path, to: PathBuf) -> Result<PathBuf> {
 fn run(program: &str, arguments: &[&OsStr]) -> Result<()> {
     let status = Command::new(program).args(arguments).status()?;
     if status.success() { Ok(()) } else { Err(format!("`{program}` ended with {status}").into()) }
-}
-
-fn needs_loaded(workload: Workload) -> bool {
-    matches!(workload.start(), Start::Copied | Start::Loaded)
 }

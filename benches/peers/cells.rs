@@ -47,6 +47,17 @@ pub(crate) fn groups(measured: &[Measured]) -> Vec<Group<'_>> {
 }
 
 impl<'a> Group<'a> {
+    /// The stores with which Esker is compared.
+    pub(crate) fn others(&self) -> impl Iterator<Item = &PeerName> {
+        self.peers.iter().filter(|peer| !peer.is_own() && **peer != PeerName::Array)
+    }
+
+    /// Each variant of Esker with each other store.
+    pub(crate) fn pairs(&self) -> Vec<(PeerName, PeerName)> {
+        let own = self.peers.iter().filter(|peer| peer.is_own());
+        own.flat_map(|own| self.others().map(|other| (*own, *other))).collect()
+    }
+
     /// The measurements of a workload on a peer, in order.
     pub(crate) fn cell(&self, workload: Workload, peer: PeerName) -> &[&'a Measured] {
         self.cells.get(&(workload, peer)).map_or(&[], Vec::as_slice)

@@ -38,7 +38,7 @@ pub(crate) fn measure(
     let before_opening = Spent::now();
     let (store, opened) = open(peer, dir, setup)?;
     // A scan fills the store's cache and touches its pages, as a long run would have done. LMDB refuses an empty key.
-    if memory_limit_mib.is_none() && workload.start() == Start::Loaded && !workload.is_one_pass() {
+    if memory_limit_mib.is_none() && workload.needs_records() {
         store.scan(&[0], Order::Forwards, &mut |_, _| true)?;
     }
     let before = if workload == Workload::Reopen { before_opening } else { Spent::now() };

@@ -41,15 +41,16 @@ pub(crate) struct Size {
     /// The longest time of a workload in seconds, if it has no end of its own.
     #[arg(long, value_name = "S", default_value_t = 20)]
     pub(crate) seconds: u64,
-    /// MiB for cached blocks.
-    #[arg(long, value_name = "MIB", default_value_t = 256)]
-    pub(crate) cache: usize,
+    /// MiB for cached blocks. Without `--memory-limit`, a cache that does not hold the data favours the stores that map their
+    /// files. [default: enough for all records]
+    #[arg(long, value_name = "MIB")]
+    pub(crate) cache: Option<usize>,
     /// MiB for data that is not in a table yet.
     #[arg(long, value_name = "MIB", default_value_t = 64)]
     pub(crate) write_buffer: usize,
     /// MiB of memory for the process of a store, including the system's cache of its files. The cache is emptied before each
-    /// workload. This needs control groups, and usually root. [default: no limit]
-    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..1 << 30))]
+    /// workload. This needs `--cache`, control groups, and usually root. [default: no limit]
+    #[arg(long, value_name = "MIB", requires = "cache", value_parser = clap::value_parser!(u64).range(1..1 << 30))]
     pub(crate) memory_limit: Option<u64>,
     /// The pairs for `--data file`: lines of a key, a tab and a value.
     #[arg(long, value_name = "FILE")]

@@ -18,7 +18,7 @@ pub(crate) fn header() -> Header {
             keys: 5000,
             value_bytes: vec![100],
             seconds: 6,
-            cache_mib: 8,
+            cache_mib: None,
             write_buffer_mib: 4,
             memory_limit_mib: None,
             rounds: 1,

@@ -26,7 +26,8 @@ pub(crate) struct Settings {
     pub(crate) keys: u64,
     pub(crate) value_bytes: Vec<usize>,
     pub(crate) seconds: u64,
-    pub(crate) cache_mib: usize,
+    /// `None` if the cache holds all records.
+    pub(crate) cache_mib: Option<usize>,
     pub(crate) write_buffer_mib: usize,
     pub(crate) memory_limit_mib: Option<u64>,
     pub(crate) rounds: u32,
@@ -57,7 +58,11 @@ impl fmt::Display for Header {
         if sizes.len() > 1 {
             write!(f, ", of those after the first so many that they take as much")?;
         }
-        write!(f, "; at most {seconds} s a workload, {cache_mib} MiB for blocks that were read, ")?;
+        write!(f, "; at most {seconds} s a workload, ")?;
+        match cache_mib {
+            Some(cache) => write!(f, "{cache} MiB for blocks that were read, ")?,
+            None => write!(f, "a cache that holds all records, ")?,
+        }
         write!(f, "{write_buffer_mib} MiB for what is in no table yet, rounds: {rounds}")?;
         match memory_limit_mib {
             Some(limit) => write!(f, "; at most {limit} MiB of memory a process, page cache included."),
@@ -77,7 +82,7 @@ mod tests {
             keys: 1000,
             value_bytes: vec![100, 1024],
             seconds: 3,
-            cache_mib: 8,
+            cache_mib: Some(8),
             write_buffer_mib: 4,
             memory_limit_mib: Some(64),
             rounds: 2,

@@ -131,8 +131,15 @@ mod tests {
     use super::*;
     use crate::peer::{PeerName, Setup};
 
-    const SETUP: Setup =
-        Setup { cache: 0, write_buffer: 0, synced: false, limited: false, large_values: false, extra: None };
+    const SETUP: Setup = Setup {
+        cache: 0,
+        write_buffer: 0,
+        writes: true,
+        synced: false,
+        limited: false,
+        large_values: false,
+        extra: None,
+    };
 
     #[test]
     fn an_episode_ends_when_nothing_is_due() {

@@ -9,6 +9,7 @@
 //! | [`named`] | names of options, for the command line and tables |
 //! | [`peer`] | the compared stores, called peers, behind one trait |
 //! | [`data`] | the kinds of keys and values |
+//! | [`memory`] | the size of a cache that holds them |
 //! | [`workload`] | the workloads by name, and what each needs |
 //! | [`work`] | runs a workload, with the operations and the runner of `esker_tools::bench` |
 //! | [`pace`] | the workload with paced writes |
@@ -50,6 +51,7 @@ mod latency;
 mod lines;
 mod machine;
 mod measured;
+mod memory;
 mod named;
 mod pace;
 mod peer;
@@ -71,6 +73,7 @@ use header::Header;
 use lines::{Lines, Out};
 use peer::{Result, Setup};
 use std::process::ExitCode;
+use workload::Start;
 
 /// Runs a campaign for each kind of data, tree and size of values, and prints the tables of all.
 fn run(run: &Run) -> Result<()> {
@@ -117,15 +120,20 @@ fn child(child: &Child) -> Result<()> {
     let size = &case.size;
     let _confinement = size.memory_limit.map(|limit| Confinement::enter(limit << 20)).transpose()?;
     std::fs::create_dir_all(dir)?;
+    let scale = case.scale();
+    let cache_mib = match size.cache {
+        Some(mib) => mib,
+        None => memory::cache_mib(&scale.dataset()?, scale.keys),
+    };
     let setup = Setup {
-        cache: size.cache << 20,
+        cache: cache_mib << 20,
         write_buffer: size.write_buffer << 20,
+        writes: *task != Task::Measure || workload.start_in(case.tree) != Start::Loaded,
         synced: workload.is_synced() && *task == Task::Measure,
         limited: size.memory_limit.is_some(),
         large_values: case.data.is_sized() && case.value_size >= peer::LARGE_VALUE,
         extra: workload.extra().filter(|_| *task == Task::Measure),
     };
-    let scale = case.scale();
     match task {
         Task::Load => child::load(*peer, dir, setup, scale),
         Task::Die => child::be_killed(*peer, dir, setup, scale),

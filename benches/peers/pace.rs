@@ -241,8 +241,15 @@ mod tests {
     use super::*;
     use crate::peer::{Order, PeerName, Setup, Store, Visit};
 
-    const SETUP: Setup =
-        Setup { cache: 0, write_buffer: 0, synced: false, limited: false, large_values: false, extra: None };
+    const SETUP: Setup = Setup {
+        cache: 0,
+        write_buffer: 0,
+        writes: true,
+        synced: false,
+        limited: false,
+        large_values: false,
+        extra: None,
+    };
     const SCALE: Scale<'_> = Scale::small(1000, Duration::from_millis(300));
 
     #[test]

@@ -254,6 +254,7 @@ mod tests {
             let setup = Setup {
                 cache: 8 << 20,
                 write_buffer: 4 << 20,
+                writes: true,
                 synced: false,
                 limited: false,
                 large_values: false,

@@ -128,6 +128,11 @@ impl Workload {
         }
     }
 
+    /// Whether it starts with a store that has all records.
+    pub(crate) fn needs_records(self) -> bool {
+        matches!(self.start(), Start::Copied | Start::Loaded)
+    }
+
     /// Whether another thread overwrites records meanwhile.
     pub(crate) fn has_writer(self, tree: Tree) -> bool {
         self == Workload::Readwhilewriting || tree == Tree::Written && self.start() == Start::Loaded

@@ -1,4 +1,4 @@
-//! Esker. Its memory budget is the size of the other stores' cache and of two write buffers.
+//! Esker.
 
 use super::{Extra, Found, LOOK, Order, Peer, QUIET_LOOKS, Result, Setup, Store, Visit};
 use esker::operator::Counter;
@@ -8,6 +8,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
+
+/// Esker seals a memtable at this fraction of its budget.
+const MEMTABLES_IN_BUDGET: usize = 7;
+
+/// The other stores' cache and two write buffers, or less if Esker would otherwise fill larger memtables than they do.
+fn budget(setup: Setup) -> usize {
+    let whole = setup.cache + 2 * setup.write_buffer;
+    if setup.writes { whole.min(MEMTABLES_IN_BUDGET * setup.write_buffer) } else { whole }
+}
 
 pub(super) struct Esker {
     db: Db,
@@ -32,7 +41,7 @@ impl Esker {
             _ => {}
         };
         let db = builder
-            .memory_budget(setup.cache + 2 * setup.write_buffer)
+            .memory_budget(budget(setup))
             .background_threads(2)
             .durability(durability)
             .listener(Arc::new(count))

@@ -115,6 +115,8 @@ pub(crate) struct Setup {
     pub(crate) cache: usize,
     /// Bytes for data that is not in a table yet.
     pub(crate) write_buffer: usize,
+    /// Whether anything will be written.
+    pub(crate) writes: bool,
     /// Whether writes are synced before they return.
     pub(crate) synced: bool,
     /// Whether memory is limited, so that files may not fit into the system's cache.
@@ -229,6 +231,7 @@ mod tests {
     const SETUP: Setup = Setup {
         cache: 8 << 20,
         write_buffer: 4 << 20,
+        writes: true,
         synced: false,
         limited: false,
         large_values: false,

@@ -1,15 +1,20 @@
-//! RocksDB.
+//! RocksDB, with its settings and calls for fast lookups in memory.
 
 use super::{Extra, Found, Order, Peer, Result, Setup, Store, Visit};
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, OptimisticTransactionDB,
+    BlockBasedOptions, Cache, DB, DBAccess, DBCompressionType, DBRawIteratorWithThreadMode,
+    DEFAULT_COLUMN_FAMILY_NAME, DataBlockIndexType, ErrorKind, OptimisticTransactionDB,
     OptimisticTransactionOptions, Options, ReadOptions, WaitForCompactOptions, WriteBatch, WriteOptions,
 };
 use std::path::Path;
 
+/// Lets the cache find the size of its entries by itself.
+const ANY_ENTRY_SIZE: usize = 0;
+
 pub(super) struct Rocks {
     db: Opened,
-    synced: bool,
+    read: ReadOptions,
+    write: WriteOptions,
 }
 
 enum Opened {
@@ -20,10 +25,11 @@ enum Opened {
 impl Rocks {
     pub(super) fn open(dir: &Path, setup: Setup) -> Result<Rocks> {
         let mut tables = BlockBasedOptions::default();
-        let cache = Cache::new_lru_cache(setup.cache);
+        let cache = Cache::new_hyper_clock_cache(setup.cache, ANY_ENTRY_SIZE);
         tables.set_block_cache(&cache);
         tables.set_block_size(4 << 10);
         tables.set_bloom_filter(10.0, false);
+        tables.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
         let mut options = Options::default();
         options.create_if_missing(true);
         options.set_block_based_table_factory(&tables);
@@ -38,11 +44,15 @@ impl Rocks {
             // RocksDB's own operator, so that no call crosses from C++ to Rust.
             options = options.get_options_from_string("merge_operator=uint64add")?;
         }
+        // Batched gets need a handle, which only a family that is opened by name has.
+        let families = [(DEFAULT_COLUMN_FAMILY_NAME, options.clone())];
         let db = match setup.extra {
             Some(Extra::Transactions) => Opened::Optimistic(OptimisticTransactionDB::open(&options, dir)?),
-            _ => Opened::Plain(DB::open(&options, dir)?),
+            _ => Opened::Plain(DB::open_cf_with_opts(&options, dir, families)?),
         };
-        Ok(Rocks { db, synced: setup.synced })
+        let mut write = WriteOptions::default();
+        write.set_sync(setup.synced);
+        Ok(Rocks { db, read: ReadOptions::default(), write })
     }
 
     fn plain(&self) -> Result<&DB> {
@@ -51,48 +61,53 @@ impl Rocks {
             Opened::Optimistic(_) => Err("the store was opened for transactions".into()),
         }
     }
-
-    fn write(&self) -> WriteOptions {
-        let mut options = WriteOptions::default();
-        options.set_sync(self.synced);
-        options
-    }
 }
 
 impl Store for Rocks {
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
-        Ok(self.plain()?.put_opt(key, value, &self.write())?)
+        Ok(self.plain()?.put_opt(key, value, &self.write)?)
     }
 
     fn delete(&self, key: &[u8]) -> Result<()> {
-        Ok(self.plain()?.delete_opt(key, &self.write())?)
+        Ok(self.plain()?.delete_opt(key, &self.write)?)
     }
 
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<bool> {
         let value = match &self.db {
-            Opened::Plain(db) => db.get_pinned(key)?,
-            Opened::Optimistic(db) => db.get_pinned(key)?,
+            Opened::Plain(db) => db.get_pinned_opt(key, &self.read)?,
+            Opened::Optimistic(db) => db.get_pinned_opt(key, &self.read)?,
         };
         Ok(value.map(|value| found(&value)).is_some())
     }
 
     fn scan(&self, from: &[u8], order: Order, visit: Visit<'_>) -> Result<()> {
-        let mut iterator = self.plain()?.raw_iterator();
-        match order {
-            Order::Forwards => iterator.seek(from),
-            Order::Backwards => iterator.seek_for_prev(from),
+        match &self.db {
+            Opened::Plain(db) => walk(db.raw_iterator(), from, order, visit),
+            Opened::Optimistic(db) => walk(db.raw_iterator(), from, order, visit),
         }
-        while let Some((key, value)) = iterator.item() {
-            if !visit(key, value) {
-                break;
-            }
-            match order {
-                Order::Forwards => iterator.next(),
-                Order::Backwards => iterator.prev(),
-            }
-        }
-        Ok(iterator.status()?)
     }
+}
+
+fn walk(
+    mut iterator: DBRawIteratorWithThreadMode<'_, impl DBAccess>,
+    from: &[u8],
+    order: Order,
+    visit: Visit<'_>,
+) -> Result<()> {
+    match order {
+        Order::Forwards => iterator.seek(from),
+        Order::Backwards => iterator.seek_for_prev(from),
+    }
+    while let Some((key, value)) = iterator.item() {
+        if !visit(key, value) {
+            break;
+        }
+        match order {
+            Order::Forwards => iterator.next(),
+            Order::Backwards => iterator.prev(),
+        }
+    }
+    Ok(iterator.status()?)
 }
 
 impl Peer for Rocks {
@@ -101,7 +116,7 @@ impl Peer for Rocks {
         for (key, value) in pairs {
             batch.put(key, value);
         }
-        Ok(self.plain()?.write_opt(batch, &self.write())?)
+        Ok(self.plain()?.write_opt(batch, &self.write)?)
     }
 
     fn compact(&self) -> Result<()> {
@@ -110,7 +125,11 @@ impl Peer for Rocks {
     }
 
     fn get_all(&self, keys: &[&[u8]], found: Found<'_>) -> Result<()> {
-        for (key, value) in keys.iter().zip(self.plain()?.multi_get(keys)) {
+        let db = self.plain()?;
+        let family =
+            db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME).ok_or("the default column family is not open")?;
+        let values = db.batched_multi_get_cf_opt(&family, keys, false, &self.read);
+        for (key, value) in keys.iter().zip(values) {
             found(key, value?.as_deref());
         }
         Ok(())
@@ -128,7 +147,7 @@ impl Peer for Rocks {
     }
 
     fn count(&self, key: &[u8]) -> Result<()> {
-        Ok(self.plain()?.merge_opt(key, 1u64.to_le_bytes(), &self.write())?)
+        Ok(self.plain()?.merge_opt(key, 1u64.to_le_bytes(), &self.write)?)
     }
 
     fn counted(&self, value: [u8; 8]) -> u64 {
@@ -140,7 +159,7 @@ impl Peer for Rocks {
             return Err("the store was not opened for transactions".into());
         };
         loop {
-            let tx = db.transaction_opt(&self.write(), &OptimisticTransactionOptions::default());
+            let tx = db.transaction_opt(&self.write, &OptimisticTransactionOptions::default());
             for (key, _) in pairs {
                 // Only keys that are read in this way are checked at the commit.
                 found(key, tx.get_pinned_for_update(key, true)?.as_deref());

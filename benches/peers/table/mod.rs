@@ -2,6 +2,7 @@
 
 mod pace;
 mod rates;
+mod summary;
 
 use crate::cells::{Group, groups, median};
 use crate::header::Header;
@@ -37,6 +38,7 @@ pub(crate) fn of(headers: &[Header], measured: &[Measured]) -> String {
 /// The tables for one size of records.
 fn tables(group: &Group<'_>, out: &mut String) {
     rates::table(group, out);
+    summary::table(group, out);
     let figures = "p50 / p99 / p99.9 in microseconds";
     shown(group, out, figures, |cell| {
         let micros = |of: fn(&Measured) -> f64| median(cell.iter().map(|one| of(one)));

@@ -13,15 +13,9 @@ pub(super) fn table(group: &Group<'_>, out: &mut String) {
         "Operations a second; of readseq and readreverse, pairs; of readwhilewriting also what was written beside. \
          `*`: its time was over before everything was written. `!`: it lost what had been written.\n"
     );
-    let others: Vec<PeerName> =
-        group.peers.iter().copied().filter(|peer| !peer.is_own() && *peer != PeerName::Array).collect();
-    let mut columns: Vec<(String, PeerName, PeerName)> = Vec::new();
-    for own in group.peers.iter().filter(|peer| peer.is_own()) {
-        let ratio = |other: &PeerName| (format!("{} / {}", own.name(), other.name()), *own, *other);
-        columns.extend(others.iter().map(ratio));
-    }
+    let columns = group.pairs();
     let mut headings = names(&group.peers);
-    headings.extend(columns.iter().map(|(heading, ..)| heading.clone()));
+    headings.extend(columns.iter().map(|(own, other)| format!("{} / {}", own.name(), other.name())));
     headings.push("esker / best LSM".to_owned());
     heading(out, "workload", &headings);
     for workload in &group.workloads {
@@ -30,9 +24,9 @@ pub(super) fn table(group: &Group<'_>, out: &mut String) {
             own.zip(other).map_or("–".to_owned(), |(own, other)| format!("{:.2}", own / other))
         };
         let rate = |peer: &PeerName| group.rate(*workload, *peer);
-        let best = others.iter().filter(|peer| peer.is_lsm()).filter_map(rate).max_by(f64::total_cmp);
+        let best = group.others().filter(|peer| peer.is_lsm()).filter_map(rate).max_by(f64::total_cmp);
         let cells = group.peers.iter().map(|peer| cell(group, *workload, *peer));
-        let cells = cells.chain(columns.iter().map(|(_, own, other)| over(*own, rate(other))));
+        let cells = cells.chain(columns.iter().map(|(own, other)| over(*own, rate(other))));
         let cells = cells.chain([over(PeerName::Esker, best)]);
         let _ = writeln!(out, "| {} | {} |", workload.name(), cells.collect::<Vec<_>>().join(" | "));
     }
