@@ -15,8 +15,11 @@ impl Keyspace {
     }
 
     /// Drops the tables below L0 that lie wholly within a range, which frees their space at once. Which keys that deletes is not
-    /// specified, but no older value comes back. Snapshots lose those keys too, and neither feeds nor transactions learn of it. Use
-    /// [`delete_range`](Keyspace::delete_range) as well to delete all keys of the range.
+    /// specified, but each key keeps its value or loses it whole. So with a merge operator, a table stays if newer entries overlap it.
+    /// Snapshots lose those keys too, and transactions do not learn of it. Use [`delete_range`](Keyspace::delete_range) as well to delete
+    /// all keys of the range.
+    ///
+    /// The drop [bypasses the log](crate#changes-that-bypass-the-log): it flushes the keyspace, and all earlier writes are durable before it is.
     ///
     /// # Errors
     /// `Invalid` in a keyspace with a fold, and in a store with a size limit. `ReadOnly`, `NoSuchKeyspace`, `Closed`, `Io`.

@@ -231,11 +231,11 @@ impl Db {
     }
 
     /// Returns a handle that reports when all earlier writes have reached `durability`, whichever thread made them and whatever
-    /// durability they asked for. Writes nothing and does not wait. Use it before you answer a request with data that another
-    /// thread may have written. It does not cover keyspaces without a log.
+    /// durability they asked for. Use it before you answer a request with data that another thread may have written. It does not cover
+    /// keyspaces without a log. It writes nothing and does not wait, unless [unlogged](WriteOptions::unlogged) writes must be flushed.
     ///
     /// # Errors
-    /// `ReadOnly`, `Closed`.
+    /// `ReadOnly`, `Closed`. `Io` if that flush fails.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -249,7 +249,9 @@ impl Db {
     /// ```
     pub fn barrier(&self, durability: Durability) -> Result<Commit> {
         self.core().store.health.check_writable()?;
-        Ok(Commit::barrier(&self.core().committer, durability))
+        let barrier = Commit::barrier(&self.core().committer, durability);
+        background::flush_unlogged_writes(self.core())?;
+        Ok(barrier)
     }
 
     /// The sequence number of the newest write that reads see. Each operation takes one number, from 1 on.
@@ -293,7 +295,8 @@ impl Db {
     }
 
     /// Makes everything written so far survive a power loss, whatever durability the writes asked for. Does not cover
-    /// keyspaces without a log, which need [`flush`](Db::flush).
+    /// keyspaces without a log, which need [`flush`](Db::flush). Flushes the keyspaces that have [unlogged](WriteOptions::unlogged)
+    /// writes in memory.
     ///
     /// # Errors
     /// `ReadOnly`, `Closed`, `Io`.
@@ -308,6 +311,16 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn sync(&self) -> Result<()> {
+        self.core().store.health.check_writable()?;
+        background::flush_unlogged_writes(self.core())?;
+        self.sync_log()
+    }
+
+    /// Like [`sync`](Db::sync), but covers only the writes that are in the log. It never flushes.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `Closed`, `Io`.
+    pub fn sync_log(&self) -> Result<()> {
         let core = self.core();
         core.store.health.check_writable()?;
         let synced = core.committer.sync_to_device(core.committer.log_end().0);

@@ -1,6 +1,7 @@
 //! Creates, renames and drops keyspaces, and changes their options.
 
 use super::{Db, Keyspace};
+use crate::background::Bypass;
 use crate::error::{Error, Result};
 use crate::in_memory::Limit;
 use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
@@ -226,20 +227,18 @@ impl Db {
         end(true);
         // Compactions of this keyspace now end early. Wait for them and for flushes, because no tables may be installed after
         // the drop.
-        let (_compacting, _flushing) = (std_lock(&keyspace.compacting), std_lock(&keyspace.flushing));
-        let pause = core.committer.pause();
+        let _compacting = std_lock(&keyspace.compacting);
+        drop(std_lock(&keyspace.flushing));
         let edit = |_, _| KeyspaceEdit { id: keyspace.id, dropped: true, ..KeyspaceEdit::default() };
-        // Earlier writes may have copied this keyspace's data to another keyspace, so they must become durable before the drop
-        // does.
-        core.sync_log()
-            .and_then(|()| core.change_without_log(Marked::Drop, std::slice::from_ref(&keyspace), 0, edit))
+        let bypass = Bypass::begin(core, std::slice::from_ref(&keyspace))
+            .and_then(|bypass| bypass.commit(Marked::Drop, 0, edit).map(|_| bypass))
             // The keyspace is unchanged. If only the disk was full, writing to it can continue later.
             .inspect_err(|_| end(false))?;
         // Remove it from the committer first. After that, none of its memtables can be sealed any more.
         core.committer.remove_keyspace(keyspace.id);
         let sealed: usize = keyspace.sealed().iter().map(|s| s.bytes).sum();
         core.committer.backpressure.remove_sealed_bytes(sealed);
-        drop(pause);
+        drop(bypass);
         core.keyspaces.remove(name);
         keyspace.forget_contents();
         // Writers that waited because of this keyspace now find that it is gone. Other writers may have space again.

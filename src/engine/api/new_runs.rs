@@ -3,7 +3,7 @@
 //! Writers pause while the memtables of the keyspaces are flushed and the tables are recorded in the MANIFEST. The tables of each
 //! keyspace become its newest run of level 0, so that their entries hide all older ones.
 
-use crate::background;
+use crate::background::Bypass;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
@@ -60,9 +60,6 @@ impl NewRuns<'_> {
     ) -> Result<Option<SeqNo>> {
         let core = self.core;
         let keyspaces: Vec<_> = self.runs.iter().map(|run| run.keyspace.clone()).collect();
-        let flush = || keyspaces.iter().try_for_each(|keyspace| background::flush_keyspace(core, keyspace));
-        // Most of the memtables is flushed now, before writers have to wait.
-        flush()?;
         // This lock keeps the keyspaces from being dropped. It also orders such changes, so that their sequence numbers, runs and
         // file numbers ascend together.
         let _ddl = std_lock(&core.locks.ddl);
@@ -70,18 +67,14 @@ impl NewRuns<'_> {
         if let Some(dropped) = keyspaces.iter().find(|keyspace| keyspace.is_dropped()) {
             return Err(Error::NoSuchKeyspace { name: dropped.name().to_owned() });
         }
-        let _pause = core.committer.pause();
-        flush()?;
         if self.runs.iter().any(|run| run.needs_mark) {
             core.committer.mark_log();
         }
-        // The tables must not become durable before earlier writes are.
-        core.sync_log()?;
+        let bypass = Bypass::begin(core, &keyspaces)?;
         let before = core.committer.visible();
         let Some(highest) = prepare(before)? else { return Ok(None) };
         self.rename((highest == before).then_some(before + 1))?;
-        let installed = self.install(&keyspaces, before, highest);
-        core.choose_read_mode();
+        let installed = self.install(&bypass, before, highest);
         let was_begun = !matches!(installed, Err(Error::ReadOnly { .. }));
         if installed.is_ok() || (was_begun && core.store.versions.has_failed()) {
             // Keep the files. After a success they belong to the store. After a failed edit, only the next opening shows
@@ -118,7 +111,7 @@ impl NewRuns<'_> {
     }
 
     /// Makes the change, whose entries have sequence numbers above `before`. Its marks get the numbers after `highest`.
-    fn install(&self, keyspaces: &[Arc<KeyspaceState>], before: SeqNo, highest: SeqNo) -> Result<SeqNo> {
+    fn install(&self, bypass: &Bypass<'_>, before: SeqNo, highest: SeqNo) -> Result<SeqNo> {
         let (core, now) = (self.core, self.core.store.env.now_millis());
         let edit = |index: usize, last| {
             let NewRun { keyspace, files, first_expiry, .. } = &self.runs[index];
@@ -136,13 +129,12 @@ impl NewRuns<'_> {
             };
             KeyspaceEdit {
                 id: keyspace.id,
-                flushed_seqno: Some(last),
                 added: files.iter().map(in_run).collect(),
                 ages: ttl::ages_up_to(core, keyspace, last),
                 ..KeyspaceEdit::default()
             }
         };
-        core.change_without_log(Marked::Ingest, keyspaces, highest, edit)
+        bypass.commit(Marked::Ingest, highest, edit)
     }
 }
 

@@ -46,8 +46,8 @@ impl Db {
     /// the writer's memory budget. It waits for a checkpoint, a backup or a verification by this reader.
     ///
     /// # Errors
-    /// `Invalid` if the store was not opened as a reader, or if it was repaired since: open it again. A reader stays with
-    /// the directory that it has opened, so also open it again after that was moved or destroyed. `Closed`. Those of
+    /// `Invalid` if the store was not opened as a reader, or if it was repaired since, or if another store has taken its path: open it
+    /// again. A reader stays with a directory that was only moved or destroyed. `Closed`. Those of
     /// [`open_reader`](Db::open_reader). After an error, the reader stays where it was.
     pub fn catch_up(&self) -> Result<bool> {
         let core = self.core();

@@ -6,6 +6,7 @@
 use super::{IngestWriter, Keyspace};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
+use crate::manifest::{KeyspaceRecord, Stamp, ValueTable};
 use crate::store::Core;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{BlockSource, Fragments, Properties, ReadOptions, Run, TableReader};
@@ -17,6 +18,31 @@ struct TableFile<'a> {
     /// Only the bounds are set.
     bounds: Properties,
     tombstones: Arc<Fragments>,
+    /// The merge operator that its operands are for, if that is known and is not the one of the keyspace.
+    other_operator: Option<String>,
+}
+
+/// Says why the entries of a table would mean something else in the keyspace `to`, if they would.
+fn lost_meaning(properties: &Properties, to: &KeyspaceRecord) -> Option<String> {
+    if ValueTable::stored_in(properties).is_some() {
+        return Some(
+            "it is a value table, and only other tables know which of its values are deleted or expired"
+                .to_owned(),
+        );
+    }
+    let from = Stamp::of(properties)?.record;
+    if from.own.ttl.or(from.inherited.ttl).flatten().is_some() {
+        return Some(
+            "its keyspace has a time to live, and only its store knows which entries have expired".to_owned(),
+        );
+    }
+    if let Some(fold) = from.fold {
+        return Some(format!("its entries need the fold `{fold}`"));
+    }
+    if !from.kind.is_empty() && !to.kind.is_empty() && from.kind != to.kind {
+        return Some(format!("its entries are of the kind `{}`, not `{}`", from.kind, to.kind));
+    }
+    None
 }
 
 /// Opens a table in any format that the store knows.
@@ -34,8 +60,15 @@ fn open(core: &Core, path: &Path) -> Result<Arc<dyn TableReader>> {
 
 impl<'a> TableFile<'a> {
     /// Finds the bounds of a table. Returns `None` if it is empty.
-    fn survey(core: &Core, path: &'a Path) -> Result<Option<TableFile<'a>>> {
+    fn survey(core: &Core, path: &'a Path, to: &KeyspaceRecord) -> Result<Option<TableFile<'a>>> {
         let (table, failed) = (open(core, path)?, |error| Error::table(path, error));
+        if let Some(why) = lost_meaning(table.properties(), to) {
+            let what = format!("{why}; read the pairs from its store instead");
+            return Err(Error::Unsupported { path: path.to_owned(), what });
+        }
+        let operator = Stamp::of(table.properties()).and_then(|stamp| stamp.record.merge_operator);
+        let other_operator =
+            operator.filter(|name| to.merge_operator.as_ref().is_some_and(|own| own != name));
         let (mut cursor, mut first, mut last) =
             (table.clone().cursor(&ReadOptions::default()), Run::new(), Run::new());
         cursor.first(&mut first, 1).and_then(|()| cursor.last(&mut last, 1)).map_err(failed)?;
@@ -45,7 +78,7 @@ impl<'a> TableFile<'a> {
             bounds.entries = 1;
         }
         tombstones.iter().for_each(|tombstone| bounds.count_range_tombstone(&tombstone));
-        Ok((!bounds.is_empty()).then_some(TableFile { path, bounds, tombstones }))
+        Ok((!bounds.is_empty()).then_some(TableFile { path, bounds, tombstones, other_operator }))
     }
 
     fn ends_before(&self, next: &TableFile<'_>) -> bool {
@@ -81,7 +114,13 @@ impl<'a> TableFile<'a> {
                     Some(Entry::Value { bytes, expires_at: Some(at) }) => {
                         writer.put_expiring(key, bytes, crate::expiry::system_time(at))
                     }
-                    Some(Entry::Operand { bytes, .. }) => writer.merge(key, bytes),
+                    Some(Entry::Operand { bytes, .. }) => match &self.other_operator {
+                        Some(name) => refused(
+                            key,
+                            &format!("an operand for `{name}`; ingest it into a keyspace with that operator"),
+                        ),
+                        None => writer.merge(key, bytes),
+                    },
                     Some(Entry::Delete) => writer.delete(key),
                     _ => refused(key, "its value in another file; copy the whole store instead"),
                 }?;
@@ -105,7 +144,8 @@ impl Keyspace {
     /// # Errors
     /// Those of [`ingest`](Keyspace::ingest). `Invalid` if two files overlap, or have operands for a keyspace without a merge operator.
     /// `Corruption`. `Unsupported` if a file has an unknown format, keeps values in other files, or has an operand above another entry
-    /// of its key.
+    /// of its key. Also for a table of Esker whose entries would lose their meaning: a value table, or one from a keyspace with a time to
+    /// live, a fold, other types or another merge operator.
     ///
     /// ```
     /// # let dir = tempfile::tempdir()?;
@@ -118,7 +158,10 @@ impl Keyspace {
     /// ```
     pub fn ingest_files(&self, paths: impl IntoIterator<Item = impl AsRef<Path>>) -> Result<u64> {
         let (core, paths) = (self.core(), Vec::from_iter(paths));
-        let files = paths.iter().filter_map(|path| TableFile::survey(core, path.as_ref()).transpose());
+        self.check_open()?;
+        let (record, _) = self.state.record_and_options();
+        let files =
+            paths.iter().filter_map(|path| TableFile::survey(core, path.as_ref(), &record).transpose());
         let mut files = files.collect::<Result<Vec<_>>>()?;
         files.sort_by(|a, b| a.bounds.smallest.cmp(&b.bounds.smallest));
         if let Some([a, b]) = files.windows(2).find(|pair| !pair[0].ends_before(&pair[1])) {

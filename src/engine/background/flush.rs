@@ -116,15 +116,6 @@ pub(crate) fn flush_keyspace(core: &Core, keyspace: &Arc<KeyspaceState>) -> Resu
     Ok(())
 }
 
-/// Flushes the keyspaces whose entries may be missing from the log.
-pub(crate) fn flush_unlogged(core: &Core) -> Result<()> {
-    let keyspaces = core.all_keyspaces();
-    keyspaces
-        .iter()
-        .filter(|one| !one.options.log || one.has_unlogged())
-        .try_for_each(|one| flush_keyspace(core, one))
-}
-
 /// Flushes the sealed memtables of these keyspaces. If another thread is flushing a keyspace, skips it, or waits for
 /// that thread if there is nothing else to flush yet. Returns whether there were any sealed memtables.
 fn flush_together(core: &Core, keyspaces: &[Arc<KeyspaceState>]) -> Result<bool> {
@@ -245,6 +236,7 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     let keyspaces = flushes.iter().map(|flush| KeyspaceEdit {
         id: flush.keyspace.id,
         flushed_seqno: Some(flush.seqno()),
+        bypassed_seqno: flush.sealed.iter().filter_map(|sealed| sealed.last_unlogged).max(),
         added: flush.added.clone(),
         ages: ttl::ages_up_to(core, flush.keyspace, flush.seqno()),
         ..KeyspaceEdit::default()

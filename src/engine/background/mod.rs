@@ -2,6 +2,7 @@
 //!
 //! [`steps`] says in which order the work is done, and [`threads`] who does it.
 
+mod bypass;
 mod flush;
 mod given_up;
 mod new_tables;
@@ -14,7 +15,8 @@ mod space;
 mod steps;
 mod threads;
 
-pub(crate) use flush::{flush_keyspace, flush_unlogged};
+pub(crate) use bypass::{Bypass, flush_unlogged, flush_unlogged_writes};
+pub(crate) use flush::flush_keyspace;
 pub(crate) use new_tables::job_context;
 pub use pool::Pool;
 pub(crate) use scheduler::{compact_once, compact_range, compaction_due, drop_tables, is_compaction_due};

@@ -69,12 +69,17 @@ pub(super) fn install(core: &Core, edit: VersionEdit, flushed: &[(&KeyspaceState
 /// Like [`install`], for new tables that replace others.
 pub(super) fn replace_tables(core: &Core, keyspace: &KeyspaceState, edit: KeyspaceEdit) -> Result<()> {
     install(core, VersionEdit::of(edit), &[(keyspace, 0)])?;
+    forget_removed_tables(keyspace);
+    Ok(())
+}
+
+/// Stops counting the damaged tables that are gone.
+pub(super) fn forget_removed_tables(keyspace: &KeyspaceState) {
     for (number, _) in keyspace.unreadable.all() {
         if keyspace.version().all_tables().all(|table| table.number != number) {
             keyspace.unreadable.remove(number);
         }
     }
-    Ok(())
 }
 
 /// Removes the files of tables that the MANIFEST will not name. Recovery would remove them too, but the disk may be full

@@ -1,12 +1,15 @@
 //! Chooses the next compaction: the most urgent one among all keyspaces, or the next one of a range that the program compacts.
 
+use super::bypass::Bypass;
 use super::given_up::replace_given_up;
+use super::new_tables::forget_removed_tables;
 use super::run::run_pick;
 use super::space::is_quiet;
 use crate::compaction::{self, ManualPlan, PickContext};
 use crate::error::{Error, Result};
-use crate::manifest::FileMeta;
+use crate::manifest::{FileMeta, KeyspaceEdit};
 use crate::read::Bounds;
+use crate::retention::Marked;
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
 use crate::write::keyspace_state::KeyspaceState;
@@ -123,10 +126,25 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
 
 /// Drops the tables that lie within a range.
 pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
+    let _ddl = std_lock(&core.locks.ddl);
     let _one = std_lock(&keyspace.compacting);
     core.store.health.check_writable()?;
-    let pick = compaction::picker::tables_within(&keyspace.version(), |key| bounds.contains(key));
-    pick.map_or(Ok(()), |pick| run_pick(core, keyspace, &pick))?;
+    let has_operands = keyspace.record_and_options().0.merge_operator.is_some();
+    let within =
+        || compaction::picker::tables_within(&keyspace.version(), has_operands, |key| bounds.contains(key));
+    if within().is_empty() {
+        return Ok(());
+    }
+    let bypass = Bypass::begin(core, std::slice::from_ref(keyspace))?;
+    // The flush may have put operands above some of the tables.
+    let removed = within();
+    if !removed.is_empty() {
+        let edit = KeyspaceEdit { id: keyspace.id, removed, ..KeyspaceEdit::default() };
+        bypass.commit(Marked::Ingest, 0, |_, _| edit.clone())?;
+    }
+    drop(bypass);
+    forget_removed_tables(keyspace);
+    core.committer.backpressure.progress.signal();
     core.remove_replaced();
     Ok(())
 }

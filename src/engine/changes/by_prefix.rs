@@ -12,6 +12,7 @@ use crate::retention::{Anchor, Retention};
 use crate::wal::Follower;
 use crate::write::batch::Op;
 use crate::write::watches::{Backlog, Matched, Watch, Watched};
+use esker_table::SeqNo;
 use std::sync::Arc;
 
 impl Keyspace {
@@ -19,8 +20,8 @@ impl Keyspace {
     /// does not outlive the process, such as caches. So the feed returns [`Buffered`](Durability::Buffered) writes without a
     /// sync. To continue after a restart, use [`Db::changes`](crate::Db::changes) and [`Changes::only`].
     ///
-    /// To fill a cache, watch first and then read. The read sees every write that the feed does not return, apart from
-    /// later ones that are [unlogged](crate::WriteOptions::unlogged).
+    /// To fill a cache, watch first and then read. The read sees every write that the feed does not return. If the feed cannot return
+    /// a write because that is not in the log, it reports [`Ingested`](ChangeKind::Ingested): read again then.
     ///
     /// A watch costs each write one lookup, and wakes only when its own keys change. It holds about 256 KiB of unread changes in
     /// memory. Beyond that, the store keeps the log for it.
@@ -92,15 +93,51 @@ impl Changes {
         self.names.insert(watch.keyspace, keyspace.name().into());
         // The writer of a reader is elsewhere, and tells no watch.
         self.log_until = if self.core.reader.is_some() { u64::MAX } else { watch.since };
+        let recorded = self.core.store.versions.bypassed_seqno(watch.keyspace).unwrap_or(0);
+        self.bypassed = recorded.max(keyspace.state.last_unlogged()).min(watch.since - 1);
+        self.reported = self.bypassed.min(self.next - 1);
         if let Some(earlier) = self.watch.replace(watch) {
             self.core.committer.unwatch(&earlier);
         }
         self.hold(retention, Some(self.log.segment()));
     }
 
+    /// Tells the reader to read the keyspace again, if the feed has passed a change of it that it could not return.
+    pub(super) fn report_bypass(&mut self) -> Option<ChangeBatch> {
+        let id = self.watch.as_ref()?.keyspace;
+        let mut is_dropped = false;
+        if self.core.reader.is_some() {
+            // Only the MANIFEST tells a reader. A flush may bring it unlogged writes long after the feed has passed their numbers.
+            let _still = self.core.hold_still();
+            match self.core.store.versions.bypassed_seqno(id) {
+                Some(seqno) => self.bypassed = seqno,
+                None => (self.bypassed, is_dropped) = (self.core.committer.visible(), true),
+            }
+        }
+        if self.bypassed <= self.reported || self.next <= self.bypassed {
+            return None;
+        }
+        self.reported = if is_dropped { SeqNo::MAX } else { self.bypassed };
+        // After a crash, the store may use the number of an unlogged write again.
+        if self.bypassed <= self.core.store.versions.with_state(|state| state.last_seqno) {
+            self.position = self.position.max(self.bypassed + 1);
+        }
+        let keyspace = self.names.get(&id).cloned().unwrap_or_default();
+        let change = Change {
+            seqno: self.bypassed.max(self.position - 1),
+            keyspace,
+            kind: ChangeKind::of_mark(is_dropped),
+        };
+        Some(ChangeBatch { changes: vec![change], next: self.position })
+    }
+
     /// Takes the next write from the watch. Without one, skips to the frontier.
     pub(super) fn read_watch(&mut self, watch: &Watch) -> Result<Progress> {
         match self.core.committer.next_watched(watch, self.frontier.end) {
+            // A crash could undo it, and this feed returns only durable writes.
+            Some(Watched::Write(write)) if write.is_volatile() && self.durability == Durability::Synced => {
+                (self.bypassed, self.next) = (write.seqnos.end - 1, write.seqnos.end);
+            }
             Some(Watched::Write(write)) => return Ok(Progress::Batch(self.batch_of(watch, &write))),
             Some(Watched::Backlog) => self.begin_backlog(watch)?,
             None if self.next <= self.frontier.seqno => {
@@ -129,9 +166,12 @@ impl Changes {
     fn begin_backlog(&mut self, watch: &Watch) -> Result<()> {
         let core = self.core.clone();
         let mut retention = self.lock_kept(&core)?;
-        if let Some(Backlog { seqnos, start: (segment, offset) }) = core.committer.take_backlog(watch) {
+        if let Some(Backlog { seqnos, start: (segment, offset), last_unlogged }) =
+            core.committer.take_backlog(watch)
+        {
             self.log = Follower::new(core.store.env.clone(), &core.store.dir, segment);
             self.log.skip_to(offset);
+            self.bypassed = self.bypassed.max(last_unlogged);
             (self.next, self.log_until) = (seqnos.start, seqnos.end);
             self.hold(&mut retention, Some(segment));
         }

@@ -68,8 +68,9 @@ pub enum ChangeKind {
         /// Its end, exclusive.
         end: Slice,
     },
-    /// Entries were [ingested](crate::Keyspace::ingest), or changed by a [large commit](crate#large-commits). The log does not have them, so read the whole keyspace again. After
-    /// failures of the disk, an ingest that returned an error may be reported too.
+    /// The keyspace has changed in a way that [bypasses the log](crate#changes-that-bypass-the-log), so read it again. That is an ingest, a
+    /// large commit or a drop of tables. A feed with a filter also reports the unlogged writes that it cannot return, and may report several
+    /// changes as one. After failures of the disk, a change that returned an error may be reported too.
     Ingested,
     /// The keyspace was dropped. A later one may have the same name.
     KeyspaceDropped,

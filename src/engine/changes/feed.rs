@@ -50,9 +50,13 @@ pub struct Changes {
     /// The position at which a reader can resume. It lags behind `next` after the feed skips numbers without a log record,
     /// because the store could reuse those numbers after a crash.
     pub(super) position: SeqNo,
-    durability: Durability,
+    pub(super) durability: Durability,
     /// The filter.
     pub(super) watch: Option<Arc<Watch>>,
+    /// The sequence number of the last change of the filter's keyspace that the feed can get neither from the log nor from its watch.
+    pub(super) bypassed: SeqNo,
+    /// The reader knows of all such changes up to this sequence number. The greatest number once it knows that the keyspace was dropped.
+    pub(super) reported: SeqNo,
     pub(super) names: BTreeMap<KeyspaceId, Arc<str>>,
     /// Whether the feed has left a signpost at its first record.
     has_begun: bool,
@@ -118,6 +122,8 @@ impl Changes {
             position: anchor.since,
             durability: Durability::Synced,
             watch: None,
+            bypassed: 0,
+            reported: 0,
             names: BTreeMap::new(),
             has_begun: false,
             has_failed: false,
@@ -238,6 +244,9 @@ impl Changes {
     /// Whether a visible write that the feed has not passed may concern it.
     fn has_unread(&self) -> bool {
         let committer = &self.core.committer;
+        if self.reported < self.bypassed {
+            return true;
+        }
         let first = self
             .caught_up_watch()
             .map_or(Some(self.next), |watch| committer.wait_for_match(watch, Some(Instant::now())));
@@ -249,6 +258,9 @@ impl Changes {
     fn read(&mut self, last: SeqNo, may_sync: bool) -> Result<Option<ChangeBatch>> {
         loop {
             self.core.store.health.check_open()?;
+            if let Some(batch) = self.report_bypass() {
+                return Ok(Some(batch));
+            }
             if self.next > last {
                 return Ok(None);
             }
@@ -373,6 +385,9 @@ impl Changes {
             Some((at, mark)) if at == seqno => {
                 let kind = ChangeKind::of_mark(mark.kind == Marked::Drop);
                 let counts = self.watch.as_ref().is_none_or(|only| only.keyspace == mark.keyspace);
+                if counts {
+                    self.reported = if mark.kind == Marked::Drop { SeqNo::MAX } else { seqno };
+                }
                 (counts.then_some(Change { seqno, keyspace: mark.name, kind }), seqno + 1)
             }
             later => {

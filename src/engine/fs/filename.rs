@@ -11,6 +11,7 @@
 //!   000018.sst.tmp    a table that no MANIFEST names yet, or whose renaming was interrupted
 //!   000021.spill      a part of a large commit that is being prepared
 //!   CHANGES           the subscriptions to changes, if there are any
+//!   BYPASSED          where changes have bypassed the log, for a repair without the MANIFEST
 //!   kept-log/         segments that only readers of changes need
 //!   CHECKSUMS         the checksums of tables that a backup has read
 //!   STORE-ID          the identity under which the store is backed up
@@ -27,6 +28,8 @@ pub(crate) const LOST: &str = "lost";
 pub(crate) const CURRENT_TMP: &str = "CURRENT.tmp";
 /// The file with the subscriptions to changes.
 pub(crate) const CHANGES: &str = "CHANGES";
+/// The file that says where changes have bypassed the log.
+pub(crate) const BYPASSED: &str = "BYPASSED";
 /// The directory for log segments that only readers of changes need.
 pub(crate) const KEPT_LOG: &str = "kept-log";
 /// The file with the checksums of tables that a backup has read.
@@ -37,7 +40,7 @@ pub(crate) const STORE_ID: &str = "STORE-ID";
 /// Returns whether `name` is one of the store's auxiliary files or directories, which the MANIFEST does not list.
 pub(crate) fn is_side_file(name: &str) -> bool {
     [LOST, KEPT_LOG].contains(&name)
-        || [CHANGES, CHECKSUMS, STORE_ID].contains(&name.strip_suffix(".tmp").unwrap_or(name))
+        || [BYPASSED, CHANGES, CHECKSUMS, STORE_ID].contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }
 
 /// The folder in which `esker-migrate` builds a store that will replace the one around it.

@@ -11,6 +11,7 @@ mod frozen;
 
 pub(crate) use capture::Listing;
 
+use crate::error::{Error, Result};
 use crate::fs::filename::{CHANGES, FileName};
 use crate::fs::{Background, DirLock, Env, LockMode, WritableFile};
 use crate::options::TableIo;
@@ -26,6 +27,8 @@ use std::{fmt, io};
 pub(crate) struct Image {
     env: Arc<dyn Env>,
     dir: PathBuf,
+    /// Finds what has the path of the directory now: an environment that is not held, and the absolute path.
+    by_path: (Arc<dyn Env>, PathBuf),
     io: TableIo,
     listing: Mutex<Arc<Listing>>,
     /// The tables of the listing, and those of earlier ones until they are [released](Image::keep_only).
@@ -41,9 +44,30 @@ struct HeldTable {
 }
 
 impl Image {
-    /// An empty image of the store in `dir`.
-    pub(crate) fn new(env: Arc<dyn Env>, dir: &Path, io: TableIo) -> Image {
-        Image { env, dir: dir.to_owned(), io, listing: Mutex::default(), tables: Mutex::default() }
+    /// An empty image of the store in `dir`. `held` is `env`, [held](Env::hold) to that directory.
+    pub(crate) fn new(env: Arc<dyn Env>, held: Arc<dyn Env>, dir: &Path, io: TableIo) -> Image {
+        let absolute = env.absolute(dir).unwrap_or_else(|_| dir.to_owned());
+        Image {
+            env: held,
+            dir: dir.to_owned(),
+            by_path: (env, absolute),
+            io,
+            listing: Mutex::default(),
+            tables: Mutex::default(),
+        }
+    }
+
+    /// Fails if another store has taken the path of the directory.
+    pub(crate) fn check_path(&self) -> Result<()> {
+        let own = || self.env.fingerprint(&FileName::Current.path(&self.dir));
+        let (env, path) = &self.by_path;
+        let before = own();
+        let there = env.fingerprint(&FileName::Current.path(path));
+        // The writer may replace the file between two looks.
+        if there.is_some() && there != before && own() == before {
+            return Err(Error::replaced(&self.dir));
+        }
+        Ok(())
     }
 
     pub(crate) fn listing(&self) -> Arc<Listing> {

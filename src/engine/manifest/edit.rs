@@ -64,6 +64,8 @@ pub(crate) struct KeyspaceEdit {
     pub(crate) dropped: bool,
     /// All entries up to this sequence number are in tables. Recovery skips them when it replays the log.
     pub(crate) flushed_seqno: Option<SeqNo>,
+    /// The edit makes a change durable that has no record in the log. This is its sequence number, at most `flushed_seqno`.
+    pub(crate) bypassed_seqno: Option<SeqNo>,
     /// Pairs of level and file number. A file that is removed and added in the same edit moves.
     pub(crate) removed: Vec<(usize, u64)>,
     pub(crate) added: Vec<AddedFile>,
@@ -174,6 +176,9 @@ impl KeyspaceEdit {
         }
         if let Some(seqno) = self.flushed_seqno {
             line(format!("keyspace {id}: flushed up to sequence number {seqno}"));
+        }
+        if let Some(seqno) = self.bypassed_seqno {
+            line(format!("keyspace {id}: log bypassed at sequence number {seqno}"));
         }
         if !self.ages.is_empty() {
             let said = |s: &AgeSample| format!("{} by {}", s.seqno, s.millis);

@@ -36,6 +36,7 @@ mod keyspace_tag {
     pub(super) const REMOVED: u64 = 5;
     pub(super) const ADDED: u64 = 6;
     pub(super) const AGES: u64 = 7;
+    pub(super) const BYPASSED: u64 = super::IGNORABLE | 8;
 }
 
 mod record_tag {
@@ -180,6 +181,7 @@ fn encode_keyspace(edit: &KeyspaceEdit, out: &mut Vec<u8>) {
     }
     put_flag(out, keyspace_tag::DROPPED, edit.dropped);
     put_number(out, keyspace_tag::FLUSHED, edit.flushed_seqno);
+    put_number(out, keyspace_tag::BYPASSED, edit.bypassed_seqno);
     if !edit.ages.is_empty() {
         put_numbers(
             out,
@@ -207,6 +209,7 @@ fn decode_keyspace(bytes: &[u8], reclaim: &Arc<Reclaim>) -> Result<KeyspaceEdit,
             keyspace_tag::ID => fields.once(&mut edit.id, number_u32(value)?)?,
             keyspace_tag::RECORD => fields.once(&mut edit.record, decode_record(value)?)?,
             keyspace_tag::DROPPED => fields.flag(&mut edit.dropped, true, value)?,
+            keyspace_tag::BYPASSED => fields.once(&mut edit.bypassed_seqno, number(value)?)?,
             keyspace_tag::FLUSHED => fields.once(&mut edit.flushed_seqno, number(value)?)?,
             keyspace_tag::REMOVED => {
                 let removed =

@@ -15,6 +15,7 @@
 #![doc = include_str!("FORMAT.md")]
 
 mod ages;
+mod bypassed;
 mod data_file;
 mod edit;
 mod encoding;
@@ -28,6 +29,7 @@ mod state;
 mod version;
 
 pub(crate) use ages::{AgeSample, Ages};
+pub(crate) use bypassed::Bypassed;
 pub(crate) use data_file::DataFile;
 pub(crate) use edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 pub(crate) use encoding::DecodeError;

@@ -5,6 +5,7 @@
 //!     1  check the edit against the state         nothing has happened yet
 //!     2  append it to the MANIFEST and sync       after a crash from here on, the next opening completes the edit
 //!     3  rename NNNNNN.sst.tmp to NNNNNN.sst      so a .sst that the MANIFEST does not know proves a lost edit
+//!        and update the file BYPASSED
 //!     4  install the new versions                 tables that no version names are removed after their last reader
 //! ```
 //!
@@ -18,6 +19,7 @@
 //! uncertain one.
 
 use super::ages::Ages;
+use super::bypassed::BypassedFile;
 use super::data_file::DataFile;
 use super::edit::{KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::{FileGuard, Reclaim};
@@ -30,6 +32,7 @@ use crate::fs::{self, Env};
 use crate::record::LogEnd;
 use crate::sync::std_lock;
 use crate::{Error, Recovery, Result};
+use esker_table::SeqNo;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -65,6 +68,8 @@ pub(crate) struct VersionSet {
     reclaim: Arc<Reclaim>,
     /// Tables that a read-only store leaves under their temporary names.
     left_tmp: Mutex<BTreeSet<u64>>,
+    /// Locked under `log`.
+    bypassed: Mutex<BypassedFile>,
     rotate_after: u64,
 }
 
@@ -124,6 +129,7 @@ impl VersionSet {
             state: Mutex::new(state),
             reclaim: Arc::default(),
             left_tmp: Mutex::default(),
+            bypassed: Mutex::default(),
             rotate_after: ROTATE_AFTER,
         }
     }
@@ -201,6 +207,7 @@ impl VersionSet {
     pub(crate) fn start_writing(&self) -> Result<()> {
         let mut log = std_lock(&self.log);
         let Log::Loaded(number) = *log else { return Ok(()) };
+        *std_lock(&self.bypassed) = BypassedFile::open(&*self.env, &self.dir, &self.state());
         let manifest =
             self.rewrite(number, false).inspect_err(|error| *log = Log::Failed(error.to_string()))?;
         *log = Log::Open(manifest);
@@ -253,7 +260,9 @@ impl VersionSet {
             return Err(error);
         }
         let published = unpublished.iter().try_for_each(|&file| publish(&*self.env, &self.dir, file));
-        published.inspect_err(|error| *log = Log::Failed(error.to_string()))?;
+        published
+            .and_then(|()| std_lock(&self.bypassed).update(&*self.env, &self.dir, &edit))
+            .inspect_err(|error| *log = Log::Failed(error.to_string()))?;
         let versions: Vec<_> =
             checked.iter().filter_map(|(id, new)| Some((*id, Arc::clone(&new.as_ref()?.version)))).collect();
         std_lock(&self.state).take(&edit, checked);
@@ -354,6 +363,11 @@ impl VersionSet {
     pub(crate) fn version(&self, id: KeyspaceId) -> Result<Arc<Version>> {
         let version = self.with_state(|state| state.keyspaces.get(&id).map(|k| Arc::clone(&k.version)));
         version.ok_or_else(|| Error::NoSuchKeyspace { name: format!("number {id}") })
+    }
+
+    /// The sequence number of a keyspace's last durable change that has no record in the log, or 0. `None` if the keyspace was dropped.
+    pub(crate) fn bypassed_seqno(&self, id: KeyspaceId) -> Option<SeqNo> {
+        self.with_state(|state| Some(state.keyspaces.get(&id)?.bypassed_seqno))
     }
 
     pub(crate) fn oldest_wal(&self) -> u64 {

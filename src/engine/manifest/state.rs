@@ -23,6 +23,8 @@ pub(crate) struct KeyspaceState {
     pub(crate) version: Arc<Version>,
     /// All entries up to this sequence number are in tables.
     pub(crate) flushed_seqno: SeqNo,
+    /// The sequence number of the last change that has reached the tables without a record in the log, or 0.
+    pub(crate) bypassed_seqno: SeqNo,
     /// The ages of its entries.
     pub(crate) ages: Ages,
 }
@@ -143,7 +145,8 @@ impl StoreState {
             Some(existing) if edit.ages.is_empty() => existing.ages.clone(),
             _ => edit.ages.clone(),
         };
-        Ok(Some(KeyspaceState { record, version, flushed_seqno, ages }))
+        let bypassed_seqno = edit.bypassed_seqno.unwrap_or(0).max(existing.map_or(0, |k| k.bypassed_seqno));
+        Ok(Some(KeyspaceState { record, version, flushed_seqno, bypassed_seqno, ages }))
     }
 
     /// Checks that no two keyspaces have the same name. Looks only at names in the edit.
@@ -246,6 +249,7 @@ impl StoreState {
             id,
             record: Some(keyspace.record.clone()),
             flushed_seqno: Some(keyspace.flushed_seqno),
+            bypassed_seqno: Some(keyspace.bypassed_seqno).filter(|&seqno| seqno > 0),
             added: keyspace
                 .version
                 .places()

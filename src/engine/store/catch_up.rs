@@ -19,7 +19,8 @@ use std::collections::BTreeSet;
 /// See [`crate::Db::catch_up`].
 pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
     let replayed = &mut *std_lock(&reader.replayed);
-    let (before, seen) = (reader.image.listing(), core.committer.visible());
+    reader.image.check_path()?;
+    let (before, seen) = (reader.image.listing(), progress(core));
     let caught_up = reader.image.advance(|| {
         let now = reader.image.listing();
         let is_same_manifest = now.manifest == before.manifest;
@@ -41,7 +42,16 @@ pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
         Ok(())
     });
     release_files(core, reader);
-    caught_up.map(|()| core.committer.visible() > seen)
+    caught_up.map(|()| progress(core) != seen)
+}
+
+/// The last write that the reader sees, and the last change of each keyspace that has bypassed the log. An unlogged write appears with
+/// its flush, and may then be older than the last write.
+fn progress(core: &Core) -> (SeqNo, Vec<SeqNo>) {
+    let bypassed = core.store.versions.with_state(|state| {
+        state.keyspaces.values().map(|keyspace| keyspace.bypassed_seqno).filter(|&seqno| seqno > 0).collect()
+    });
+    (core.committer.visible(), bypassed)
 }
 
 /// Whether the newest writes of a keyspace have outlived its time to live. Further records could extend their cohort, and bring them back.

@@ -8,10 +8,10 @@ use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs;
 use crate::fs::filename::FileName;
-use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
+use crate::manifest::{KeyspaceId, Version, VersionEdit};
 use crate::options::Durability;
 use crate::read::{ReadState, SnapshotGuard, SnapshotList};
-use crate::retention::{Marked, Retention};
+use crate::retention::Retention;
 use crate::sync::std_lock;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::write::committer::Committer;
@@ -155,33 +155,6 @@ impl Core {
     ) -> Result<()> {
         let installed = self.store.versions.log_and_apply(edit, install);
         if self.store.versions.has_failed() { self.note_failure(installed) } else { installed }
-    }
-
-    /// Makes a change of `keyspaces` that has no record in the log. Each of them gets a sequence number above `skipped`, which is its
-    /// position in the change feed. `edit` gets the index of a keyspace and the last of these numbers, which is also returned. Writers
-    /// must be paused, and the log must be synced.
-    pub(crate) fn change_without_log(
-        &self,
-        kind: Marked,
-        keyspaces: &[Arc<KeyspaceState>],
-        skipped: SeqNo,
-        edit: impl Fn(usize, SeqNo) -> KeyspaceEdit,
-    ) -> Result<SeqNo> {
-        let (last, ticket) = self.committer.allocate_seqnos(skipped, keyspaces.len() as u64);
-        let edits = (0..keyspaces.len()).map(|index| edit(index, last)).collect();
-        let edit = VersionEdit { last_seqno: Some(last), keyspaces: edits, ..VersionEdit::default() };
-        // A drop has no new version.
-        let install = |new: &[(KeyspaceId, Arc<Version>)]| {
-            keyspaces
-                .iter()
-                .zip(new)
-                .for_each(|(keyspace, (_, new))| keyspace.install_ingested(new.clone(), last));
-        };
-        let (first, apply) = (last + 1 - keyspaces.len() as u64, || self.log_and_apply(edit, install));
-        let applied = std_lock(&self.retention).mark_change(&self.committer, kind, keyspaces, first, apply);
-        // Publish the sequence number even after a failure, because later writes wait for it.
-        self.committer.publish.publish(ticket);
-        applied.map(|()| last)
     }
 
     /// Must be held by background work while it looks at tables that another thread may replace; see [`Locks::surveying`].

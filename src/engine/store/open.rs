@@ -47,9 +47,9 @@ pub(crate) fn open(mut settings: Settings, dir: &Path) -> Result<(Core, usize)> 
     settings.check()?;
     let exists = prepare_dir(&settings, dir)?;
     let env = directory::hold(&settings.env, dir)?;
-    settings.env = env.clone();
+    let by_path = std::mem::replace(&mut settings.env, env.clone());
     if settings.is_reader {
-        let image = Arc::new(Image::new(env, dir, settings.table_io));
+        let image = Arc::new(Image::new(by_path, env, dir, settings.table_io));
         settings.env = image.clone();
         return image.advance(|| load(settings.clone(), dir, true, Access::Image(image.clone())));
     }

@@ -234,6 +234,7 @@ impl RecoveredKeyspace {
                 mem,
                 lsn: 0,
                 first_segment: self.first_segment.take(),
+                last_unlogged: None,
             };
             self.state.seal(sealed, fresh.clone());
             // A new memtable of this capacity always has enough space.

@@ -98,6 +98,8 @@ pub(super) struct ActiveMemtable {
     pub(super) mem: Arc<Memtable>,
     /// The log segment with the memtable's first record. `None` if the memtable is empty or not logged.
     pub(super) first_segment: Option<u64>,
+    /// The sequence number of its last write that is not in the log, if it has one.
+    pub(super) last_unlogged: Option<SeqNo>,
     /// The estimated memory of its entries.
     pub(super) bytes: usize,
 }
@@ -266,6 +268,7 @@ impl Committer {
             }
             (lsn, !was_nearly_full && state.log.is_nearly_full(self.limits.segment_bytes))
         } else {
+            watches = self.note_unlogged(&mut state, ops, first_seqno);
             (0, false)
         };
         let ticket = self.publish.ticket(last_seqno);
@@ -279,6 +282,23 @@ impl Committer {
             self.workers.wake();
         }
         Ok(Appended { reserved, first_seqno, ticket, lsn, watches })
+    }
+
+    /// Tells the keyspaces and the watches of a write that is not in the log. Returns the watches to wake.
+    #[inline(never)]
+    fn note_unlogged(&self, state: &mut CommitState, ops: &Ops<'_>, first_seqno: SeqNo) -> Vec<Arc<Watch>> {
+        let last_seqno = state.next_seqno - 1;
+        for op in ops.iter() {
+            if let Some(active) = state.active.get_mut(&op.keyspace) {
+                active.last_unlogged = Some(last_seqno);
+                active.keyspace.note_unlogged(last_seqno);
+                if active.keyspace.options.log {
+                    self.log.is_bypassed.store(true, Ordering::Relaxed);
+                }
+            }
+        }
+        let end = state.log.end();
+        state.watches.tell(ops, first_seqno, end..end)
     }
 
     /// Tells the keyspaces with a time to live when these operations are written. Returns that time.
@@ -336,7 +356,9 @@ impl Committer {
         let bytes = mem.bytes_used();
         let mut state = lock(&self.state);
         state.active_bytes += bytes;
-        state.active.insert(keyspace.id, ActiveMemtable { keyspace, mem, first_segment, bytes });
+        state
+            .active
+            .insert(keyspace.id, ActiveMemtable { keyspace, mem, first_segment, last_unlogged: None, bytes });
     }
 
     /// Removes a dropped keyspace.
@@ -477,10 +499,7 @@ impl ActiveMemtable {
     /// Adds a write of `bytes` to the memtable's size, before the insert. `segment` is the log segment that holds the
     /// write's record, or `None` if the write is not logged.
     fn count(&mut self, bytes: usize, segment: Option<u64>) {
-        match segment {
-            Some(segment) => _ = self.first_segment.get_or_insert(segment),
-            None => self.keyspace.note_unlogged(),
-        }
+        self.first_segment = self.first_segment.or(segment);
         self.bytes += bytes;
     }
 }

@@ -62,6 +62,8 @@ pub(crate) struct Log {
     /// Whether the store keeps changes for a subscription. If so, new segments have a flag for this in their header, and
     /// flushes sync the log.
     pub(crate) keeps_changes: AtomicBool,
+    /// Whether a keyspace with a log has got an unlogged write since the store was opened.
+    pub(crate) is_bypassed: AtomicBool,
 }
 
 impl Log {
@@ -86,6 +88,7 @@ impl Log {
             untrimmed: std::sync::Mutex::default(),
             io,
             keeps_changes: AtomicBool::new(false),
+            is_bypassed: AtomicBool::new(false),
         }
     }
 

@@ -33,6 +33,8 @@ pub(crate) struct Sealed {
     pub(crate) lsn: Lsn,
     /// The first log segment with a record of this memtable. `None` if there is no such record.
     pub(crate) first_segment: Option<u64>,
+    /// The sequence number of its last write that is not in the log, if it has one.
+    pub(crate) last_unlogged: Option<SeqNo>,
     /// The memtable's estimated memory use, as counted while it was active.
     pub(crate) bytes: usize,
 }
@@ -98,8 +100,8 @@ pub(crate) struct KeyspaceState {
     pub(crate) stop: AtomicBool,
     /// Whether the program has paused background compactions.
     is_paused: AtomicBool,
-    /// Whether the keyspace has got a write that is not in the log, since it was opened.
-    has_unlogged: AtomicBool,
+    /// The sequence number of its last write that is not in the log. 0 if there was none since the store was opened.
+    last_unlogged: AtomicU64,
     pub(crate) lifetimes: Arc<Lifetimes>,
     /// Whether anything in the keyspace could expire at any time since it was opened. Until then, lookups take a shorter path.
     may_expire: AtomicBool,
@@ -184,7 +186,7 @@ impl KeyspaceState {
             dropped: AtomicBool::new(false),
             stop: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
-            has_unlogged: AtomicBool::new(false),
+            last_unlogged: AtomicU64::new(0),
             lifetimes,
             droppable: DroppableEntries::default(),
             unreadable: UnreadableTables::default(),
@@ -225,15 +227,12 @@ impl KeyspaceState {
     }
 
     /// Called under the commit lock.
-    pub(super) fn note_unlogged(&self) {
-        if !self.has_unlogged() {
-            self.has_unlogged.store(true, Ordering::Relaxed);
-        }
+    pub(super) fn note_unlogged(&self, seqno: SeqNo) {
+        self.last_unlogged.store(seqno, Ordering::Relaxed);
     }
 
-    /// Whether the memtables may have entries that only a flush makes durable.
-    pub(crate) fn has_unlogged(&self) -> bool {
-        self.has_unlogged.load(Ordering::Relaxed)
+    pub(crate) fn last_unlogged(&self) -> SeqNo {
+        self.last_unlogged.load(Ordering::Relaxed)
     }
 
     /// The error for a range delete in a keyspace with a fold.

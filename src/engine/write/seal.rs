@@ -40,8 +40,14 @@ impl Committer {
         let Some(active) = state.active.get_mut(&id) else { return };
         let fresh = Arc::new(Memtable::new(self.limits.memtable_capacity(room)));
         let mem = std::mem::replace(&mut active.mem, fresh.clone());
-        let sealed =
-            Sealed { mem, seqno, lsn, first_segment: active.first_segment.take(), bytes: active.bytes };
+        let sealed = Sealed {
+            mem,
+            seqno,
+            lsn,
+            first_segment: active.first_segment.take(),
+            last_unlogged: active.last_unlogged.take(),
+            bytes: active.bytes,
+        };
         state.active_bytes = state.active_bytes.saturating_sub(active.bytes);
         active.bytes = 0;
         self.backpressure.add_sealed_bytes(sealed.bytes);

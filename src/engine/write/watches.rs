@@ -67,6 +67,8 @@ pub(crate) struct Matched {
     /// The matching operations. An ingest or a drop has none.
     pub(crate) ops: Vec<CopiedOp>,
     pub(crate) is_drop: bool,
+    /// Whether the write has no record in the log.
+    is_unlogged: bool,
 }
 
 /// An operation that owns its bytes.
@@ -83,6 +85,8 @@ pub(crate) struct CopiedOp {
 pub(crate) struct Backlog {
     pub(crate) seqnos: Range<SeqNo>,
     pub(crate) start: Place,
+    /// The sequence number of its last change that has no record in the log, or 0.
+    pub(crate) last_unlogged: SeqNo,
 }
 
 /// What a watch has next.
@@ -104,6 +108,11 @@ impl Watch {
 }
 
 impl Matched {
+    /// Whether only a flush makes the write durable.
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.is_unlogged && !self.ops.is_empty()
+    }
+
     fn bytes(&self) -> usize {
         self.ops.iter().map(|op| op.key.len() + op.value.len() + OP_BYTES).sum::<usize>().max(OP_BYTES)
     }
@@ -117,15 +126,28 @@ impl Queue {
             self.bytes += bytes;
             if self.writes.back().is_none_or(|last| last.seqnos != *seqnos) {
                 let ops = Vec::with_capacity(1);
-                self.writes.push_back(Matched { seqnos: seqnos.clone(), end: log.end, ops, is_drop: false });
+                self.writes.push_back(Matched {
+                    seqnos: seqnos.clone(),
+                    end: log.end,
+                    ops,
+                    is_drop: false,
+                    is_unlogged: log.is_empty(),
+                });
             }
             return self.writes.back_mut();
         }
         if self.writes.back().is_some_and(|last| last.seqnos == *seqnos) {
             self.bytes -= self.writes.pop_back().map_or(0, |part| part.bytes());
         }
-        let backlog = self.backlog.get_or_insert(Backlog { seqnos: seqnos.clone(), start: log.start });
+        let backlog = self.backlog.get_or_insert(Backlog {
+            seqnos: seqnos.clone(),
+            start: log.start,
+            last_unlogged: 0,
+        });
         backlog.seqnos.end = seqnos.end;
+        if log.is_empty() {
+            backlog.last_unlogged = seqnos.end - 1;
+        }
         self.watch.backlog_segment.store(backlog.start.0, Ordering::Release);
         None
     }
@@ -165,8 +187,8 @@ impl Watches {
         self.queues.is_empty()
     }
 
-    /// Hands a logged write to the watches that it concerns. `log` is the place of its record. Returns the watches to wake once
-    /// the write is visible.
+    /// Hands a write to the watches that it concerns. `log` is the place of its record, and is empty if it has none. Returns the
+    /// watches to wake once the write is visible.
     #[inline(never)]
     pub(super) fn tell(&mut self, ops: &Ops<'_>, first: SeqNo, log: Range<Place>) -> Vec<Arc<Watch>> {
         let (seqnos, mut sleeping) = (first..first + u64::from(ops.count()), Vec::new());

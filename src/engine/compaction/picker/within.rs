@@ -1,20 +1,37 @@
 //! Drops the tables that lie within a range, because the program has asked for it.
 
-use super::{InputRun, Pick, Reason, by_age};
+use super::{TableSpan, by_age, is_older};
 use crate::manifest::{FileMeta, Version};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-/// Picks the tables below L0 whose keys are all `inside` of a range. A table stays if an older one that stays overlaps it, because older
-/// versions of its keys would come back.
-pub(crate) fn tables_within(version: &Version, inside: impl Fn(&[u8]) -> bool) -> Option<Pick> {
-    let (mut inputs, mut staying) = (Vec::new(), Vec::<&Arc<FileMeta>>::new());
-    for (level, run) in by_age(version).rev().filter(|(level, _)| *level > 0) {
-        let (going, others): (Vec<_>, Vec<_>) = run.tables.iter().partition(|table| {
-            let covers = |older: &&Arc<FileMeta>| older.overlaps(Some(&table.smallest), Some(&table.end()));
-            inside(&table.smallest) && inside(&table.largest) && !staying.iter().any(covers)
-        });
-        inputs.extend(InputRun::part(level, run, going.into_iter()));
-        staying.extend(others);
+/// Returns the levels and numbers of the tables below L0 whose keys are all `inside` of a range, as far as each key then keeps its
+/// value or loses it whole. So a table that stays keeps the newer tables that overlap it, or older versions would come back. If it may
+/// hold operands, it also keeps the older ones, which have the values that the operands apply to.
+pub(crate) fn tables_within(
+    version: &Version,
+    has_operands: bool,
+    inside: impl Fn(&[u8]) -> bool,
+) -> Vec<(usize, u64)> {
+    let mut going = BTreeMap::new();
+    let mut staying: Vec<((usize, u64), &FileMeta)> = Vec::new();
+    for (level, run) in by_age(version) {
+        for table in &run.tables {
+            if level > 0 && inside(&table.smallest) && inside(&table.largest) {
+                going.insert(table.number, (level, &**table));
+            } else {
+                staying.push(((level, run.id), table));
+            }
+        }
     }
-    Pick::dropping(inputs, Reason::Manual, 1.0)
+    while let Some((place, table)) = staying.pop() {
+        let needs_older = has_operands && table.entries > table.deletes;
+        let span = TableSpan::of_table(table);
+        for (level, run) in
+            by_age(version).filter(|(level, run)| needs_older || is_older(place, (*level, run.id)))
+        {
+            let kept = span.overlapping(run).filter_map(|other| going.remove(&other.number));
+            staying.extend(kept.map(|(_, other)| ((level, run.id), other)));
+        }
+    }
+    going.into_iter().map(|(number, (level, _))| (level, number)).collect()
 }

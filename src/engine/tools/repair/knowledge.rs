@@ -2,7 +2,9 @@
 
 use crate::fs::Env;
 use crate::fs::filename::FileName;
-use crate::manifest::{self, DecodeError, FileMeta, KeyspaceId, KeyspaceRecord, StoreState, VersionEdit};
+use crate::manifest::{
+    self, Bypassed, DecodeError, FileMeta, KeyspaceId, KeyspaceRecord, StoreState, VersionEdit,
+};
 use crate::record::{LogKind, Salvage};
 use crate::remains::HIGHEST_ID;
 use crate::{Error, Recovery, Result};
@@ -18,7 +20,8 @@ pub(super) struct Knowledge {
     /// The complete state, if the MANIFEST could be read without a gap.
     pub(super) state: Option<StoreState>,
     pub(super) keyspaces: BTreeMap<KeyspaceId, KeyspaceRecord>,
-    pub(super) dropped: BTreeSet<KeyspaceId>,
+    dropped: BTreeSet<KeyspaceId>,
+    pub(super) bypassed: Bypassed,
     /// Tables that were added and not removed, according to the readable edits.
     pub(super) tables: BTreeMap<u64, (KeyspaceId, Arc<FileMeta>)>,
     /// Tables that were removed.
@@ -62,6 +65,20 @@ impl Knowledge {
             }
         }
         Ok(known)
+    }
+
+    /// Adds what the file of [`Bypassed`] says.
+    pub(super) fn read_bypassed(&mut self, env: &dyn Env, dir: &Path) -> Result<()> {
+        self.bypassed = Bypassed::read(env, dir)?;
+        self.keyspaces.retain(|&id, _| !self.bypassed.is_dropped(id));
+        self.tables.retain(|_, (id, _)| !self.bypassed.is_dropped(*id));
+        self.last_seqno = self.last_seqno.max(self.bypassed.last_seqno());
+        self.next_keyspace = self.next_keyspace.max(self.bypassed.next_keyspace()).min(HIGHEST_ID + 1);
+        Ok(())
+    }
+
+    pub(super) fn is_dropped(&self, id: KeyspaceId) -> bool {
+        self.dropped.contains(&id) || self.bypassed.is_dropped(id)
     }
 
     /// Reads one MANIFEST, past any damage. Returns the number of readable edits.

@@ -9,7 +9,7 @@ use crate::manifest::{
 use crate::remains::{Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream, clip};
 use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
-use esker_table::{Fragments, RangeTombstone, SeqNo};
+use esker_table::{Fragments, RangeTombstone};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -149,6 +149,12 @@ impl Repair<'_> {
 
     /// Builds a state without a trusted MANIFEST.
     pub(super) fn rebuild(&mut self) -> Result<VersionEdit> {
+        match self.known.read_bypassed(self.output.env, self.output.dir) {
+            Err(error) if error.is_corruption() => {
+                self.report.notes.push(format!("deleted pairs may be back, because {error}"))
+            }
+            read => read?,
+        }
         self.guess_ingested();
         let records = self.records();
         let losses = self.report_unusable();
@@ -222,7 +228,7 @@ impl Repair<'_> {
             self.candidates.values().filter_map(|c| Some((c.seqnos().1, c.stamp()?))).collect();
         stamps.sort_by_key(|(seqno, _)| *seqno);
         for (_, stamp) in stamps {
-            if !self.known.keyspaces.contains_key(&stamp.id) && !self.known.dropped.contains(&stamp.id) {
+            if !self.known.keyspaces.contains_key(&stamp.id) && !self.known.is_dropped(stamp.id) {
                 records.insert(stamp.id, stamp.record);
             }
         }
@@ -231,7 +237,7 @@ impl Repair<'_> {
             .entry(DEFAULT.0)
             .or_insert_with(|| KeyspaceRecord { name: DEFAULT.1.to_owned(), ..log.clone() });
         let in_log = self.log.keyspaces.iter().filter(|&&id| id <= HIGHEST_ID);
-        for &id in in_log.filter(|id| !self.known.dropped.contains(id)) {
+        for &id in in_log.filter(|&&id| !self.known.is_dropped(id)) {
             records.entry(id).or_insert_with(|| {
                 let name = format!("recovered-{id}");
                 self.report.notes.push(format!("the name of keyspace {id} is lost; it is `{name}` now"));
@@ -317,7 +323,8 @@ impl Repair<'_> {
     ) -> Result<KeyspaceEdit> {
         let now = self.output.env.now_millis();
         let mut metas = Vec::new();
-        let mut flushed: SeqNo = 0;
+        let bypassed = self.known.bypassed.seqno(id);
+        let mut flushed = bypassed;
         let mut damaged = false;
         for number in numbers {
             let Some(candidate) = self.candidates.get(number) else { continue };
@@ -334,12 +341,15 @@ impl Repair<'_> {
             id,
             record: Some(record.clone()),
             flushed_seqno: Some(flushed),
+            bypassed_seqno: (bypassed > 0).then_some(bypassed),
             ..KeyspaceEdit::default()
         };
         // A table may be missing although no remaining file names it. If the log has entries that no table holds, they were in
-        // such a table. After a known loss, all entries of the log are taken.
-        let (entries, tombstones) = self.log.entries(id, 0..=flushed, None)?;
+        // such a table, unless a later change has bypassed the log and may have deleted them. After a known loss, all entries of the
+        // log are taken.
         let takes_all = losses || damaged;
+        let first = if takes_all { 0 } else { bypassed + 1 };
+        let (entries, tombstones) = self.log.entries(id, first..=flushed, None)?;
         let mut rescued = (Vec::new(), Vec::new());
         for entry in entries {
             if takes_all
