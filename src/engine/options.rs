@@ -101,7 +101,9 @@ pub enum CompactionStrategy {
     /// a table are older than the keyspace's [time to live](KeyspaceOptions::ttl). A table of which much has
     /// [expired](crate::Keyspace::put_expiring) is rewritten by itself first. For caches and time series.
     Fifo {
-        /// The total size in bytes above which the oldest tables are dropped.
+        /// The size of the tables in bytes above which the oldest entries are removed. At least three quarters of it stay, so one very
+        /// long value can keep the keyspace above it. If dropping a whole table would take too much, or newer entries before older ones,
+        /// the table is rewritten without its oldest entries.
         max_bytes: u64,
     },
 }

@@ -36,7 +36,8 @@ impl Keyspace {
 
     /// Stops the background compactions of this keyspace, until [`resume_compaction`](Keyspace::resume_compaction) or the close of the
     /// store. Waits for one that is running. Flushes go on, and so does [`compact`](Keyspace::compact). Writers do not wait for
-    /// compactions meanwhile, so each flush adds a run that reads must search. This suits a bulk load.
+    /// compactions meanwhile, so each flush adds a run that reads must search. This suits a bulk load. A
+    /// [FIFO limit](crate::CompactionStrategy::Fifo) still holds.
     ///
     /// # Errors
     /// `Invalid` in a store with a size limit, which needs compactions to keep it. `NoSuchKeyspace`, `Closed`.

@@ -3,6 +3,7 @@
 //! [`steps`] says in which order the work is done, and [`threads`] who does it.
 
 mod bypass;
+mod fifo;
 mod flush;
 mod given_up;
 mod new_tables;

@@ -14,6 +14,7 @@ use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Runs a compaction and installs its result.
 pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) -> Result<()> {
@@ -67,30 +68,42 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
             keyspace.droppable.note(&table, droppable);
         }
     }
-    core.store.health.table_space.recover();
-    core.choose_read_mode();
     let took = core.store.env.monotonic().saturating_sub(began);
-    keyspace.work.compactions.fetch_add(1, Ordering::Relaxed);
-    count(core, &pick.choice, &report, tables);
     if report.bytes_read > 0 && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::Lapsed) {
         keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took);
     }
+    tell_compacted(core, keyspace, pick.choice.output_level(), tables, &report, began);
+    Ok(())
+}
+
+/// Tells counters, writers and listeners that a compaction has installed `tables` tables.
+pub(super) fn tell_compacted(
+    core: &Core,
+    keyspace: &KeyspaceState,
+    output_level: usize,
+    tables: usize,
+    report: &Report,
+    began: Duration,
+) {
+    core.store.health.table_space.recover();
+    core.choose_read_mode();
+    keyspace.work.compactions.fetch_add(1, Ordering::Relaxed);
+    count(core, report, tables);
     core.remove_obsolete();
     core.committer.backpressure.progress.signal();
     core.store.events.emit(&Event::CompactionEnd {
-        keyspace: name.to_owned(),
-        output_level: pick.choice.output_level(),
+        keyspace: keyspace.name().to_owned(),
+        output_level,
         tables,
         bytes: report.bytes_written,
         blocks_copied: report.blocks_copied,
         entries_read: report.fate.read,
-        took,
+        took: core.store.env.monotonic().saturating_sub(began),
     });
-    Ok(())
 }
 
 /// Does the work that writers may be waiting for, in the middle of a long merge.
-fn serve_writers(core: &Core) -> Result<()> {
+pub(super) fn serve_writers(core: &Core) -> Result<()> {
     if core.committer.log.wants_rotation.load(Ordering::Relaxed) {
         core.committer.rotate_early()?;
     }
@@ -101,14 +114,14 @@ fn serve_writers(core: &Core) -> Result<()> {
 }
 
 /// Adds a compaction that has added `tables` tables to the store's counters.
-fn count(core: &Core, choice: &Choice, report: &Report, tables: usize) {
+fn count(core: &Core, report: &Report, tables: usize) {
     let metrics = &core.store.metrics.write;
     metrics.compactions.add(1);
     metrics.expired.add(report.fate.expired);
     metrics.compaction_bytes.add(report.bytes_written);
     metrics.compaction_read_bytes.add(report.bytes_read);
     // One sync for each new table, one for their directory and one for the MANIFEST.
-    let written = if matches!(choice, Choice::Merge(_)) { tables as u64 } else { 0 };
+    let written = if report.bytes_written > 0 { tables as u64 } else { 0 };
     metrics.fsyncs.add(written + u64::from(written > 0) + 1);
 }
 

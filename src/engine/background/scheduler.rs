@@ -1,10 +1,11 @@
 //! Chooses the next compaction: the most urgent one among all keyspaces, or the next one of a range that the program compacts.
 
 use super::bypass::Bypass;
+use super::fifo;
 use super::given_up::replace_given_up;
 use super::new_tables::forget_removed_tables;
 use super::run::run_pick;
-use super::space::is_quiet;
+use super::space::{is_fifo, is_quiet};
 use crate::compaction::{self, ManualPlan, PickContext};
 use crate::error::{Error, Result};
 use crate::manifest::{FileMeta, KeyspaceEdit};
@@ -61,8 +62,47 @@ pub(crate) fn is_compaction_due(core: &Core) -> bool {
 
 /// The bytes of the tables of a keyspace's next compaction, if it needs one.
 pub(crate) fn compaction_due(core: &Core, keyspace: &Arc<KeyspaceState>) -> Option<u64> {
-    let pick = with_pick_context(core, keyspace, |context| compaction::pick(&keyspace.version(), context))?;
-    Some(pick.choice.tables().map(|table| table.size).sum())
+    let pick = with_pick_context(core, keyspace, |context| compaction::pick(&keyspace.version(), context));
+    pick.map(|pick| pick.choice.tables().map(|table| table.size).sum()).or_else(|| fifo::excess(keyspace))
+}
+
+/// Takes a keyspace towards its FIFO limit, if it is above that. This also happens while its compactions are paused. The caller must hold
+/// its lock `compacting`. Returns whether there was any work.
+pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<bool> {
+    if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
+        return Ok(false);
+    }
+    // What is deleted or expired goes first, then whole tables.
+    match with_pick_context(core, keyspace, |context| {
+        compaction::picker::pick_for_levels(&keyspace.version(), context)
+    }) {
+        Some(pick) => run_pick(core, keyspace, &pick)?,
+        None => fifo::trim(core, keyspace)?,
+    }
+    core.remove_obsolete();
+    Ok(true)
+}
+
+/// Calls [`keep_limit`] for all keyspaces that need it.
+fn keep_limits(core: &Core) -> Result<bool> {
+    let mut has_worked = false;
+    for keyspace in core.all_keyspaces().iter().filter(|keyspace| is_fifo(keyspace)) {
+        let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
+        has_worked |= tolerate(keyspace, || keep_limit(core, keyspace))?;
+    }
+    Ok(has_worked)
+}
+
+/// Runs a compaction of `keyspace`, which returns whether there was any work. Hides the errors after which background work goes on.
+pub(super) fn tolerate(keyspace: &KeyspaceState, compact: impl FnOnce() -> Result<bool>) -> Result<bool> {
+    let damaged = keyspace.unreadable.count();
+    match compact() {
+        // A damaged table was found. The next pick avoids it.
+        Err(_) if keyspace.unreadable.count() > damaged => Ok(true),
+        // The store is closing, or the keyspace was dropped.
+        Err(Error::Closed) => Ok(false),
+        done => done,
+    }
 }
 
 /// Replaces one damaged table that the program passed to `give_up_unreadable`, or else runs the most urgent compaction.
@@ -74,7 +114,7 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
     if !is_short && replace_given_up(core)? {
         return Ok(true);
     }
-    let mut done = 0;
+    let mut done = u64::from(keep_limits(core)?);
     let mut wanted: Vec<(f64, Arc<KeyspaceState>)> = Vec::new();
     for keyspace in core.all_keyspaces().into_iter().filter(|keyspace| !keyspace.is_paused()) {
         let _survey = core.survey();
@@ -103,19 +143,14 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
         if keyspace.is_dropped() || keyspace.is_paused() {
             continue;
         }
-        let version = keyspace.version();
-        let Some(pick) = with_pick_context(core, &keyspace, |context| compaction::pick(&version, context))
+        let Some(pick) =
+            with_pick_context(core, &keyspace, |context| compaction::pick(&keyspace.version(), context))
         else {
             continue;
         };
-        let damaged = keyspace.unreadable.count();
-        match run_pick(core, &keyspace, &pick) {
-            Ok(()) => done += pick.choice.tables().map(|table| table.size).sum::<u64>(),
-            // A damaged table was found. The next pick avoids it.
-            Err(_) if keyspace.unreadable.count() > damaged => done += 1,
-            // The store is closing, or the keyspace was dropped.
-            Err(Error::Closed) => return Ok(false),
-            Err(error) => return Err(error),
+        let bytes: u64 = pick.choice.tables().map(|table| table.size).sum();
+        if tolerate(&keyspace, || run_pick(core, &keyspace, &pick).map(|()| true))? {
+            done += bytes;
         }
         if done >= SMALL_JOBS {
             break;
@@ -158,13 +193,16 @@ pub(crate) fn compact_range(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: 
     plan.values = keyspace.read_state().values().with_keys_in(bounds.lower(), bounds.upper());
     loop {
         core.store.health.check_writable()?;
-        let version = keyspace.version();
-        let Some(pick) = with_pick_context(core, keyspace, |context| plan.next(&version, context)) else {
+        if keep_limit(core, keyspace)? {
+            continue;
+        }
+        let Some(pick) = with_pick_context(core, keyspace, |context| plan.next(&keyspace.version(), context))
+        else {
             break;
         };
         run_pick(core, keyspace, &pick)?;
         // These were the last references to the replaced tables.
-        drop((version, pick));
+        drop(pick);
         core.remove_obsolete();
     }
     core.remove_replaced();

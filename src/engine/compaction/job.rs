@@ -181,7 +181,7 @@ fn copy_block(
 }
 
 /// Fails if the merge should stop. Every 1024 steps, also calls [`JobContext::between`]. A step is an entry or a block.
-fn check_in(context: &JobContext<'_>, steps: u32) -> Result<()> {
+pub(super) fn check_in(context: &JobContext<'_>, steps: u32) -> Result<()> {
     if context.stop.load(Ordering::Acquire) {
         return Err(Error::Closed);
     }

@@ -18,6 +18,7 @@
 //! | [`picker`] | pure functions that choose what to merge, move or drop next |
 //! | [`collapse`] | decides which versions survive, and calls the hooks |
 //! | [`long_values`] | keeps long values apart, so that merges copy only pointers |
+//! | [`trim`] | removes the oldest entries from tables, for a FIFO limit |
 //! | [`split`] | decides where one output table ends and the next begins |
 //!
 //! The caller must ensure:
@@ -39,6 +40,7 @@ mod panics;
 pub(crate) mod picker;
 mod spill;
 pub(crate) mod split;
+mod trim;
 
 #[cfg(not(loom))]
 #[cfg(test)]
@@ -56,6 +58,7 @@ pub(crate) use panics::Panics;
 pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, pick};
 pub(crate) use spill::{Spill, merge_spills};
 pub(crate) use split::Splitter;
+pub(crate) use trim::Trim;
 
 use crate::Result;
 use crate::fs::Env;

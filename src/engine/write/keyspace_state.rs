@@ -109,6 +109,8 @@ pub(crate) struct KeyspaceState {
     pub(crate) next_expiry: AtomicU64,
     /// When background work may next purge expired keys, by the monotonic clock. `None` unless the program has asked for purges.
     pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
+    /// The bytes above its FIFO limit that the last trim has had to leave.
+    pub(crate) kept_excess: AtomicU64,
     pub(crate) backlog: Backlog,
     pub(crate) droppable: DroppableEntries,
     pub(crate) old_tables: OldTables,
@@ -179,6 +181,7 @@ impl KeyspaceState {
             may_expire: AtomicBool::new(read.is_timed()),
             next_expiry: AtomicU64::new(u64::MAX),
             purge_at: std::sync::Mutex::default(),
+            kept_excess: AtomicU64::new(0),
             read: Pinned::new(read),
             gaps,
             flushing: std::sync::Mutex::new(()),
@@ -425,6 +428,7 @@ impl KeyspaceState {
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
         let mut layers = lock(&self.layers);
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
+        self.kept_excess.store(0, Ordering::Relaxed);
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);
         layers.version = version.clone();
         self.backlog.note_version(&version, &self.options().compaction);

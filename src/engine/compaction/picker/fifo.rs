@@ -1,12 +1,13 @@
 //! FIFO: tables are never merged, and the oldest are dropped when the total size is too large. Expired entries must not push out
 //! living ones, so tables of which much has expired are [rewritten](lapsed) first.
 //!
-//! Dropping a table must not uncover older versions of its keys. So the oldest run is emptied first, and a newer run loses tables
-//! only once all older runs are gone. Within a run, tables do not overlap and are dropped in the order of their creation.
+//! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit needs a
+//! [trim](crate::compaction::Trim), which removes single entries.
 
 use super::{InputRun, Pick, PickContext, Reason, by_age, lapsed};
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// See [`super::pick`].
@@ -20,27 +21,49 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     Some(Pick { score: drop.map_or(rewrite.score, |drop| drop.score), ..rewrite })
 }
 
+/// The bytes that count against the limit.
+pub(crate) fn counted_bytes(version: &Version) -> u64 {
+    version.tables().map(|table| table.size_with_values()).sum()
+}
+
+/// The limit never takes a keyspace below this size: three quarters of it.
+pub(crate) fn least_bytes(max_bytes: u64) -> u64 {
+    max_bytes - max_bytes / 4
+}
+
 /// Picks the oldest tables, as far as they exceed the limit.
 fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
-    let total: u64 = version.tables().map(|table| table.size_with_values()).sum();
-    let mut left = total;
-    let mut inputs = Vec::new();
-    for (level, run) in by_age(version).rev() {
-        if left <= max_bytes {
+    let total = counted_bytes(version);
+    if total <= max_bytes {
+        return None;
+    }
+    // The sort is stable, so among tables of one age the older run comes first.
+    let mut tables: Vec<&Arc<FileMeta>> = by_age(version).rev().flat_map(|(_, run)| &run.tables).collect();
+    tables.sort_by_key(|table| table.min_seqno);
+    let (mut left, mut newest, mut count) = (total, 0, 0);
+    for (index, table) in tables.iter().enumerate() {
+        left -= table.size_with_values();
+        newest = newest.max(table.max_seqno);
+        if left < least_bytes(max_bytes) {
             break;
         }
-        let mut tables: Vec<&Arc<FileMeta>> = run.tables.iter().collect();
-        tables.sort_by_key(|t| (t.created_millis, t.number));
-        tables.retain(|table| {
-            let goes = left > max_bytes;
-            left -= if goes { table.size_with_values() } else { 0 };
-            goes
-        });
-        tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
-        inputs.extend(InputRun::part(level, run, tables.into_iter()));
+        if tables.get(index + 1).is_none_or(|next| next.min_seqno >= newest) {
+            count = index + 1;
+            if left <= max_bytes {
+                break;
+            }
+        }
     }
-    Pick::dropping(inputs, Reason::Size, (total as f64 / max_bytes.max(1) as f64).clamp(1.0, 1000.0))
+    let going: BTreeSet<u64> = tables[..count].iter().map(|table| table.number).collect();
+    let goes = |table: &&Arc<FileMeta>| going.contains(&table.number);
+    let inputs =
+        by_age(version).filter_map(|(level, run)| InputRun::part(level, run, run.tables.iter().filter(goes)));
+    Pick::dropping(
+        inputs.collect(),
+        Reason::Size,
+        (total as f64 / max_bytes.max(1) as f64).clamp(1.0, 1000.0),
+    )
 }
 
 #[cfg(test)]
@@ -69,20 +92,21 @@ mod tests {
         let strategy = CompactionStrategy::Fifo { max_bytes: 250 };
         let mut sketch = Sketch::with_options(KeyspaceOptions::new().compaction(strategy));
         for run in 1..=4 {
-            sketch.put(0, run, table(run, "a", "z").created(run));
+            sketch.put(0, run, table(run, "a", "z").seqnos(run, run));
         }
         assert_eq!(dropped(&mut sketch), [1, 2]);
         assert_eq!(dropped(&mut sketch), [0u64; 0]);
     }
 
     #[test]
-    fn a_younger_table_of_an_older_run_goes_first() {
-        let strategy = CompactionStrategy::Fifo { max_bytes: 150 };
-        let mut sketch = Sketch::with_options(KeyspaceOptions::new().compaction(strategy));
-        sketch.put(6, 0, table(1, "a", "c").created(1000));
-        sketch.put(6, 0, table(2, "d", "f").created(1200)); // younger than what lies above it
-        sketch.put(0, 3, table(3, "a", "z").created(1000));
-        assert_eq!(dropped(&mut sketch), [1, 2]);
-        assert_eq!(dropped(&mut sketch), [0u64; 0]);
+    fn no_table_goes_if_older_entries_or_too_little_would_stay() {
+        for (max_bytes, expected) in [(250, vec![]), (150, vec![]), (120, vec![1, 2])] {
+            let strategy = CompactionStrategy::Fifo { max_bytes };
+            let mut sketch = Sketch::with_options(KeyspaceOptions::new().compaction(strategy));
+            sketch.put(6, 0, table(1, "a", "c").seqnos(1, 19));
+            sketch.put(6, 0, table(2, "d", "f").seqnos(2, 20));
+            sketch.put(0, 3, table(3, "a", "z").seqnos(21, 30));
+            assert_eq!(dropped(&mut sketch), expected, "{max_bytes}");
+        }
     }
 }

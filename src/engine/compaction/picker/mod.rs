@@ -14,7 +14,7 @@
 //! compaction would have to know the range that the first one's outputs will cover, including gaps between its
 //! inputs.
 
-mod fifo;
+pub(crate) mod fifo;
 mod garbage;
 mod l0;
 mod lapsed;
@@ -313,7 +313,8 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     if version.values.is_empty() { pick } else { Garbage::of(version, context).pick(pick) }
 }
 
-fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+/// Like [`pick`], but leaves the values in value tables where they are.
+pub(crate) fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if let Some(drop) = obsolete::pick(version, context).or_else(|| outlived::pick(version, context)) {
         return Some(drop);
     }
@@ -372,7 +373,7 @@ impl TableSpan {
 }
 
 /// All runs with their levels, newest first.
-fn by_age(version: &Version) -> impl DoubleEndedIterator<Item = (usize, &SortedRun)> {
+pub(super) fn by_age(version: &Version) -> impl DoubleEndedIterator<Item = (usize, &SortedRun)> {
     version.levels.iter().enumerate().flat_map(|(level, l)| l.runs.iter().map(move |run| (level, run)))
 }
 

@@ -52,11 +52,6 @@ impl FileMeta {
         self.deletes = deletes;
         self
     }
-
-    pub(crate) fn created(mut self, millis: u64) -> FileMeta {
-        self.created_millis = millis;
-        self
-    }
 }
 
 /// A version together with the other inputs of a picker.

@@ -1,0 +1,199 @@
+//! [`Trim`]: removes the oldest entries of a keyspace, wherever they are.
+//!
+//! A FIFO limit needs this if tables are large for the limit, or if merges have mixed old and new entries. A trim finds the sequence
+//! number below which the entries have the wanted size. It then copies one table at a time without those entries.
+
+use super::JobContext;
+use super::collapse::Sink;
+use super::input::{MergeInput, RunReader};
+use super::job::check_in;
+use super::output::Outputs;
+use super::picker::by_age;
+use super::split::Splitter;
+use crate::Result;
+use crate::entry::place_of;
+use crate::manifest::{AddedFile, FileMeta, Version};
+use esker_table::{Fragments, RangeTombstone, SeqNo, Trailer, Verify};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+/// Each pass over the tables narrows the range of sequence numbers by this factor.
+const BUCKETS: u64 = 4096;
+/// The search ends when the size is right within this share.
+const PRECISION: f64 = 1.0 / 32.0;
+
+/// Which entries go. The default is none.
+#[derive(Default)]
+pub(crate) struct Trim {
+    /// All entries below this sequence number go.
+    seqno: SeqNo,
+    /// So do this many bytes of the entries with exactly that number. All entries of an ingest have the same one.
+    tied_bytes: f64,
+    /// For each table that may lose entries, its size divided by the size of its entries before compression.
+    scales: BTreeMap<u64, f64>,
+}
+
+/// What is left of a table.
+pub(crate) struct Trimmed {
+    /// Synced, and under temporary names.
+    pub(crate) added: Vec<AddedFile>,
+    /// How many entries and range tombstones were removed.
+    pub(crate) removed: u64,
+}
+
+/// The age and the size of an entry or a range tombstone.
+#[derive(Clone, Copy)]
+struct Item {
+    seqno: SeqNo,
+    /// Its bytes in the table, before compression.
+    raw: usize,
+    /// Its bytes in a value table.
+    apart: u32,
+}
+
+impl Item {
+    fn entry(key: &[u8], trailer: Trailer, stored: &[u8]) -> Item {
+        let apart = place_of(trailer, stored).map_or(0, |place| place.bytes);
+        Item { seqno: trailer.seqno(), raw: key.len() + size_of::<Trailer>() + stored.len(), apart }
+    }
+
+    fn tombstone(RangeTombstone { start, end, seqno }: &RangeTombstone) -> Item {
+        Item { seqno: *seqno, raw: start.len() + size_of::<SeqNo>() + end.len(), apart: 0 }
+    }
+
+    /// Estimates its bytes on disk, as if all entries of its table were compressed alike.
+    fn bytes(self, scale: f64) -> f64 {
+        self.raw as f64 * scale + f64::from(self.apart)
+    }
+}
+
+impl Trim {
+    /// Chooses the oldest entries, of about `bytes` bytes, and at least one.
+    pub(crate) fn find(context: &JobContext<'_>, version: &Version, bytes: u64) -> Result<Trim> {
+        let (mut first, mut last) = oldest_seqnos(version, bytes).into_inner();
+        let mut scales = BTreeMap::new();
+        for table in version.tables().filter(|table| table.min_seqno <= last) {
+            let mut raw = 0;
+            each_item(context, table, |item| raw += item.raw)?;
+            scales.insert(table.number, table.size as f64 / raw.max(1) as f64);
+        }
+        let mut wanted = bytes.max(1) as f64;
+        while first < last {
+            let width = (last - first) / BUCKETS + 1;
+            let mut buckets = vec![0.0; ((last - first) / width + 1) as usize];
+            for table in version.tables().filter(|table| table.min_seqno <= last && table.max_seqno >= first)
+            {
+                let scale = scales[&table.number];
+                each_item(context, table, |item| {
+                    if (first..=last).contains(&item.seqno) {
+                        buckets[((item.seqno - first) / width) as usize] += item.bytes(scale);
+                    }
+                })?;
+            }
+            let mut index = 0;
+            while index + 1 < buckets.len() && buckets[index] < wanted {
+                wanted -= buckets[index];
+                index += 1;
+            }
+            first += index as u64 * width;
+            last = last.min(first + width - 1);
+            if buckets[index] <= bytes as f64 * PRECISION {
+                break;
+            }
+        }
+        Ok(Trim { seqno: first, tied_bytes: wanted, scales })
+    }
+
+    /// The tables that may lose entries, in the order in which they must: the oldest run first, so that no older version of a key is
+    /// ever uncovered.
+    pub(crate) fn tables(&self, version: &Version) -> Vec<AddedFile> {
+        let mut tables = Vec::new();
+        for (level, run) in by_age(version).rev() {
+            let affected = run.tables.iter().filter(|table| table.min_seqno <= self.seqno);
+            tables.extend(affected.map(|meta| AddedFile { level, run: run.id, meta: meta.clone() }));
+        }
+        tables
+    }
+
+    /// Whether the table may still lose an entry.
+    pub(crate) fn reaches(&self, table: &FileMeta) -> bool {
+        table.min_seqno < self.seqno || self.tied_bytes > 0.0
+    }
+
+    fn takes(&mut self, item: Item, scale: f64) -> bool {
+        if item.seqno == self.seqno && self.tied_bytes > 0.0 {
+            self.tied_bytes -= item.bytes(scale);
+            return true;
+        }
+        item.seqno < self.seqno
+    }
+
+    /// Copies the entries of a table that stay.
+    pub(crate) fn apply(&mut self, context: &JobContext<'_>, table: &AddedFile) -> Result<Trimmed> {
+        let meta = &table.meta;
+        let scale = self.scales.get(&meta.number).copied().unwrap_or(1.0);
+        let mut removed = 0;
+        let mut stays = |item| {
+            let goes = self.takes(item, scale);
+            removed += u64::from(goes);
+            !goes
+        };
+        let kept =
+            Fragments::new(tombstones(context, meta)?.iter().filter(|one| stays(Item::tombstone(one))));
+        let mut outputs = Outputs::new(context, table.level, Some(table.run), Splitter::never(), kept)?
+            .for_entries_that(|| meta.half_expired_at.is_some())?
+            .for_pointers_of([meta].into_iter(), None)?;
+        each_entry(context, meta, |key, trailer, stored| {
+            if stays(Item::entry(key, trailer, stored)) {
+                outputs.entry(key, trailer, stored)?;
+            }
+            Ok(())
+        })?;
+        Ok(Trimmed { added: outputs.finish()?.0, removed })
+    }
+}
+
+/// Returns sequence numbers among which the oldest `bytes` bytes are sure to be.
+fn oldest_seqnos(version: &Version, bytes: u64) -> RangeInclusive<SeqNo> {
+    let mut tables: Vec<&Arc<FileMeta>> = version.tables().collect();
+    tables.sort_unstable_by_key(|table| table.max_seqno);
+    let first = tables.iter().map(|table| table.min_seqno).min().unwrap_or(0);
+    let (mut sum, mut last) = (0, first);
+    for table in tables {
+        sum += table.size_with_values();
+        last = table.max_seqno;
+        if sum >= bytes {
+            break;
+        }
+    }
+    first..=last
+}
+
+fn tombstones(context: &JobContext<'_>, table: &Arc<FileMeta>) -> Result<Arc<Fragments>> {
+    Ok(context.tables.slot(table).table()?.fragments()?.cloned().unwrap_or_default())
+}
+
+fn each_entry(
+    context: &JobContext<'_>,
+    table: &Arc<FileMeta>,
+    mut each: impl FnMut(&[u8], Trailer, &[u8]) -> Result<()>,
+) -> Result<()> {
+    let mut reader = RunReader::new(context.tables, std::slice::from_ref(table), false, Verify::FirstTouch)?;
+    let mut steps = 0u32;
+    while reader.valid() {
+        check_in(context, steps)?;
+        steps = steps.wrapping_add(1);
+        each(reader.key(), reader.trailer(), reader.value())?;
+        reader.advance(false)?;
+    }
+    Ok(())
+}
+
+fn each_item(context: &JobContext<'_>, table: &Arc<FileMeta>, mut each: impl FnMut(Item)) -> Result<()> {
+    tombstones(context, table)?.iter().for_each(|tombstone| each(Item::tombstone(&tombstone)));
+    each_entry(context, table, |key, trailer, stored| {
+        each(Item::entry(key, trailer, stored));
+        Ok(())
+    })
+}
