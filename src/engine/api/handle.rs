@@ -1,6 +1,6 @@
 //! [`Handle`]: owns an open store, its threads and its size limit, from the opening to the close.
 
-use crate::background::{self, Pool, Threads};
+use crate::background::{self, Effect, Pool, Threads};
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::manifest::VersionEdit;
@@ -101,6 +101,9 @@ impl Handle {
         if is_in_closure {
             OutsideWrites::check(core.id, ops)?;
         }
+        if !core.reserve.allows(&core.committer, ops.byte_len() as u64) {
+            self.make_room(ops, options)?;
+        }
         core.committer.claims.wait(ops, options.no_stall)?;
         if let Some(pool) = &self.pool {
             pool.admit(ops, options.no_stall)?;
@@ -113,6 +116,12 @@ impl Handle {
             OutsideWrites::note(core.id, ops, committed.last_seqno);
         }
         Ok(committed)
+    }
+
+    #[cold]
+    fn make_room(&self, ops: &Ops<'_>, options: WriteOptions) -> Result<()> {
+        let effect = ops.iter().fold(Effect { adds: false, deletes: options.unlimited }, Effect::with);
+        background::make_room(&self.core, ops.byte_len() as u64, effect, options.no_stall)
     }
 
     /// Tells the limit, if there is one, that a key is looked up.

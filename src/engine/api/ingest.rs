@@ -15,6 +15,9 @@ use crate::in_memory;
 use crate::write::batch::Op;
 use esker_table::{Fragments, Kind};
 
+/// An ingest makes room on the disk whenever it has got this many bytes.
+const CHECK_SPACE_EVERY: u64 = 256 << 10;
+
 /// Takes the entries of one [`Keyspace::ingest`], in ascending order of their keys, and one for each key.
 ///
 /// # Errors
@@ -27,6 +30,8 @@ pub struct IngestWriter<'a> {
     outputs: Outputs<'a>,
     last_key: Vec<u8>,
     entries: u64,
+    /// The bytes that have been added since the last look at the disk.
+    unchecked: u64,
     /// The bytes that the entries count against the size limit of an in-memory store.
     charged: u64,
     /// Each key with the bytes that it counts against that limit. Empty if the store has no limit.
@@ -85,6 +90,12 @@ impl IngestWriter<'_> {
         self.keyspace.core().store.health.check_open()?;
         if let Some(error) = &self.failed {
             return Err(error.clone());
+        }
+        self.unchecked += (key.len() + stored.len()) as u64;
+        if self.unchecked >= CHECK_SPACE_EVERY {
+            let (bytes, effect) = (std::mem::take(&mut self.unchecked), self.run.effect.with(op));
+            background::make_room(self.keyspace.core(), bytes, effect, false)
+                .inspect_err(|error| self.failed = Some(error.clone()))?;
         }
         if let Some(limit) = &self.keyspace.handle.limit {
             if kind != Kind::Put {
@@ -180,8 +191,17 @@ impl Keyspace {
         outputs.mark_ingested();
         let (run, (last_key, entries, charged, keys, failed)) =
             (NewRun::new(&self.state), Default::default());
-        let mut writer =
-            IngestWriter { keyspace: self, run, outputs, last_key, entries, charged, keys, failed };
+        let mut writer = IngestWriter {
+            keyspace: self,
+            run,
+            outputs,
+            last_key,
+            entries,
+            unchecked: 0,
+            charged,
+            keys,
+            failed,
+        };
         fill(&mut writer)?;
         Ok(writer.finish()?)
     }

@@ -3,7 +3,7 @@
 //! Writers pause while the memtables of the keyspaces are flushed and the tables are recorded in the MANIFEST. The tables of each
 //! keyspace become its newest run of level 0, so that their entries hide all older ones.
 
-use crate::background::Bypass;
+use crate::background::{self, Bypass, Effect};
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
@@ -33,16 +33,24 @@ pub(super) struct NewRun {
     pub(super) first_expiry: Option<u64>,
     /// Whether there is an operand or an expiry.
     pub(super) needs_mark: bool,
+    pub(super) effect: Effect,
 }
 
 impl NewRun {
     /// A run without entries.
     pub(super) fn new(keyspace: &Arc<KeyspaceState>) -> NewRun {
-        NewRun { keyspace: keyspace.clone(), files: Vec::new(), first_expiry: None, needs_mark: false }
+        NewRun {
+            keyspace: keyspace.clone(),
+            files: Vec::new(),
+            first_expiry: None,
+            needs_mark: false,
+            effect: Effect::default(),
+        }
     }
 
     /// Notes an operation that the run will hold.
     pub(super) fn note(&mut self, op: &Op<'_>) {
+        self.effect = self.effect.with(*op);
         if op.needs_mark() {
             let expires_at = op.entry().and_then(|entry| entry.expires_at());
             (self.first_expiry, self.needs_mark) =
@@ -60,6 +68,11 @@ impl NewRuns<'_> {
     ) -> Result<Option<SeqNo>> {
         let core = self.core;
         let keyspaces: Vec<_> = self.runs.iter().map(|run| run.keyspace.clone()).collect();
+        // The tables must leave the store its reserve.
+        let effects = || self.runs.iter().map(|run| run.effect);
+        let effect =
+            Effect { adds: effects().any(|one| one.adds), deletes: effects().any(|one| one.deletes) };
+        background::make_room(core, 0, effect, false)?;
         // This lock keeps the keyspaces from being dropped. It also orders such changes, so that their sequence numbers, runs and
         // file numbers ascend together.
         let _ddl = std_lock(&core.locks.ddl);

@@ -1,7 +1,7 @@
 //! [`Spilled`]: the operations of a batch or a transaction that have moved from memory to [spills](Spill).
 
 use super::new_runs::NewRun;
-use crate::background;
+use crate::background::{self, Effect};
 use crate::compaction::Spill;
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
@@ -53,7 +53,9 @@ impl Spilled {
 
     /// Copies the operations that `batch` has in memory. After an error, nothing has changed.
     pub(crate) fn add(&mut self, core: &Core, batch: &WriteBatch) -> Result<()> {
-        core.store.health.check_writable()?;
+        let effect = batch.ops_from(batch.start()).fold(Effect::default(), Effect::with);
+        // The earlier spills are on the disk once already.
+        background::make_room(core, batch.byte_len() as u64 + self.bytes() / 2, effect, false)?;
         let (start, mut sorted) = (batch.start(), Vec::new());
         let mut at = start;
         while at < batch.end() {

@@ -76,7 +76,7 @@ impl<'a> Bypass<'a> {
         let applied = std_lock(&core.retention).mark_change(&core.committer, kind, keyspaces, first, apply);
         // Publish the sequence number even after a failure, because later writes wait for it.
         core.committer.publish.publish(ticket);
-        core.choose_read_mode();
+        core.note_tables();
         applied.map(|()| last)
     }
 }

@@ -250,7 +250,7 @@ fn put_in_force(core: &Core, flushes: &[KeyspaceFlush<'_>], oldest: u64) -> Resu
     let flushed: Vec<_> = flushes.iter().map(|flush| (&**flush.keyspace, flush.sealed.len())).collect();
     install(core, edit, &flushed)?;
     core.store.health.table_space.recover();
-    core.choose_read_mode();
+    core.note_tables();
     let tables: u64 = flushes.iter().map(|flush| flush.added.len() as u64).sum();
     // One sync for each table, one for their directory and one for the MANIFEST.
     core.store.metrics.write.fsyncs.add(tables + u64::from(tables > 0) + 1);

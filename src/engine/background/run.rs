@@ -58,6 +58,7 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
     replace_tables(core, keyspace, done.edit)?;
     if let (Reason::Quiet, Choice::Merge(merge)) = (pick.reason, &pick.choice)
+        && merge.borders.is_empty()
         && !context.snapshots.first().is_some_and(is_held_back)
     {
         // Do not schedule another merge for the droppable entries that remain. This merge kept them although no snapshot
@@ -86,7 +87,7 @@ pub(super) fn tell_compacted(
     began: Duration,
 ) {
     core.store.health.table_space.recover();
-    core.choose_read_mode();
+    core.note_tables();
     keyspace.work.compactions.fetch_add(1, Ordering::Relaxed);
     count(core, report, tables);
     core.remove_obsolete();

@@ -4,7 +4,7 @@ use super::bypass::Bypass;
 use super::fifo;
 use super::given_up::replace_given_up;
 use super::new_tables::forget_removed_tables;
-use super::run::run_pick;
+use super::slices::run_within_space;
 use super::space::{is_fifo, is_quiet};
 use crate::compaction::{self, ManualPlan, PickContext};
 use crate::error::{Error, Result};
@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering;
 const SMALL_JOBS: u64 = 1 << 20;
 
 /// Calls `pick` with the context of this keyspace.
-fn with_pick_context<T>(
+pub(super) fn with_pick_context<T>(
     core: &Core,
     keyspace: &KeyspaceState,
     pick: impl FnOnce(&PickContext<'_>) -> T,
@@ -43,6 +43,7 @@ fn with_pick_context<T>(
     pick(&PickContext {
         options: &options,
         is_disk_full: core.store.health.table_space.is_short(),
+        free_bytes: &|| core.space().map_or(u64::MAX, |space| space.unpromised),
         is_filling: keyspace.is_filling(core.store.env.monotonic()),
         is_quiet: is_quiet(core, keyspace),
         expired: ttl::expired(core, keyspace),
@@ -76,7 +77,7 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     match with_pick_context(core, keyspace, |context| {
         compaction::picker::pick_for_levels(&keyspace.version(), context)
     }) {
-        Some(pick) => run_pick(core, keyspace, &pick)?,
+        Some(pick) => run_within_space(core, keyspace, pick)?,
         None => fifo::trim(core, keyspace)?,
     }
     core.remove_obsolete();
@@ -149,7 +150,7 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
             continue;
         };
         let bytes: u64 = pick.choice.tables().map(|table| table.size).sum();
-        if tolerate(&keyspace, || run_pick(core, &keyspace, &pick).map(|()| true))? {
+        if tolerate(&keyspace, || run_within_space(core, &keyspace, pick).map(|()| true))? {
             done += bytes;
         }
         if done >= SMALL_JOBS {
@@ -200,10 +201,7 @@ pub(crate) fn compact_range(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: 
         else {
             break;
         };
-        run_pick(core, keyspace, &pick)?;
-        // These were the last references to the replaced tables.
-        drop(pick);
-        core.remove_obsolete();
+        run_within_space(core, keyspace, pick)?;
     }
     core.remove_replaced();
     Ok(())

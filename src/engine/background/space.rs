@@ -107,19 +107,27 @@ pub(super) fn seal_expired(core: &Core) {
 pub(super) fn count_droppable(core: &Core) -> bool {
     let (_survey, mut looked_at) = (core.survey(), 0);
     for keyspace in core.all_keyspaces() {
-        let is_up_to_fold = keyspace.options.fold.is_some() && keyspace.options.collector.is_none();
-        if !is_quiet(core, &keyspace) || is_up_to_fold || is_fifo(&keyspace) {
-            continue;
-        }
-        for meta in keyspace.droppable.uncounted(&keyspace.version(), TABLES_AT_ONCE - looked_at) {
-            keyspace.droppable.note(&meta, droppable_in(core, &keyspace, &meta));
-            looked_at += 1;
+        if is_quiet(core, &keyspace) {
+            looked_at += count_droppable_in(core, &keyspace, TABLES_AT_ONCE - looked_at);
         }
         if looked_at == TABLES_AT_ONCE {
             break;
         }
     }
     looked_at > 0
+}
+
+/// Does the same for up to `most` tables of one keyspace. Returns how many it found.
+pub(super) fn count_droppable_in(core: &Core, keyspace: &KeyspaceState, most: usize) -> usize {
+    let is_up_to_fold = keyspace.options.fold.is_some() && keyspace.options.collector.is_none();
+    if is_up_to_fold || is_fifo(keyspace) {
+        return 0;
+    }
+    let uncounted = keyspace.droppable.uncounted(&keyspace.version(), most);
+    for meta in &uncounted {
+        keyspace.droppable.note(meta, droppable_in(core, keyspace, meta));
+    }
+    uncounted.len()
 }
 
 /// Returns the counts of the entries that a merge could drop from the table `meta`.

@@ -3,6 +3,7 @@
 use super::flush::flush_pending;
 use super::outdated::rewrite_outdated;
 use super::purge::purge_due;
+use super::reclaim::reclaim_wanted;
 use super::scheduler::compact_once;
 use super::space::{count_droppable, seal_expired, seal_for_space};
 use crate::error::Result;
@@ -41,6 +42,7 @@ pub(super) fn flush_step(core: &Core) -> Result<bool> {
 pub(super) fn compact_step(core: &Core) -> Result<bool> {
     core.store.health.check_writable()?;
     core.committer.trim_closed_segments();
+    reclaim_wanted(core)?;
     let is_paused = core.store.health.table_space.is_paused(core.store.env.monotonic());
     if !is_paused {
         // Some purge may always be due, so a compaction follows in the same step.

@@ -37,7 +37,7 @@ impl<'a> NewValues<'a> {
         seqno: SeqNo,
         value: &[u8],
     ) -> Result<Place> {
-        if self.bytes >= VALUE_TABLE_BYTES {
+        if self.bytes >= VALUE_TABLE_BYTES.min(files.context.max_table_bytes) {
             self.close(files)?;
         }
         let table = match &mut self.table {

@@ -89,6 +89,8 @@ pub(crate) struct JobContext<'a> {
     /// The wall clock, in milliseconds since 1970.
     pub(crate) now_millis: u64,
     pub(crate) expired: Expired,
+    /// No new table grows beyond this size, because the disk is small.
+    pub(crate) max_table_bytes: u64,
     /// Lets the job replace a long chain of operands by its result. It finds nothing if a part of the chain could expire.
     pub(crate) lookup: Box<Lookup<'a>>,
     pub(crate) panics: Arc<Panics>,

@@ -39,6 +39,8 @@ pub(crate) struct Outputs<'a> {
     run: Option<u64>,
     format: Arc<dyn TableFormat>,
     options: WriteOptions,
+    /// The keys at which tables must still end, ascending.
+    pub(super) borders: &'a [Vec<u8>],
     splitter: Splitter,
     tombstones: Fragments,
     /// The index in `tombstones` of the first fragment that does not begin before the current key.
@@ -98,6 +100,7 @@ impl<'a> Outputs<'a> {
             splitter,
             tombstones,
             fragment: 0,
+            borders: &[],
             tombstone_bytes: 0,
             current: None,
             size: 0,
@@ -175,7 +178,8 @@ impl<'a> Outputs<'a> {
 
     /// Whether the tables can take copied blocks of this format.
     pub(crate) fn takes_blocks_of(&self, format: FormatId) -> bool {
-        self.format.id() == format
+        self.borders.is_empty()
+            && self.format.id() == format
             && self.format.capabilities().block_copy
             && self.context.options.collector.is_none()
     }
@@ -206,6 +210,7 @@ impl<'a> Outputs<'a> {
         mut self,
         check: impl FnOnce(&[(String, Vec<u8>)]) -> Result<()>,
     ) -> Result<(Vec<AddedFile>, u64)> {
+        self.cut_at_borders(None)?;
         self.cut(None)?;
         check(&self.collected)?;
         if !self.files.done.is_empty() {
@@ -226,16 +231,31 @@ impl<'a> Outputs<'a> {
     /// Called before each new user key. Ends the current table if the splitter says so, or if the table's range tombstones have
     /// grown too large.
     fn before(&mut self, user_key: &[u8]) -> Result<()> {
+        if !self.borders.is_empty() {
+            self.cut_at_borders(Some(user_key))?;
+        }
         let fragments = self.tombstones.as_slice();
         while let Some(f) = fragments.get(self.fragment).filter(|f| f.start.as_slice() < user_key) {
             self.tombstone_bytes += weight(f);
             self.fragment += 1;
         }
         let size = self.current_size();
-        let due = self.splitter.cut_before(user_key, size + self.tombstone_bytes as u64);
+        let due = self.splitter.cut_before(user_key, size + self.tombstone_bytes as u64)
+            || size >= self.context.max_table_bytes;
         if (due && self.current.is_some()) || self.tombstone_bytes > MOST_TOMBSTONE_BYTES {
             self.cut(Some(user_key))?;
             self.tombstone_bytes = 0;
+        }
+        Ok(())
+    }
+
+    /// Ends a table at each border up to `key`, or at all that are left.
+    fn cut_at_borders(&mut self, key: Option<&[u8]>) -> Result<()> {
+        while let Some((border, later)) = self.borders.split_first()
+            && key.is_none_or(|key| border.as_slice() <= key)
+        {
+            self.borders = later;
+            self.cut(Some(border))?;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@
 use super::lock::{self, Identity, LockDir};
 use super::mapped_log::MappedLog;
 use super::positioned::Positioned;
-use super::{DirLock, Env, LocalEnv, LockMode, WritableFile, local, mmap};
+use super::{DirLock, Env, LocalEnv, LockMode, WritableFile, local, mmap, system};
 use esker_table::ByteSource;
 use rustix::fs::{AtFlags, CWD, Dir, DirEntry, Mode, OFlags};
 use rustix::io::retry_on_intr;
@@ -250,9 +250,7 @@ impl Env for HeldEnv {
     }
 
     fn free_space(&self, dir: &Path) -> Option<u64> {
-        let found =
-            rustix::fs::fstatvfs(self.open_file(dir, OFlags::RDONLY | OFlags::DIRECTORY).ok()?).ok()?;
-        Some(found.f_bavail.saturating_mul(found.f_frsize))
+        system::free_space_of(&self.open_file(dir, OFlags::RDONLY | OFlags::DIRECTORY).ok()?)
     }
 
     fn now_millis(&self) -> u64 {

@@ -81,8 +81,18 @@ pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 /// How many bytes the process may still write to the disk that holds `dir`.
 #[cfg(unix)]
 pub(super) fn free_space(dir: &Path) -> Option<u64> {
-    let found = rustix::fs::statvfs(dir).ok()?;
-    Some(found.f_bavail.saturating_mul(found.f_frsize))
+    free_space_of(&File::open(dir).ok()?)
+}
+
+/// The same for an open directory. A file system that does not count its space, such as ramfs, reports no blocks at all.
+#[cfg(unix)]
+pub(super) fn free_space_of(dir: &File) -> Option<u64> {
+    // Apple's `statvfs` counts blocks in 32 bits.
+    #[cfg(target_vendor = "apple")]
+    let (found, block) = rustix::fs::fstatfs(dir).ok().map(|found| (found, u64::from(found.f_bsize)))?;
+    #[cfg(not(target_vendor = "apple"))]
+    let (block, found) = rustix::fs::fstatvfs(dir).ok().map(|found| (found.f_frsize, found))?;
+    (found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(block))
 }
 
 /// How many bytes the process may still write to the disk that holds `dir`, within its user's quota.

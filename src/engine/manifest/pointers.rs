@@ -50,7 +50,7 @@ impl Pointers {
         self.0.iter().fold(0, |sum, &(_, bytes)| sum.saturating_add(bytes))
     }
 
-    pub(super) fn shares(&self) -> &[(u64, u64)] {
+    pub(crate) fn shares(&self) -> &[(u64, u64)] {
         &self.0
     }
 

@@ -452,7 +452,7 @@ impl VersionSet {
         std_lock(&self.state).obsolete.remove(&number);
     }
 
-    /// Removes the files that [`load`](VersionSet::load) found to be unneeded. Must come after
+    /// Removes the files that [`load`](VersionSet::load) found to be unneeded. All but unfinished tables must wait for
     /// [`start_writing`](VersionSet::start_writing).
     ///
     /// # Errors

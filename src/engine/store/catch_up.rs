@@ -83,7 +83,7 @@ fn recover_anew(core: &Core, reader: &Reader) -> Result<Recovered> {
     publish(core, reader, recovered.last_seqno)?;
     // Handles keep the old states, which must not keep tables.
     old.iter().for_each(|keyspace| keyspace.forget_contents());
-    core.choose_read_mode();
+    core.note_tables();
     Ok(recovered)
 }
 

@@ -3,6 +3,7 @@
 use super::directory::Directory;
 use super::reader::Reader;
 use super::recovery::{Recovered, RecoveryReport};
+use super::reserve::{Reserve, Space};
 use super::settings::{Settings, cache_bytes};
 use crate::error::{Error, Result};
 use crate::event::Event;
@@ -37,6 +38,7 @@ pub(crate) struct Core {
     pub(crate) formats: Arc<FormatRegistry>,
     pub(crate) caches: Caches,
     pub(crate) locks: Locks,
+    pub(crate) reserve: Reserve,
     /// Tracks the log segments that subscriptions and change feeds need. Locked after `log_readers`, and before the locks of
     /// the log.
     pub(crate) retention: Mutex<Retention>,
@@ -125,10 +127,17 @@ impl Core {
         }
     }
 
-    /// Chooses how tables are read. Called when the set of tables has changed.
-    pub(crate) fn choose_read_mode(&self) {
+    /// The space on the store's disk, if the environment knows it.
+    pub(crate) fn space(&self) -> Option<Space> {
+        self.reserve.measure(&self.committer)
+    }
+
+    /// Chooses how tables are read, and how much space they need. Called when the set of tables has changed.
+    pub(crate) fn note_tables(&self) {
         let _survey = self.survey();
-        let tables = self.all_keyspaces().iter().map(|keyspace| keyspace.version().bytes()).sum();
+        let versions: Vec<_> = self.all_keyspaces().iter().map(|keyspace| keyspace.version()).collect();
+        self.reserve.note_tables(versions.iter().flat_map(|version| version.all_tables()).map(Arc::as_ref));
+        let tables = versions.iter().map(|version| version.bytes()).sum();
         let (env, mode) = (&self.store.env, self.caches.tables.read_mode());
         mode.set_file_limit(env.file_limit().unwrap_or(FEW_FILES));
         mode.choose(tables, self.settings.memory_budget as u64, env.memory_limit());

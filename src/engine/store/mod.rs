@@ -7,6 +7,7 @@ mod open;
 mod reader;
 pub(crate) mod recorded;
 mod recovery;
+mod reserve;
 mod settings;
 pub(crate) mod ttl;
 
@@ -15,6 +16,7 @@ pub(crate) use catch_up::catch_up;
 pub(crate) use open::{open, open_in_state};
 pub use recovery::RecoveryReport;
 pub(crate) use recovery::known_log;
+pub(crate) use reserve::Space;
 pub use settings::MIN_MEMORY_BUDGET;
 pub(crate) use settings::{Settings, Shared, check_formats};
 

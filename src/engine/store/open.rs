@@ -14,6 +14,7 @@ use super::core::{Caches, Core, Locks};
 use super::directory::{self, Directory, create_dir};
 use super::reader::Reader;
 use super::recovery::{Recovered, recovery_report};
+use super::reserve::Reserve;
 use super::settings::{Settings, cache_bytes};
 use super::{DEFAULT_KEYSPACE_NAME, catch_up, recorded, ttl};
 use crate::error::{Error, Result};
@@ -164,11 +165,16 @@ fn assemble(
     let segment = match settings.read_only {
         true => None,
         false => {
+            let debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
+            // Unfinished tables go first, because they may have filled the disk.
+            let (unfinished, mut debris): (Vec<_>, Vec<_>) = debris
+                .into_iter()
+                .partition(|name| matches!(name, FileName::TableTmp(_) | FileName::Spill(_)));
+            set.remove_debris(&unfinished)?;
             let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
-            let mut debris = loaded.map(|loaded| loaded.debris).unwrap_or_default();
             debris.retain(|name| !retention.needs(*name));
             set.remove_debris(&debris)?;
-            report.removed_files = debris.len();
+            report.removed_files = unfinished.len() + debris.len();
             Some(segment)
         }
     };
@@ -194,12 +200,13 @@ fn assemble(
         formats: registry,
         caches,
         locks: Locks::default(),
+        reserve: Reserve::default(),
         retention: Mutex::new(retention),
         directory: Directory::new(lock),
         reader,
         settings,
     };
-    core.choose_read_mode();
+    core.note_tables();
     ttl::date_recovered(&core)?;
     if let Some(reader) = &core.reader {
         reader.show(&core.keyspaces, core.committer.visible());

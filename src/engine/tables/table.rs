@@ -141,6 +141,11 @@ impl Table {
         self.reader.estimated_offset(user_key)
     }
 
+    /// See [`TableReader::split_points`].
+    pub(crate) fn split_points(&self, parts: usize) -> Result<Vec<Vec<u8>>> {
+        self.reader.split_points(parts).map_err(|e| self.fail(e))
+    }
+
     /// See [`TableReader::raw_block_at`]. `None` also if the table is not [plain](Table::is_plain).
     pub(crate) fn raw_block_at(&self, user_key: &[u8], trailer: Trailer) -> Result<Option<RawBlock>> {
         if !self.is_plain() {

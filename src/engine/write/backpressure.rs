@@ -66,6 +66,8 @@ pub(crate) struct Backpressure {
     limits: WriteLimits,
     /// Bytes in active memtables.
     active_bytes: AtomicUsize,
+    /// Bytes that the memtables have taken since the store was opened.
+    taken_bytes: AtomicU64,
     /// Bytes in sealed memtables that are not flushed yet.
     sealed_bytes: AtomicUsize,
     /// The accumulated delay, in nanoseconds, from writes whose delays were too short to wait for.
@@ -124,6 +126,7 @@ impl Backpressure {
             workers,
             limits,
             active_bytes: AtomicUsize::new(0),
+            taken_bytes: AtomicU64::new(0),
             sealed_bytes: AtomicUsize::new(0),
             owed: AtomicU64::new(0),
             progress: Progress::default(),
@@ -308,6 +311,17 @@ impl Backpressure {
 
     pub(crate) fn set_active_bytes(&self, bytes: usize) {
         self.active_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn taken_bytes(&self) -> u64 {
+        self.taken_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Called under the commit lock, so the addition need not be atomic.
+    #[inline]
+    pub(super) fn add_taken_bytes(&self, bytes: usize) {
+        self.taken_bytes.store(self.taken_bytes() + bytes as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn add_sealed_bytes(&self, bytes: usize) {

@@ -233,7 +233,7 @@ impl Committer {
         ops: &Ops<'_>,
         options: WriteOptions,
     ) -> Result<Appended> {
-        let (reserved, Needs { logged, dated }) = loop {
+        let (reserved, Needs { logged, dated, bytes }) = loop {
             match state.reserve(ops, options) {
                 Ok(ready) => break ready,
                 Err(NotReady::Refused(error)) => return Err(error),
@@ -276,6 +276,7 @@ impl Committer {
             self.seal_largest(&mut state);
         }
         self.backpressure.set_active_bytes(state.active_bytes);
+        self.backpressure.add_taken_bytes(bytes);
         drop(state);
         if is_nearly_full {
             self.log.wants_rotation.store(true, Ordering::Relaxed);
@@ -481,6 +482,8 @@ struct Needs {
     logged: bool,
     /// One of them has a time to live.
     dated: bool,
+    /// The estimated memory of the write.
+    bytes: usize,
 }
 
 /// Why no memory could be reserved for a write.
@@ -542,7 +545,7 @@ impl CommitState {
             let mem = active.mem.clone();
             active.count(bytes, logged.then_some(segment));
             self.active_bytes += bytes;
-            return Ok((Reserved::One(mem, bound), Needs { logged, dated }));
+            return Ok((Reserved::One(mem, bound), Needs { logged, dated, bytes }));
         }
         let mut shares: Vec<Share> = Vec::new();
         let (mut logged, mut dated) = (false, false);
@@ -580,7 +583,8 @@ impl CommitState {
                 self.active_bytes += share.bytes;
             }
         }
-        Ok((Reserved::Many(shares), Needs { logged, dated }))
+        let bytes = shares.iter().map(|share| share.bytes).sum();
+        Ok((Reserved::Many(shares), Needs { logged, dated, bytes }))
     }
 
     fn active_in(&mut self, keyspace: KeyspaceId) -> Result<&mut ActiveMemtable, NotReady> {

@@ -29,7 +29,7 @@ const AT_REST: f64 = 0.125;
 /// Victims are taken until the dead bytes would be down to this share of their limit, so that a pass over the tables pays for several.
 const GOAL: f64 = 0.75;
 
-/// The victims of one pass are at most 1/`PASS` of the keyspace. Their live values are on disk twice until the pass ends.
+/// The victims of one pass are at most 1/`PASS` of the keyspace, and of the free space. Their live values are on disk twice until the pass ends.
 const PASS: u64 = 8;
 
 /// A value table is thin if the tables that point into it need, on average, less than 1/`THIN` of the size of a table.
@@ -42,11 +42,13 @@ const MANY: usize = 4096;
 pub(super) struct Garbage<'a> {
     version: &'a Version,
     context: &'a PickContext<'a>,
+    /// The bytes that are free on the disk.
+    free: u64,
 }
 
 impl<'a> Garbage<'a> {
     pub(super) fn of(version: &'a Version, context: &'a PickContext<'a>) -> Garbage<'a> {
-        Garbage { version, context }
+        Garbage { version, context, free: (context.free_bytes)() }
     }
 
     /// Returns `due`, the pick for other reasons, or else a more urgent one. A merge gets its moves.
@@ -54,7 +56,9 @@ impl<'a> Garbage<'a> {
         let dead = self.version.dead_bytes() as f64;
         let live = (self.version.bytes() as f64 - dead).max(1.0);
         let is_sparing = self.context.is_quiet || self.context.is_disk_full;
-        let limit = live * if is_sparing { AT_REST } else { WHILE_WRITTEN };
+        // Dead values get at most half of the space that the live data leaves.
+        let affordable = ((dead + self.free as f64) / 2.0).clamp(live * AT_REST, live * WHILE_WRITTEN);
+        let limit = if is_sparing { live * AT_REST } else { affordable };
         let victims = if dead > limit {
             self.worst(|values| values.dead() > 0, (dead - limit * GOAL) as u64)
         } else if self.context.options.keeps_values_apart() || self.context.is_disk_full {
@@ -70,8 +74,10 @@ impl<'a> Garbage<'a> {
         };
         let pick = if due.as_ref().is_some_and(|due| due.score >= score) { due } else { own().or(due) }?;
         // Moving a thin table's values frees nothing, needs room, and would use up what a merge may move of the victims.
-        let takes_thin = victims.is_empty() && !self.context.is_disk_full;
-        let thin = self.readable().filter(|values| takes_thin && self.is_thin(values));
+        let thin = || self.readable().filter(|values| self.is_thin(values));
+        let takes_thin =
+            victims.is_empty() && thin().map(|values| values.live).sum::<u64>() <= self.movable();
+        let thin = thin().filter(|_| takes_thin);
         let out_of = thin.map(|values| values.meta.number).chain(victims).collect();
         Some(Pick { choice: pick.choice.with_moves(Moves { out_of, ..Moves::default() }), ..pick })
     }
@@ -79,6 +85,11 @@ impl<'a> Garbage<'a> {
     /// Returns the next rewrite that it takes to empty all value tables that are `wanted`.
     pub(super) fn empty(&self, wanted: impl Fn(&ValueTable) -> bool) -> Option<Choice> {
         self.rewrite(&self.worst(wanted, u64::MAX))
+    }
+
+    /// How many bytes of values may be on the disk twice.
+    fn movable(&self) -> u64 {
+        if self.context.is_disk_full { 0 } else { self.free / PASS }
     }
 
     fn readable(&self) -> impl Iterator<Item = &'a ValueTable> {
@@ -104,7 +115,7 @@ impl<'a> Garbage<'a> {
         let live_share =
             |values: &ValueTable| values.live as f64 / (values.live as f64 + values.dead() as f64);
         all.sort_by(|a, b| live_share(a).total_cmp(&live_share(b)));
-        let most = if self.context.is_disk_full { 0 } else { self.version.bytes() / PASS };
+        let most = self.movable().min(self.version.bytes() / PASS);
         let (mut freed, mut size) = (0, 0);
         let victims = all.into_iter().take_while(|values| {
             let is_taken = size == 0 || (freed < enough && size < most);

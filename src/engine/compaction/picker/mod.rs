@@ -15,6 +15,7 @@
 //! inputs.
 
 pub(crate) mod fifo;
+mod full_disk;
 mod garbage;
 mod l0;
 mod lapsed;
@@ -29,6 +30,7 @@ mod sought;
 mod tiered;
 mod within;
 
+pub(crate) use full_disk::last_resort;
 pub(crate) use manual::ManualPlan;
 pub(crate) use within::tables_within;
 
@@ -47,8 +49,10 @@ pub(crate) struct PickContext<'a> {
     pub(crate) is_filling: bool,
     /// Whether nobody has written to the keyspace for a while. Freeing space is then worth more.
     pub(crate) is_quiet: bool,
-    /// Whether the last new table did not fit on the disk.
+    /// Whether the last new table did not fit on the disk, or writes are about to fail.
     pub(crate) is_disk_full: bool,
+    /// Returns how many bytes of the disk no other work needs.
+    pub(crate) free_bytes: &'a dyn Fn() -> u64,
     pub(crate) expired: Expired,
     /// The sequence numbers of live snapshots, ascending.
     pub(crate) snapshots: &'a [SeqNo],
@@ -194,6 +198,8 @@ pub(crate) struct Merge {
     /// The most bytes of grandparents that an output table may overlap.
     pub(crate) max_overlap_bytes: u64,
     pub(crate) moves: Moves,
+    /// No output table spans one of these keys. Ascending.
+    pub(crate) borders: Vec<Vec<u8>>,
 }
 
 impl Merge {
@@ -208,6 +214,7 @@ impl Merge {
             table_bytes,
             max_overlap_bytes: u64::MAX,
             moves: Moves::default(),
+            borders: Vec::new(),
             inputs,
         })
     }
@@ -220,6 +227,12 @@ impl Merge {
     /// The number of bytes to read.
     pub(crate) fn bytes(&self) -> u64 {
         self.inputs.iter().map(InputRun::bytes).sum()
+    }
+
+    /// The most bytes that it moves out of value tables.
+    pub(crate) fn moved_bytes(&self) -> u64 {
+        let shares = self.tables().flat_map(|table| table.pointers.shares());
+        shares.filter(|(number, _)| self.moves.out_of.contains(number)).map(|(_, bytes)| bytes).sum()
     }
 }
 

@@ -120,6 +120,7 @@ impl Sketch {
             is_filling: self.is_filling,
             is_quiet: self.is_quiet,
             is_disk_full: false,
+            free_bytes: &|| u64::MAX,
             expired: Expired::at(0, self.horizon),
             snapshots: &self.snapshots,
             tombstones: &|table| Some(Arc::new(Fragments::new(self.tombstones.get(&table.number)?.clone()))),

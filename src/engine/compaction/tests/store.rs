@@ -168,6 +168,7 @@ impl Store {
 
     pub(super) fn job(&self) -> JobContext<'_> {
         JobContext {
+            max_table_bytes: u64::MAX,
             env: &self.env,
             dir: Path::new("/store"),
             registry: &self.registry,
@@ -253,6 +254,7 @@ impl Store {
             is_filling: self.is_filling,
             is_quiet: false,
             is_disk_full: false,
+            free_bytes: &|| u64::MAX,
             shadowed: &|_| 0,
             ended: &|_| 0,
             seeks: &|_| 0,

@@ -1,0 +1,197 @@
+//! Frees dead space before the disk is full, and refuses the writes that would take the store's reserve.
+//!
+//! What happens depends on the spare space that a write would leave, counted in [margins](Space::margin):
+//!
+//! | below | |
+//! |---|---|
+//! | 3 | background work frees space, until there are 4 again |
+//! | 2 | writes that only add wait for that. If it cannot reach 4, they fail until there are 4 |
+//! | 1 | writes that also delete do the same. Writes that only delete wait for it from time to time, but never fail |
+
+use super::flush::flush_keyspace;
+use super::scheduler::{keep_limit, tolerate, with_pick_context};
+use super::slices::run_within_space;
+use super::space::count_droppable_in;
+use crate::compaction::{self, PickContext, picker};
+use crate::entry::Entry;
+use crate::error::{Error, Result};
+use crate::store::{Core, Space};
+use crate::sync::std_lock;
+use crate::write::batch::Op;
+use crate::write::keyspace_state::KeyspaceState;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The numbers of margins in the table above.
+const GOAL: u64 = 4;
+const SCARCE: u64 = 3;
+const FOR_ADDING: u64 = 2;
+const FOR_DELETING: u64 = 1;
+
+/// What a write does to the size of the data.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Effect {
+    pub(crate) adds: bool,
+    pub(crate) deletes: bool,
+}
+
+impl Effect {
+    /// The effect of the write with one more operation.
+    pub(crate) fn with(self, op: Op<'_>) -> Effect {
+        match op.entry() {
+            Some(Entry::Delete | Entry::RangeDelete { .. }) => Effect { deletes: true, ..self },
+            _ => Effect { adds: true, ..self },
+        }
+    }
+}
+
+/// Whether so many margins would be spare after a write of `bytes` bytes, which is on the disk twice for a while.
+fn leaves(space: &Space, margins: u64, bytes: u64) -> bool {
+    space.spare >= margins * space.margin + 2 * bytes
+}
+
+/// Returns when the disk has room for a write. The caller must hold no lock of a keyspace.
+///
+/// # Errors
+/// `Io` for lack of space. `Busy` instead of waiting, if `no_stall` is set. Those of flushes and compactions.
+pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool) -> Result<()> {
+    core.store.health.check_writable()?;
+    let reserve = &core.reserve;
+    let Some(space) = core.space() else {
+        reserve.allow(&core.committer, u64::MAX);
+        return Ok(());
+    };
+    if leaves(&space, GOAL, bytes) {
+        reserve.is_exhausted.store(false, Relaxed);
+    }
+    let is_exhausted = reserve.is_exhausted.load(Relaxed);
+    if leaves(&space, SCARCE, bytes) && !is_exhausted {
+        reserve.allow(&core.committer, space.spare - SCARCE * space.margin);
+        return Ok(());
+    }
+    // Another attempt after each delete would merge the same tables again and again.
+    let is_worth_trying = !is_exhausted || !effect.deletes || space.unflushed >= space.margin / 2;
+    if is_worth_trying && reserve.wanted.fetch_max(bytes.max(1), Relaxed) == 0 {
+        core.committer.workers.wake();
+    }
+    if fits(core, &space, bytes, effect) {
+        return Ok(());
+    }
+    if !effect.adds {
+        if is_worth_trying && !no_stall {
+            // Listeners learn of a failure, and the delete may fit all the same.
+            let _ = reclaim(core, bytes);
+        }
+        return Ok(());
+    }
+    if no_stall {
+        return Err(if is_exhausted {
+            refusal(core, &space)
+        } else {
+            Error::Busy { what: "disk space is being freed" }
+        });
+    }
+    reclaim(core, bytes)?;
+    match core.space() {
+        Some(space) if reserve.is_exhausted.load(Relaxed) && !fits(core, &space, bytes, effect) => {
+            Err(refusal(core, &space))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn fits(core: &Core, space: &Space, bytes: u64, effect: Effect) -> bool {
+    if effect.deletes {
+        leaves(space, FOR_DELETING, bytes)
+    } else if core.reserve.is_exhausted.load(Relaxed) {
+        leaves(space, GOAL, bytes)
+    } else {
+        leaves(space, FOR_ADDING, bytes)
+    }
+}
+
+fn refusal(core: &Core, space: &Space) -> Error {
+    let what = format!(
+        "the disk is full, apart from {} bytes that the store keeps for deletes and compactions",
+        space.free
+    );
+    Error::io(&core.store.dir, "write to", io::Error::new(io::ErrorKind::StorageFull, what))
+}
+
+/// Frees space if a writer has asked for it.
+pub(super) fn reclaim_wanted(core: &Core) -> Result<()> {
+    match core.reserve.wanted.swap(0, Relaxed) {
+        0 => Ok(()),
+        bytes => reclaim(core, bytes),
+    }
+}
+
+/// Frees space until a write of `bytes` bytes would leave the [`GOAL`], or nothing is left to free.
+fn reclaim(core: &Core, bytes: u64) -> Result<()> {
+    let _one = std_lock(&core.reserve.reclaiming);
+    let reached = free_until(core, || {
+        core.store.health.check_writable()?;
+        core.remove_replaced();
+        Ok(core.space().is_none_or(|space| leaves(&space, GOAL, bytes)))
+    });
+    let is_exhausted = !matches!(reached, Ok(true));
+    let was_exhausted = core.reserve.is_exhausted.swap(is_exhausted, Relaxed);
+    if matches!(reached, Ok(false))
+        && !was_exhausted
+        && let Some(space) = core.space()
+    {
+        core.store.events.report(&refusal(core, &space));
+    }
+    reached.map(drop)
+}
+
+/// Frees the log, then what compaction would free at rest, then all the rest. Returns whether that `is_enough`.
+fn free_until(core: &Core, is_enough: impl Fn() -> Result<bool>) -> Result<bool> {
+    core.committer.trim_closed_segments();
+    core.committer.look_for_space();
+    if is_enough()? || core.store.health.table_space.is_paused(core.store.env.monotonic()) {
+        return is_enough();
+    }
+    let keyspaces = core.all_keyspaces();
+    keyspaces.iter().try_for_each(|keyspace| flush_keyspace(core, keyspace))?;
+    for is_thorough in [false, true] {
+        for keyspace in &keyspaces {
+            loop {
+                if is_enough()? {
+                    return Ok(true);
+                }
+                if !tolerate(keyspace, || compact_for_space(core, keyspace, is_thorough))? {
+                    break;
+                }
+            }
+        }
+    }
+    is_enough()
+}
+
+/// Runs one compaction that may free space. Returns whether there was one.
+fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, is_thorough: bool) -> Result<bool> {
+    let _one = std_lock(&keyspace.compacting);
+    core.store.health.check_writable()?;
+    if keep_limit(core, keyspace)? {
+        return Ok(true);
+    }
+    if keyspace.is_dropped() || keyspace.is_paused() {
+        return Ok(false);
+    }
+    count_droppable_in(core, keyspace, usize::MAX);
+    let pick = with_pick_context(core, keyspace, |context| {
+        let expired = context.expired.clone();
+        let context =
+            PickContext { is_disk_full: true, is_quiet: true, is_filling: false, expired, ..*context };
+        let version = keyspace.version();
+        match compaction::pick(&version, &context) {
+            None if is_thorough => picker::last_resort(&version, &context),
+            pick => pick,
+        }
+    });
+    let Some(pick) = pick else { return Ok(false) };
+    run_within_space(core, keyspace, pick)?;
+    Ok(true)
+}

@@ -1,0 +1,136 @@
+//! Runs a merge in slices of its key range, if the disk has no room for all of its output.
+//!
+//! A merge frees its inputs only when it ends. So the inputs are first split at the borders of the slices, one table at a time. Each
+//! slice is then an ordinary merge of whole tables. That writes the data twice, but needs room for only one table or one slice.
+//!
+//! ```text
+//!   L0   [a───────────────────z]        [a────][h────][p──────z]
+//!   L0     [c───────────────x]     ──►    [c──][h────][p────x]     ──►  three merges
+//!   L6   [a──f][g────n][o─────z]        [a──f]g[h──n]o[p──────z]
+//! ```
+
+use super::run::run_pick;
+use crate::compaction::picker::{InputRun, Merge};
+use crate::compaction::{Choice, Pick};
+use crate::error::Result;
+use crate::manifest::FileMeta;
+use crate::store::Core;
+use crate::sync::std_lock;
+use crate::write::keyspace_state::KeyspaceState;
+use std::sync::Arc;
+
+/// A merge may take 1/`SHARE` of the free space. Writers and other keyspaces go on with the rest.
+const SHARE: u64 = 3;
+/// Smaller slices would save less than the overhead of their tables takes.
+const LEAST_SLICE: u64 = 128 << 10;
+
+/// Runs a compaction, and removes the tables that it has replaced. The caller must hold the lock `compacting`, and no version.
+pub(super) fn run_within_space(core: &Core, keyspace: &Arc<KeyspaceState>, pick: Pick) -> Result<()> {
+    let Pick { choice, reason, score } = pick;
+    let run = |choice| run_pick(core, keyspace, &Pick { choice, reason, score });
+    let done = match choice {
+        Choice::Merge(merge) => run_merge(core, keyspace, merge, &run),
+        choice => run(choice),
+    };
+    done.map(|()| core.remove_obsolete())
+}
+
+fn run_merge(
+    core: &Core,
+    keyspace: &KeyspaceState,
+    merge: Merge,
+    run: &dyn Fn(Choice) -> Result<()>,
+) -> Result<()> {
+    let free = core.space().map_or(u64::MAX, |space| space.unpromised);
+    // After a failure the free space proves nothing, because a quota does not show in it.
+    let room = if core.store.health.table_space.is_short() { 0 } else { free / SHARE };
+    let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
+    let slice = room.max(largest).max(LEAST_SLICE);
+    let _reserve = (merge.bytes() + merge.moved_bytes() > room).then(|| std_lock(&core.reserve.in_use));
+    let _promise = core.reserve.promise(merge.bytes().min(slice) + merge.moved_bytes());
+    // Without room to split a table, the only hope is that the merge drops most of its input.
+    if merge.bytes() <= slice || core.space().is_some_and(|space| space.free < largest) {
+        return run(Choice::Merge(merge));
+    }
+    let borders = borders(core, &merge, slice);
+    run_slices(keyspace, merge, &borders, &|choice| {
+        core.store.health.check_writable()?;
+        run(choice).map(|()| core.remove_replaced())
+    })
+}
+
+/// Returns keys that divide the inputs into slices of at most about `slice` bytes.
+fn borders(core: &Core, merge: &Merge, slice: u64) -> Vec<Vec<u8>> {
+    // A slice gets the parts that begin in it, half of its size, and may get the rest of one earlier part from each run.
+    let part = (slice / 2 / merge.inputs.len() as u64).max(1);
+    let mut parts: Vec<(Vec<u8>, u64)> = Vec::new();
+    for meta in merge.tables() {
+        let slot = core.caches.tables.slot(meta);
+        // The merge reports a table that cannot be read.
+        let points = slot.table().and_then(|table| table.split_points(meta.size.div_ceil(part) as usize));
+        let mut starts = points.unwrap_or_default();
+        starts.push(meta.smallest.clone());
+        let bytes = meta.size / starts.len() as u64;
+        parts.extend(starts.into_iter().map(|start| (start, bytes)));
+    }
+    parts.sort_unstable();
+    let (mut borders, mut sum) = (Vec::new(), 0);
+    for (start, bytes) in parts {
+        if sum > 0 && sum + bytes > slice / 2 {
+            borders.push(start);
+            sum = 0;
+        }
+        sum += bytes;
+    }
+    borders.dedup();
+    borders
+}
+
+/// Each step leaves a valid version, so the work may stop anywhere.
+fn run_slices(
+    keyspace: &KeyspaceState,
+    mut merge: Merge,
+    borders: &[Vec<u8>],
+    run: &dyn Fn(Choice) -> Result<()>,
+) -> Result<()> {
+    let mut inputs = std::mem::take(&mut merge.inputs);
+    for input in &mut inputs {
+        for table in std::mem::take(&mut input.tables) {
+            let pieces = split(keyspace, input, table, borders, run)?;
+            input.tables.extend(pieces);
+        }
+    }
+    for end in borders.iter().map(Some).chain([None]) {
+        let mut slice = Vec::new();
+        for input in &mut inputs {
+            let count = input.tables.partition_point(|table| end.is_none_or(|end| table.ends_before(end)));
+            if count > 0 {
+                slice.push(InputRun { tables: input.tables.drain(..count).collect(), ..*input });
+            }
+        }
+        if !slice.is_empty() {
+            run(Choice::Merge(Merge { inputs: slice, ..merge.clone() }))?;
+        }
+    }
+    Ok(())
+}
+
+/// Rewrites a table of `input` in place, so that no piece spans a border. Returns the pieces.
+fn split(
+    keyspace: &KeyspaceState,
+    input: &InputRun,
+    table: Arc<FileMeta>,
+    borders: &[Vec<u8>],
+    run: &dyn Fn(Choice) -> Result<()>,
+) -> Result<Vec<Arc<FileMeta>>> {
+    let is_inside = |border: &&Vec<u8>| table.smallest < **border && !table.ends_before(border);
+    let borders: Vec<Vec<u8>> = borders.iter().filter(is_inside).cloned().collect();
+    let rewrite = Choice::rewrite(&keyspace.version(), table.number).filter(|_| !borders.is_empty());
+    let Some(Choice::Merge(rewrite)) = rewrite else { return Ok(vec![table]) };
+    let (start, end) = (table.smallest.clone(), table.end());
+    drop(table);
+    run(Choice::Merge(Merge { borders, ..rewrite }))?;
+    let version = keyspace.version();
+    let runs = version.levels[input.level].runs.iter().filter(|run| run.id == input.run);
+    Ok(runs.flat_map(|run| run.overlapping(Some(&start), Some(&end))).cloned().collect())
+}
