@@ -1,5 +1,6 @@
 //! [`Error`]: the engine's error type. Its messages say what failed and what to do about it.
 
+use crate::fork::{self, Origin};
 use esker_table::TableError;
 use std::any::Any;
 use std::path::{Path, PathBuf};
@@ -192,6 +193,24 @@ pub enum Error {
         /// What is wrong.
         what: String,
     },
+    /// This process has inherited the store or the pool through fork(2), and it still belongs to the parent. Any call can fail with this.
+    Forked,
+}
+
+impl Origin {
+    /// # Errors
+    /// `Forked` if the value is inherited.
+    #[inline]
+    pub(crate) fn check(self) -> Result<()> {
+        if self.is_inherited() { Err(Error::Forked) } else { Ok(()) }
+    }
+}
+
+/// Who held the lock of the store in `path`, if that is known.
+fn locked_by(path: &Path) -> Option<String> {
+    let _forks = fork::hold_off();
+    let last = LOCKED_BY.lock().unwrap_or_else(PoisonError::into_inner);
+    last.as_ref().filter(|(locked, _)| locked == path).map(|(_, by)| by.clone())
 }
 
 impl Error {
@@ -209,6 +228,7 @@ impl Error {
 
     /// Creates the error for a locked store. `by` names the lock's holder, if known.
     pub(crate) fn locked(path: &Path, by: Option<String>) -> Error {
+        let _forks = fork::hold_off();
         let mut last = LOCKED_BY.lock().unwrap_or_else(PoisonError::into_inner);
         *last = by.map(|by| (path.to_owned(), by));
         Error::Locked { path: path.to_owned() }
@@ -293,10 +313,7 @@ impl fmt::Display for Error {
             Error::Unsupported { path, what } | Error::NotEmpty { path, what } => {
                 write!(f, "{}: {what}", path.display())
             }
-            Error::Locked { path } => {
-                let last = LOCKED_BY.lock().unwrap_or_else(PoisonError::into_inner);
-                let by = last.as_ref().filter(|(locked, _)| locked == path);
-                let by = by.map_or("another process or another handle", |(_, by)| by.as_str());
+            Error::Locked { path } => { let by = locked_by(path).unwrap_or_else(|| "another process or another handle".to_owned());
                 write!(f, "the store in {} is in use by {by}; close it there first", path.display())
             }
             Error::NoStore { path } => {
@@ -315,7 +332,8 @@ impl fmt::Display for Error {
                 )
             }
             Error::Closed => f.write_str("the store was closed; open it again"),
-            Error::Panicked { who, what } => write!(f, "{who} panicked: {what}"),
+            Error::Forked => f.write_str("this process is a forked child, and the store or pool that it has inherited belongs to its parent; open it after the fork, or use `open_reader`"),
+Error::Panicked { who, what } => write!(f, "{who} panicked: {what}"),
             Error::Busy { what } => write!(f, "the store is busy: {what}; try again later"),
             Error::KeyTooLong { len } => {
                 write!(f, "a key of {len} bytes is too long; the limit is {} bytes", crate::MAX_KEY_LEN)

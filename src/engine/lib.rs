@@ -35,6 +35,7 @@ mod entry;
 mod error;
 mod event;
 mod expiry;
+mod fork;
 mod fs;
 mod hook;
 mod image;

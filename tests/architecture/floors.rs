@@ -7,7 +7,7 @@ use crate::{imports, is_test_file, production, sources};
 const FLOORS: &[(&str, &str)] = &[
     (
         "src/engine",
-        "entry hook metrics sync < error expiry operator pin < event fs memtable options < record < \
+        "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < record < \
          manifest wal < image tables < read remains < compaction < write < retention < store < background < \
          in_memory < api < changes tools transaction < scope < typed",
     ),

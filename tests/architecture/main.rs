@@ -45,6 +45,7 @@ const CRATES: &[(&str, &[&str])] = &[
 const UNSAFE_FILES: &[&str] = &[
     "formats/table/codec/lz4.rs",
     "formats/table/slice.rs",
+    "src/engine/fork.rs",
     "src/engine/fs/mapped_log.rs",
     "src/engine/fs/mmap.rs",
     "src/engine/fs/system.rs",
@@ -55,7 +56,7 @@ const UNSAFE_FILES: &[&str] = &[
 ];
 
 /// Tests and benchmarks with `unsafe` code. Each has its own reason.
-const UNSAFE_TEST_FILES: &[&str] = &["benches/peers/peer/lmdb.rs", "tests/support/counting.rs"];
+const UNSAFE_TEST_FILES: &[&str] = &["benches/peers/peer/lmdb.rs", "tests/store/forks.rs", "tests/support/counting.rs"];
 
 /// Names without a meaning.
 const BANNED_NAMES: &[&str] =

@@ -10,6 +10,9 @@ use std::time::{Duration, Instant};
 impl Keyspace {
     /// The bytes of the tables that the next compaction takes, if one is due or running. More may be due after it.
     pub fn compaction_due(&self) -> Option<u64> {
+        if self.core().is_inherited() {
+            return None;
+        }
         let _survey = self.core().survey();
         background::compaction_due(self.core(), &self.state)
     }
@@ -93,6 +96,7 @@ impl Db {
     /// Those of [`step_background`](Db::step_background).
     pub fn wait_for_compaction(&self, timeout: Duration) -> Result<bool> {
         let (core, began) = (self.core(), Instant::now());
+        core.store.health.check_open()?;
         core.all_keyspaces().iter().for_each(|keyspace| keyspace.note_rest(core.store.env.monotonic()));
         let is_running = || {
             let all = core.all_keyspaces();

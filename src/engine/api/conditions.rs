@@ -41,6 +41,7 @@ impl Snapshot {
         options: WriteOptions,
     ) -> Result<()> {
         let (core, handle) = (self.default.core(), &self.default.handle);
+        core.store.health.origin.check()?;
         // The commit checks all keys from one number on. Keys with older numbers are first checked up to there.
         let mut reads = ReadSet::default();
         reads.since = keys.iter().map(|key| key.2).fold(self.seqno(), u64::max).min(core.committer.visible());

@@ -35,6 +35,9 @@ impl Keyspace {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn unreadable_tables(&self) -> Vec<UnreadableTable> {
+        if self.core().is_inherited() {
+            return Vec::new();
+        }
         let errors = self.state.unreadable.all();
         if errors.is_empty() {
             return Vec::new();
@@ -52,6 +55,9 @@ impl Keyspace {
     /// replaces the table by one with the intact entries. From then on, reads return no errors for the lost keys: each is
     /// absent, or has an older value again.
     pub fn give_up_unreadable(&self, number: u64) {
+        if self.core().is_inherited() {
+            return;
+        }
         self.state.unreadable.give_up(number);
         self.core().committer.workers.wake();
     }

@@ -18,7 +18,8 @@ use std::sync::Arc;
 ///
 /// Handles are cheap to clone and share the store. The store is closed by [`close`](Db::close), which reports errors, or
 /// when the last handle is dropped; a [`Keyspace`] and a [`Snapshot`] are handles too. All methods may be called from any
-/// thread. A forked child process must not use the store, which belongs to its parent.
+/// thread. A forked child cannot use a store that it has inherited: its calls fail with [`Forked`](crate::Error::Forked), its statistics
+/// are empty, and closing it leaves the parent's files alone. The child can open a [reader](Db::open_reader), or other stores.
 ///
 /// A store has one or more keyspaces. The methods of [`Keyspace`] can also be called on a `Db`, and then use the keyspace
 /// [`DEFAULT_KEYSPACE_NAME`], which always exists. The exceptions are [`Db::flush`], [`Db::pause_compaction`] and
@@ -227,6 +228,7 @@ impl Db {
     /// ```
     pub fn keep_step(&self, bytes: usize) -> Result<()> {
         let core = self.core();
+        core.store.health.origin.check()?;
         core.committer.backpressure.wait_if_slowed(bytes, &|| background::step(core))
     }
 
@@ -372,6 +374,7 @@ impl Db {
     /// `ReadOnly` or `Closed` if the store accepts no writes. Otherwise the error of the work. The store is then read-only,
     /// unless only a table did not fit on the disk.
     pub fn step_background(&self) -> Result<bool> {
+        self.core().store.health.origin.check()?;
         background::step(self.core())
     }
 }

@@ -202,6 +202,7 @@ impl Db {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn drop_keyspace(&self, name: &str) -> Result<()> {
+        self.core().store.health.check_writable()?;
         match &self.handle.limit {
             None => self.remove_keyspace(name).map(drop),
             Some(limit) => limit.drop_keyspace(|| self.remove_keyspace(name)),
@@ -210,7 +211,6 @@ impl Db {
 
     fn remove_keyspace(&self, name: &str) -> Result<KeyspaceId> {
         let core = self.core();
-        core.store.health.check_writable()?;
         let _ddl = std_lock(&core.locks.ddl);
         core.store.health.check_writable()?;
         let keyspace = core.keyspace(name)?;

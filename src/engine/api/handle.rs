@@ -37,6 +37,7 @@ impl Handle {
         limit: Option<Box<Limit>>,
         open: impl FnOnce(Settings) -> Result<(Core, usize)>,
     ) -> Result<Arc<Handle>> {
+        pool.iter().try_for_each(Pool::check_origin)?;
         settings.shared = pool.as_ref().map(|pool| pool.shared().clone());
         settings.memory_budget = settings
             .shared
@@ -101,6 +102,7 @@ impl Handle {
         if is_in_closure {
             OutsideWrites::check(core.id, ops)?;
         }
+        core.store.health.origin.check()?;
         if !core.reserve.allows(&core.committer, ops.byte_len() as u64) {
             self.make_room(ops, options)?;
         }
@@ -136,8 +138,9 @@ impl Handle {
     pub(super) fn close(&self) -> Result<()> {
         let core = &*self.core;
         let (committer, health) = (&core.committer, &core.store.health);
-        if core.directory.is_inherited() {
-            return if health.close() { committer.sync_inherited() } else { Ok(()) };
+        if core.is_inherited() {
+            core.directory.close_inherited();
+            return Ok(());
         }
         // If the disk was full, it may have space again.
         let mut result = match committer.resume() {
@@ -202,6 +205,10 @@ impl Drop for Handle {
     fn drop(&mut self) {
         // An error cannot be returned here. Call `Db::close` to get it.
         let _ = self.close();
+        if self.core.is_inherited() {
+            // The threads do not exist here, and may have left the state half changed.
+            std::mem::forget((self.core.clone(), std::mem::take(&mut self.threads), self.limit.take()));
+        }
     }
 }
 

@@ -29,7 +29,11 @@ impl Db {
 
     /// How full the store is. `None` unless it has a [size limit](Builder::in_memory_limited).
     pub fn memory_usage(&self) -> Option<MemoryUsage> {
-        self.handle.limit.as_ref().map(|limit| limit.usage(self.core()))
+        self.handle
+            .limit
+            .as_ref()
+            .filter(|_| !self.core().is_inherited())
+            .map(|limit| limit.usage(self.core()))
     }
 }
 

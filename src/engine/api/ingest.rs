@@ -213,6 +213,7 @@ impl IngestWriter<'_> {
         // `fill` may have ignored this error.
         failed.map_or(Ok(()), Err)?;
         let core = &**keyspace.core();
+        core.store.health.check_open()?;
         core.committer.claims.wait_for_keyspaces(|id| id == keyspace.state.id)?;
         let finish = || {
             let (files, _) = outputs.finish()?;

@@ -429,7 +429,7 @@ impl Keyspace {
     /// [size limit](crate::Builder::in_memory_limited), which counts its expired keys itself. Purges share their threads with
     /// compactions, so a long compaction delays them.
     pub fn purge_expired_keys(&self) {
-        if self.handle.limit.is_none() {
+        if self.handle.limit.is_none() && !self.core().is_inherited() {
             std_lock(&self.state.purge_at).get_or_insert(Duration::ZERO);
             self.core().committer.workers.wake();
         }
@@ -469,6 +469,7 @@ impl Keyspace {
     /// # Errors
     /// Those of [`get`](Keyspace::get).
     pub fn view(&self) -> Result<View> {
+        self.check_open()?;
         let _still = self.core().hold_still();
         let keyspace = self.newest()?;
         loop {

@@ -1,5 +1,6 @@
 //! [`Stats`]: numbers about the contents and the work of a store.
 
+use crate::background;
 use crate::store::Core;
 use crate::write::keyspace_state::KeyspaceState;
 use std::collections::BTreeMap;
@@ -84,6 +85,8 @@ pub struct Stats {
     pub unreadable_tables: u64,
     /// Why the store is read-only. `None` if it accepts writes or is closed.
     pub read_only: Option<String>,
+    /// Whether the store refuses writes that add data, because the [disk is full](crate#a-full-disk). Deletes and compactions go on.
+    pub is_disk_full: bool,
 }
 
 /// One keyspace.
@@ -180,6 +183,9 @@ pub(super) fn keyspace_stats(core: &Core, keyspace: &KeyspaceState) -> KeyspaceS
 }
 
 pub(super) fn stats(core: &Core) -> Stats {
+    if let Err(forked) = core.store.health.origin.check() {
+        return Stats { read_only: Some(forked.to_string()), ..Stats::default() };
+    }
     let (read, write) = (&core.store.metrics.read, &core.store.metrics.write);
     let backpressure = &core.committer.backpressure;
     let stalls = &backpressure.counters;
@@ -228,6 +234,7 @@ pub(super) fn stats(core: &Core) -> Stats {
         wal_segments: core.committer.log.closed_segments().len() as u64 + u64::from(!core.read_only),
         unreadable_tables: all.iter().map(|keyspace| keyspace.unreadable.count() as u64).sum(),
         read_only: core.store.health.reason(),
+        is_disk_full: background::is_disk_full(core),
     }
 }
 
@@ -293,6 +300,9 @@ impl fmt::Display for Stats {
             "memtables: {} bytes active, {} bytes sealed; {} log segments; {} snapshots",
             self.memtable_bytes, self.sealed_bytes, self.wal_segments, self.snapshots
         )?;
+        if self.is_disk_full {
+            f.write_str("\nthe disk is full: only deletes are written")?;
+        }
         if let Some(reason) = &self.read_only {
             write!(f, "\nread-only: {reason}")?;
         }

@@ -22,7 +22,7 @@ pub(crate) use bypass::{Bypass, flush_unlogged, flush_unlogged_writes};
 pub(crate) use flush::flush_keyspace;
 pub(crate) use new_tables::job_context;
 pub use pool::Pool;
-pub(crate) use reclaim::{Effect, make_room};
+pub(crate) use reclaim::{Effect, is_disk_full, make_room};
 pub(crate) use scheduler::{compact_once, compact_range, compaction_due, drop_tables, is_compaction_due};
 pub(crate) use space::{deletes_much, is_fifo};
 pub(crate) use steps::step;

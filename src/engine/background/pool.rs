@@ -5,6 +5,7 @@
 
 use super::threads::{serve, step_for};
 use crate::error::{Error, Result};
+use crate::fork::Origin;
 use crate::fs::{Env, LocalEnv};
 use crate::store::{Core, Settings, Shared};
 use crate::sync::std_lock;
@@ -50,6 +51,7 @@ thread_local! {
 pub struct Pool(Arc<PoolState>);
 
 struct PoolState {
+    origin: Origin,
     shared: Shared,
     limits: WriteLimits,
     members: Arc<Members>,
@@ -89,7 +91,14 @@ impl Pool {
         let workers = Arc::new(Workers::shared(background_threads.max(2)));
         let (members, unchecked, checking) = Default::default();
         let shared = Shared { memory_budget, workers, blocks: Arc::new(blocks) };
-        let pool = PoolState { shared, limits: settings.limits(), members, unchecked, checking };
+        let pool = PoolState {
+            origin: Origin::default(),
+            shared,
+            limits: settings.limits(),
+            members,
+            unchecked,
+            checking,
+        };
         for &duty in &pool.shared.workers.duties {
             let (workers, members) = (pool.shared.workers.clone(), pool.members.clone());
             let work =
@@ -100,11 +109,19 @@ impl Pool {
         Ok(Pool(Arc::new(pool)))
     }
 
-    /// The bytes in the memtables of all stores and in the block cache.
+    /// The bytes in the memtables of all stores and in the block cache. 0 in a forked child, which cannot use the pool.
     pub fn used_bytes(&self) -> u64 {
+        if self.0.origin.is_inherited() {
+            return 0;
+        }
         let of =
             |core: &Arc<Core>| core.committer.active_bytes() + core.committer.backpressure.sealed_bytes();
         self.0.members.all().iter().map(of).sum::<usize>() as u64 + self.0.shared.blocks.bytes_used()
+    }
+
+    /// Fails in a forked child, which has none of the threads.
+    pub(crate) fn check_origin(&self) -> Result<()> {
+        self.0.origin.check()
     }
 
     pub(crate) fn shared(&self) -> &Shared {
@@ -189,7 +206,9 @@ fn guarded_step(core: &Core, duty: Duty) -> bool {
 
 impl Drop for PoolState {
     fn drop(&mut self) {
-        self.shared.workers.stop();
+        if !self.origin.is_inherited() {
+            self.shared.workers.stop();
+        }
     }
 }
 

@@ -101,6 +101,14 @@ pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool)
     }
 }
 
+/// Whether the write that has found the disk full would still be refused. One that is very large for the disk does not count.
+pub(crate) fn is_disk_full(core: &Core) -> bool {
+    core.reserve.is_exhausted.load(Relaxed)
+        && core
+            .space()
+            .is_some_and(|space| !leaves(&space, GOAL, core.reserve.refused.load(Relaxed).min(space.margin)))
+}
+
 fn fits(core: &Core, space: &Space, bytes: u64, effect: Effect) -> bool {
     if effect.deletes {
         leaves(space, FOR_DELETING, bytes)
@@ -136,6 +144,7 @@ fn reclaim(core: &Core, bytes: u64) -> Result<()> {
         Ok(core.space().is_none_or(|space| leaves(&space, GOAL, bytes)))
     });
     let is_exhausted = !matches!(reached, Ok(true));
+    core.reserve.refused.store(bytes, Relaxed);
     let was_exhausted = core.reserve.is_exhausted.swap(is_exhausted, Relaxed);
     if matches!(reached, Ok(false))
         && !was_exhausted

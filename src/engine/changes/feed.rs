@@ -189,13 +189,19 @@ impl Changes {
     async fn wait_async(&mut self) -> Result<Option<ChangeBatch>> {
         let (core, id) = (self.core.clone(), self.id);
         let (committer, is_closed) = (&core.committer, || core.store.health.check_open().is_err());
+        let until_visible = |seqno| {
+            poll_fn(move |task| {
+                committer.store.health.origin.check()?;
+                committer.publish.poll_for(seqno, (id, task.waker()), is_closed).map(Ok::<(), Error>)
+            })
+        };
         loop {
             let visible = committer.visible();
             if let Some(batch) = self.read(visible, false)? {
                 return Ok(Some(batch));
             }
             if !self.has_unread() {
-                poll_fn(|task| committer.publish.poll_for(visible + 1, (id, task.waker()), is_closed)).await;
+                until_visible(visible + 1).await?;
                 continue;
             }
             let (_, end, seqno, logged) = committer.log_end_and_seqnos();
@@ -203,7 +209,7 @@ impl Changes {
                 // The store has failed, so this does not wait. It returns what has reached the log, and then the error.
                 return self.try_next();
             }
-            poll_fn(|task| committer.publish.poll_for(seqno, (id, task.waker()), is_closed)).await;
+            until_visible(seqno).await?;
             self.frontier = Frontier { end, seqno, logged };
         }
     }
@@ -463,7 +469,7 @@ impl Iterator for Changes {
 impl Drop for Changes {
     fn drop(&mut self) {
         // In a forked child, the files belong to the parent.
-        if !self.core.directory.is_inherited() {
+        if !self.core.is_inherited() {
             if self.has_begun {
                 self.core.committer.leave_signpost(self.next, self.log.place());
             }

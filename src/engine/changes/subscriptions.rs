@@ -167,6 +167,7 @@ impl Db {
 
 /// Locks the store's `Retention`, or fails if the store is closed. The store cannot close while the lock is held.
 pub(super) fn lock_open(core: &Core) -> Result<MutexGuard<'_, Retention>> {
+    core.store.health.origin.check()?;
     let retention = std_lock(&core.retention);
     core.store.health.check_open().map(|()| retention)
 }

@@ -116,6 +116,9 @@ impl<'a> NewFiles<'a> {
 
 impl Drop for NewFiles<'_> {
     fn drop(&mut self) {
+        if self.context.tables.origin().is_inherited() {
+            return;
+        }
         for &number in &self.written {
             // A file that cannot be removed now is removed at the next opening.
             let _ = self.context.env.remove_file(&(self.name)(number).path(self.context.dir));

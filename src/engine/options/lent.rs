@@ -40,6 +40,7 @@ impl<T> Lent<T> {
         let empty = || {
             Box::new(Values { chunks: [const { OnceLock::new() }; u32::BITS as usize], count: Mutex::new(1) })
         };
+        let _forks = crate::fork::hold_off();
         let values = self.0.get_or_init(empty);
         let mut count = values.count.lock().unwrap_or_else(PoisonError::into_inner);
         if values.place(*count).get().is_some_and(|last| !Arc::ptr_eq(last, &value)) {

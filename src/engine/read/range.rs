@@ -168,6 +168,10 @@ impl Range {
             return;
         }
         if end.cursor.is_none() {
+            if let Err(error) = self.state.origin().check() {
+                end.then = Some(Err(error));
+                return;
+            }
             let mut cursor = Cursor::at(self.state.clone(), self.point, self.bounds.clone(), &self.options);
             if !front {
                 cursor.share_values();

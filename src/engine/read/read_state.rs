@@ -11,6 +11,7 @@ use super::source::Source;
 use super::tombstones::ScanTombstones;
 use super::visible::VisibleCursor;
 use crate::error::Result;
+use crate::fork::Origin;
 use crate::manifest::Version;
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
@@ -122,6 +123,11 @@ impl ReadState {
     #[inline]
     pub(crate) fn is_timed(&self) -> bool {
         self.is_timed || self.mem.has_expiring() || self.sealed.iter().any(|sealed| sealed.has_expiring())
+    }
+
+    /// The process that has opened the store.
+    pub(crate) fn origin(&self) -> Origin {
+        self.cache.origin()
     }
 
     /// The point of `snapshot`, or else the present. `visible` returns the newest visible sequence number. The clock is read only

@@ -9,6 +9,7 @@
 
 use super::point::simultaneous;
 use super::read_state::ReadState;
+use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
 use crate::memtable::Gaps;
 use crate::sync::std_lock;
@@ -21,6 +22,7 @@ use std::sync::{Arc, Mutex};
 pub(crate) struct SnapshotList {
     /// How many snapshots have each instant.
     live: Mutex<BTreeMap<Held, usize>>,
+    origin: Origin,
     /// It only reads. The wrapper keeps the public `ReadOptions` unwind safe.
     clock: AssertUnwindSafe<Box<dyn Fn() -> u64 + Send + Sync>>,
 }
@@ -37,7 +39,11 @@ struct Held {
 impl SnapshotList {
     /// An empty list. `clock` returns the wall clock in milliseconds since 1970.
     pub(crate) fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Arc<SnapshotList> {
-        Arc::new(SnapshotList { live: Mutex::default(), clock: AssertUnwindSafe(Box::new(clock)) })
+        Arc::new(SnapshotList {
+            live: Mutex::default(),
+            origin: Origin::default(),
+            clock: AssertUnwindSafe(Box::new(clock)),
+        })
     }
 
     /// Adds a snapshot of the present, at the sequence number that `visible` returns. `visible` runs under the list's lock and
@@ -58,10 +64,13 @@ impl SnapshotList {
         latest: Option<u64>,
         shown: Option<Arc<Shown>>,
     ) -> Arc<SnapshotGuard> {
-        let mut live = std_lock(&self.live);
+        // In a forked child, reads at the snapshot fail.
+        let live = (!self.origin.is_inherited()).then(|| std_lock(&self.live));
         let (seqno, now) = simultaneous(visible, &self.clock.0);
         let held = Held { millis: now.min(latest.unwrap_or(now)), seqno, holds_later: latest.is_some() };
-        *live.entry(held).or_insert(0) += 1;
+        if let Some(mut live) = live {
+            *live.entry(held).or_insert(0) += 1;
+        }
         Arc::new(SnapshotGuard {
             held,
             shown: AssertUnwindSafe(shown),
@@ -153,6 +162,9 @@ impl std::fmt::Debug for SnapshotGuard {
 
 impl Drop for SnapshotGuard {
     fn drop(&mut self) {
+        if self.list.origin.is_inherited() {
+            return;
+        }
         let mut live = std_lock(&self.list.live);
         if let Some(count) = live.get_mut(&self.held) {
             *count -= 1;

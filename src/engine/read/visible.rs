@@ -36,6 +36,7 @@ use super::tombstones::ScanTombstones;
 use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
 use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
+use crate::fork::Origin;
 use std::sync::Arc;
 
 /// After this many steps over versions of one key, a seek is cheaper.
@@ -61,6 +62,8 @@ enum Position {
 
 /// User keys in order, in both directions, within bounds, at a snapshot. See [`super::Cursor`] for its moves.
 pub(crate) struct VisibleCursor {
+    /// Checked before each move that may take a lock.
+    origin: Origin,
     merge: MergeCursor,
     tombstones: ScanTombstones,
     skipped: SkippedDeletes,
@@ -105,6 +108,7 @@ impl VisibleCursor {
         let is_young =
             point.horizon == 0 || skipped.state().runs().iter().all(|run| run.min_seqno() > point.horizon);
         VisibleCursor {
+            origin: skipped.state().origin(),
             is_plain: tombstones.is_empty() && is_young,
             merge,
             tombstones,
@@ -191,6 +195,7 @@ impl VisibleCursor {
     }
 
     pub(crate) fn seek_first(&mut self) -> Result<bool> {
+        self.origin.check().map_err(|e| self.fail(e))?;
         if self.bounds.is_empty() {
             return self.end(Position::AfterLast);
         }
@@ -204,6 +209,7 @@ impl VisibleCursor {
     }
 
     pub(crate) fn seek_last(&mut self) -> Result<bool> {
+        self.origin.check().map_err(|e| self.fail(e))?;
         if self.bounds.is_empty() {
             return self.end(Position::BeforeFirst);
         }
@@ -218,6 +224,7 @@ impl VisibleCursor {
 
     /// Moves to the first key at or after `key`.
     pub(crate) fn seek(&mut self, key: &[u8]) -> Result<bool> {
+        self.origin.check().map_err(|e| self.fail(e))?;
         if self.bounds.is_below(key) {
             return self.seek_first();
         }
@@ -231,6 +238,7 @@ impl VisibleCursor {
 
     /// Moves to the last key at or before `key`.
     pub(crate) fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool> {
+        self.origin.check().map_err(|e| self.fail(e))?;
         if self.bounds.is_below(key) {
             return self.end(Position::BeforeFirst);
         }
@@ -254,6 +262,7 @@ impl VisibleCursor {
     }
 
     fn next_in_merge(&mut self) -> Result<bool> {
+        self.origin.check().map_err(|e| self.fail(e))?;
         match &self.position {
             Position::Forward
                 if self.is_plain && self.merge.next_before_rival(self.point.seqno, self.bounds.upper()) =>
@@ -304,6 +313,7 @@ impl VisibleCursor {
     }
 
     fn prev_in_merge(&mut self) -> Result<bool> {
+        self.origin.check().map_err(|e| self.fail(e))?;
         match &self.position {
             Position::Forward | Position::Resolved => {
                 put(&mut self.key, self.merge.key());

@@ -90,6 +90,11 @@ impl Core {
         found.ok_or_else(|| Error::NoSuchKeyspace { name: name.to_owned() })
     }
 
+    /// Whether this process is a forked child of the one that has opened the store.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.store.health.origin.is_inherited()
+    }
+
     pub(crate) fn all_keyspaces(&self) -> Vec<Arc<KeyspaceState>> {
         self.keyspaces.read().iter().cloned().collect()
     }

@@ -2,16 +2,16 @@
 //! when the directory is moved.
 
 use crate::error::{Error, Result};
+use crate::fork::{self, Origin};
 use crate::fs::filename::{self, CURRENT, FileName};
 use crate::fs::{self, DirLock, Env, LockMode, LockState, foreign};
 use crate::read::SnapshotList;
-use crate::sync::std_lock;
+use crate::sync::{std_lock, std_try_lock};
 use crate::write::committer::Committer;
 use crate::write::context::StoreContext;
 use std::any::Any;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -29,6 +29,7 @@ pub(crate) const UNFINISHED_RESTORE: &str = "unfinished-restore";
 static OPENED: Mutex<Vec<Opened>> = Mutex::new(Vec::new());
 
 struct Opened {
+    origin: Origin,
     dir: PathBuf,
     /// Counts the handles.
     handle: Weak<dyn Any + Send + Sync>,
@@ -64,17 +65,21 @@ pub(crate) fn remember(
     handle: Weak<dyn Any + Send + Sync>,
     snapshots: &Arc<SnapshotList>,
 ) {
+    let dir = env.absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let _forks = fork::hold_off();
     let mut opened = std_lock(&OPENED);
     opened.retain(|store| store.handle.strong_count() > 0);
-    let dir = env.absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    opened.push(Opened { dir, handle, snapshots: Arc::downgrade(snapshots) });
+    opened.push(Opened { dir, handle, origin: Origin::default(), snapshots: Arc::downgrade(snapshots) });
 }
 
 /// Describes the handles that this process has on the store in `dir`, if any.
 fn held_here(env: &dyn Env, dir: &Path) -> Option<String> {
     let dir = env.absolute(dir).ok()?;
+    let _forks = fork::hold_off();
     let opened = std_lock(&OPENED);
-    let store = opened.iter().find(|store| store.dir == dir && store.handle.strong_count() > 0)?;
+    let store = opened
+        .iter()
+        .find(|store| store.dir == dir && !store.origin.is_inherited() && store.handle.strong_count() > 0)?;
     // Count without upgrading the `Weak`. An upgraded handle could become the last one, and dropping it here would close the
     // store.
     let handles = store.handle.strong_count();
@@ -160,8 +165,6 @@ pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
 pub(crate) struct Directory {
     /// Released when the store is closed.
     lock: Mutex<Option<Box<dyn DirLock>>>,
-    /// The process that opened the store.
-    process: AtomicU32,
     /// The time and the result of the last check of the lock.
     last: Mutex<(Duration, LockState)>,
 }
@@ -169,11 +172,7 @@ pub(crate) struct Directory {
 impl Directory {
     /// A reader has no lock.
     pub(crate) fn new(lock: Option<Box<dyn DirLock>>) -> Directory {
-        Directory {
-            lock: Mutex::new(lock),
-            process: AtomicU32::new(std::process::id()),
-            last: Mutex::new((Duration::ZERO, LockState::Held)),
-        }
+        Directory { lock: Mutex::new(lock), last: Mutex::new((Duration::ZERO, LockState::Held)) }
     }
 
     /// Releases the lock, so that others can open the store.
@@ -181,11 +180,11 @@ impl Directory {
         std_lock(&self.lock).take();
     }
 
-    /// Whether this process is a forked child that inherited the store. The child has none of the store's threads, and
-    /// the store belongs to the parent. If the child closed it normally, it would end the log that the parent still
-    /// writes.
-    pub(crate) fn is_inherited(&self) -> bool {
-        self.process.load(Ordering::Relaxed) != std::process::id()
+    /// Closes a forked child's copy of the lock. Otherwise the store would stay locked after its parent was killed.
+    pub(crate) fn close_inherited(&self) {
+        if let Some(mut lock) = std_try_lock(&self.lock) {
+            lock.take();
+        }
     }
 
     /// Checks the free disk space, the current log file and the directory lock, at most once per `LOOK_EVERY`. Called by
@@ -264,31 +263,5 @@ impl Directory {
             }
             _ => {}
         }
-    }
-}
-
-#[cfg(test)]
-#[cfg(not(loom))]
-mod tests {
-    use super::*;
-    use crate::Db;
-
-    #[test]
-    fn a_child_that_closes_its_parents_store_changes_nothing() {
-        let dir = tempfile::tempdir().unwrap();
-        let files = || {
-            let names = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
-            names.map(|path| (std::fs::read(&path).unwrap(), path)).collect::<Vec<_>>()
-        };
-        let db = Db::builder().background_threads(1).open(dir.path()).unwrap();
-        db.put("k", "v").unwrap();
-        let before = files();
-        // Simulate a forked child. Unlike after a real fork, the threads still exist.
-        db.core().directory.process.store(0, Ordering::Relaxed);
-        db.clone().close().unwrap();
-        assert!(files() == before, "the log goes on in the parent");
-        assert!(matches!(db.put("k", "w"), Err(Error::Closed)));
-        drop(db);
-        assert!(files() == before);
     }
 }

@@ -37,6 +37,8 @@ pub(crate) struct Reserve {
     pub(crate) wanted: AtomicU64,
     /// Whether the last attempt to free space ended because nothing was left to free.
     pub(crate) is_exhausted: AtomicBool,
+    /// The size of the write for which that attempt was made.
+    pub(crate) refused: AtomicU64,
     /// Held during such an attempt. Locked before `compacting`.
     pub(crate) reclaiming: Mutex<()>,
     /// Held by a merge that may need the reserve, which has room for only one. Locked after `compacting`.

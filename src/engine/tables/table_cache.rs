@@ -9,6 +9,7 @@ use super::read_mode::{ReadMode, TableFile, UnmappedFile};
 use super::registry::FormatRegistry;
 use super::table::Table;
 use crate::error::{Error, Result};
+use crate::fork::Origin;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::FileMeta;
@@ -29,6 +30,7 @@ pub(crate) struct TableCache {
 }
 
 struct TableCacheInner {
+    origin: Origin,
     env: Arc<dyn Env>,
     dir: PathBuf,
     io: TableIo,
@@ -54,6 +56,7 @@ impl TableCache {
     ) -> TableCache {
         let (read_mode, slots, closed) = Default::default();
         let shared = TableCacheInner {
+            origin: Origin::default(),
             env,
             dir: dir.to_owned(),
             io,
@@ -127,6 +130,11 @@ impl TableCache {
     /// The path of a table under its final name.
     pub(crate) fn path(&self, number: u64) -> PathBuf {
         FileName::Table(number).path(&self.shared.dir)
+    }
+
+    /// The process that has opened the store.
+    pub(crate) fn origin(&self) -> Origin {
+        self.shared.origin
     }
 
     /// The environment of the store.
@@ -275,6 +283,9 @@ impl TableSlot {
 
 impl Drop for TableSlot {
     fn drop(&mut self) {
+        if self.shared.origin.is_inherited() {
+            return;
+        }
         let mut slots = std_lock(&self.shared.slots);
         // A new slot may have replaced this one already.
         if slots.get(&self.meta.number).is_some_and(|weak| weak.strong_count() == 0) {

@@ -14,6 +14,9 @@ impl Db {
     /// [`checkpoint`](Db::checkpoint): the MANIFEST and the log still change.
     pub fn keep_files(&self) -> KeptFiles {
         let core = self.core();
+        if core.is_inherited() {
+            return KeptFiles(self.clone());
+        }
         *std_lock(&core.locks.log_readers) += 1;
         core.locks.table_keepers.fetch_add(1, Ordering::SeqCst);
         // Waits for a removal that has begun.
@@ -25,6 +28,9 @@ impl Db {
 impl Drop for KeptFiles {
     fn drop(&mut self) {
         let core = self.0.core();
+        if core.is_inherited() {
+            return;
+        }
         *std_lock(&core.locks.log_readers) -= 1;
         core.locks.table_keepers.fetch_sub(1, Ordering::SeqCst);
         if core.store.health.check_writable().is_ok() {

@@ -354,6 +354,7 @@ impl Transaction {
     /// holder's writes come later in the log.
     fn make_visible(&mut self, options: WriteOptions) -> Result<Option<Committed>> {
         let (core, state) = (self.default.core(), exclusive(&mut self.state));
+        core.store.health.origin.check()?;
         if state.writes.batch.is_empty() {
             // A write that it has seen may follow from the expiry of a value that it has seen too.
             return if state.is_held_back { core.committer.check_expiries(&mut state.reads) } else { Ok(()) }
@@ -398,7 +399,10 @@ fn exclusive(state: &mut Mutex<TransactionState>) -> &mut TransactionState {
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        self.default.core().committer.locks.release(&mut exclusive(&mut self.state).locks);
+        let core = self.default.core();
+        if !core.is_inherited() {
+            core.committer.locks.release(&mut exclusive(&mut self.state).locks);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::submitted::Commit;
 use crate::error::Result;
+use crate::fork::Origin;
 use crate::sync::std_lock;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -31,7 +32,10 @@ use std::task::{Context, Poll, Waker};
 /// ```
 #[derive(Debug)]
 #[must_use = "await it to learn whether the write is durable"]
-pub struct CommitFuture(Arc<Mutex<Awaiting>>);
+pub struct CommitFuture {
+    shared: Arc<Mutex<Awaiting>>,
+    origin: Origin,
+}
 
 #[derive(Debug, Default)]
 struct Awaiting {
@@ -45,7 +49,7 @@ impl IntoFuture for Commit {
 
     fn into_future(self) -> CommitFuture {
         let shared = Arc::new(Mutex::new(Awaiting::default()));
-        let future = CommitFuture(shared.clone());
+        let future = CommitFuture { shared: shared.clone(), origin: self.origin() };
         self.on_done(move |result| {
             let done = Awaiting { result: Some(result), task: None };
             // The lock is released before the wake-up, because a runtime may poll at once.
@@ -60,7 +64,8 @@ impl Future for CommitFuture {
     type Output = Result<()>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
-        let mut awaiting = std_lock(&self.0);
+        self.origin.check()?;
+        let mut awaiting = std_lock(&self.shared);
         if let Some(result) = &awaiting.result {
             return Poll::Ready(result.clone());
         }

@@ -12,6 +12,7 @@
 use super::batch::Ops;
 use super::read_set::{KeyspaceReads, ReadSet};
 use crate::error::{Error, Result};
+use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
 use crate::sync::std_lock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ use std::time::Instant;
 /// The claims of one store.
 #[derive(Default)]
 pub(crate) struct Claims {
+    origin: Origin,
     /// Whether there is a claim. Writers read it without the lock.
     any: AtomicBool,
     list: Mutex<ClaimList>,
@@ -157,6 +159,9 @@ impl Turn<'_> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
+        if self.claims.origin.is_inherited() {
+            return;
+        }
         let _ended;
         let mut list = std_lock(&self.claims.list);
         _ended = list.by_number.remove(&self.number);

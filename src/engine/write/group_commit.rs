@@ -457,13 +457,6 @@ impl Committer {
         Ok(())
     }
 
-    /// Syncs the log when a forked child closes its copy of the store. The log belongs to the parent process, so the child
-    /// appends nothing. It does not wait for locks, because threads that exist only in the parent may hold them.
-    pub(crate) fn sync_inherited(&self) -> Result<()> {
-        let Some(writer) = self.log.writer.as_ref().and_then(try_lock) else { return Ok(()) };
-        writer.unsynced.iter().chain([&writer.segment]).try_for_each(|segment| segment.sync())
-    }
-
     /// Returns the end of the log, as a log position, a segment number and an offset in that segment.
     pub(crate) fn log_end(&self) -> (Lsn, u64, u64) {
         let state = lock(&self.state);

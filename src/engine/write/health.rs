@@ -13,6 +13,7 @@ use super::committer::Committer;
 use super::context::StoreContext;
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::fork::Origin;
 use crate::sync::{AtomicU8, Mutex, Ordering, lock, std_lock};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -27,6 +28,7 @@ const OUT_OF_SPACE: u8 = 3;
 #[derive(Debug)]
 pub(crate) struct Health {
     state: AtomicU8,
+    pub(crate) origin: Origin,
     reason: Mutex<String>,
     pub(crate) table_space: TableSpace,
 }
@@ -42,26 +44,40 @@ impl Health {
 
     fn new(state: u8, reason: &str) -> Health {
         let reason = Mutex::new(reason.to_owned());
-        Health { state: AtomicU8::new(state), reason, table_space: TableSpace::default() }
+        Health {
+            state: AtomicU8::new(state),
+            origin: Origin::default(),
+            reason,
+            table_space: TableSpace::default(),
+        }
     }
 
     /// # Errors
-    /// `ReadOnly` or `Closed`.
+    /// `ReadOnly`, `Closed` or `Forked`.
     #[inline]
     pub(crate) fn check_writable(&self) -> Result<()> {
-        if self.state.load(Ordering::Acquire) == WRITABLE { Ok(()) } else { Err(self.error()) }
+        if self.state.load(Ordering::Acquire) == WRITABLE && !self.origin.is_inherited() {
+            Ok(())
+        } else {
+            Err(self.error())
+        }
     }
 
     /// # Errors
-    /// `Closed`.
+    /// `Closed` or `Forked`.
     #[inline]
     pub(crate) fn check_open(&self) -> Result<()> {
-        if self.state.load(Ordering::Acquire) == CLOSED { Err(Error::Closed) } else { Ok(()) }
+        if self.state.load(Ordering::Acquire) == CLOSED || self.origin.is_inherited() {
+            Err(self.error())
+        } else {
+            Ok(())
+        }
     }
 
     #[cold]
     fn error(&self) -> Error {
         match self.state.load(Ordering::Acquire) {
+            _ if self.origin.is_inherited() => Error::Forked,
             CLOSED => Error::Closed,
             _ => Error::ReadOnly { reason: lock(&self.reason).clone() },
         }

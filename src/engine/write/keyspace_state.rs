@@ -7,6 +7,7 @@ use super::group_commit::Lsn;
 use super::old_tables::OldTables;
 use super::unreadable_tables::UnreadableTables;
 use crate::error::Error;
+use crate::fork;
 use crate::hook::{CollectorFactory, Fold};
 use crate::manifest::{Ages, KeyspaceId, KeyspaceRecord, Version};
 use crate::memtable::{Gaps, Memtable, entry_bound};
@@ -14,7 +15,7 @@ use crate::operator::MergeOperator;
 use crate::options::{CompactionStrategy, KeyspaceOptions, Lent};
 use crate::pin::Pinned;
 use crate::read::{Lifetimes, ReadContext, ReadPoint, ReadState, SnapshotGuard};
-use crate::sync::{Mutex, lock, std_lock};
+use crate::sync::{Mutex, lock};
 use crate::tables::TableCache;
 use esker_table::SeqNo;
 use std::collections::{BTreeMap, VecDeque};
@@ -83,7 +84,7 @@ pub(crate) struct KeyspaceState {
     new_names: Lent<String>,
     pub(crate) options: FixedOptions,
     /// The record and all options. They may be replaced at any time. Work that has begun keeps the old ones.
-    current: std::sync::Mutex<(Arc<KeyspaceRecord>, Arc<KeyspaceOptions>)>,
+    current: RwLock<(Arc<KeyspaceRecord>, Arc<KeyspaceOptions>)>,
     /// The merge operator, for writers. It may be added, but is never replaced.
     pub(crate) operator: OnceLock<Arc<dyn MergeOperator>>,
     cache: TableCache,
@@ -175,7 +176,7 @@ impl KeyspaceState {
                 had_operator: record.merge_operator.is_some(),
             },
             operator: options.merge_operator.clone().map_or_else(OnceLock::new, OnceLock::from),
-            current: std::sync::Mutex::new((Arc::new(record), Arc::new(options))),
+            current: RwLock::new((Arc::new(record), Arc::new(options))),
             cache,
             layers: Mutex::new(layers),
             may_expire: AtomicBool::new(read.is_timed()),
@@ -209,7 +210,11 @@ impl KeyspaceState {
         }
         self.limit_backlog(&options);
         // The old options may hold the last reference to a filter, whose code must not run under the lock.
-        let _old = std::mem::replace(&mut *std_lock(&self.current), (Arc::new(record), Arc::new(options)));
+        let _old = {
+            let _forks = fork::hold_off();
+            let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+            std::mem::replace(&mut *current, (Arc::new(record), Arc::new(options)))
+        };
         self.backlog.note_version(&self.version(), &self.options().compaction);
     }
 
@@ -280,12 +285,12 @@ impl KeyspaceState {
 
     /// The current options.
     pub(crate) fn options(&self) -> Arc<KeyspaceOptions> {
-        std_lock(&self.current).1.clone()
+        self.current.read().unwrap_or_else(PoisonError::into_inner).1.clone()
     }
 
     /// The current record, and the options that belong to it.
     pub(crate) fn record_and_options(&self) -> (Arc<KeyspaceRecord>, Arc<KeyspaceOptions>) {
-        std_lock(&self.current).clone()
+        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Lets readers know that the keyspace has got or lost a time to live.
@@ -464,6 +469,7 @@ impl Keyspaces {
     }
 
     pub(crate) fn insert(&self, keyspace: Arc<KeyspaceState>) {
+        let _forks = fork::hold_off();
         let mut map = self.0.write().unwrap_or_else(PoisonError::into_inner);
         map.by_id.insert(keyspace.id, keyspace.clone());
         map.by_name.insert(keyspace.name().to_owned(), keyspace);
@@ -479,10 +485,12 @@ impl Keyspaces {
     /// Replaces all keyspaces at once. Returns the old ones.
     pub(crate) fn replace(&self, new: Keyspaces) -> KeyspaceMap {
         let new = new.0.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let _forks = fork::hold_off();
         std::mem::replace(&mut self.0.write().unwrap_or_else(PoisonError::into_inner), new)
     }
 
     pub(crate) fn remove(&self, name: &str) {
+        let _forks = fork::hold_off();
         let mut map = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(keyspace) = map.by_name.remove(name) {
             map.by_id.remove(&keyspace.id);

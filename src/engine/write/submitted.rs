@@ -6,6 +6,7 @@ use super::group_commit::Lsn;
 use super::options::WriteOptions;
 use super::workers::Duty;
 use crate::error::{Error, Result};
+use crate::fork::Origin;
 use crate::fs::Background;
 use crate::options::Durability;
 use crate::sync::{Condvar, Mutex, Ordering, lock, wait};
@@ -85,6 +86,11 @@ impl Commit {
         Commit { committer: committer.clone(), awaited, seqno }
     }
 
+    /// The process that has opened the store.
+    pub(super) fn origin(&self) -> Origin {
+        self.committer.store.health.origin
+    }
+
     /// The sequence number of the write's last operation. Later writes have higher numbers.
     pub fn seqno(&self) -> u64 {
         self.seqno
@@ -109,6 +115,9 @@ impl Commit {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn begin(&self) {
+        if self.committer.store.health.origin.is_inherited() {
+            return;
+        }
         let Awaited { lsn, durability } = self.awaited;
         // An error is not returned here, because the write is visible already. The store becomes read-only, and the other
         // methods of the handle report the error.
@@ -124,6 +133,7 @@ impl Commit {
     /// # Errors
     /// `Io`, `ReadOnly` or `Closed` if the log could not be written; the write may then be lost.
     pub fn wait(&self) -> Result<()> {
+        self.committer.store.health.origin.check()?;
         self.committer.persist(self.awaited.lsn, self.awaited.durability)
     }
 

@@ -9,6 +9,7 @@ use super::digest::{Content, Digest};
 use super::generations::Backups;
 use super::pool::{Pool, Stored};
 use crate::error::{Error, Result};
+use crate::fork::Origin;
 use crate::fs::filename::FileName;
 use crate::fs::{DirLock, Env};
 use std::collections::BTreeSet;
@@ -48,6 +49,7 @@ pub(super) struct NewGeneration {
     copied_files: AtomicU64,
     copied_bytes: AtomicU64,
     _lock: Box<dyn DirLock>,
+    pub(super) origin: Origin,
 }
 
 impl NewGeneration {
@@ -66,7 +68,16 @@ impl NewGeneration {
             _ => env.create_dir_all(&incoming).map_err(|error| Error::io(&incoming, "create", error))?,
         }
         let (present, (copied_files, copied_bytes)) = (backups.pool().list()?, Default::default());
-        Ok(NewGeneration { backups, number, incoming, present, copied_files, copied_bytes, _lock })
+        Ok(NewGeneration {
+            backups,
+            number,
+            incoming,
+            present,
+            copied_files,
+            copied_bytes,
+            _lock,
+            origin: Origin::default(),
+        })
     }
 
     /// Returns the pool's copy of a table whose digest is known. Checks only its length, because reading all tables would take as long
@@ -133,6 +144,9 @@ impl NewGeneration {
 
 impl Drop for NewGeneration {
     fn drop(&mut self) {
+        if self.origin.is_inherited() {
+            return;
+        }
         // Ignore errors: the next backup removes this directory too.
         let _ = self.backups.env.remove_dir_all(&self.incoming);
     }

@@ -47,6 +47,7 @@ impl ClusterBackup {
     /// # Errors
     /// `Invalid` unless `node` consists of ASCII letters and digits. `Unsupported` if the source has a file that no store has. `Io`.
     pub fn add_node(&self, node: &str, source: &dyn BackupSource) -> Result<()> {
+        self.new.origin.check()?;
         if !is_node_name(node) {
             return Err(Error::invalid("node", "give a name of letters and digits"));
         }
@@ -79,6 +80,7 @@ impl ClusterBackup {
         is_partial: bool,
         state: &str,
     ) -> Result<BackupReport> {
+        self.new.origin.check()?;
         let (new, nodes) = (&self.new, std::mem::take(&mut *std_lock(&self.nodes)));
         if nodes.is_empty() || state.contains(char::is_control) {
             return Err(Error::invalid("complete", "add a node first, and give a state of one line"));

@@ -1,0 +1,80 @@
+//! [`Origin`]: tells whether a value was made in this process, or inherited through fork(2).
+//!
+//! A child has a copy of its parent's memory, but only one of its threads. The others may have held any lock, and the files of an open
+//! store are still the parent's. So an inherited store takes no lock and touches no file: calls fail, and drops leave things alone.
+//! Calls that cannot fail need a few locks all the same. Whoever holds one of these [holds off](hold_off) forks.
+//!
+//! This file uses `unsafe` to register handlers with pthread_atfork(3). That is sound because they only use atomics and yield.
+
+#![allow(unsafe_code)]
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// Grows with each fork, in the child. Reading it is far cheaper than asking for the process id.
+static GENERATION: AtomicU32 = AtomicU32::new(0);
+/// The number of [`HeldOff`] guards, or [`FORKING`].
+static GUARDS: AtomicU32 = AtomicU32::new(0);
+const FORKING: u32 = u32::MAX;
+
+/// The process in which a value was made. The default is this one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin(u32);
+
+impl Default for Origin {
+    fn default() -> Origin {
+        register_handlers();
+        Origin(GENERATION.load(Ordering::Relaxed))
+    }
+}
+
+impl Origin {
+    #[inline]
+    pub(crate) fn is_inherited(self) -> bool {
+        self.0 != GENERATION.load(Ordering::Relaxed)
+    }
+}
+
+/// Forks wait while this exists.
+pub(crate) struct HeldOff(());
+
+/// Makes forks wait, for a moment in which this thread does no I/O and runs no code of the program.
+pub(crate) fn hold_off() -> HeldOff {
+    register_handlers();
+    let add = |count| (count != FORKING).then(|| count + 1);
+    while GUARDS.fetch_update(Ordering::Acquire, Ordering::Relaxed, add).is_err() {
+        std::thread::yield_now();
+    }
+    HeldOff(())
+}
+
+impl Drop for HeldOff {
+    fn drop(&mut self) {
+        GUARDS.fetch_sub(1, Ordering::Release);
+    }
+}
+
+#[cfg(unix)]
+fn register_handlers() {
+    extern "C" fn before() {
+        while GUARDS.compare_exchange(0, FORKING, Ordering::Acquire, Ordering::Relaxed).is_err() {
+            std::thread::yield_now();
+        }
+    }
+    extern "C" fn in_parent() {
+        GUARDS.store(0, Ordering::Release);
+    }
+    extern "C" fn in_child() {
+        GENERATION.fetch_add(1, Ordering::Relaxed);
+        GUARDS.store(0, Ordering::Release);
+    }
+    // Not a `Once`, which a child could inherit in the middle of its run.
+    static IS_REGISTERED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
+    if !IS_REGISTERED.load(Ordering::Relaxed) && !IS_REGISTERED.swap(true, Ordering::Relaxed) {
+        // SAFETY: see the head of this file.
+        let error = unsafe { libc::pthread_atfork(Some(before), Some(in_parent), Some(in_child)) };
+        IS_REGISTERED.store(error == 0, Ordering::Relaxed);
+    }
+}
+
+#[cfg(not(unix))]
+fn register_handlers() {}
