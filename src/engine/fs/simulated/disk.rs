@@ -21,6 +21,9 @@ use std::path::{Component, Path};
 /// The number of bytes that a disk writes atomically.
 pub(super) const SECTOR: usize = 512;
 
+/// A file takes space in blocks of this many bytes.
+const BLOCK: u64 = 4096;
+
 pub(super) type Id = u64;
 
 const ROOT: Id = 0;
@@ -40,7 +43,9 @@ pub(super) struct File {
     pub(super) durable: Vec<u8>,
     /// The next sync makes everything from here on durable.
     dirty_from: usize,
-    /// The number of open handles.
+    /// The length up to which space is reserved. `live` may be shorter; see [`File::reserve`].
+    reserved: u64,
+    /// The number of open handles and maps.
     handles: usize,
 }
 
@@ -78,6 +83,16 @@ impl File {
         self.live.resize(len.min(self.end + 2 * SECTOR).max(self.live.len()), 0);
     }
 
+    /// Takes the space for a length of `len`.
+    pub(super) fn allocate(&mut self, len: u64) {
+        self.reserved = self.reserved.max(len);
+    }
+
+    /// The space that the file takes.
+    fn space(&self) -> u64 {
+        self.reserved.max(self.live.len() as u64).next_multiple_of(BLOCK)
+    }
+
     /// Whether anything was appended.
     pub(super) fn has_records(&self) -> bool {
         self.end > 0
@@ -94,6 +109,7 @@ impl File {
     /// Cuts the file at `len`, even if appended data lies after it.
     pub(super) fn take_back(&mut self, len: usize) {
         self.live.truncate(len);
+        self.reserved = 0;
         self.end = self.end.min(len);
         self.dirty_from = self.dirty_from.min(self.end);
     }
@@ -101,6 +117,7 @@ impl File {
     pub(super) fn truncate(&mut self, len: usize) {
         self.dirty_from = self.dirty_from.min(len).min(self.live.len());
         self.live.resize(len, 0);
+        self.reserved = 0;
         self.end = len;
     }
 
@@ -127,6 +144,7 @@ impl File {
         self.end = content.len();
         self.durable = content.clone();
         self.live = content;
+        self.reserved = 0;
     }
 
     pub(super) fn forget_handles(&mut self) {
@@ -179,6 +197,8 @@ pub(super) struct Disk {
     pub(super) files: HashMap<Id, File>,
     pub(super) dirs: HashMap<Id, Dir>,
     pub(super) pending: Vec<NameChange>,
+    /// The size in bytes. `None` means unlimited.
+    pub(super) capacity: Option<u64>,
     next: Id,
     /// The number of files after the last [`collect`](Disk::collect).
     kept: usize,
@@ -187,7 +207,7 @@ pub(super) struct Disk {
 impl Default for Disk {
     fn default() -> Disk {
         let dirs = HashMap::from([(ROOT, Dir::default())]);
-        Disk { files: HashMap::new(), dirs, pending: Vec::new(), next: ROOT + 1, kept: 0 }
+        Disk { files: HashMap::new(), dirs, pending: Vec::new(), capacity: None, next: ROOT + 1, kept: 0 }
     }
 }
 
@@ -396,6 +416,41 @@ impl Disk {
         let reached: BTreeSet<&Inode> = named.chain(self.pending.iter().map(|change| &change.node)).collect();
         self.files.retain(|id, file| file.handles > 0 || reached.contains(&Inode::File(*id)));
         self.kept = self.files.len();
+    }
+
+    /// The space of all files that have a name, or are open or mapped.
+    pub(super) fn used(&self) -> u64 {
+        let (mut named, mut open) = (BTreeSet::new(), vec![ROOT]);
+        while let Some(dir) = open.pop() {
+            for node in self.dirs.get(&dir).into_iter().flat_map(|dir| dir.live.values()) {
+                match *node {
+                    Inode::File(id) => _ = named.insert(id),
+                    Inode::Dir(id) => open.push(id),
+                }
+            }
+        }
+        let kept = self.files.iter().filter(|(id, file)| file.handles > 0 || named.contains(*id));
+        kept.map(|(_, file)| file.space()).sum()
+    }
+
+    /// The free space in whole blocks. `None` means unlimited.
+    pub(super) fn free(&self) -> Option<u64> {
+        self.capacity.map(|capacity| capacity.saturating_sub(self.used()) / BLOCK * BLOCK)
+    }
+
+    /// How far a file can grow towards a length of `len`.
+    pub(super) fn reach(&mut self, id: Id, len: u64) -> u64 {
+        let space = self.file(id).space();
+        if len <= space {
+            return len;
+        }
+        self.free().map_or(len, |free| len.min(space + free))
+    }
+
+    /// How many of `len` bytes can be appended to a file.
+    pub(super) fn room(&mut self, id: Id, len: usize) -> usize {
+        let end = self.file(id).end;
+        self.reach(id, (end + len) as u64) as usize - end
     }
 
     /// Every file that a live name leads to, with its path.

@@ -75,6 +75,17 @@ struct SimState {
     fired: u64,
     trace: Option<Vec<Call>>,
     clock: Duration,
+    descriptors: usize,
+    /// Each running thread holds a clone.
+    threads: Arc<()>,
+}
+
+impl SimState {
+    /// The error of a call that exceeds the disk's capacity.
+    fn refuse_space(&mut self) -> io::Error {
+        self.fired += 1;
+        Fault::NoSpace.error()
+    }
 }
 
 /// Who holds a lock.
@@ -113,6 +124,27 @@ impl SimEnv {
 
     fn state(&self) -> MutexGuard<'_, SimState> {
         std_lock(&self.shared.state)
+    }
+
+    /// Sets the size of the disk in bytes, which outlasts crashes. `None`, the default, means unlimited. A call that needs more
+    /// fails as with [`Fault::NoSpace`], and counts as a [fault](SimEnv::faults_fired). [`Env::free_space`] reports what is left.
+    pub fn set_capacity(&self, bytes: Option<u64>) {
+        self.state().disk.capacity = bytes;
+    }
+
+    /// The bytes that files take, in blocks of 4 KiB. A removed file counts while it is open or mapped.
+    pub fn used_space(&self) -> u64 {
+        self.state().disk.used()
+    }
+
+    /// How many files are open. Maps and locks do not count.
+    pub fn descriptors(&self) -> usize {
+        self.state().descriptors
+    }
+
+    /// How many threads of [`Env::spawn`] are running.
+    pub fn threads(&self) -> usize {
+        Arc::strong_count(&self.state().threads) - 1
     }
 
     /// The number of calls so far, which is also the number of the next call.
@@ -341,11 +373,14 @@ impl Env for SimEnv {
     }
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
-        let bytes = self.look(Op::Map, path, 0, |state| {
-            let bytes = state.disk.file_at(path)?.live.get(..place(len));
-            bytes.map(<[u8]>::to_vec).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+        let (id, bytes) = self.look(Op::Map, path, 0, |state| {
+            let id = state.disk.find_file(path)?;
+            let bytes =
+                state.disk.file(id).live.get(..place(len)).ok_or(io::ErrorKind::UnexpectedEof)?.to_vec();
+            state.disk.hold(id);
+            Ok((id, bytes))
         })?;
-        Ok(Arc::new(SimMap { env: self.clone(), path: path.to_owned(), bytes: bytes.into() }))
+        Ok(Arc::new(SimMap { env: self.clone(), path: path.to_owned(), bytes: bytes.into(), id }))
     }
 
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {
@@ -425,12 +460,24 @@ impl Env for SimEnv {
         self.state().clock
     }
 
+    fn free_space(&self, _dir: &Path) -> Option<u64> {
+        self.state().disk.free()
+    }
+
     fn memory_limit(&self) -> Option<u64> {
         self.memory_limit
     }
 
     fn background(&self) -> Background {
         self.background
+    }
+
+    fn spawn(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<std::thread::JoinHandle<()>> {
+        let running = self.state().threads.clone();
+        std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+            work();
+            drop(running);
+        })
     }
 }
 

@@ -22,19 +22,27 @@ pub(super) struct SimFile {
 impl SimFile {
     /// The caller has already counted this handle with `Disk::hold`.
     pub(super) fn new(env: SimEnv, id: u64, path: &Path, makes_room: bool) -> SimFile {
+        env.state().descriptors += 1;
         SimFile { env, id, path: path.to_owned(), makes_room: AtomicBool::new(makes_room) }
     }
 }
 
 impl Drop for SimFile {
     fn drop(&mut self) {
-        self.env.state().disk.release(self.id);
+        let mut state = self.env.state();
+        state.descriptors -= 1;
+        state.disk.release(self.id);
     }
 }
 
 impl WritableFile for SimFile {
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         let (mut state, fault) = self.env.begin(Op::Append, &self.path, bytes.len() as u64)?;
+        let room = state.disk.room(self.id, bytes.len());
+        if fault.is_none() && room < bytes.len() {
+            state.disk.file(self.id).spill(&bytes[..room]);
+            return Err(state.refuse_space());
+        }
         let (file, half) = (state.disk.file(self.id), &bytes[..bytes.len() / 2]);
         let makes_room = self.makes_room.load(Ordering::Relaxed);
         match fault {
@@ -53,10 +61,13 @@ impl WritableFile for SimFile {
     }
 
     fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
-        self.env.change(Op::Reserve, &self.path, end, |disk| {
-            disk.file(self.id).reserve(place(from), place(end));
-            Ok(())
-        })
+        let fits = self.env.change(Op::Reserve, &self.path, end, |disk| {
+            let reach = disk.reach(self.id, end);
+            disk.file(self.id).reserve(place(from), place(reach));
+            disk.file(self.id).allocate(reach);
+            Ok(reach == end)
+        })?;
+        if fits { Ok(()) } else { Err(self.env.state().refuse_space()) }
     }
 
     fn take_back(&self, end: u64) -> io::Result<()> {
@@ -108,6 +119,14 @@ pub(super) struct SimMap {
     pub(super) env: SimEnv,
     pub(super) path: PathBuf,
     pub(super) bytes: Slice,
+    /// The file, whose space the map holds.
+    pub(super) id: u64,
+}
+
+impl Drop for SimMap {
+    fn drop(&mut self) {
+        self.env.state().disk.release(self.id);
+    }
 }
 
 impl ByteSource for SimMap {

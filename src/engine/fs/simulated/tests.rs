@@ -274,3 +274,20 @@ fn room_is_zeros_that_appends_fill() {
     file.sync().unwrap();
     assert_eq!(env.power_loss(CrashMode::LoseAll).read_file("file").unwrap(), b"abcdefghij");
 }
+
+#[test]
+fn a_disk_has_a_capacity_and_a_map_holds_its_space() {
+    let (env, path) = (SimEnv::new(), Path::new("table"));
+    env.set_capacity(Some(16_384));
+    let file = env.create(path).unwrap();
+    file.append(&[1; 5000]).unwrap();
+    assert_eq!((env.free_space(path), env.descriptors()), (Some(8192), 1));
+    assert_eq!(file.append(&[1; 12_000]).unwrap_err().kind(), io::ErrorKind::StorageFull);
+    let map = env.map(path, 5000).unwrap();
+    drop(file);
+    env.remove_file(path).unwrap();
+    assert_eq!((env.free_space(path), env.descriptors()), (Some(0), 0));
+    assert_eq!(env.kill().free_space(path), Some(16_384));
+    drop(map);
+    assert_eq!(env.used_space(), 0);
+}
