@@ -1,6 +1,7 @@
 //! Stores in memory: they answer like a map, stay within their limit, and evict the right keys.
 
 use super::key;
+use super::noise;
 use esker::operator::{Append, Counter, MergeOperator};
 use esker::{
     CompactionStrategy, Db, Durability, Error, Event, Eviction, Fold, Folded, Keyspace, KeyspaceOptions,
@@ -34,13 +35,6 @@ fn used(db: &Db) -> u64 {
     db.memory_usage().unwrap().used_bytes
 }
 
-/// Bytes that do not compress.
-fn noise(seed: u64, len: usize) -> Vec<u8> {
-    (0..len as u64 / 8)
-        .flat_map(|i| xxhash_rust::xxh3::xxh3_64_with_seed(&i.to_le_bytes(), seed).to_le_bytes())
-        .collect()
-}
-
 /// Writes a random batch, directly or in a transaction, and applies it to the model unless the store is full.
 fn write_something(db: &Db, model: &mut Map, step: u64) {
     let dice = |n: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&n.to_le_bytes(), step);
@@ -48,7 +42,7 @@ fn write_something(db: &Db, model: &mut Map, step: u64) {
     let mut undo = Vec::new();
     for n in (0..=dice(0) % 3).map(|op| 10 + op * 10) {
         let number = (dice(n) % 600) as u16;
-        let (key, value) = (number.to_be_bytes().to_vec(), noise(dice(n), dice(n + 1) as usize % 1500));
+        let (key, value) = (number.to_be_bytes().to_vec(), noise(dice(n), dice(n + 1) % 1500));
         let (last, new) = match dice(n + 2) % 40 {
             0 => {
                 let end = (number + 20).to_be_bytes();
@@ -363,7 +357,7 @@ fn the_resident_size_follows_the_limit() {
     let value_len = number("ESKER_VALUE_BYTES").unwrap_or(8000);
     let db = Db::builder().in_memory_limited(limit, Eviction::LeastRecentlyUsed).unwrap();
     for i in 0..by_depth(6, 10) * limit / (value_len + 144) {
-        db.put(key(i), noise(i, value_len as usize)).unwrap();
+        db.put(key(i), noise(i, value_len)).unwrap();
     }
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let ratio = |name| {

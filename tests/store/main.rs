@@ -5,6 +5,7 @@
 mod at_once;
 #[path = "../backup/mod.rs"]
 mod backup;
+mod bypass;
 #[path = "../changes/mod.rs"]
 mod changes;
 mod checkpoints;
@@ -13,6 +14,9 @@ mod drops;
 mod durability;
 mod estimates;
 mod features;
+mod fifo;
+#[cfg(unix)]
+mod forks;
 mod going_back;
 mod in_memory;
 mod instants;
@@ -28,6 +32,7 @@ mod queue;
 mod readers;
 mod renames;
 mod room;
+mod small_disk;
 mod space;
 mod transactions;
 mod typed;
@@ -45,6 +50,13 @@ fn ordered_key(i: u64) -> [u8; 8] {
 
 fn key(i: u64) -> [u8; 8] {
     i.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes()
+}
+
+/// Bytes that do not compress.
+fn noise(seed: u64, len: u64) -> Vec<u8> {
+    let words =
+        (0..len / 8).map(|n| xxhash_rust::xxh3::xxh3_64_with_seed(&n.to_le_bytes(), seed).to_le_bytes());
+    words.collect::<Vec<_>>().into_flattened()
 }
 
 #[test]

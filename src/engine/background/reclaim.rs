@@ -86,7 +86,9 @@ pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool)
         return Ok(());
     }
     if no_stall {
-        return Err(if is_exhausted {
+        // The memtables may hold deletes that the last attempt has not seen.
+        let is_hopeless = is_exhausted && (space.unflushed == 0 || core.store.health.table_space.is_short());
+        return Err(if is_hopeless {
             refusal(core, &space)
         } else {
             Error::Busy { what: "disk space is being freed" }

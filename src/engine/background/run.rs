@@ -58,7 +58,7 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
     replace_tables(core, keyspace, done.edit)?;
     if let (Reason::Quiet, Choice::Merge(merge)) = (pick.reason, &pick.choice)
-        && merge.borders.is_empty()
+        && merge.border.is_none()
         && !context.snapshots.first().is_some_and(is_held_back)
     {
         // Do not schedule another merge for the droppable entries that remain. This merge kept them although no snapshot

@@ -1,19 +1,19 @@
 //! Runs a merge in slices of its key range, if the disk has no room for all of its output.
 //!
-//! A merge frees its inputs only when it ends. So the inputs are first split at the borders of the slices, one table at a time. Each
-//! slice is then an ordinary merge of whole tables. That writes the data twice, but needs room for only one table or one slice.
+//! A merge frees its inputs only when it ends. So a merge that is too large is halved, again and again: the tables that span the middle
+//! are split there, one at a time. Each slice is then an ordinary merge of whole tables. That writes some data several times, but needs
+//! room for only one table or one slice. Splitting at all borders at once would make very many small tables.
 //!
 //! ```text
-//!   L0   [a───────────────────z]        [a────][h────][p──────z]
-//!   L0     [c───────────────x]     ──►    [c──][h────][p────x]     ──►  three merges
-//!   L6   [a──f][g────n][o─────z]        [a──f]g[h──n]o[p──────z]
+//!   L0   [a───────────────────z]        [a───────j] [k─────────z]
+//!   L0     [c───────────────x]     ──►    [c─────j] [k───────x]     ──►  two merges
+//!   L6   [a──f][g────n][o─────z]        [a──f][g─j] [k─n][o────z]
 //! ```
 
 use super::run::run_pick;
 use crate::compaction::picker::{InputRun, Merge};
 use crate::compaction::{Choice, Pick};
 use crate::error::Result;
-use crate::manifest::FileMeta;
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::write::keyspace_state::KeyspaceState;
@@ -53,7 +53,7 @@ fn run_merge(
         return run(Choice::Merge(merge));
     }
     let borders = borders(core, &merge, slice);
-    run_slices(keyspace, merge, &borders, &|choice| {
+    run_halves(keyspace, merge, slice, &borders, &|choice| {
         core.store.health.check_writable()?;
         run(choice).map(|()| core.remove_replaced())
     })
@@ -87,50 +87,52 @@ fn borders(core: &Core, merge: &Merge, slice: u64) -> Vec<Vec<u8>> {
 }
 
 /// Each step leaves a valid version, so the work may stop anywhere.
-fn run_slices(
+fn run_halves(
     keyspace: &KeyspaceState,
     mut merge: Merge,
+    slice: u64,
     borders: &[Vec<u8>],
     run: &dyn Fn(Choice) -> Result<()>,
 ) -> Result<()> {
-    let mut inputs = std::mem::take(&mut merge.inputs);
-    for input in &mut inputs {
-        for table in std::mem::take(&mut input.tables) {
-            let pieces = split(keyspace, input, table, borders, run)?;
-            input.tables.extend(pieces);
-        }
+    if merge.inputs.is_empty() {
+        return Ok(());
     }
-    for end in borders.iter().map(Some).chain([None]) {
-        let mut slice = Vec::new();
-        for input in &mut inputs {
-            let count = input.tables.partition_point(|table| end.is_none_or(|end| table.ends_before(end)));
-            if count > 0 {
-                slice.push(InputRun { tables: input.tables.drain(..count).collect(), ..*input });
-            }
-        }
-        if !slice.is_empty() {
-            run(Choice::Merge(Merge { inputs: slice, ..merge.clone() }))?;
-        }
+    if merge.bytes() <= slice || borders.is_empty() {
+        return run(Choice::Merge(merge));
+    }
+    let middle = borders.len() / 2;
+    let (mut lower, mut upper) = (Vec::new(), Vec::new());
+    for mut input in std::mem::take(&mut merge.inputs) {
+        upper.push(split_off(keyspace, &mut input, &borders[middle], run)?);
+        lower.push(input);
+    }
+    for (mut inputs, borders) in [(lower, &borders[..middle]), (upper, &borders[middle + 1..])] {
+        inputs.retain(|input| !input.tables.is_empty());
+        run_halves(keyspace, Merge { inputs, ..merge.clone() }, slice, borders, run)?;
     }
     Ok(())
 }
 
-/// Rewrites a table of `input` in place, so that no piece spans a border. Returns the pieces.
-fn split(
+/// Takes the tables from `border` on out of `input`. A table that spans the border is rewritten in place first.
+fn split_off(
     keyspace: &KeyspaceState,
-    input: &InputRun,
-    table: Arc<FileMeta>,
-    borders: &[Vec<u8>],
+    input: &mut InputRun,
+    border: &[u8],
     run: &dyn Fn(Choice) -> Result<()>,
-) -> Result<Vec<Arc<FileMeta>>> {
-    let is_inside = |border: &&Vec<u8>| table.smallest < **border && !table.ends_before(border);
-    let borders: Vec<Vec<u8>> = borders.iter().filter(is_inside).cloned().collect();
-    let rewrite = Choice::rewrite(&keyspace.version(), table.number).filter(|_| !borders.is_empty());
-    let Some(Choice::Merge(rewrite)) = rewrite else { return Ok(vec![table]) };
-    let (start, end) = (table.smallest.clone(), table.end());
-    drop(table);
-    run(Choice::Merge(Merge { borders, ..rewrite }))?;
-    let version = keyspace.version();
-    let runs = version.levels[input.level].runs.iter().filter(|run| run.id == input.run);
-    Ok(runs.flat_map(|run| run.overlapping(Some(&start), Some(&end))).cloned().collect())
+) -> Result<InputRun> {
+    let count_below = |input: &InputRun| input.tables.partition_point(|table| table.ends_before(border));
+    let at = count_below(input);
+    let spanning = input.tables.get(at).filter(|table| table.smallest.as_slice() < border);
+    let rewrite = spanning.and_then(|table| Choice::rewrite(&keyspace.version(), table.number));
+    if let Some(Choice::Merge(rewrite)) = rewrite {
+        let (start, end) = (input.tables[at].smallest.clone(), input.tables[at].end());
+        input.tables.remove(at);
+        run(Choice::Merge(Merge { border: Some(border.to_vec()), ..rewrite }))?;
+        let version = keyspace.version();
+        let runs = version.levels[input.level].runs.iter().filter(|run| run.id == input.run);
+        let pieces = runs.flat_map(|run| run.overlapping(Some(&start), Some(&end)));
+        input.tables.splice(at..at, pieces.cloned());
+    }
+    let at = count_below(input);
+    Ok(InputRun { tables: input.tables.split_off(at), ..*input })
 }

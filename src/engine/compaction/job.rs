@@ -68,7 +68,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         .for_entries_that(|| merge.tables().any(|table| table.half_expired_at.is_some()))?
         .for_pointers_of(merge.tables(), values.as_ref())?
         .above(merge.below.iter());
-    outputs.borders = &merge.borders;
+    outputs.border = merge.border.as_deref();
     let mut merging = InputMerger::new(readers(context, merge, is_repeated)?);
     let mut blocks_copied = 0;
     let mut steps = 0u32;

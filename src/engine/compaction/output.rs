@@ -39,8 +39,8 @@ pub(crate) struct Outputs<'a> {
     run: Option<u64>,
     format: Arc<dyn TableFormat>,
     options: WriteOptions,
-    /// The keys at which tables must still end, ascending.
-    pub(super) borders: &'a [Vec<u8>],
+    /// A key before which a table must end, until the tables have reached it.
+    pub(super) border: Option<&'a [u8]>,
     splitter: Splitter,
     tombstones: Fragments,
     /// The index in `tombstones` of the first fragment that does not begin before the current key.
@@ -100,7 +100,7 @@ impl<'a> Outputs<'a> {
             splitter,
             tombstones,
             fragment: 0,
-            borders: &[],
+            border: None,
             tombstone_bytes: 0,
             current: None,
             size: 0,
@@ -178,7 +178,7 @@ impl<'a> Outputs<'a> {
 
     /// Whether the tables can take copied blocks of this format.
     pub(crate) fn takes_blocks_of(&self, format: FormatId) -> bool {
-        self.borders.is_empty()
+        self.border.is_none()
             && self.format.id() == format
             && self.format.capabilities().block_copy
             && self.context.options.collector.is_none()
@@ -210,7 +210,9 @@ impl<'a> Outputs<'a> {
         mut self,
         check: impl FnOnce(&[(String, Vec<u8>)]) -> Result<()>,
     ) -> Result<(Vec<AddedFile>, u64)> {
-        self.cut_at_borders(None)?;
+        if let Some(border) = self.border.take() {
+            self.cut(Some(border))?;
+        }
         self.cut(None)?;
         check(&self.collected)?;
         if !self.files.done.is_empty() {
@@ -231,8 +233,8 @@ impl<'a> Outputs<'a> {
     /// Called before each new user key. Ends the current table if the splitter says so, or if the table's range tombstones have
     /// grown too large.
     fn before(&mut self, user_key: &[u8]) -> Result<()> {
-        if !self.borders.is_empty() {
-            self.cut_at_borders(Some(user_key))?;
+        if let Some(border) = self.border.take_if(|border| *border <= user_key) {
+            self.cut(Some(border))?;
         }
         let fragments = self.tombstones.as_slice();
         while let Some(f) = fragments.get(self.fragment).filter(|f| f.start.as_slice() < user_key) {
@@ -245,17 +247,6 @@ impl<'a> Outputs<'a> {
         if (due && self.current.is_some()) || self.tombstone_bytes > MOST_TOMBSTONE_BYTES {
             self.cut(Some(user_key))?;
             self.tombstone_bytes = 0;
-        }
-        Ok(())
-    }
-
-    /// Ends a table at each border up to `key`, or at all that are left.
-    fn cut_at_borders(&mut self, key: Option<&[u8]>) -> Result<()> {
-        while let Some((border, later)) = self.borders.split_first()
-            && key.is_none_or(|key| border.as_slice() <= key)
-        {
-            self.borders = later;
-            self.cut(Some(border))?;
         }
         Ok(())
     }

@@ -198,8 +198,8 @@ pub(crate) struct Merge {
     /// The most bytes of grandparents that an output table may overlap.
     pub(crate) max_overlap_bytes: u64,
     pub(crate) moves: Moves,
-    /// No output table spans one of these keys. Ascending.
-    pub(crate) borders: Vec<Vec<u8>>,
+    /// No output table has keys on both sides of this one.
+    pub(crate) border: Option<Vec<u8>>,
 }
 
 impl Merge {
@@ -214,7 +214,7 @@ impl Merge {
             table_bytes,
             max_overlap_bytes: u64::MAX,
             moves: Moves::default(),
-            borders: Vec::new(),
+            border: None,
             inputs,
         })
     }

@@ -1,0 +1,80 @@
+//! A FIFO limit keeps the newest entries, and at least three quarters of its size.
+
+use super::{key, noise, ordered_key};
+use esker::testing::SimEnv;
+use esker::{ByLevel, CompactionStrategy, Compression, Db, KeyspaceOptions};
+use std::sync::Arc;
+
+const LIMIT: u64 = 400_000;
+
+fn open(options: KeyspaceOptions) -> Db {
+    Db::builder().env(Arc::new(SimEnv::new())).keyspace_defaults(options).open("/db").unwrap()
+}
+
+fn limited() -> KeyspaceOptions {
+    KeyspaceOptions::new().compaction(CompactionStrategy::Fifo { max_bytes: LIMIT })
+}
+
+/// Lets background work end, and returns the size of the tables.
+fn settled(db: &Db) -> u64 {
+    db.flush().unwrap();
+    while db.step_background().unwrap() {}
+    assert_eq!(db.compaction_due(), None);
+    db.keyspace_stats().unwrap().levels.iter().map(|level| level.bytes).sum()
+}
+
+/// `keys` are in the order in which they were written.
+#[track_caller]
+fn check(db: &Db, keys: impl Iterator<Item = [u8; 8]>) {
+    let size = settled(db);
+    assert!((LIMIT / 4 * 3..=LIMIT).contains(&size), "{size}");
+    let stay: Vec<bool> = keys.map(|key| db.contains_key(key).unwrap()).collect();
+    assert!(stay.is_sorted() && stay.ends_with(&[true]), "a newer entry went before an older one");
+}
+
+#[test]
+fn a_limit_that_comes_after_merges_takes_the_oldest_of_every_table() {
+    for len in [100, 16_000] {
+        let db = open(KeyspaceOptions::new().compaction(CompactionStrategy::Leveled {
+            l0_trigger: 4,
+            ratio: 10,
+            table_bytes: 50_000,
+        }));
+        let count = LIMIT / len * 11 / 10;
+        (0..count).for_each(|i| db.put(key(i), noise(i, len)).unwrap());
+        db.compact(..).and_then(|()| db.set_options(limited())).unwrap();
+        check(&db, (0..count).map(key));
+    }
+}
+
+#[test]
+fn memtables_and_ingests_may_be_larger_than_the_limit_of_a_paused_keyspace() {
+    let db = open(limited());
+    db.pause_compaction().unwrap();
+    (0..3000).for_each(|i| db.put(key(i), noise(i, 400)).unwrap());
+    check(&db, (0..3000).map(key));
+    db.ingest(|to| (1..3000).try_for_each(|i| to.put(ordered_key(i), noise(i, 400)))).unwrap();
+    check(&db, (0..3000).map(key).chain((1..3000).map(ordered_key)));
+}
+
+#[test]
+fn entries_that_compress_unequally_do_not_mislead_the_limit() {
+    for noisy in [0..1200, 4000..5200] {
+        let db = open(limited().compression(ByLevel::all(Compression::Lz4)));
+        for i in 0..5200 {
+            db.put(key(i), if noisy.contains(&i) { noise(i, 400) } else { vec![0; 2000] }).unwrap();
+        }
+        check(&db, (0..5200).map(key));
+    }
+}
+
+#[test]
+fn a_value_above_the_limit_stays_until_enough_is_newer() {
+    let db = open(limited());
+    for i in 0..3 {
+        db.put(key(i), noise(i, 2 * LIMIT)).unwrap();
+    }
+    assert!((2 * LIMIT..3 * LIMIT).contains(&settled(&db)) && db.contains_key(key(2)).unwrap());
+    db.put(key(3), noise(3, LIMIT / 5 * 4)).unwrap();
+    check(&db, (0..4).map(key));
+}
