@@ -1,7 +1,7 @@
 //! Keeps a FIFO limit that dropping whole tables cannot keep, by [trims](Trim).
 //!
-//! A trim only estimates the sizes of entries, because they are compressed together. So each new table is measured before it is
-//! installed. If too little would stay, the table is discarded, and the next trim takes half as much.
+//! A trim only estimates the sizes of entries, because they are compressed together. So if it could leave too little, it is tried
+//! first: its tables are written, measured and discarded. If too little would stay, the next trial takes half as much.
 
 use super::new_tables::{discard, job_context, replace_tables};
 use super::run::{serve_writers, tell_compacted};
@@ -32,6 +32,9 @@ pub(super) fn trim(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return Ok(()) };
     // Tables that are flushed meanwhile do not count: they only add to what stays.
     let size = counted_bytes(&keyspace.version());
+    if size <= max_bytes {
+        return Ok(());
+    }
     let mut trimmer = Trimmer { core, keyspace, context, max_bytes, size, has_changed: false };
     match trimmer.run() {
         // The table goes whole once enough newer data has come.
@@ -40,9 +43,13 @@ pub(super) fn trim(core: &Core, keyspace: &KeyspaceState) -> Result<()> {
         }
         done => core.note_failure(done)?,
     }
-    let kept = if trimmer.has_changed { 0 } else { size.saturating_sub(max_bytes) };
+    let kept = if trimmer.has_changed { 0 } else { size - max_bytes };
     keyspace.kept_excess.store(kept, Ordering::Relaxed);
     Ok(())
+}
+
+fn size_of_all(tables: &[AddedFile]) -> u64 {
+    tables.iter().map(|table| table.meta.size_with_values()).sum()
 }
 
 struct Trimmer<'a> {
@@ -56,52 +63,59 @@ struct Trimmer<'a> {
 }
 
 impl Trimmer<'_> {
-    /// Tries ever smaller trims until one changes a table, or until the oldest entry alone is too much.
+    /// Tries ever smaller trims until one leaves enough, or until the oldest entry alone is too much.
     fn run(&mut self) -> Result<()> {
         let mut bytes = self.size.saturating_sub(self.max_bytes - self.max_bytes / HEADROOM);
-        while bytes > 0 && !self.has_changed && self.attempt(bytes)? > 1 {
-            bytes /= 2;
+        loop {
+            let trim = Trim::find(&self.context, &self.keyspace.version(), bytes)?;
+            let tables = trim.tables(&self.keyspace.version());
+            match self.too_many(trim.clone(), &tables)? {
+                None => return self.apply(trim, tables),
+                Some(entries) if entries > 1 && bytes > 1 => bytes /= 2,
+                // A new format or compression may be what has made the tables so small. Then they need not lose anything.
+                Some(_) => {
+                    return tables.iter().try_for_each(|table| self.replace(&mut Trim::default(), table));
+                }
+            }
         }
-        Ok(())
     }
 
-    /// Trims about `bytes` bytes. Stops at a table that would lose too much, and returns how many entries that would have been.
-    fn attempt(&mut self, bytes: u64) -> Result<u64> {
-        let mut trim = Trim::find(&self.context, &self.keyspace.version(), bytes)?;
-        let tables = trim.tables(&self.keyspace.version());
+    /// If a trim would leave too little, returns how many entries it would remove.
+    fn too_many(&self, mut trim: Trim, tables: &[AddedFile]) -> Result<Option<u64>> {
+        let least = least_bytes(self.max_bytes);
+        let (mut left, mut removed) = (self.size.saturating_sub(size_of_all(tables)), 0);
         for table in tables {
+            if left >= least {
+                break;
+            }
             if !trim.reaches(&table.meta) {
+                left += table.meta.size_with_values();
                 continue;
             }
-            let others = self.size.saturating_sub(table.meta.size_with_values());
-            let least = least_bytes(self.max_bytes).saturating_sub(others);
-            let mut too_many = 0;
-            self.replace(&mut trim, &table, |removed, left| {
-                too_many = if left < least { removed } else { 0 };
-                removed > 0 && left >= least
-            })?;
-            if too_many > 0 {
-                // A new format or compression may be what has made the table so small.
-                self.replace(&mut Trim::default(), &table, |_, left| left < table.meta.size_with_values())?;
-                return Ok(too_many);
+            let trimmed = trim.apply(&self.context, table)?;
+            discard(self.core, trimmed.added.iter());
+            left += size_of_all(&trimmed.added);
+            removed += trimmed.removed;
+        }
+        Ok((left < least).then_some(removed))
+    }
+
+    fn apply(&mut self, mut trim: Trim, tables: Vec<AddedFile>) -> Result<()> {
+        for table in tables {
+            if trim.reaches(&table.meta) {
+                self.replace(&mut trim, &table)?;
             }
             drop(table);
             self.core.remove_obsolete();
         }
-        Ok(0)
+        Ok(())
     }
 
-    /// Applies a trim to a table. Installs the result if it `is_wanted`, by the number of removed entries and the bytes that are left.
-    fn replace(
-        &mut self,
-        trim: &mut Trim,
-        table: &AddedFile,
-        is_wanted: impl FnOnce(u64, u64) -> bool,
-    ) -> Result<()> {
+    /// Applies a trim to a table, unless that would neither remove an entry nor save space.
+    fn replace(&mut self, trim: &mut Trim, table: &AddedFile) -> Result<()> {
         let (core, began) = (self.core, self.core.store.env.monotonic());
         let trimmed = trim.apply(&self.context, table)?;
-        let left = trimmed.added.iter().map(|file| file.meta.size_with_values()).sum();
-        if !is_wanted(trimmed.removed, left) {
+        if trimmed.removed == 0 && size_of_all(&trimmed.added) >= table.meta.size_with_values() {
             discard(core, trimmed.added.iter());
             return Ok(());
         }
@@ -118,7 +132,6 @@ impl Trimmer<'_> {
         let edit =
             KeyspaceEdit { id: self.keyspace.id, removed, added: trimmed.added, ..KeyspaceEdit::default() };
         replace_tables(core, self.keyspace, edit)?;
-        self.size = self.size.saturating_sub(table.meta.size_with_values()) + left;
         self.has_changed = true;
         let report = Report { bytes_read: table.meta.size, bytes_written, ..Report::default() };
         tell_compacted(core, self.keyspace, table.level, tables, &report, began);

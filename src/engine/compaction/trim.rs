@@ -24,7 +24,7 @@ const BUCKETS: u64 = 4096;
 const PRECISION: f64 = 1.0 / 32.0;
 
 /// Which entries go. The default is none.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Trim {
     /// All entries below this sequence number go.
     seqno: SeqNo,

@@ -23,6 +23,8 @@ use std::sync::Arc;
 /// The maximum number of closed segments that wait for background work to truncate their preallocated zeros. Beyond this
 /// number, a writer truncates the oldest segment itself.
 const MAX_UNTRIMMED: usize = 64;
+/// The maximum number of closed segments that stay open for a later sync. Beyond this number, a writer syncs the oldest.
+const MAX_UNSYNCED: usize = 64;
 
 impl Committer {
     /// Writes the records of each segment to its file. Creates the files of new segments.
@@ -44,6 +46,10 @@ impl Committer {
         let before = writer.segment.number();
         if before == number {
             return Ok(());
+        }
+        if writer.unsynced.len() >= MAX_UNSYNCED {
+            writer.unsynced[0].sync().inspect_err(|error| self.fail(error))?;
+            writer.unsynced.remove(0);
         }
         let (len, mut prepared) = (writer.segment.len(), lock(&self.log.next));
         let next = match prepared.take_if(|next| next.number() == number) {
