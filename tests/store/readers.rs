@@ -301,3 +301,22 @@ fn a_reader_makes_no_call_that_changes_anything() {
         env.trace().into_iter().filter(|call| !reads.contains(&&*format!("{:?}", call.op))).collect();
     assert!(others.is_empty(), "{others:?}");
 }
+
+#[test]
+fn a_reader_reports_or_refuses_a_log_beyond_its_budget() {
+    let dir = tempfile::tempdir().unwrap();
+    let writer = Db::open(dir.path()).unwrap();
+    let small = || Db::builder().memory_budget(1 << 20);
+    let strict = small().strict_budget(true).open_reader(dir.path()).unwrap();
+    (0..20u8).for_each(|i| writer.put([i], vec![0; 100_000]).unwrap());
+    assert!(matches!(strict.catch_up(), Err(Error::Invalid { option: "memory_budget", .. })));
+    assert_eq!(strict.range(..).count(), 0);
+
+    let (tell, told) = std::sync::mpsc::channel();
+    let listener = move |event: &esker::Event| drop(tell.send(format!("{event:?}")));
+    assert_eq!(small().listener(Arc::new(listener)).open_reader(dir.path()).unwrap().range(..).count(), 20);
+    assert!(told.try_recv().unwrap().contains("memory_budget"));
+
+    writer.flush().unwrap();
+    assert!(strict.catch_up().unwrap() && strict.range(..).count() == 20);
+}

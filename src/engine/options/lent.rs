@@ -31,6 +31,7 @@ impl<T> Lent<T> {
     /// The value that was kept last. Takes no lock if there is none.
     pub(crate) fn last(&self) -> Option<&T> {
         let values = self.0.get()?;
+        let _forks = crate::fork::hold_off();
         let count = values.count.lock().unwrap_or_else(PoisonError::into_inner);
         values.place(*count).get().map(|value| &**value)
     }

@@ -145,6 +145,10 @@ impl Cursor {
         if !self.valid() {
             return None;
         }
+        // A forked child must not wait for the lock of the cohorts.
+        if self.visible.state().origin().is_inherited() {
+            return self.own_expiry().map(crate::expiry::system_time);
+        }
         self.visible
             .state()
             .expiry_of(self.visible.seqno(), self.own_expiry())

@@ -35,8 +35,8 @@ use super::skipped_deletes::{SkippedDeletes, put};
 use super::tombstones::ScanTombstones;
 use crate::entry::{Entry, is_delete, is_lasting};
 use crate::error::{Error, Result};
-use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use crate::fork::Origin;
+use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use std::sync::Arc;
 
 /// After this many steps over versions of one key, a seek is cheaper.

@@ -3,6 +3,7 @@
 use super::recorded;
 use super::settings::Settings;
 use crate::error::{Error, Result};
+use crate::event::Events;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{KeyspaceId, KeyspaceRecord, LoadReport, StoreState, VersionSet};
@@ -11,7 +12,7 @@ use crate::record::{HEADER_LEN, LogEnd};
 use crate::tables::{FormatRegistry, TableCache};
 use crate::wal::{self, Follower, Place, TornLog};
 use crate::write::batch::{Op, decode_payload, split_time};
-use crate::write::committer::{Committer, WriteLimits};
+use crate::write::committer::{Committer, ENTRY_BYTES, WriteLimits};
 use crate::write::keyspace_state::{KeyspaceState, Keyspaces, Sealed};
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
@@ -78,6 +79,17 @@ pub(crate) struct Recovered {
     limits: WriteLimits,
     /// Where the last commit begins. Before the first one, the start of the log.
     last_commit: Place,
+    /// The memory of the replayed entries.
+    bytes: usize,
+    /// Set for a reader, until it has reported that the entries exceed it.
+    budget: Option<Budget>,
+}
+
+/// The memory budget of a reader.
+struct Budget {
+    bytes: usize,
+    is_strict: bool,
+    events: Events,
 }
 
 struct RecoveredKeyspace {
@@ -124,6 +136,12 @@ impl Recovered {
             has_times: false,
             limits,
             last_commit: (oldest_wal, 0),
+            bytes: 0,
+            budget: settings.is_reader.then(|| Budget {
+                bytes: settings.memory_budget,
+                is_strict: settings.strict_budget,
+                events: Events::new(settings.listeners.clone()),
+            }),
         })
     }
 
@@ -159,7 +177,18 @@ impl Recovered {
     fn take(&mut self, dir: &Path, (segment, offset): Place, payload: &[u8]) -> Result<()> {
         self.last_commit = (segment, offset);
         self.apply(segment, payload)
-            .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))
+            .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))?;
+        let Some(budget) = self.budget.take_if(|budget| self.bytes > budget.bytes) else { return Ok(()) };
+        let what = format!(
+            "the writer has more unflushed data than the reader's {} bytes; give the reader the writer's budget",
+            budget.bytes
+        );
+        let error = Error::invalid("memory_budget", what);
+        if budget.is_strict {
+            return Err(error);
+        }
+        budget.events.report(&error);
+        Ok(())
     }
 
     /// Lets entries count from now if their keyspace gets a time to live. The MANIFEST and the log may hold ages from an earlier one.
@@ -199,6 +228,7 @@ impl Recovered {
                 (self.needs_mark, self.has_times) = (true, true);
             }
             keyspace.insert(segment, &op, seqno, &self.limits);
+            self.bytes += op.key.len() + op.value.len() + ENTRY_BYTES;
         }
         self.last_seqno = self.last_seqno.max(last);
         Ok(())

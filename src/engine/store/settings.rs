@@ -30,6 +30,7 @@ pub(crate) struct Settings {
     pub(crate) read_only: bool,
     /// Whether a store that is read-only takes no lock.
     pub(crate) is_reader: bool,
+    pub(crate) strict_budget: bool,
     pub(crate) is_in_memory: bool,
     pub(crate) shared: Option<Shared>,
     /// How much of a pool's budget the store may use.
@@ -70,6 +71,7 @@ impl Default for Settings {
             stop_if_removed: true,
             read_only: false,
             is_reader: false,
+            strict_budget: false,
             is_in_memory: false,
             shared: None,
             pool_share: usize::MAX,

@@ -476,6 +476,7 @@ impl Keyspaces {
     }
 
     pub(crate) fn rename(&self, keyspace: &Arc<KeyspaceState>, name: &str) {
+        let _forks = fork::hold_off();
         let mut map = self.0.write().unwrap_or_else(PoisonError::into_inner);
         map.by_name.remove(keyspace.name());
         keyspace.set_name(name);

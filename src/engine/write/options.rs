@@ -70,8 +70,8 @@ impl WriteOptions {
     }
 
     /// Sets whether the write stays out of the log, as in a keyspace [without one](crate::KeyspaceOptions::log). It is durable after the
-    /// next flush, checkpoint or close. A crash before that loses it, even if later writes survive, and may keep only some keyspaces
-    /// of a batch. Feeds and [readers in other processes](crate::Db::open_reader) do not see it in the log. It cannot be `Synced`.
+    /// next flush, [`sync`](crate::Db::sync), checkpoint or close. A crash before that loses it, even if later writes survive, and may keep only
+    /// some keyspaces of a batch. [Readers in other processes](crate::Db::open_reader) see it from then on. It cannot be `Synced`.
     #[must_use]
     pub fn unlogged(mut self, yes: bool) -> Self {
         self.unlogged = yes;
@@ -79,7 +79,8 @@ impl WriteOptions {
     }
 
     /// Sets whether the write succeeds where a store in memory would fail with [`Error::Full`](crate::Error::Full). The store then
-    /// exceeds its limit. This is for a write that must come before a larger delete.
+    /// exceeds its limit. On a [full disk](crate#a-full-disk), it may use a part of the reserve. This is for a write that must
+    /// come before a larger delete.
     #[must_use]
     pub fn unlimited(mut self, yes: bool) -> Self {
         self.unlimited = yes;
