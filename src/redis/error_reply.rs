@@ -86,6 +86,7 @@ impl From<esker::Error> for ErrorReply {
                 return ErrorReply::fixed("OOM command not allowed when used memory > 'maxmemory'.");
             }
             esker::Error::ReadOnly { .. } => "READONLY",
+            _ if error.is_out_of_space() => "READONLY",
             esker::Error::Busy { .. } => "BUSY",
             esker::Error::Closed => "LOADING",
             _ => "ERR",

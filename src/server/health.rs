@@ -6,7 +6,7 @@
 use crate::backup::unfinished_restore;
 use crate::config::{Config, show_conflicts};
 use crate::database::{Database, ServedKeyspace};
-use crate::server::Server;
+use crate::server::{Server, why_no_writes};
 use esker_cluster::membership::Liveness;
 use esker_cluster::request::Level;
 use esker_cluster::{MemberStatus, NodeId, NodeStatus, Problem, Severity};
@@ -111,7 +111,7 @@ fn own_problems(server: &Server) -> Vec<Problem> {
     let restore = unfinished_restore(&server.config.data);
     problems.extend(restore.map(|text| Problem::new("restore_unfinished", Severity::NotReady, text)));
     let stats = server.db.stats();
-    let read_only = stats.read_only.map(|why| format!("the store takes no writes: {why}"));
+    let read_only = why_no_writes(&stats).map(|why| format!("the store takes no writes: {why}"));
     problems.extend(read_only.map(|text| Problem::new("read_only", Severity::NotReady, text)));
     let usage =
         server.served_db().memory_usage().filter(|_| server.config.maxmemory_policy == esker::Eviction::None);

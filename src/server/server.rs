@@ -188,11 +188,17 @@ impl Server {
         if !self.ready.load(Ordering::Acquire) {
             return Err("the server is starting or stopping".to_owned());
         }
-        match self.served_db().stats().read_only {
+        match why_no_writes(&self.served_db().stats()) {
             Some(reason) => Err(format!("the store takes no writes: {reason}")),
             None => Ok(()),
         }
     }
+}
+
+/// Why a store takes no writes, or only deletes.
+pub(crate) fn why_no_writes(stats: &esker::Stats) -> Option<String> {
+    let full = || "the disk is full; free some space, or delete keys".to_owned();
+    stats.read_only.clone().or_else(|| stats.is_disk_full.then(full))
 }
 
 /// Joins the server's commands and those of `esker-redis`. Of two with the same name, the server's is taken.

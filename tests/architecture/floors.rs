@@ -11,7 +11,10 @@ const FLOORS: &[(&str, &str)] = &[
          manifest wal < image tables < read remains < compaction < write < retention < store < background < \
          in_memory < api < changes tools transaction < scope < typed",
     ),
-    ("src/engine/store", "directory reserve settings < recorded < recovery < reader < core < ttl < catch_up < open"),
+    (
+        "src/engine/store",
+        "directory reserve settings < recorded < recovery < reader < core < ttl < catch_up < open",
+    ),
     (
         "src/engine/background",
         "new_tables < flush space < bypass run < fifo given_up slices < outdated scheduler < purge reclaim < steps < threads < pool",

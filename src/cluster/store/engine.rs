@@ -52,10 +52,16 @@ pub(crate) fn existing(db: &Db, name: &str) -> esker::Result<Option<Keyspace>> {
     }
 }
 
+/// Returns options for a write that goes on when the disk is full. A node cannot start or delete without its bookkeeping and its
+/// tombstones. Writes of values give up that right.
+pub(crate) fn unlimited(durability: Durability) -> WriteOptions {
+    WriteOptions::new(durability).unlimited(true)
+}
+
 /// Returns options for a write that must not wait for the engine's background work. The engine refuses such a write instead of
 /// stalling it.
 pub(crate) fn no_stall(durability: Durability) -> WriteOptions {
-    WriteOptions::new(durability).no_stall(true)
+    unlimited(durability).no_stall(true)
 }
 
 /// Like [`no_stall`], but the engine defers making the write durable until its commit, or a later one, is begun. This lets the

@@ -1,6 +1,6 @@
 //! [`Progress`]: moves the [watermark](super::watermark) of a store forward, and withdraws it when the store loses data.
 
-use super::engine::no_stall;
+use super::engine::{no_stall, unlimited};
 use super::failure::{self, Result, StoreFailure};
 use super::hints::Hints;
 use super::identity::Identity;
@@ -11,7 +11,7 @@ use super::operation::StoreOutcome;
 use super::replicated::ReplicatedKeyspace;
 use super::watermark::{SETTLEMENT_KEY, Settlement, Watermark};
 use crate::causality::Period;
-use esker::{Durability, Slice, WriteOptions};
+use esker::{Durability, Slice};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -96,7 +96,7 @@ impl Progress {
     }
 
     fn keep(&self, stored: &mut Settlement, new: Settlement) -> Result<()> {
-        let (node, options) = (&self.records.engine.node, WriteOptions::new(Durability::Synced));
+        let (node, options) = (&self.records.engine.node, unlimited(Durability::Synced));
         node.put_with(SETTLEMENT_KEY, new.encode(), options).map_err(failure::of_write)?;
         *stored = new;
         self.watermark.set(new);

@@ -122,7 +122,8 @@ impl Handle {
 
     #[cold]
     fn make_room(&self, ops: &Ops<'_>, options: WriteOptions) -> Result<()> {
-        let effect = ops.iter().fold(Effect { adds: false, deletes: options.unlimited }, Effect::with);
+        let effect =
+            ops.iter().fold(Effect { is_unlimited: options.unlimited, ..Effect::default() }, Effect::with);
         background::make_room(&self.core, ops.byte_len() as u64, effect, options.no_stall)
     }
 

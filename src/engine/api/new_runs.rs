@@ -70,8 +70,11 @@ impl NewRuns<'_> {
         let keyspaces: Vec<_> = self.runs.iter().map(|run| run.keyspace.clone()).collect();
         // The tables must leave the store its reserve.
         let effects = || self.runs.iter().map(|run| run.effect);
-        let effect =
-            Effect { adds: effects().any(|one| one.adds), deletes: effects().any(|one| one.deletes) };
+        let effect = Effect {
+            adds: effects().any(|one| one.adds),
+            deletes: effects().any(|one| one.deletes),
+            is_unlimited: false,
+        };
         background::make_room(core, 0, effect, false)?;
         // This lock keeps the keyspaces from being dropped. It also orders such changes, so that their sequence numbers, runs and
         // file numbers ascend together.

@@ -7,6 +7,7 @@
 //! | 3 | background work frees space, until there are 4 again |
 //! | 2 | writes that only add wait for that. If it cannot reach 4, they fail until there are 4 |
 //! | 1 | writes that also delete do the same. Writes that only delete wait for it from time to time, but never fail |
+//! | 0 | unlimited writes wait, or fail |
 
 use super::flush::flush_keyspace;
 use super::scheduler::{keep_limit, tolerate, with_pick_context};
@@ -34,6 +35,8 @@ const FOR_DELETING: u64 = 1;
 pub(crate) struct Effect {
     pub(crate) adds: bool,
     pub(crate) deletes: bool,
+    /// Whether it is [unlimited](crate::WriteOptions::unlimited), because deletes depend on it.
+    pub(crate) is_unlimited: bool,
 }
 
 impl Effect {
@@ -71,7 +74,8 @@ pub(crate) fn make_room(core: &Core, bytes: u64, effect: Effect, no_stall: bool)
         return Ok(());
     }
     // Another attempt after each delete would merge the same tables again and again.
-    let is_worth_trying = !is_exhausted || !effect.deletes || space.unflushed >= space.margin / 2;
+    let is_worth_trying =
+        !is_exhausted || !(effect.deletes || effect.is_unlimited) || space.unflushed >= space.margin / 2;
     if is_worth_trying && reserve.wanted.fetch_max(bytes.max(1), Relaxed) == 0 {
         core.committer.workers.wake();
     }
@@ -112,7 +116,9 @@ pub(crate) fn is_disk_full(core: &Core) -> bool {
 }
 
 fn fits(core: &Core, space: &Space, bytes: u64, effect: Effect) -> bool {
-    if effect.deletes {
+    if effect.is_unlimited {
+        leaves(space, 0, bytes)
+    } else if effect.deletes {
         leaves(space, FOR_DELETING, bytes)
     } else if core.reserve.is_exhausted.load(Relaxed) {
         leaves(space, GOAL, bytes)

@@ -3,7 +3,7 @@
 use super::caller::Caller;
 use crate::config::{Classes, OPTIONS, show_policy};
 use crate::events::Family;
-use crate::server::Server;
+use crate::server::{Server, why_no_writes};
 use esker_redis::keyspace::{Glob, KeyCounts};
 use esker_redis::value::now_ms;
 use esker_redis::{
@@ -281,7 +281,7 @@ fn memory_section(server: &Server, text: &mut String) {
 
 fn persistence_section(server: &Server, text: &mut String) {
     let stats = server.served_db().stats();
-    let status = if stats.read_only.is_some() { "err" } else { "ok" };
+    let status = if why_no_writes(&stats).is_some() { "err" } else { "ok" };
     let _ = write!(
         text,
         "loading:0\r\naof_enabled:{}\r\naof_last_write_status:{status}\r\nwal_segments:{}\r\nwal_bytes:{}\r\n\

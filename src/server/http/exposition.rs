@@ -6,7 +6,7 @@ use super::machine::{self, FileSystem};
 use super::port::Reply;
 use crate::health::{Health, severity_name};
 use crate::node::TrafficCounts;
-use crate::server::Server;
+use crate::server::{Server, why_no_writes};
 use esker_cluster::membership::Liveness;
 use esker_cluster::{MemberStatus, NodeStatus};
 use std::collections::BTreeMap;
@@ -230,7 +230,7 @@ fn store(page: &mut Exposition, server: &Server) {
         ("snapshots", "Open snapshots.", stats.snapshots),
         ("wal_segments", "Segments of the log on disk.", stats.wal_segments),
         ("unreadable_tables", "Damaged tables that compaction leaves out.", stats.unreadable_tables),
-        ("read_only", "1 if the store takes no writes.", u64::from(stats.read_only.is_some())),
+        ("read_only", "1 if the store takes no writes.", u64::from(why_no_writes(&stats).is_some())),
     ] {
         page.gauge(&format!("esker_store_{name}"), help, value);
     }

@@ -3,7 +3,7 @@
 use super::call::{Call, Refused};
 use super::exposition::{Count, LIVENESS, coordinator, traffic};
 use crate::health::{Health, severity_name};
-use crate::server::Server;
+use crate::server::{Server, why_no_writes};
 use esker_cluster::{MemberStatus, NodeStatus, Problem};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
@@ -63,7 +63,7 @@ fn store(server: &Server) -> Value {
         "memtable_bytes": stats.memtable_bytes,
         "wal_segments": stats.wal_segments,
         "unreadable_tables": stats.unreadable_tables,
-        "read_only": stats.read_only,
+        "read_only": why_no_writes(&stats),
     })
 }
 

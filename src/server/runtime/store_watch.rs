@@ -1,7 +1,7 @@
 //! Watches the store while the server runs. Logs damaged tables, and when the store begins to refuse writes or accepts them
 //! again.
 
-use crate::server::Server;
+use crate::server::{Server, why_no_writes};
 use std::time::Duration;
 
 /// How often the store is checked.
@@ -17,7 +17,7 @@ pub(super) async fn watch_store(server: &Server) {
         if stats.unreadable_tables > 0 || !damaged.is_empty() {
             log_damaged_tables(server, &mut damaged);
         }
-        let reason = stats.read_only;
+        let reason = why_no_writes(&stats);
         if reason != refused {
             match &reason {
                 Some(why) => tracing::error!("the store takes no writes, and goes on answering reads: {why}"),
@@ -27,7 +27,8 @@ pub(super) async fn watch_store(server: &Server) {
         }
         // Check the node even if the store's state looks unchanged. The node stays read-only after one refused write, and the
         // store may have failed and recovered between two checks.
-        let node = if reason.is_none() { server.node.status().await } else { None };
+        // On a full disk, it must still take deletes.
+        let node = if stats.read_only.is_none() { server.node.status().await } else { None };
         if node.is_some_and(|node| node.read_only.is_some()) && server.node.recover().await.is_ok() {
             tracing::info!("the node accepts writes from other nodes again");
         }

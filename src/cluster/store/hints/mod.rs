@@ -21,7 +21,7 @@ use crate::causality::{Actor, Context, Dot, SiblingSet};
 use crate::id::NodeId;
 use crate::ring::Token;
 use crate::store::digests::hash_of;
-use crate::store::engine::{Engine, no_stall};
+use crate::store::engine::{Engine, no_stall, unlimited};
 use crate::store::failure::{self, OpenError, Result, StoreFailure};
 use crate::store::keys::Records;
 use crate::store::lock::locked;
@@ -116,7 +116,7 @@ impl Hints {
                     self.hints.put_to(&mut batch, key, value);
                 }
             }
-            self.engine.db.write(batch, Durability::Buffered)?;
+            self.engine.db.write_with(&batch, unlimited(Durability::Buffered))?;
             let Some(last) = last else { return self.engine.db.sync() };
             from = Bound::Excluded(last);
         }
@@ -281,7 +281,7 @@ impl Hints {
         }
         let mut batch = WriteBatch::new();
         self.hints.put_to(&mut batch, &stored.key, value);
-        let commit = self.engine.submit(&batch, no_stall(durability));
+        let commit = self.engine.submit(&batch, no_stall(durability).unlimited(false));
         if commit.is_err() {
             locked(&self.usage).replace(id.target, len, stored.bytes);
         }

@@ -7,11 +7,11 @@ use crate::causality::{
     Actor, ConflictMode, Dot, HybridClock, Period, SiblingSet, VectorClock, is_of_wrong_clock, millis_of,
 };
 use crate::random::Random;
-use crate::store::engine::{Engine, load, no_stall};
+use crate::store::engine::{Engine, load, no_stall, unlimited};
 use crate::store::failure::{self, OpenError, Result, StoreFailure};
 use crate::store::lock::locked;
 use crate::store::watermark::{SETTLEMENT_KEY, Settlement};
-use esker::{Durability, Keyspace, WriteBatch, WriteOptions};
+use esker::{Durability, Keyspace, WriteBatch};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
@@ -103,7 +103,7 @@ impl Author {
         directory_info.empty = identity.empty;
         let mut batch = batch_with(node, &identity, directory_info, lease);
         node.put_to(&mut batch, SETTLEMENT_KEY, settlement.encode());
-        db.write(batch, Durability::Synced)?;
+        db.write_with(&batch, unlimited(Durability::Synced))?;
         let state = IdentityState {
             directory_info,
             identity,
@@ -123,9 +123,8 @@ impl Author {
         let (Engine { db, node, .. }, state) = (&self.engine, locked(&self.state));
         // After a proper close the clock continues from its last counter, not from its lease.
         let closed = Identity { clean: true, ..state.identity.clone() }.encode(state.clock.last());
-        let noted = db
-            .sync()
-            .and_then(|()| node.put_with(IDENTITY_KEY, closed, WriteOptions::new(Durability::Synced)));
+        let noted =
+            db.sync().and_then(|()| node.put_with(IDENTITY_KEY, closed, unlimited(Durability::Synced)));
         noted.and(db.clone().close()).map_err(failure::of_write)
     }
 
@@ -173,7 +172,7 @@ impl Author {
     /// Makes an identity durable, and then puts it into `state`.
     fn keep(&self, state: &mut IdentityState, identity: Identity, info: DirectoryInfo) -> Result<()> {
         let batch = batch_with(&self.engine.node, &identity, info, state.lease);
-        self.engine.db.write(batch, Durability::Synced).map_err(failure::of_write)?;
+        self.engine.db.write_with(&batch, unlimited(Durability::Synced)).map_err(failure::of_write)?;
         (state.identity, state.directory_info) = (identity, info);
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! A store whose node has left its cluster. The other members have all its replicated data, so the node can join again as a new
 //! node.
 
+use crate::store::engine::unlimited;
 use crate::store::failure::{self, Result};
 use crate::store::layout;
-use esker::{Db, Durability, Keyspace, WriteBatch, WriteOptions};
+use esker::{Db, Durability, Keyspace, WriteBatch};
 
 /// The key in `esker.node` that exists once the node has left its cluster.
 pub(crate) const LEFT_KEY: &str = "left";
@@ -13,7 +14,7 @@ pub(super) const FORMER_KEY: &str = "former member";
 
 /// Records that the node has left its cluster. This is durable when it returns.
 pub(crate) fn keep(node: &Keyspace) -> Result<()> {
-    node.put_with(LEFT_KEY, "", WriteOptions::new(Durability::Synced)).map_err(failure::of_write)
+    node.put_with(LEFT_KEY, "", unlimited(Durability::Synced)).map_err(failure::of_write)
 }
 
 /// Removes the identity and all replicated data. Plain keyspaces stay: no other node has them.
@@ -26,5 +27,5 @@ pub(crate) fn remove_replicated(db: &Db, node: &Keyspace) -> esker::Result<()> {
         node.delete_to(&mut batch, entry?.0);
     }
     node.put_to(&mut batch, FORMER_KEY, "");
-    db.write(batch, Durability::Synced)
+    db.write_with(&batch, unlimited(Durability::Synced))
 }

@@ -25,6 +25,8 @@ const COLLECTION_BYTES: usize = 2 << 10;
 pub(crate) struct RecordBatch {
     pub(crate) writes: WriteBatch,
     inline_bytes: usize,
+    /// Whether a record has a value, and not only tombstones. A full disk then refuses the batch.
+    has_values: bool,
     /// A scratch buffer.
     head: Vec<u8>,
     digests: Vec<DigestChange>,
@@ -40,6 +42,7 @@ impl RecordBatch {
     /// Empties the batch, and keeps its buffers.
     pub(crate) fn clear(&mut self) -> &mut RecordBatch {
         self.writes.clear();
+        self.has_values = false;
         self.digests.clear();
         self.counts.clear();
         self
@@ -64,6 +67,7 @@ impl RecordBatch {
         if let Some(end) = set.siblings().iter().filter_map(end).min() {
             replicated.key_counter.sweep_at.fetch_min(end, Ordering::Relaxed);
         }
+        self.has_values |= set.siblings().iter().any(|sibling| !sibling.is_tombstone());
         let without_store_wide = replicated.without_store_wide(storage_key, set);
         self.write(replicated, storage_key, before, without_store_wide.as_ref().unwrap_or(set));
         self.count(replicated, storage_key, before, set.siblings());
@@ -142,7 +146,7 @@ impl RecordBatch {
         to: &ReplicatedKeyspace,
         options: WriteOptions,
     ) -> Result<Commit> {
-        engine.submit(&self.writes, options).inspect(|_| self.note_written(to))
+        engine.submit(&self.writes, options.unlimited(!self.has_values)).inspect(|_| self.note_written(to))
     }
 
     /// Like [`submit`](Self::submit), but waits if the engine's background work is far behind.
@@ -152,7 +156,9 @@ impl RecordBatch {
         to: &ReplicatedKeyspace,
         options: WriteOptions,
     ) -> Result<Commit> {
-        engine.submit_or_wait(&self.writes, options).inspect(|_| self.note_written(to))
+        engine
+            .submit_or_wait(&self.writes, options.unlimited(!self.has_values))
+            .inspect(|_| self.note_written(to))
     }
 
     fn note_written(&self, replicated: &ReplicatedKeyspace) {

@@ -2,7 +2,7 @@
 
 mod removal;
 
-use crate::store::engine::{Engine, existing, no_stall};
+use crate::store::engine::{Engine, existing, no_stall, unlimited};
 use crate::store::failure::{self, OpenError, Result, StoreFailure};
 use crate::store::keys::Records;
 use crate::store::keyspace::{KeyspaceDefinition, KeyspaceId};
@@ -79,7 +79,7 @@ impl Placement {
             false => self.engine.node.delete_to(&mut batch, GAINED_KEY),
         };
         Registry::put_to(&self.engine.node, &mut batch, &next);
-        self.engine.db.write(batch, Durability::Synced).map_err(failure::of_write)?;
+        self.engine.db.write_with(&batch, unlimited(Durability::Synced)).map_err(failure::of_write)?;
         self.progress.watermark.set_gained(gained);
         self.records.keyspaces.replace(next);
         *state = Some(bytes);

@@ -2,7 +2,7 @@
 //! the smallest ranges of keys that have a digest.
 
 use crate::store::digests::{DigestRange, FANOUT};
-use crate::store::engine::uncached;
+use crate::store::engine::{uncached, unlimited};
 use crate::store::failure::{self, Result, StoreFailure};
 use crate::store::keys::Records;
 use crate::store::layout::{LEAVES, first_key};
@@ -23,7 +23,7 @@ pub(super) struct Removal<'a> {
 impl Removal<'_> {
     /// Removes all records and separate values in the leaves.
     pub(super) fn run(&self) -> Result<()> {
-        let (mut from, options) = (Vec::new(), WriteOptions::new(Durability::Buffered));
+        let (mut from, options) = (Vec::new(), unlimited(Durability::Buffered));
         loop {
             match self.step(&from, options) {
                 Ok(Some(next)) => from = next,

@@ -1,7 +1,7 @@
 //! Tests of problems that the server must survive, such as a log that nobody reads, clients that take too much memory, a store
 //! that opens slowly, and a full disk.
 
-use crate::client::request;
+use crate::client::{Client, request};
 use crate::process::Server;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -221,16 +221,48 @@ impl Drop for Small {
     }
 }
 
+impl Small {
+    fn mount(dir: &tempfile::TempDir) -> Option<Small> {
+        let mounted =
+            Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "tmpfs"]).arg(dir.path()).output();
+        if !mounted.is_ok_and(|mounted| mounted.status.success()) {
+            println!("  skipped: this user cannot mount a small file system");
+            return None;
+        }
+        Some(Small(dir.path().to_owned()))
+    }
+}
+
+#[test]
+fn a_lone_node_that_has_filled_its_disk_restarts_and_deletes() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_small) = Small::mount(&dir) else { return };
+    let mut state = 1u64;
+    let mut noise = std::iter::repeat_with(|| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (state >> 56) as u8
+    });
+    let mut set = |client: &mut Client, i: u32| {
+        client.ask(&[b"SET", format!("k{i}").as_bytes(), &Vec::from_iter(noise.by_ref().take(50_000))])
+    };
+    let server = Server::start(&dir, &[]);
+    let mut client = server.client();
+    let (count, answer) =
+        (0..1000).map(|i| (i, set(&mut client, i))).find(|(_, answer)| answer != "+OK").unwrap();
+    assert!(count > 300 && answer.starts_with("-READONLY"), "{count}: {answer}");
+    until_answered(server.http, |(status, reason)| *status == 503 && reason.contains("the disk is full"));
+    drop(server);
+
+    let server = Server::start(&dir, &[]);
+    let mut client = server.client();
+    (0..count).step_by(2).for_each(|i| assert_eq!(client.say(&format!("DEL k{i}")), ":1"));
+    (count..count + 100).for_each(|i| assert_eq!(set(&mut client, i), "+OK"));
+}
+
 #[test]
 fn a_lone_node_reports_a_full_disk_and_continues_when_there_is_space() {
     let dir = tempfile::tempdir().unwrap();
-    let mounted =
-        Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "tmpfs"]).arg(dir.path()).output();
-    if !mounted.is_ok_and(|mounted| mounted.status.success()) {
-        println!("  skipped: this user cannot mount a small file system");
-        return;
-    }
-    let _small = Small(dir.path().to_owned());
+    let Some(_small) = Small::mount(&dir) else { return };
     let mut server = Server::start(&dir, &["--memory-budget", "8MiB"]);
     let mut log = BufReader::new(server.child.stderr.take().unwrap()).lines();
     let mut logged = |words: &str| assert!(log.any(|line| line.unwrap().contains(words)), "no {words}");
