@@ -48,8 +48,7 @@ pub(crate) struct LoadReport {
     pub(crate) manifest: PathBuf,
     /// How the MANIFEST ends. A torn tail is an edit that was never acknowledged, or the empty record after the last edit.
     pub(crate) end: LogEnd,
-    /// Tables that the MANIFEST lists but that still had their temporary names. Loading renames them, unless the store is
-    /// read-only.
+    /// Tables that the MANIFEST lists but that still had their temporary names. They are renamed when writing starts.
     pub(crate) rolled_forward: Vec<u64>,
     /// Files that nothing needs: to be [removed](VersionSet::remove_debris) once all of recovery has succeeded.
     pub(crate) debris: Vec<FileName>,
@@ -66,7 +65,7 @@ pub(crate) struct VersionSet {
     next_file: AtomicU64,
     next_keyspace: AtomicU32,
     reclaim: Arc<Reclaim>,
-    /// Tables that a read-only store leaves under their temporary names.
+    /// Tables that keep their temporary names until writing starts.
     left_tmp: Mutex<BTreeSet<u64>>,
     /// Locked under `log`.
     bypassed: Mutex<BypassedFile>,
@@ -134,8 +133,7 @@ impl VersionSet {
         }
     }
 
-    /// Reads the state of a store and compares it with the existing files. Unless the store is opened
-    /// `read_only`, it completes interrupted renames of tables. It changes nothing else on disk. Edits are
+    /// Reads the state of a store and compares it with the existing files. It changes nothing on disk. Edits are
     /// refused until [`start_writing`](VersionSet::start_writing).
     ///
     /// # Errors
@@ -164,13 +162,10 @@ impl VersionSet {
         let names: BTreeSet<FileName> = names.iter().filter_map(|name| FileName::parse(name)).collect();
         let found = Inventory { env: &*env, dir, names: &names, manifest: &loaded.path };
         let unpublished = found.check(&loaded.state)?;
-        if !read_only {
-            unpublished.iter().try_for_each(|&file| publish(&*env, dir, file))?;
-        }
         let rolled_forward: Vec<u64> = unpublished.iter().map(|file| file.number()).collect();
         let debris = found.debris(&loaded.state, loaded.number);
         loaded.state.obsolete.retain(|&number| names.contains(&FileName::Table(number)));
-        let left_tmp = if read_only { rolled_forward.iter().copied().collect() } else { BTreeSet::new() };
+        let left_tmp = rolled_forward.iter().copied().collect();
         let set = VersionSet::new(env, dir, Log::Loaded(loaded.number), loaded.state);
         let highest = names.iter().filter_map(|name| name.number()).max().unwrap_or(0);
         set.next_file.fetch_max(highest + 1, Ordering::AcqRel);
@@ -210,8 +205,19 @@ impl VersionSet {
         *std_lock(&self.bypassed) = BypassedFile::open(&*self.env, &self.dir, &self.state());
         let manifest =
             self.rewrite(number, false).inspect_err(|error| *log = Log::Failed(error.to_string()))?;
+        self.finish_renames().inspect_err(|error| *log = Log::Failed(error.to_string()))?;
         *log = Log::Open(manifest);
         Ok(())
+    }
+
+    /// Completes the interrupted renames of tables. The state must be durable. A loaded one need not be: its last edit may be only in the
+    /// page cache, and after a power loss the final names would prove that the MANIFEST has lost it.
+    pub(crate) fn finish_renames(&self) -> Result<()> {
+        let left = std::mem::take(&mut *std_lock(&self.left_tmp));
+        self.state()
+            .files()
+            .filter(|file| left.contains(&file.number()))
+            .try_for_each(|file| publish(&*self.env, &self.dir, file))
     }
 
     /// Makes an edit durable and installs it; see the head of this file. Fills in the next file number and

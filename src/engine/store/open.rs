@@ -170,7 +170,11 @@ fn assemble(
             let (unfinished, mut debris): (Vec<_>, Vec<_>) = debris
                 .into_iter()
                 .partition(|name| matches!(name, FileName::TableTmp(_) | FileName::Spill(_)));
-            set.remove_debris(&unfinished)?;
+            if !unfinished.is_empty() {
+                // CURRENT must not fall back to a MANIFEST that names them.
+                env.sync_dir(dir).map_err(|error| Error::io(dir, "sync", error))?;
+                set.remove_debris(&unfinished)?;
+            }
             let segment = make_writable(&settings, dir, &set, &replay, &recovered, &mut retention)?;
             debris.retain(|name| !retention.needs(*name));
             set.remove_debris(&debris)?;

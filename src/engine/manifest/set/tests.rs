@@ -119,6 +119,8 @@ fn an_interrupted_renaming_is_rolled_forward() {
     let (set, report) = load(dir.path(), false).unwrap();
     assert_eq!(report.rolled_forward, [number]);
     assert_eq!(report.debris, []);
+    assert_eq!(files(dir.path()), before, "the edit may not be durable yet");
+    set.start_writing().unwrap();
     assert_eq!(set.table_path(number), own.path(dir.path()));
     assert!(files(dir.path()).contains(&own) && !files(dir.path()).contains(&tmp));
 }

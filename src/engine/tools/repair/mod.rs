@@ -321,8 +321,8 @@ impl<'a> Repair<'a> {
         }
         env.sync_dir(dir).map_err(|e| Error::io(dir, "sync", e))?;
         // Renames the new tables, and proves that the store can be opened.
-        VersionSet::load(Arc::clone(&self.env), dir, Recovery::Absolute, false)?;
-        Ok(())
+        let (set, _) = VersionSet::load(Arc::clone(&self.env), dir, Recovery::Absolute, false)?;
+        set.finish_renames()
     }
 
     /// Hard-links every replaced file into the directory `lost`. Returns each file with what to do once the new MANIFEST has
