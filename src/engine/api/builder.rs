@@ -114,6 +114,13 @@ impl Builder {
         self
     }
 
+    /// Whether the store keeps a [reserve](crate#a-full-disk) of free space. Turn it off if the file system has more room than it reports, as
+    /// ext4 has for root. The store then writes until the disk refuses, and may have no room left to compact. Default `true`.
+    pub fn reserve_space(mut self, yes: bool) -> Self {
+        self.settings.reserve_space = yes;
+        self
+    }
+
     /// The durability of [`put`](crate::Keyspace::put) and other writes that do not specify one. Default
     /// [`Durability::Buffered`], which keyspaces without a log always use.
     pub fn durability(mut self, durability: Durability) -> Self {

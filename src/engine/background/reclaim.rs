@@ -13,22 +13,26 @@ use super::flush::flush_keyspace;
 use super::scheduler::{keep_limit, tolerate, with_pick_context};
 use super::slices::run_within_space;
 use super::space::count_droppable_in;
-use crate::compaction::{self, PickContext, picker};
+use crate::compaction::{self, Choice, PickContext, picker};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::store::{Core, Space};
-use crate::sync::std_lock;
+use crate::sync::{std_lock, std_try_lock};
 use crate::write::batch::Op;
 use crate::write::keyspace_state::KeyspaceState;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 /// The numbers of margins in the table above.
 const GOAL: u64 = 4;
 const SCARCE: u64 = 3;
 const FOR_ADDING: u64 = 2;
 const FOR_DELETING: u64 = 1;
+
+/// How often the disk is looked at while another thread compacts.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// What a write does to the size of the data.
 #[derive(Clone, Copy, Debug, Default)]
@@ -163,35 +167,47 @@ fn reclaim(core: &Core, bytes: u64) -> Result<()> {
     reached.map(drop)
 }
 
-/// Frees the log, then what compaction would free at rest, then all the rest. Returns whether that `is_enough`.
-fn free_until(core: &Core, is_enough: impl Fn() -> Result<bool>) -> Result<bool> {
-    core.committer.trim_closed_segments();
-    core.committer.look_for_space();
-    if is_enough()? || core.store.health.table_space.is_paused(core.store.env.monotonic()) {
-        return is_enough();
-    }
-    let keyspaces = core.all_keyspaces();
-    keyspaces.iter().try_for_each(|keyspace| flush_keyspace(core, keyspace))?;
-    for is_thorough in [false, true] {
-        for keyspace in &keyspaces {
-            loop {
-                if is_enough()? {
-                    return Ok(true);
-                }
-                if !tolerate(keyspace, || compact_for_space(core, keyspace, is_thorough))? {
-                    break;
-                }
-            }
-        }
-    }
-    is_enough()
+/// How much work the freeing of space may cost.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effort {
+    /// Tables are only dropped, which needs no space.
+    Drops,
+    /// What background work would do at rest.
+    AtRest,
+    Any,
 }
 
-/// Runs one compaction that may free space. Returns whether there was one.
-fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, is_thorough: bool) -> Result<bool> {
-    let _one = std_lock(&keyspace.compacting);
+/// Frees space, the cheapest first. Returns whether that `is_enough`.
+fn free_until(core: &Core, is_enough: impl Fn() -> Result<bool>) -> Result<bool> {
+    let keyspaces = core.all_keyspaces();
+    let compact = |effort| {
+        for keyspace in &keyspaces {
+            while !is_enough()? && tolerate(keyspace, || compact_for_space(core, keyspace, effort))? {}
+        }
+        is_enough()
+    };
+    core.committer.trim_closed_segments();
+    if compact(Effort::Drops)? {
+        return Ok(true);
+    }
+    core.committer.look_for_space();
+    if core.store.health.table_space.is_paused(core.store.env.monotonic()) {
+        return Ok(false);
+    }
+    // This frees the log, and lets compactions see the latest deletes.
+    keyspaces.iter().try_for_each(|keyspace| flush_keyspace(core, keyspace))?;
+    Ok(compact(Effort::AtRest)? || compact(Effort::Any)?)
+}
+
+/// Runs one compaction that may free space, or waits a moment for one that is running. Returns whether there was one.
+fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort) -> Result<bool> {
+    let Some(_one) = std_try_lock(&keyspace.compacting) else {
+        // It may free enough long before it ends.
+        std::thread::sleep(LOOK_EVERY);
+        return Ok(effort != Effort::Drops);
+    };
     core.store.health.check_writable()?;
-    if keep_limit(core, keyspace)? {
+    if effort != Effort::Drops && keep_limit(core, keyspace)? {
         return Ok(true);
     }
     if keyspace.is_dropped() || keyspace.is_paused() {
@@ -204,7 +220,8 @@ fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, is_thorough: bo
             PickContext { is_disk_full: true, is_quiet: true, is_filling: false, expired, ..*context };
         let version = keyspace.version();
         match compaction::pick(&version, &context) {
-            None if is_thorough => picker::last_resort(&version, &context),
+            Some(pick) if effort == Effort::Drops && !matches!(pick.choice, Choice::Drop { .. }) => None,
+            None if effort == Effort::Any => picker::last_resort(&version, &context),
             pick => pick,
         }
     });

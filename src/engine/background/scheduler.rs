@@ -162,6 +162,8 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
 
 /// Drops the tables that lie within a range.
 pub(crate) fn drop_tables(core: &Core, keyspace: &Arc<KeyspaceState>, bounds: &Bounds) -> Result<()> {
+    // A running compaction may take long, and other keyspaces need `ddl` meanwhile.
+    drop(std_lock(&keyspace.compacting));
     let _ddl = std_lock(&core.locks.ddl);
     let _one = std_lock(&keyspace.compacting);
     core.store.health.check_writable()?;

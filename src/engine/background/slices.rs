@@ -19,7 +19,7 @@ use crate::sync::std_lock;
 use crate::write::keyspace_state::KeyspaceState;
 use std::sync::Arc;
 
-/// A merge may take 1/`SHARE` of the free space. Writers and other keyspaces go on with the rest.
+/// All merges together may take 1/`SHARE` of the free space. Writers go on with the rest.
 const SHARE: u64 = 3;
 /// Smaller slices would save less than the overhead of their tables takes.
 const LEAST_SLICE: u64 = 128 << 10;
@@ -41,9 +41,12 @@ fn run_merge(
     merge: Merge,
     run: &dyn Fn(Choice) -> Result<()>,
 ) -> Result<()> {
-    let free = core.space().map_or(u64::MAX, |space| space.unpromised);
-    // After a failure the free space proves nothing, because a quota does not show in it.
-    let room = if core.store.health.table_space.is_short() { 0 } else { free / SHARE };
+    let room = match core.space() {
+        // After a failure the free space proves nothing, because a quota does not show in it.
+        _ if core.store.health.table_space.is_short() => 0,
+        Some(space) => ((space.unpromised + space.promised) / SHARE).saturating_sub(space.promised),
+        None => u64::MAX,
+    };
     let largest = merge.tables().map(|table| table.size).max().unwrap_or(0);
     let slice = room.max(largest).max(LEAST_SLICE);
     let _reserve = (merge.bytes() + merge.moved_bytes() > room).then(|| std_lock(&core.reserve.in_use));

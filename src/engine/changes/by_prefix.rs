@@ -106,12 +106,12 @@ impl Changes {
     pub(super) fn report_bypass(&mut self) -> Option<ChangeBatch> {
         let id = self.watch.as_ref()?.keyspace;
         let mut is_dropped = false;
-        if self.core.reader.is_some() {
+        if let Some(reader) = &self.core.reader {
             // Only the MANIFEST tells a reader. A flush may bring it unlogged writes long after the feed has passed their numbers.
-            let _still = self.core.hold_still();
-            match self.core.store.versions.bypassed_seqno(id) {
-                Some(seqno) => self.bypassed = seqno,
-                None => (self.bypassed, is_dropped) = (self.core.committer.visible(), true),
+            let shown = reader.shown.load();
+            match shown.bypassed.get(&id) {
+                Some(&seqno) => self.bypassed = seqno,
+                None => (self.bypassed, is_dropped) = (shown.seqno, true),
             }
         }
         if self.bypassed <= self.reported || self.next <= self.bypassed {

@@ -144,6 +144,7 @@ pub(crate) struct Reclaim {
 impl Reclaim {
     /// Removes and returns all file numbers.
     pub(crate) fn take(&self) -> Vec<u64> {
+        let _forks = crate::fork::hold_off();
         std::mem::take(&mut *crate::sync::std_lock(&self.numbers))
     }
 }
@@ -174,6 +175,7 @@ impl FileGuard {
 impl Drop for FileGuard {
     fn drop(&mut self) {
         if self.obsolete.load(Ordering::Acquire) {
+            let _forks = crate::fork::hold_off();
             crate::sync::std_lock(&self.reclaim.numbers).push(self.number);
         }
     }

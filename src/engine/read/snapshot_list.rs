@@ -112,6 +112,8 @@ impl SnapshotList {
 pub(crate) struct Shown {
     pub(crate) states: BTreeMap<KeyspaceId, Arc<ReadState>>,
     pub(crate) seqno: SeqNo,
+    /// For each keyspace, the sequence number of its last change that has bypassed the log, or 0.
+    pub(crate) bypassed: BTreeMap<KeyspaceId, SeqNo>,
 }
 
 /// A live snapshot. Dropping it removes it from the list.

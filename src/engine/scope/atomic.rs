@@ -88,7 +88,8 @@ pub trait Atomic: Readable + Writable {
     /// expiry that it has. The value has the bytes of [`Counter`], but the keyspace needs no operator.
     ///
     /// A [time to live](crate::KeyspaceOptions::ttl) is not renewed either: its end becomes the counter's own expiry. With the operator
-    /// `Counter`, each amount expires by itself instead, like a [merge](Keyspace::merge). [`update`](Atomic::update) renews it.
+    /// `Counter`, each amount expires by itself instead, like a [merge](Keyspace::merge). With any other operator, the sum
+    /// counts as a new write. A put or [`set_expiry`](Atomic::set_expiry) renews the counter.
     ///
     /// Fails with `Invalid` if the value is no counter, if the sum does not fit, or for an expiry in a keyspace with an operator.
     fn increment(&self, key: impl AsRef<[u8]>, amount: i64, expiry: Option<Expiry>) -> Result<i64> {
@@ -137,6 +138,10 @@ pub(crate) fn change_counter(
         // Beside an operator no value has an expiry of its own, and a plain put would renew the time to live.
         Some(_) if state.lifetimes.has_ttl() && adds_operands() => {
             tx.merge(key, Counter::encode(sum.wrapping_sub(old)))?
+        }
+        Some(_) if state.options.had_operator || state.operator.get().is_some() => {
+            let own = with_own_expiry(tx, key)?.and_then(|(_, expires_at)| expires_at);
+            put(tx, key, &Counter::encode(sum), own.map(Expiry::At))?
         }
         Some((_, expires_at)) => put(tx, key, &Counter::encode(sum), expires_at.map(Expiry::At))?,
     }

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
     let replayed = &mut *std_lock(&reader.replayed);
     reader.image.check_path()?;
-    let (before, seen) = (reader.image.listing(), progress(core));
+    let (before, seen) = (reader.image.listing(), progress(reader));
     let caught_up = reader.image.advance(|| {
         let now = reader.image.listing();
         let is_same_manifest = now.manifest == before.manifest;
@@ -42,16 +42,14 @@ pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
         Ok(())
     });
     release_files(core, reader);
-    caught_up.map(|()| progress(core) != seen)
+    caught_up.map(|()| progress(reader) != seen)
 }
 
 /// The last write that the reader sees, and the last change of each keyspace that has bypassed the log. An unlogged write appears with
 /// its flush, and may then be older than the last write.
-fn progress(core: &Core) -> (SeqNo, Vec<SeqNo>) {
-    let bypassed = core.store.versions.with_state(|state| {
-        state.keyspaces.values().map(|keyspace| keyspace.bypassed_seqno).filter(|&seqno| seqno > 0).collect()
-    });
-    (core.committer.visible(), bypassed)
+fn progress(reader: &Reader) -> (SeqNo, Vec<SeqNo>) {
+    let shown = reader.shown.load();
+    (shown.seqno, shown.bypassed.values().copied().filter(|&seqno| seqno > 0).collect())
 }
 
 /// Whether the newest writes of a keyspace have outlived its time to live. Further records could extend their cohort, and bring them back.

@@ -134,7 +134,7 @@ impl Core {
 
     /// The space on the store's disk, if the environment knows it.
     pub(crate) fn space(&self) -> Option<Space> {
-        self.reserve.measure(&self.committer)
+        if self.settings.reserve_space { self.reserve.measure(&self.committer) } else { None }
     }
 
     /// Chooses how tables are read, and how much space they need. Called when the set of tables has changed.

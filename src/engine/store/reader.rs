@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 pub(crate) struct Reader {
     pub(super) image: Arc<Image>,
     /// What reads see. It is replaced as a whole, so that all keyspaces move at once.
-    pub(super) shown: Pinned<Shown>,
+    pub(crate) shown: Pinned<Shown>,
     /// The replay of the log so far. `None` if it cannot be continued. Held while the reader catches up.
     pub(super) replayed: Mutex<Option<Recovered>>,
 }
@@ -29,7 +29,8 @@ impl Reader {
         // This keeps lookups off their shortest path, which knows nothing of readers.
         keyspaces.iter().for_each(|keyspace| keyspace.note_expiring());
         let states = keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.read_state())).collect();
-        self.shown.store(Arc::new(Shown { states, seqno }));
+        let bypassed = keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.last_unlogged())).collect();
+        self.shown.store(Arc::new(Shown { states, seqno, bypassed }));
     }
 
     /// Like [`KeyspaceState::begin_read`]. `keyspace` may be a state from before the reader last caught up.

@@ -122,6 +122,7 @@ impl Recovered {
             let mem = Arc::new(Memtable::new(limits.memtable_capacity(0)));
             let (version, ages) = (keyspace.version.clone(), keyspace.ages.clone());
             let state = Arc::new(KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages));
+            state.note_unlogged(keyspace.bypassed_seqno);
             let flushed_seqno = keyspace.flushed_seqno;
             keyspaces.insert(id, RecoveredKeyspace { state, flushed_seqno, first_segment: None, gets_ttl });
         }

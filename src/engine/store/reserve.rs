@@ -52,6 +52,8 @@ pub(crate) struct Space {
     pub(crate) free: u64,
     /// Those that neither flushes nor running merges will take.
     pub(crate) unpromised: u64,
+    /// What the running merges may write, including what they have written so far.
+    pub(crate) promised: u64,
     /// Those that writes may take.
     pub(crate) spare: u64,
     /// The unit in which `spare` is judged.
@@ -92,6 +94,7 @@ impl Reserve {
         let for_merge = (self.merge_bytes.load(Relaxed) / 4 * 5).min(whole / 4);
         Some(Space {
             free,
+            promised,
             unpromised: free.saturating_sub(unflushed + promised),
             spare: free.saturating_sub(unflushed + promised.max(for_merge)),
             margin: (whole / MARGIN_SHARE).clamp(LEAST_MARGIN, MOST_MARGIN),

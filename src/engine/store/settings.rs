@@ -30,6 +30,7 @@ pub(crate) struct Settings {
     pub(crate) read_only: bool,
     /// Whether a store that is read-only takes no lock.
     pub(crate) is_reader: bool,
+    pub(crate) reserve_space: bool,
     pub(crate) strict_budget: bool,
     pub(crate) is_in_memory: bool,
     pub(crate) shared: Option<Shared>,
@@ -71,6 +72,7 @@ impl Default for Settings {
             stop_if_removed: true,
             read_only: false,
             is_reader: false,
+            reserve_space: true,
             strict_budget: false,
             is_in_memory: false,
             shared: None,

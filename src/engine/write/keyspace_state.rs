@@ -101,7 +101,7 @@ pub(crate) struct KeyspaceState {
     pub(crate) stop: AtomicBool,
     /// Whether the program has paused background compactions.
     is_paused: AtomicBool,
-    /// The sequence number of its last write that is not in the log. 0 if there was none since the store was opened.
+    /// The sequence number of its last write that is not in the log. 0 if there was none.
     last_unlogged: AtomicU64,
     pub(crate) lifetimes: Arc<Lifetimes>,
     /// Whether anything in the keyspace could expire at any time since it was opened. Until then, lookups take a shorter path.
@@ -234,8 +234,8 @@ impl KeyspaceState {
         self.is_paused.load(Ordering::Acquire)
     }
 
-    /// Called under the commit lock.
-    pub(super) fn note_unlogged(&self, seqno: SeqNo) {
+    /// Called by recovery, and under the commit lock.
+    pub(crate) fn note_unlogged(&self, seqno: SeqNo) {
         self.last_unlogged.store(seqno, Ordering::Relaxed);
     }
 

@@ -17,6 +17,7 @@ use super::{Choice, Merge, Pick, PickContext, Reason, l0, tiered};
 use crate::compaction::long_values::{Moves, VALUE_TABLE_BYTES};
 use crate::manifest::{FileMeta, ValueTable, Version};
 use crate::options::CompactionStrategy;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The limit for dead bytes, as a share of all other bytes of the keyspace. Under random overwrites, about one byte is moved for every two
@@ -74,11 +75,15 @@ impl<'a> Garbage<'a> {
         };
         let pick = if due.as_ref().is_some_and(|due| due.score >= score) { due } else { own().or(due) }?;
         // Moving a thin table's values frees nothing, needs room, and would use up what a merge may move of the victims.
-        let thin = || self.readable().filter(|values| self.is_thin(values));
-        let takes_thin =
-            victims.is_empty() && thin().map(|values| values.live).sum::<u64>() <= self.movable();
-        let thin = thin().filter(|_| takes_thin);
-        let out_of = thin.map(|values| values.meta.number).chain(victims).collect();
+        let pointed: BTreeSet<u64> = pick.choice.tables().flat_map(|table| table.pointers.tables()).collect();
+        let thin =
+            self.readable().filter(|values| pointed.contains(&values.meta.number) && self.is_thin(values));
+        let mut moved = 0;
+        let thin = thin.take_while(|values| {
+            moved += values.live;
+            victims.is_empty() && moved <= self.movable()
+        });
+        let out_of = thin.map(|values| values.meta.number).chain(victims.iter().copied()).collect();
         Some(Pick { choice: pick.choice.with_moves(Moves { out_of, ..Moves::default() }), ..pick })
     }
 

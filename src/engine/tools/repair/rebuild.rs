@@ -350,6 +350,10 @@ impl Repair<'_> {
         let takes_all = losses || damaged;
         let first = if takes_all { 0 } else { bypassed + 1 };
         let (entries, tombstones) = self.log.entries(id, first..=flushed, None)?;
+        if entries.iter().any(|entry| entry.trailer.seqno() <= bypassed) {
+            let name = &record.name;
+            self.report.notes.push(format!("pairs of `{name}` that were deleted without the log may be back, because tables are lost or damaged"));
+        }
         let mut rescued = (Vec::new(), Vec::new());
         for entry in entries {
             if takes_all
