@@ -1,13 +1,16 @@
 //! Tables as read-only memory maps.
 //!
-//! This file uses `unsafe`. A map is sound as `&[u8]` as long as nobody changes or shortens the file. The engine maps only tables
-//! that it wrote itself. It writes a table under a temporary name, syncs it and records it in the MANIFEST before anyone maps it.
-//! After that the table is never written or truncated, only unlinked, which leaves mapped pages as they are. The directory is
-//! locked while the store is open, so no other Esker changes the file, and the mapped length is checked against the file's length
-//! first. Tables that another program wrote are read by pread until a compaction has rewritten them.
+//! This file uses `unsafe`. A map is sound as `&[u8]` as long as nobody changes or shortens the file. That rests on the life of a
+//! table, and not on a lock, because readers take none:
+//! - Only complete tables are mapped. Esker never writes or truncates such a file. It only renames or unlinks it, which leaves mapped
+//!   pages as they are.
+//! - A reader also maps attached tables, which are hard links into a store of LevelDB or RocksDB. Neither engine writes to a table
+//!   while its MANIFEST lists it.
+//! - The mapped length is checked against the file's length first.
 //!
 //! Two risks remain:
-//! - Another program can write into the store's directory and change mapped bytes. No lock prevents that.
+//! - Another program can change or shorten a table, under any of its names. No lock prevents that. A RocksDB that goes on in the
+//!   source of an import shortens an obsolete table if its deletions are rate-limited and Esker has removed its own link.
 //! - A device that fails to read a page raises a signal instead of an error. [`populate`](ByteSource::populate) turns that
 //!   failure into an error if the page was not in memory when it was first needed. It cannot help if a page was evicted later and
 //!   cannot be read back. The engine's README lists this among its limits.
@@ -35,7 +38,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[cfg(unix)]
 const READ_AHEAD: usize = 1 << 20;
 
-/// Maps the first `len` bytes of a table that the engine wrote itself. The file may be closed afterwards.
+/// Maps the first `len` bytes of a complete table. The file may be closed afterwards.
 pub(super) fn map(file: &File, len: u64) -> io::Result<Arc<dyn ByteSource>> {
     Ok(Arc::new(MappedFile::new(file, len)?))
 }
