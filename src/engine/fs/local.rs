@@ -31,6 +31,10 @@ impl Env for LocalEnv {
         std::path::absolute(or_here(path))
     }
 
+    fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
+        or_here(path).canonicalize()
+    }
+
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         let file = OpenOptions::new().write(true).create(true).truncate(true).open(path)?;
         Ok(Box::new(LocalFile::new(file)))
@@ -63,6 +67,12 @@ impl Env for LocalEnv {
         write_again(&OpenOptions::new().read(true).write(true).open(path)?, from, end)
     }
 
+    fn sync_file(&self, path: &Path) -> io::Result<()> {
+        // Windows syncs only a file that is open for writing.
+        let file = OpenOptions::new().read(true).write(cfg!(windows)).open(path)?;
+        system::sync(&file, File::sync_all)
+    }
+
     fn file_len(&self, path: &Path) -> io::Result<u64> {
         fs::metadata(path).map(|m| m.len())
     }
@@ -81,6 +91,10 @@ impl Env for LocalEnv {
             path.ancestors().take_while(|p| !p.as_os_str().is_empty() && !p.exists()).collect();
         fs::create_dir_all(path)?;
         missing.iter().rev().try_for_each(|created| self.sync_dir(parent_of(created)))
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        fs::remove_dir(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {

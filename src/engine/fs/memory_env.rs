@@ -1,6 +1,6 @@
 //! [`MemoryEnv`]: an environment that keeps the files of one store in memory.
 //!
-//! The store's directory is [`DIRECTORY`]. All other paths go to the real file system, so a checkpoint creates a copy on disk.
+//! The store's directory is [`DIRECTORY`]. All other paths go to another environment, so a checkpoint creates a copy on disk.
 //! Each file is an anonymous memory map, so its memory returns to the operating system as soon as the file and its last reader
 //! are gone.
 
@@ -21,8 +21,8 @@ pub(crate) const DIRECTORY: &str = ":memory:";
 const LEAST_MAP: usize = 1 << 20;
 
 /// See the head of this file.
-#[derive(Default)]
 pub(crate) struct MemoryEnv {
+    outside: Arc<dyn Env>,
     files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
 }
 
@@ -116,7 +116,18 @@ fn is_outside(path: &Path) -> bool {
     !path.starts_with(DIRECTORY)
 }
 
+impl Default for MemoryEnv {
+    fn default() -> MemoryEnv {
+        MemoryEnv::within(Arc::new(LocalEnv))
+    }
+}
+
 impl MemoryEnv {
+    /// An empty directory in memory. `outside` has all other paths, and the clock.
+    pub(crate) fn within(outside: Arc<dyn Env>) -> MemoryEnv {
+        MemoryEnv { outside, files: Mutex::default() }
+    }
+
     fn file(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
         std_lock(&self.files).get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
@@ -124,12 +135,12 @@ impl MemoryEnv {
 
 impl Env for MemoryEnv {
     fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
-        if path == Path::new(DIRECTORY) { Ok(path.to_owned()) } else { LocalEnv.absolute(path) }
+        if path == Path::new(DIRECTORY) { Ok(path.to_owned()) } else { self.outside.absolute(path) }
     }
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn WritableFile>> {
         if is_outside(path) {
-            return LocalEnv.create(path);
+            return self.outside.create(path);
         }
         let file = Arc::new(MemoryFile(Mutex::new(Content::Shared(Slice::new()))));
         std_lock(&self.files).insert(path.to_owned(), file.clone());
@@ -138,7 +149,7 @@ impl Env for MemoryEnv {
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn ByteSource>> {
         if is_outside(path) {
-            return LocalEnv.open(path);
+            return self.outside.open(path);
         }
         let file = self.file(path)?;
         let len = std_lock(&file.0).bytes().len() as u64;
@@ -147,7 +158,7 @@ impl Env for MemoryEnv {
 
     fn map(&self, path: &Path, len: u64) -> io::Result<Arc<dyn ByteSource>> {
         if is_outside(path) {
-            return LocalEnv.map(path, len);
+            return self.outside.map(path, len);
         }
         let bytes = std_lock(&self.file(path)?.0).share();
         Ok(BlockSource::from_memory(front(bytes, len)?).bytes().clone())
@@ -155,7 +166,7 @@ impl Env for MemoryEnv {
 
     fn truncate(&self, path: &Path, len: u64) -> io::Result<()> {
         if is_outside(path) {
-            return LocalEnv.truncate(path, len);
+            return self.outside.truncate(path, len);
         }
         let file = self.file(path)?;
         let mut content = std_lock(&file.0);
@@ -165,14 +176,14 @@ impl Env for MemoryEnv {
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
         if is_outside(path) {
-            return LocalEnv.file_len(path);
+            return self.outside.file_len(path);
         }
         Ok(std_lock(&self.file(path)?.0).bytes().len() as u64)
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         if is_outside(path) {
-            return LocalEnv.read_dir(path);
+            return self.outside.read_dir(path);
         }
         let files = std_lock(&self.files);
         let inside = files.keys().filter(|file| file.parent() == Some(path));
@@ -180,12 +191,12 @@ impl Env for MemoryEnv {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        if is_outside(path) { LocalEnv.create_dir_all(path) } else { Ok(()) }
+        if is_outside(path) { self.outside.create_dir_all(path) } else { Ok(()) }
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         if is_outside(path) {
-            return LocalEnv.remove_dir_all(path);
+            return self.outside.remove_dir_all(path);
         }
         std_lock(&self.files).retain(|file, _| !file.starts_with(path));
         Ok(())
@@ -193,7 +204,7 @@ impl Env for MemoryEnv {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         if is_outside(path) {
-            return LocalEnv.remove_file(path);
+            return self.outside.remove_file(path);
         }
         let removed = std_lock(&self.files).remove(path);
         removed.map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -201,7 +212,7 @@ impl Env for MemoryEnv {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match (is_outside(from), is_outside(to)) {
-            (true, true) => LocalEnv.rename(from, to),
+            (true, true) => self.outside.rename(from, to),
             (false, false) => {
                 let mut files = std_lock(&self.files);
                 let file = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
@@ -214,30 +225,30 @@ impl Env for MemoryEnv {
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
         if is_outside(from) && is_outside(to) {
-            LocalEnv.hard_link(from, to)
+            self.outside.hard_link(from, to)
         } else {
             Err(io::ErrorKind::Unsupported.into())
         }
     }
 
     fn file_limit(&self) -> Option<u64> {
-        LocalEnv.file_limit()
+        self.outside.file_limit()
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        if is_outside(path) { LocalEnv.sync_dir(path) } else { Ok(()) }
+        if is_outside(path) { self.outside.sync_dir(path) } else { Ok(()) }
     }
 
     fn lock(&self, path: &Path, mode: LockMode) -> io::Result<Box<dyn DirLock>> {
-        if is_outside(path) { LocalEnv.lock(path, mode) } else { Ok(Box::new(NoLock)) }
+        if is_outside(path) { self.outside.lock(path, mode) } else { Ok(Box::new(NoLock)) }
     }
 
     fn now_millis(&self) -> u64 {
-        LocalEnv.now_millis()
+        self.outside.now_millis()
     }
 
     fn monotonic(&self) -> Duration {
-        LocalEnv.monotonic()
+        self.outside.monotonic()
     }
 }
 

@@ -205,6 +205,14 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         Ok(path.to_owned())
     }
 
+    /// The absolute path of an existing file or directory, without symbolic links. The default knows no links.
+    ///
+    /// # Errors
+    /// See [`hold`](Env::hold).
+    fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
+        self.absolute(path)
+    }
+
     /// Creates a file for writing, or truncates an existing one. The file's name is durable only after
     /// [`sync_dir`](Env::sync_dir).
     ///
@@ -261,6 +269,14 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Makes the content of a file durable that another program has written and closed. The default truncates it to its own length.
+    ///
+    /// # Errors
+    /// See [`create`](Env::create).
+    fn sync_file(&self, path: &Path) -> io::Result<()> {
+        self.truncate(path, self.file_len(path)?)
+    }
+
     /// The length of a file in bytes.
     ///
     /// # Errors
@@ -284,6 +300,17 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// See [`create`](Env::create).
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
+
+    /// Removes an empty directory. The default takes two steps, so it also removes a file that appears between them.
+    ///
+    /// # Errors
+    /// `DirectoryNotEmpty`. See [`create`](Env::create).
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        if !self.read_dir(path)?.is_empty() {
+            return Err(io::ErrorKind::DirectoryNotEmpty.into());
+        }
+        self.remove_dir_all(path)
+    }
 
     /// Removes a directory and everything in it.
     ///

@@ -9,7 +9,7 @@ use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::fs::memory_env::{DIRECTORY, MemoryEnv};
-use crate::fs::{DirLock, Env};
+use crate::fs::{DirLock, Env, LocalEnv};
 use crate::manifest::{
     AddedFile, FIRST_MANIFEST, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, VersionEdit,
 };
@@ -224,12 +224,21 @@ impl Builder {
     /// assert_eq!(db.keyspace("users")?.get("1")?.unwrap(), "ada");
     /// # Ok::<(), esker::Error>(())
     /// ```
-    pub fn open_assembled(
+    pub fn open_assembled(self, keyspaces: &[KeyspaceParts], lock: Option<Box<dyn DirLock>>) -> Result<Db> {
+        self.open_assembled_in(Arc::new(LocalEnv), keyspaces, lock)
+    }
+
+    /// Like [`open_assembled`](Builder::open_assembled), with the tables and any checkpoints in `files`.
+    ///
+    /// # Errors
+    /// Those of [`open_assembled`](Builder::open_assembled).
+    pub fn open_assembled_in(
         mut self,
+        files: Arc<dyn Env>,
         keyspaces: &[KeyspaceParts],
         lock: Option<Box<dyn DirLock>>,
     ) -> Result<Db> {
-        let (env, dir): (Arc<dyn Env>, _) = (Arc::new(MemoryEnv::default()), Path::new(DIRECTORY));
+        let (env, dir): (Arc<dyn Env>, _) = (Arc::new(MemoryEnv::within(files)), Path::new(DIRECTORY));
         (self.settings.env, self.settings.read_only, self.settings.is_reader) = (env.clone(), true, false);
         self.settings.check()?;
         let output = Output { env: &*env, dir, next_file: AtomicU64::new(FIRST_MANIFEST + 1) };
