@@ -21,8 +21,8 @@ const LEN: usize = 53;
 const VERSION_AT: usize = 41;
 const NEWEST: u32 = 7;
 
-/// The version that the writer uses. RocksDB reads it from 6.6 on.
-pub(crate) const WRITTEN: u32 = 5;
+/// The version that the writer uses: the oldest that RocksDB 11 still reads. The writer needs nothing of the later ones.
+pub(crate) const WRITTEN: u32 = 2;
 
 const CRC32C: u8 = 1;
 const XXH3: u8 = 4;

@@ -1,18 +1,20 @@
 //! [`Directory`]: the names of a store's files, and its two text files, CURRENT and OPTIONS.
 
-use crate::failure::{damaged, io, missing, refused};
+use crate::disk::Disk;
+use crate::failure::{damaged, missing, refused};
 use esker::Result;
-use esker::env::{DirLock, Env, LocalEnv, LockMode};
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// An encrypted file begins with a header of this length.
 const ENCRYPTION_HEADER: u64 = 4096;
 
+/// The file in which `esker-rocksdb` records the identity of a store of Esker, and the options of its program.
+pub(crate) const PROGRAM_OPTIONS: &str = "OPTIONS";
+
 #[derive(Debug)]
 pub(crate) struct Directory {
+    pub(crate) disk: Disk,
     pub(crate) path: PathBuf,
     names: BTreeSet<String>,
 }
@@ -22,30 +24,13 @@ pub(crate) fn number_in(name: &str, prefix: &str, suffix: &str) -> Option<u64> {
     name.strip_prefix(prefix)?.strip_suffix(suffix)?.parse().ok()
 }
 
-/// Reads a whole file.
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
-    fs::read(path).map_err(io(path, "read"))
-}
-
-/// Locks a store of either engine against both.
-pub(crate) fn lock(dir: &Path, mode: LockMode) -> Result<Box<dyn DirLock>> {
-    LocalEnv.lock(&dir.join("LOCK"), mode).map_err(|error| match error.kind() {
-        std::io::ErrorKind::WouldBlock => esker::Error::Locked { path: dir.to_owned() },
-        _ => io(&dir.join("LOCK"), "lock")(error),
-    })
-}
-
-/// The directory that holds a file.
-pub(crate) fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
 impl Directory {
-    pub(crate) fn list(path: &Path) -> Result<Directory> {
-        let names = fs::read_dir(path).and_then(|entries| {
-            entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-        });
-        Ok(Directory { path: path.to_owned(), names: names.map_err(io(path, "list"))? })
+    pub(crate) fn list(disk: &Disk, path: &Path) -> Result<Directory> {
+        Ok(Directory {
+            disk: disk.clone(),
+            path: path.to_owned(),
+            names: disk.list(path)?.into_iter().collect(),
+        })
     }
 
     /// The files with such names, by number.
@@ -74,13 +59,13 @@ impl Directory {
 
         (self.names.contains("CURRENT") || !self.numbered("MANIFEST-", "").is_empty())
             && !self.names.iter().any(is_of_others)
-            && !self.has_own_current()
+            && !self.has_own_current().unwrap_or(false)
     }
 
     /// Whether CURRENT has the form that Esker gives it.
-    pub(crate) fn has_own_current(&self) -> bool {
-        self.current_line()
-            .is_ok_and(|line| line.trim().split(' ').count() == 2 && line.starts_with("MANIFEST-"))
+    pub(crate) fn has_own_current(&self) -> Result<bool> {
+        let line = self.disk.read_if_there(&self.path.join("CURRENT"))?;
+        Ok(line.starts_with(b"MANIFEST-") && line.trim_ascii().split(|byte| *byte == b' ').count() == 2)
     }
 
     /// Refuses a directory that is not [known](Directory::is_known). Programs often keep their store in a folder below the one that
@@ -89,9 +74,9 @@ impl Directory {
         if self.is_known() {
             return Ok(());
         }
-        let mut folders =
-            self.names.iter().map(|name| self.path.join(name)).filter(|path| path.join("CURRENT").exists());
-        let advice = match folders.find(|path| Directory::list(path).is_ok_and(|folder| folder.is_known())) {
+        let is_store = |folder: Directory| folder.names.contains("CURRENT") && folder.is_known();
+        let mut folders = self.names.iter().map(|name| self.path.join(name));
+        let advice = match folders.find(|path| Directory::list(&self.disk, path).is_ok_and(is_store)) {
             Some(store) => format!("give {}, which is one", store.display()),
             None => "give the directory with its CURRENT and its MANIFEST".to_owned(),
         };
@@ -111,17 +96,14 @@ impl Directory {
     }
 
     fn current_line(&self) -> Result<String> {
-        let (path, mut bytes) = (self.path.join("CURRENT"), Vec::new());
-        fs::File::open(&path)
-            .and_then(|file| file.take(ENCRYPTION_HEADER).read_to_end(&mut bytes))
-            .map_err(io(&path, "read"))?;
-        if bytes.len() as u64 == ENCRYPTION_HEADER {
+        let path = self.path.join("CURRENT");
+        if self.disk.len(&path)? >= ENCRYPTION_HEADER {
             return Err(refused(
                 &path,
                 "it is no text, so the store is encrypted, and Esker cannot read that; copy its pairs into a store without encryption",
             ));
         }
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        Ok(String::from_utf8_lossy(&self.disk.read(&path)?).into_owned())
     }
 
     /// The MANIFEST that CURRENT names.
@@ -142,11 +124,11 @@ impl Directory {
     /// Reads the newest OPTIONS file. RocksDB does without one, so it may be missing.
     pub(crate) fn options(&self) -> Result<Options> {
         let Some((_, path)) = self.numbered("OPTIONS-", "").pop() else { return Ok(Options::default()) };
-        let text = String::from_utf8_lossy(&read(&path)?).into_owned();
-        if text.contains("pebble_version=") {
+        let options = Options::read(&self.disk, &path)?;
+        if options.0.contains("pebble_version=") {
             return Err(refused(&self.path, "this is a store of Pebble, which Esker does not read"));
         }
-        Ok(Options(text))
+        Ok(options)
     }
 }
 
@@ -170,10 +152,30 @@ pub(crate) fn unescape(text: &str) -> String {
 }
 
 impl Options {
+    /// A missing file has no options.
+    pub(crate) fn read(disk: &Disk, path: &Path) -> Result<Options> {
+        Ok(Options(String::from_utf8_lossy(&disk.read_if_there(path)?).into_owned()))
+    }
+
+    /// Whether an option of the whole store is true.
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        matches!(self.get("DBOptions", name), Some("true" | "1"))
+    }
+
+    /// The value of an option of a column family, still escaped.
+    pub(crate) fn of_family(&self, family: &str, name: &str) -> Option<&str> {
+        self.get(&format!("CFOptions \"{family}\""), name)
+    }
+
     /// The value of an option, still escaped, in the section whose heading is `[section]`.
     pub(crate) fn get(&self, section: &str, name: &str) -> Option<&str> {
         let heading = format!("[{section}]");
-        let lines = self.0.lines().map(str::trim).skip_while(|line| *line != heading).skip(1);
+        let lines = self
+            .0
+            .lines()
+            .map(str::trim)
+            .skip_while(|line| !line.starts_with('[') || unescape(line) != heading)
+            .skip(1);
         lines
             .take_while(|line| !line.starts_with('['))
             .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))

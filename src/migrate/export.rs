@@ -1,20 +1,23 @@
-//! [`Export`]: writes a store that LevelDB or RocksDB opens. Each keyspace becomes one run in the last level, and there is no log.
+//! [`Export`]: writes a store that LevelDB or RocksDB opens. Each keyspace becomes one run in the last level.
 
 use crate::directory::escape;
+use crate::disk::{Appender, Disk};
 use crate::engine::Engine;
 use crate::failure::{in_file, io};
 use crate::files::{Edit, TableRecord, frame};
 use crate::import::STEP;
+use crate::logs;
+use crate::program::Program;
 use crate::staging::Staging;
 use crate::unapplied::Unapplied;
+use esker::env::Env;
 use esker::options::Compression;
 use esker::{Cursor, DEFAULT_KEYSPACE_NAME, Db, Error, Keyspace, ReadOptions, Result};
 use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::{BYTEWISE, Purpose, RocksDbFormat, SEQNO_SHIFT};
 use esker_table::{Kind, TableFormat, Trailer, WriteOptions};
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{BufWriter, Write};
+use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,16 +30,19 @@ const TABLE_BYTES: u64 = 32 << 20;
 /// The sequence number of the oldest entry of each key.
 const SEQNO: u64 = 1;
 
-/// The numbers of the MANIFEST and of OPTIONS. Tables have the next ones.
+/// The numbers of the MANIFEST, of the empty log that some programs need, and of OPTIONS. Tables have the next ones.
 const MANIFEST: u64 = 1;
-const OPTIONS: u64 = 2;
+const LOG: u64 = 2;
+const OPTIONS: u64 = 3;
 
 /// Keyspaces at one moment, and the engine to write them for.
 #[derive(Debug)]
 pub struct Export {
     engine: Engine,
     compression: Compression,
-    levels: u8,
+    levels: Option<u8>,
+    disk: Disk,
+    program: Program,
     keyspaces: Vec<(Keyspace, ReadOptions)>,
     /// The directories of the stores that are read.
     sources: Vec<PathBuf>,
@@ -79,8 +85,10 @@ impl Export {
     pub fn new(engine: Engine) -> Export {
         Export {
             engine,
-            compression: Compression::Lz4,
-            levels: LEVELS,
+            compression: Compression::None,
+            levels: None,
+            disk: Disk::LOCAL,
+            program: Program::default(),
             keyspaces: Vec::new(),
             sources: Vec::new(),
             unapplied: BTreeMap::new(),
@@ -88,22 +96,30 @@ impl Export {
         }
     }
 
-    /// Sets the compression. The default is LZ4, in whose place LevelDB gets Snappy. LevelDB 1.23 cannot read Zstandard.
+    /// Sets the compression. The default is none, because each codec is optional in builds of both engines. LevelDB gets Snappy in
+    /// place of LZ4. LevelDB 1.23 cannot read Zstandard.
     #[must_use]
     pub fn compression(self, compression: Compression) -> Export {
         Export { compression, ..self }
     }
 
-    /// Sets the `num_levels` of the program that will open it. The tables go into the last level. Default 7.
+    /// Sets the `num_levels` of the program that will open it. The tables go into the last level. By default, the options
+    /// that the program has used on Esker decide, or else it is 7.
     #[must_use]
     pub fn levels(self, levels: u8) -> Export {
-        Export { levels, ..self }
+        Export { levels: Some(levels), ..self }
+    }
+
+    /// Sets the environment that has the stores and gets the export. Call this before [`add`](Export::add). Default: the local file system.
+    #[must_use]
+    pub fn env(self, env: Arc<dyn Env>) -> Export {
+        Export { disk: Disk::of(env), ..self }
     }
 
     /// Adds keyspaces of a store, all as they are now. Later writes do not concern the export.
     ///
     /// # Errors
-    /// `NoSuchKeyspace`, `Closed`. `KeyspaceExists` if the export has one of that name.
+    /// `NoSuchKeyspace`, `Closed`, `Io`. `KeyspaceExists` if the export has one of that name.
     pub fn add(&mut self, db: &Db, names: &[impl AsRef<str>]) -> Result<()> {
         let options = ReadOptions::new().snapshot(&db.snapshot()).fill_cache(false);
         for name in names.iter().map(AsRef::as_ref) {
@@ -117,6 +133,9 @@ impl Export {
         self.keyspaces.sort_by_key(|(keyspace, _)| {
             (keyspace.name() != DEFAULT_KEYSPACE_NAME, is_rocksdb.then_some(keyspace.id()))
         });
+        if is_rocksdb {
+            self.program.add(&self.disk, db.path())?;
+        }
         self.keep_out_of(db.path());
         self.last_seqno = self.last_seqno.max(db.seqno());
         Ok(())
@@ -187,6 +206,9 @@ impl Export {
             losses.extend((expiring > 0).then(|| {
                 format!("{engine} has no expiry times, so {expiring} pairs of `{name}` will never expire")
             }));
+            losses.extend(self.program.other_table_factory(name).map(|option| {
+                format!("an export has block-based tables, so the program cannot read `{name}` until it drops its option `{option}`")
+            }));
             losses.extend(keyspace.options().ttl.map(|ttl| {
                 format!("{engine} records no time to live, so the pairs of `{name}` will outlive {ttl:?}")
             }));
@@ -194,7 +216,7 @@ impl Export {
         Ok(losses)
     }
 
-    /// Names what the other engine does not get, although it will read the same pairs.
+    /// Names what the other engine does not get although it will read the same pairs, and what it needs to read them.
     pub fn notes(&self) -> Vec<String> {
         let note = |(keyspace, _): &(Keyspace, _)| {
             let (name, operator) = (keyspace.name(), keyspace.options().merge_operator.as_ref()?.name());
@@ -205,7 +227,22 @@ impl Export {
                 ),
             })
         };
-        self.keyspaces.iter().filter_map(note).collect()
+        let mut notes = Vec::from_iter(self.keyspaces.iter().filter_map(note));
+        let codec = match (self.compression, self.engine) {
+            (Compression::None, _) => None,
+            (Compression::Lz4, Engine::LevelDb) => Some("Snappy"),
+            (Compression::Lz4, _) => Some("LZ4"),
+            _ => Some("Zstandard"),
+        };
+        notes.extend(
+            codec.map(|codec| format!("only a build of {} with {codec} reads this export", self.engine)),
+        );
+        if self.program.needs_log()
+            && let Some(dir) = self.program.log_dir()
+        {
+            notes.push(format!("`track_and_verify_wals` needs a log, so move {} to {dir}", logs::name(LOG)));
+        }
+        notes
     }
 
     /// Writes the store, whatever the [losses](Export::losses) are. It appears in `to` when it is complete and durable. `progress` gets the
@@ -214,9 +251,9 @@ impl Export {
     /// # Errors
     /// `NotEmpty` unless `to` is missing or an empty directory. `Io`. Those of reads.
     pub fn write(&self, to: impl AsRef<Path>, progress: &mut dyn FnMut(u64, u64)) -> Result<ExportReport> {
-        let staging = Staging::begin(to.as_ref(), self.sources.iter().map(|source| &**source))?;
+        let staging = Staging::begin(&self.disk, to.as_ref(), self.sources.iter().map(|source| &**source))?;
         let (dir, [written, _]) = (staging.store(), self.split()?);
-        fs::create_dir(&dir).map_err(io(&dir, "create"))?;
+        self.disk.create_dir(&dir)?;
         let all = written
             .iter()
             .map(|(keyspace, _)| esker::Readable::approximate_len(keyspace))
@@ -239,12 +276,14 @@ impl Export {
                 edits.push(new_family(family, Some(keyspace.name().into())));
             }
             let (mut cursor, mut added) = (keyspace.cursor_with(options)?, Vec::new());
+            let levels = self.levels.or(self.program.levels(keyspace.name())).unwrap_or(LEVELS);
             cursor.next()?;
             while cursor.valid() {
                 let unapplied = self.unapplied.get(keyspace.name()).map(|operator| &**operator);
-                added.push(self.write_table(&dir, (&mut cursor, unapplied), &mut report, &mut |done| {
+                let table = self.write_table(&dir, (&mut cursor, unapplied), &mut report, &mut |done| {
                     progress(done, all.max(done))
-                })?);
+                })?;
+                added.push(TableRecord { level: (levels.clamp(1, LEVELS) - 1).into(), ..table });
             }
             edits.push(Edit { family, added, ..Edit::default() });
             report.keyspaces.push(keyspace.name().to_owned());
@@ -275,9 +314,9 @@ impl Export {
         report.tables += 1;
         let number = OPTIONS + report.tables;
         let path = dir.join(format!("{number:06}.{ending}"));
-        let file = File::create(&path).map_err(io(&path, "create"))?;
+        let file = self.disk.create(&path)?;
         let (out, options) = (
-            BufWriter::with_capacity(1 << 20, &file),
+            BufWriter::with_capacity(1 << 20, Appender(&*file)),
             WriteOptions::default().with_compression(self.compression),
         );
         let mut writer = format.writer(Box::new(out), &options).map_err(in_file(&path))?;
@@ -298,13 +337,12 @@ impl Export {
             }
         }
         let summary = writer.finish(Vec::new()).map_err(in_file(&path))?;
-        file.sync_all().map_err(io(&path, "sync"))?;
+        file.sync().map_err(io(&path, "sync"))?;
         let seqnos =
             (self.engine == Engine::RocksDb).then_some((SEQNO - shift, summary.properties.max_seqno - shift));
         let (smallest, largest) =
             ((summary.properties.smallest, first.unwrap_or(last)), (summary.properties.largest, last));
         Ok(TableRecord {
-            level: (self.levels.clamp(1, LEVELS) - 1).into(),
             number,
             size: summary.file_size,
             smallest,
@@ -332,11 +370,9 @@ impl Export {
             );
             files.push((format!("OPTIONS-{OPTIONS:06}"), text.into_bytes()));
         }
-        files.into_iter().try_for_each(|(name, bytes)| {
-            let path = dir.join(name);
-            File::create(&path)
-                .and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()))
-                .map_err(io(&path, "write"))
-        })
+        if self.program.needs_log() {
+            files.push((logs::name(LOG), Vec::new()));
+        }
+        files.into_iter().try_for_each(|(name, bytes)| self.disk.write(&dir.join(name), &bytes))
     }
 }

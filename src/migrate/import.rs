@@ -1,17 +1,21 @@
 //! Makes a store of Esker from a [`Source`].
 
-use crate::failure::{in_file, refused};
+use crate::disk::Disk;
+use crate::failure::{in_file, io, refused};
 use crate::source::{Source, SourceKeyspace};
 use crate::staging::Staging;
 use crate::tables;
+use esker::env::Background;
 use esker::tools::{KeyspaceParts, TablePart};
 use esker::{Builder, Db, ReadOptions, Result};
 use esker_table::Run;
+use std::io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem};
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::thread;
 
-/// Attaching reads this many bytes of tables from end to end, the smallest tables first. Only reading finds damage and wide columns, but
-/// reading all of a large store would take about as long as copying it.
-const READ_WHEN_ATTACHING: u64 = 64 << 20;
+/// The most threads that read tables before they are attached.
+const READERS: usize = 8;
 
 /// The pairs from one report of progress to the next.
 pub(crate) const STEP: u64 = 1 << 14;
@@ -24,7 +28,7 @@ pub enum Mode {
     #[default]
     Rewrite,
     /// Makes hard links to the tables, or copies of them if the file system allows none. Compactions rewrite them over time. A program
-    /// needs the engine's feature `leveldb` or `rocksdb` until then.
+    /// needs the engine's feature `leveldb` or `rocksdb` until then. Each table is read once first, to find what Esker must refuse.
     ///
     /// A column family is rewritten all the same if it has blob files, or operands that the builder has no operator for.
     Attach,
@@ -42,8 +46,10 @@ pub struct ImportReport {
     pub pairs: u64,
     /// The number of tables that were attached.
     pub tables: u64,
-    /// Of how many of them only the first block was read. [`Db::verify`] reads the rest.
+    /// Always 0: an import reads every table whole.
     pub unread_tables: u64,
+    /// The [notes](Source::notes) of the source.
+    pub notes: Vec<String>,
 }
 
 /// Makes a new store in `to` from the store of LevelDB or RocksDB in `from`. [`Source::import`] has the details, and more options.
@@ -75,7 +81,7 @@ impl Source {
         builder: Builder,
         progress: &mut dyn FnMut(u64, u64),
     ) -> Result<ImportReport> {
-        self.import_by(Staging::begin(to.as_ref(), [&*self.path])?, mode, builder, progress)
+        self.import_by(Staging::begin(&self.disk, to.as_ref(), [&*self.path])?, mode, builder, progress)
     }
 
     pub(crate) fn import_by(
@@ -96,11 +102,14 @@ impl Source {
             }
             attached.push(parts);
         }
+        let linked = Vec::from_iter(attached.iter().flat_map(tables_of));
         let mut report = ImportReport {
+            tables: linked.len() as u64,
+            notes: self.notes().to_vec(),
             keyspaces: attached.iter().map(|parts| parts.name.clone()).collect(),
             ..ImportReport::default()
         };
-        prepare_links(&attached, &mut report)?;
+        prepare_links(&self.disk, &linked)?;
         self.assemble(&attached, builder.clone())?.checkpoint(staging.store())?;
         if !rewritten.is_empty() {
             report.pairs = self.rewrite(&rewritten, &staging.store(), builder, progress)?;
@@ -135,7 +144,7 @@ impl Source {
         let parts = Vec::from_iter(keyspaces.iter().map(|keyspace| keyspace.parts.clone()));
         let (from, to) = (
             self.assemble(&parts, builder.clone())?,
-            builder.read_only(false).error_if_exists(false).open(dir)?,
+            self.disk.configure(builder).read_only(false).error_if_exists(false).open(dir)?,
         );
         // The store is closed at once, which would end any compaction that has begun.
         to.pause_compaction()?;
@@ -158,31 +167,47 @@ impl Source {
     }
 }
 
-/// Reads some of the tables that will be linked, and makes all of them durable: a store that was just copied may not be.
-fn prepare_links(keyspaces: &[KeyspaceParts], report: &mut ImportReport) -> Result<()> {
-    let (mut all, mut read) = (Vec::from_iter(keyspaces.iter().flat_map(tables_of)), 0);
-    all.sort_by_key(|table| table.size);
-    for TablePart { path, format, size, .. } in all {
-        let options = esker_table::ReadOptions::default().with_sequential(read + size <= READ_WHEN_ATTACHING);
-        let (table, mut run) = (tables::open(path, *format)?.0, Run::new());
-        table.range_tombstones().map_err(in_file(path))?;
-        let mut cursor = table.cursor(&options);
-        cursor.first(&mut run, usize::MAX).map_err(in_file(path))?;
-        while options.sequential && !run.is_empty() {
-            cursor.next(&mut run, usize::MAX).map_err(in_file(path))?;
+/// Calls [`prepare_link`] for each table, on several threads if the environment has them.
+fn prepare_links(disk: &Disk, tables: &[&TablePart]) -> Result<()> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        while let Some(table) = tables.get(next.fetch_add(1, Relaxed)) {
+            prepare_link(disk, table).inspect_err(|_| next.store(tables.len(), Relaxed))?;
         }
-        (read, report.tables) = (read + size, report.tables + 1);
-        report.unread_tables += u64::from(!options.sequential);
-        // Windows syncs only a file that is open for writing. A file system that cannot sync is read-only, and the table is copied.
-        #[cfg(unix)]
-        match std::fs::File::open(path).and_then(|file| file.sync_all()) {
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    std::io::ErrorKind::InvalidInput | std::io::ErrorKind::ReadOnlyFilesystem
-                ) => {}
-            synced => synced.map_err(crate::failure::io(path, "sync"))?,
-        }
+        Ok(())
+    };
+    if disk.env().background() != Background::Threads {
+        return work();
     }
-    Ok(())
+    let threads = thread::available_parallelism().map_or(1, usize::from).min(READERS).min(tables.len());
+    thread::scope(|scope| {
+        // If a thread cannot start, the others do its share.
+        let others =
+            Vec::from_iter((1..threads).flat_map(|_| thread::Builder::new().spawn_scoped(scope, work)));
+        work()?;
+        others
+            .into_iter()
+            .try_for_each(|other| other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+/// Reads a table whole. Only that finds damage, wide columns, and keys or values above Esker's limits. Found later, any of them would
+/// end scans, compactions and exports of a store that has new writes by then.
+///
+/// Also makes the table durable: in a store that was just copied, it may not be.
+fn prepare_link(disk: &Disk, TablePart { path, format, .. }: &TablePart) -> Result<()> {
+    let (table, mut run) = (tables::open(disk, path, *format)?.0, Run::new());
+    table.range_tombstones().map_err(in_file(path))?;
+    let mut cursor = table.cursor(&esker_table::ReadOptions::default().with_sequential(true));
+    cursor.first(&mut run, usize::MAX).map_err(in_file(path))?;
+    while !run.is_empty() {
+        cursor.next(&mut run, usize::MAX).map_err(in_file(path))?;
+    }
+    match disk.env().sync_file(path) {
+        // A file system that cannot sync is read-only, and the table is copied.
+        Err(error) if matches!(error.kind(), InvalidInput | ReadOnlyFilesystem) => Ok(()),
+        // Windows cannot sync a read-only file.
+        Err(error) if cfg!(windows) && error.kind() == PermissionDenied => Ok(()),
+        synced => synced.map_err(io(path, "sync")),
+    }
 }

@@ -9,19 +9,22 @@
 //! | [`KEEP`], [`REMOVE`] | the old files move to the folder [`OLD_STORE`], or are removed |
 //! | [`MOVE_IN`] | the new files move in, CURRENT last |
 
-use crate::directory::{Directory, number_in, read};
-use crate::failure::io;
+use crate::directory::{Directory, PROGRAM_OPTIONS, number_in};
+use crate::disk::{Disk, parent};
+use crate::logs;
 use crate::staging::Staging;
-use crate::{ImportReport, Mode, Source, SourceOptions};
-use esker::env::{DirLock, Env, LocalEnv, LockMode};
+use crate::{Engine, ImportReport, Mode, Source, SourceOptions};
+use esker::env::{Env, LockMode};
 use esker::tools::{NEW_STORE, is_store_file};
 use esker::{Builder, Result};
-use std::fs;
-use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// The folder in which [`take_over`] leaves the old store.
 pub const OLD_STORE: &str = "before-esker";
+
+/// The folder beside its logs in which RocksDB keeps older ones for `get_updates_since`.
+pub(crate) const ARCHIVE: &str = "archive";
 
 const KEEP: &[u8] = b"Esker is moving the old files away; open the store with the same program again\n";
 const REMOVE: &[u8] = b"Esker is removing the old files; open the store with the same program again\n";
@@ -34,44 +37,49 @@ const MOVE_IN: &[u8] = b"Esker is moving the new files in; open the store with t
 /// # Errors
 /// Those of [`Source::open`] and [`Source::import`].
 pub fn take_over(dir: impl AsRef<Path>, options: &SourceOptions, builder: Builder) -> Result<ImportReport> {
-    take_over_in_steps(dir.as_ref(), options, builder, &mut || ())
+    let (disk, dir) = (&options.disk, dir.as_ref());
+    let (source, new) = (Source::of_directory(dir, options, LockMode::Exclusive)?, dir.join(NEW_STORE));
+    disk.remove(&new)?;
+    let report = source.import_by(Staging::begin(disk, &new, [])?, Mode::Attach, builder, &mut |_, _| ())?;
+    if source.engine() == Engine::RocksDb {
+        let identity = disk.read_if_there(&dir.join("IDENTITY"))?;
+        disk.write(
+            &new.join(PROGRAM_OPTIONS),
+            &[b"identity=", identity.trim_ascii(), b"\ntaken_over\n"].concat(),
+        )?;
+    }
+    begin_old_store(dir, options)?;
+    set_current(disk, dir, KEEP)?;
+    exchange(disk, dir)?;
+    remove_old_logs(dir, options)?;
+    Ok(report)
 }
 
-/// Calls `step` after each change of the directory.
-fn take_over_in_steps(
-    dir: &Path,
-    options: &SourceOptions,
-    builder: Builder,
-    step: &mut dyn FnMut(),
-) -> Result<ImportReport> {
-    let (source, old) = (Source::of_directory(dir, options, LockMode::Exclusive)?, dir.join(OLD_STORE));
-    remove(&dir.join(NEW_STORE))?;
-    let report =
-        source.import_by(Staging::begin(&dir.join(NEW_STORE), [])?, Mode::Attach, builder, &mut |_, _| ())?;
-    step();
+/// Makes the folder [`OLD_STORE`], with copies of the files that cannot be moved there.
+fn begin_old_store(dir: &Path, options: &SourceOptions) -> Result<()> {
+    let (disk, old) = (&options.disk, dir.join(OLD_STORE));
     // Without a MANIFEST, the folder has only the copies of an attempt that was interrupted.
-    if old.exists() && !Directory::list(&old)?.numbered("MANIFEST-", "").is_empty() {
-        let free = (1..).map(|number| dir.join(format!("{OLD_STORE}-{number}"))).find(|path| !path.exists());
-        fs::rename(&old, free.unwrap_or_default()).map_err(io(&old, "rename"))?;
+    if disk.exists(&old)? && !Directory::list(disk, &old)?.numbered("MANIFEST-", "").is_empty() {
+        let taken = disk.list(dir)?;
+        let free = (1..).map(|number| format!("{OLD_STORE}-{number}")).find(|name| !taken.contains(name));
+        disk.rename(&old, &dir.join(free.unwrap_or_default()))?;
     }
-    fs::create_dir_all(&old).map_err(io(&old, "create"))?;
+    disk.create_dir(&old)?;
     for path in logs_apart(dir, options)?.into_iter().chain([dir.join("CURRENT")]) {
-        write(&old.join(path.file_name().unwrap_or_default()), &read(&path)?)?;
+        disk.write(&old.join(path.file_name().unwrap_or_default()), &disk.read(&path)?)?;
     }
-    sync(&old)?;
-    step();
-    set_current(dir, KEEP, step)?;
-    exchange(dir, step).and_then(|()| remove_old_logs(dir, options)).map(|()| report)
+    disk.sync_dir(&old)
 }
 
 /// RocksDB's logs, if they are in another directory than the store.
 fn logs_apart(dir: &Path, options: &SourceOptions) -> Result<Vec<PathBuf>> {
-    let apart = options
-        .log_dir
-        .as_ref()
-        .filter(|logs| logs.is_dir() && logs.canonicalize().ok() != dir.canonicalize().ok());
-    let logs = apart.map(|logs| Directory::list(logs)).transpose()?;
-    Ok(logs.iter().flat_map(|logs| logs.numbered("", ".log")).map(|(_, path)| path).collect())
+    let disk = &options.disk;
+    match logs::apart(disk, dir, options.log_dir.as_deref())? {
+        Some(logs) if disk.is_dir(logs)? => {
+            Ok(Directory::list(disk, logs)?.numbered("", ".log").into_iter().map(|(_, path)| path).collect())
+        }
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// Removes the logs in the [directory of logs](SourceOptions::log_dir) that a [`take_over`] has copied to the old store. RocksDB would
@@ -80,10 +88,17 @@ fn logs_apart(dir: &Path, options: &SourceOptions) -> Result<Vec<PathBuf>> {
 /// # Errors
 /// `Io`.
 pub fn remove_old_logs(dir: impl AsRef<Path>, options: &SourceOptions) -> Result<()> {
-    for log in logs_apart(dir.as_ref(), options)? {
-        let copy = dir.as_ref().join(OLD_STORE).join(log.file_name().unwrap_or_default());
-        if copy.exists() && read(&copy)? == read(&log)? {
-            remove(&log).and_then(|()| sync(crate::directory::parent(&log)))?;
+    let (disk, dir) = (&options.disk, dir.as_ref());
+    let logs = logs_apart(dir, options)?;
+    // After an early interruption, the copies exist, but the store is still RocksDB's and needs its logs.
+    if logs.is_empty() || !disk.is_dir(dir)? || !Directory::list(disk, dir)?.has_own_current()? {
+        return Ok(());
+    }
+    for log in logs {
+        let copy = dir.join(OLD_STORE).join(log.file_name().unwrap_or_default());
+        if disk.exists(&copy)? && disk.read(&copy)? == disk.read(&log)? {
+            disk.remove(&log)?;
+            disk.sync_dir(parent(&log))?;
         }
     }
     Ok(())
@@ -95,13 +110,13 @@ pub fn remove_old_logs(dir: impl AsRef<Path>, options: &SourceOptions) -> Result
 /// `Io`.
 pub fn holds_other_store(dir: impl AsRef<Path>) -> Result<bool> {
     let dir = dir.as_ref();
-    if !dir.try_exists().map_err(io(dir, "find"))? {
+    if !Disk::LOCAL.exists(dir)? {
         return Ok(false);
     }
-    let names = Directory::list(dir)?;
+    let names = Directory::list(&Disk::LOCAL, dir)?;
     let has_logs_or_tables = [".log", ".ldb"].iter().any(|ending| !names.numbered("", ending).is_empty());
-    let is_whole = names.is_known() && dir.join("CURRENT").exists();
-    Ok(!names.has_own_current() && (is_whole || names.is_of_rocksdb() || has_logs_or_tables))
+    let is_whole = names.is_known() && Disk::LOCAL.exists(&dir.join("CURRENT"))?;
+    Ok(!names.has_own_current()? && (is_whole || names.is_of_rocksdb() || has_logs_or_tables))
 }
 
 /// Replaces the store in `dir`, of either engine or none, by the one that `fill` makes. `fill` gets a directory that does not exist,
@@ -110,13 +125,16 @@ pub fn holds_other_store(dir: impl AsRef<Path>) -> Result<bool> {
 /// # Errors
 /// `Locked` if the store is open. `Io`. That of `fill`: the old store is unchanged then.
 pub fn replace(dir: impl AsRef<Path>, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
-    let dir = dir.as_ref();
-    fs::create_dir_all(dir).map_err(io(dir, "create"))?;
-    let _lock = lock(dir)?;
-    exchange(dir, &mut || ())?;
-    fill(&dir.join(NEW_STORE)).inspect_err(|_| _ = remove(&dir.join(NEW_STORE)))?;
-    set_current(dir, REMOVE, &mut || ())?;
-    exchange(dir, &mut || ())
+    replace_on(&Disk::LOCAL, dir.as_ref(), fill)
+}
+
+pub(crate) fn replace_on(disk: &Disk, dir: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    disk.create_dir(dir)?;
+    let _lock = disk.lock(dir, LockMode::Exclusive)?;
+    exchange(disk, dir)?;
+    fill(&dir.join(NEW_STORE)).inspect_err(|_| _ = disk.remove(&dir.join(NEW_STORE)))?;
+    set_current(disk, dir, REMOVE)?;
+    exchange(disk, dir)
 }
 
 /// Completes a [`take_over`] or a [`replace`] that was interrupted after its point of no return, or removes what an earlier
@@ -125,12 +143,20 @@ pub fn replace(dir: impl AsRef<Path>, fill: impl FnOnce(&Path) -> Result<()>) ->
 /// # Errors
 /// `Locked` if one is running. `Io`.
 pub fn finish_replacement(dir: impl AsRef<Path>) -> Result<()> {
-    let dir = dir.as_ref();
-    if !dir.join(NEW_STORE).is_dir() {
+    finish_replacement_in(Disk::LOCAL.env(), dir)
+}
+
+/// Like [`finish_replacement`], in the given [environment](SourceOptions::env).
+///
+/// # Errors
+/// Those of [`finish_replacement`].
+pub fn finish_replacement_in(env: Arc<dyn Env>, dir: impl AsRef<Path>) -> Result<()> {
+    let (disk, dir) = (Disk::of(env), dir.as_ref());
+    if !disk.is_dir(&dir.join(NEW_STORE))? {
         return Ok(());
     }
-    let _lock = lock(dir)?;
-    exchange(dir, &mut || ())
+    let _lock = disk.lock(dir, LockMode::Exclusive)?;
+    exchange(&disk, dir)
 }
 
 /// Removes the store in `dir`, of either engine or none, and the directory too if it holds nothing else.
@@ -138,68 +164,68 @@ pub fn finish_replacement(dir: impl AsRef<Path>) -> Result<()> {
 /// # Errors
 /// `Locked` if the store is open. `Io`.
 pub fn remove_store(dir: impl AsRef<Path>) -> Result<()> {
-    let dir = dir.as_ref();
-    if !dir.is_dir() {
+    let (disk, dir) = (Disk::LOCAL, dir.as_ref());
+    if !disk.is_dir(dir)? {
         return Ok(());
     }
-    let lock = lock(dir)?;
+    let lock = disk.lock(dir, LockMode::Exclusive)?;
     // Without CURRENT, what a crash leaves cannot be opened as a smaller store.
-    remove(&dir.join("CURRENT")).and_then(|()| sync(dir))?;
-    store_files(dir)?
-        .iter()
-        .map(String::as_str)
-        .chain([NEW_STORE])
-        .try_for_each(|name| remove(&dir.join(name)))?;
+    disk.remove(&dir.join("CURRENT"))?;
+    disk.sync_dir(dir)?;
+    for name in store_files(&disk, dir)?.iter().map(String::as_str).chain([NEW_STORE]) {
+        disk.remove(&dir.join(name))?;
+    }
     drop(lock);
-    remove(&dir.join("LOCK"))?;
+    disk.remove(&dir.join("LOCK"))?;
     // It fails if other files are there.
-    let _ = fs::remove_dir(dir);
+    let _ = disk.env().remove_dir(dir);
     Ok(())
 }
 
 /// Goes on from what CURRENT says. The caller holds the lock.
-fn exchange(dir: &Path, step: &mut dyn FnMut()) -> Result<()> {
+fn exchange(disk: &Disk, dir: &Path) -> Result<()> {
     let (new, old) = (dir.join(NEW_STORE), dir.join(OLD_STORE));
-    let current = match fs::read(dir.join("CURRENT")) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        read => read.map_err(io(&dir.join("CURRENT"), "read"))?,
-    };
-    let rename = |name: &str, from: &Path, to: &Path| {
-        fs::rename(from.join(name), to.join(name)).map_err(io(&from.join(name), "move"))
-    };
-    if current == KEEP || current == REMOVE {
-        for name in store_files(dir)? {
-            if current == KEEP { rename(&name, dir, &old) } else { remove(&dir.join(name)) }?;
-            step();
+    // A process may have been killed before its CURRENT was durable.
+    disk.sync_dir(dir)?;
+    let current = &disk.read_if_there(&dir.join("CURRENT"))?[..];
+    let rename = |name: &str, from: &Path, to: &Path| disk.rename(&from.join(name), &to.join(name));
+    if current == KEEP {
+        store_files(disk, dir)?.iter().try_for_each(|name| rename(name, dir, &old))?;
+        if has_only_logs(disk, &dir.join(ARCHIVE))? && !disk.exists(&old.join(ARCHIVE))? {
+            rename(ARCHIVE, dir, &old)?;
         }
-        if current == KEEP {
-            sync(&old)?;
-        }
-        set_current(dir, MOVE_IN, step)?;
+        disk.sync_dir(&old)?;
+        set_current(disk, dir, MOVE_IN)?;
+    } else if current == REMOVE {
+        store_files(disk, dir)?.iter().try_for_each(|name| disk.remove(&dir.join(name)))?;
+        set_current(disk, dir, MOVE_IN)?;
     }
-    if [KEEP, REMOVE, MOVE_IN].contains(&&current[..]) {
-        for name in store_files(&new)? {
-            rename(&name, &new, dir)?;
-            step();
-        }
-        sync(dir).and_then(|()| rename("CURRENT", &new, dir)).and_then(|()| sync(dir))?;
-        step();
+    if [KEEP, REMOVE, MOVE_IN].contains(&current) {
+        store_files(disk, &new)?.iter().try_for_each(|name| rename(name, &new, dir))?;
+        disk.sync_dir(dir)?;
+        rename("CURRENT", &new, dir)?;
+        disk.sync_dir(dir)?;
     }
-    remove(&new)
+    disk.remove(&new)
 }
 
-/// Replaces CURRENT, once all earlier changes of the directory are durable.
-fn set_current(dir: &Path, words: &[u8], step: &mut dyn FnMut()) -> Result<()> {
-    let (next, current) = (dir.join(NEW_STORE).join("next step"), dir.join("CURRENT"));
-    write(&next, words).and_then(|()| sync(dir))?;
-    step();
-    fs::rename(&next, &current).map_err(io(&current, "replace")).and_then(|()| sync(dir))?;
-    step();
-    Ok(())
+/// Replaces CURRENT, once all earlier changes of the directory and of the new store are durable.
+fn set_current(disk: &Disk, dir: &Path, words: &[u8]) -> Result<()> {
+    let next = dir.join(NEW_STORE).join("next step");
+    disk.write(&next, words)?;
+    disk.sync_dir(parent(&next))?;
+    disk.sync_dir(dir)?;
+    disk.rename(&next, &dir.join("CURRENT"))?;
+    disk.sync_dir(dir)
+}
+
+/// Tells RocksDB's [`ARCHIVE`] from a folder of the program that has the same name.
+fn has_only_logs(disk: &Disk, folder: &Path) -> Result<bool> {
+    Ok(disk.is_dir(folder)? && disk.list(folder)?.iter().all(|name| number_in(name, "", ".log").is_some()))
 }
 
 /// The names in `dir` that either engine uses, apart from CURRENT and LOCK.
-fn store_files(dir: &Path) -> Result<Vec<String>> {
+fn store_files(disk: &Disk, dir: &Path) -> Result<Vec<String>> {
     let is_theirs = |name: &str| {
         let is_numbered = |(prefix, suffix): (&str, &str)| {
             name.len() >= prefix.len() + 6 + suffix.len() && number_in(name, prefix, suffix).is_some()
@@ -214,82 +240,10 @@ fn store_files(dir: &Path) -> Result<Vec<String>> {
             ("LOG.old.", ""),
         ];
         // The last two are those of `esker-rocksdb`.
-        ["IDENTITY", "LOG", "LOG.old", "OPTIONS", "LOG-TIMES"].contains(&name)
+        ["IDENTITY", "LOG", "LOG.old", PROGRAM_OPTIONS, "LOG-TIMES"].contains(&name)
             || numbered.into_iter().any(is_numbered)
     };
-    let mut names = LocalEnv.read_dir(dir).map_err(io(dir, "list"))?;
+    let mut names = disk.list(dir)?;
     names.retain(|name| name != "CURRENT" && name != "LOCK" && (is_store_file(name) || is_theirs(name)));
     Ok(names)
-}
-
-fn lock(dir: &Path) -> Result<Box<dyn DirLock>> {
-    crate::directory::lock(dir, LockMode::Exclusive)
-}
-
-fn write(path: &Path, bytes: &[u8]) -> Result<()> {
-    let file = fs::File::create(path);
-    file.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all())).map_err(io(path, "write"))
-}
-
-fn sync(dir: &Path) -> Result<()> {
-    LocalEnv.sync_dir(dir).map_err(io(dir, "sync"))
-}
-
-fn remove(path: &Path) -> Result<()> {
-    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(io(path, "remove")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Engine, export};
-    use esker::{Db, Error};
-
-    fn copy(from: &Path, to: &Path) {
-        fs::create_dir_all(to).unwrap();
-        for name in LocalEnv.read_dir(from).unwrap().iter().filter(|name| *name != "LOCK") {
-            let (from, to) = (from.join(name), to.join(name));
-            if from.is_dir() { copy(&from, &to) } else { _ = fs::copy(from, to).unwrap() }
-        }
-    }
-
-    fn pairs(db: &Db) -> Vec<(esker::Slice, esker::Slice)> {
-        let of = |name: String| db.keyspace(&name).unwrap().range(..).map(Result::unwrap);
-        db.keyspaces().into_iter().flat_map(of).collect()
-    }
-
-    #[test]
-    fn a_take_over_that_stops_at_any_step_can_be_finished() {
-        let (root, db) = (tempfile::tempdir().unwrap(), Db::in_memory().unwrap());
-        let dir = root.path().join("store");
-        db.put("a", "1").unwrap();
-        db.create_keyspace("other", Default::default()).unwrap().put("b", "2").unwrap();
-        export(&db, Engine::RocksDb, &dir).unwrap();
-        fs::write(dir.join("notes.txt"), "the program's own").unwrap();
-
-        let mut stops = Vec::new();
-        let mut stop = || {
-            stops.push(root.path().join(stops.len().to_string()));
-            copy(&dir, stops.last().unwrap());
-        };
-        take_over_in_steps(&dir, &SourceOptions::default(), Db::builder(), &mut stop).unwrap();
-        assert!(stops.len() >= 12, "{stops:?}");
-        for dir in stops.iter().chain([&dir]) {
-            if let Err(error) = Db::open(dir) {
-                assert!(matches!(error, Error::NotEmpty { .. }), "{error}");
-                assert!(esker::tools::repair(dir, Default::default()).is_err());
-            }
-            finish_replacement(dir).unwrap();
-            if Source::recognizes(dir) {
-                take_over(dir, &SourceOptions::default(), Db::builder()).unwrap();
-            }
-            assert_eq!(pairs(&Db::open(dir).unwrap()), pairs(&db));
-            let old = Source::open(dir.join(OLD_STORE)).unwrap();
-            assert_eq!(pairs(&old.db(Db::builder()).unwrap()), pairs(&db));
-            assert!(dir.join("notes.txt").exists() && !dir.join(NEW_STORE).exists());
-        }
-    }
 }

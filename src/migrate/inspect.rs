@@ -1,6 +1,7 @@
 //! [`inspect`]: shows a file of Esker, LevelDB or RocksDB as text.
 
-use crate::directory::{Directory, number_in, parent, read};
+use crate::directory::{Directory, number_in};
+use crate::disk::{Disk, parent};
 use crate::failure::in_file;
 use crate::files::{Batch, Edit, Log, Manifest, Op, TableRecord, Write};
 use crate::source::{Source, log_number};
@@ -19,20 +20,28 @@ type Out<'a> = &'a mut dyn FnMut(Inspected<'_>);
 /// Those of [`esker::tools::inspect`].
 pub fn inspect(path: impl AsRef<Path>, options: InspectOptions, out: Out<'_>) -> Result<()> {
     let (path, entries) = (path.as_ref(), options.entries);
-    let refusal =
-        match esker::tools::inspect(path, options.table_format(Arc::new(rocksdb_in(parent(path)))), out) {
-            Err(refusal @ (Error::Unsupported { .. } | Error::NotEmpty { .. })) => refusal,
-            own => return own,
-        };
+    let refusal = match esker::tools::inspect(
+        path,
+        options.table_format(Arc::new(rocksdb_in(&Disk::LOCAL, parent(path)))),
+        out,
+    ) {
+        Err(refusal @ (Error::Unsupported { .. } | Error::NotEmpty { .. })) => refusal,
+        own => return own,
+    };
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match path.is_dir() {
-        true if Source::recognizes(path) => manifest(&Directory::list(path)?.manifest()?, entries, out),
+        true if Source::recognizes(path) => {
+            manifest(&Directory::list(&Disk::LOCAL, path)?.manifest()?, entries, out)
+        }
         false if log_number(path).is_some() => log(path, entries, out),
-        false if number_in(&name, "MANIFEST-", "").is_some() && !read(path)?.starts_with(b"ESKER") => {
+        false
+            if number_in(&name, "MANIFEST-", "").is_some()
+                && !Disk::LOCAL.read(path)?.starts_with(b"ESKER") =>
+        {
             manifest(path, entries, out)
         }
         false if name == "CURRENT" => {
-            let manifest = Directory::list(parent(path))?.manifest()?;
+            let manifest = Directory::list(&Disk::LOCAL, parent(path))?.manifest()?;
             out(Inspected::Line(format!(
                 "CURRENT: {} is in force",
                 manifest.file_name().unwrap_or_default().display()
@@ -41,14 +50,14 @@ pub fn inspect(path: impl AsRef<Path>, options: InspectOptions, out: Out<'_>) ->
         }
         // A table that has lost its end is told by its neighbours.
         false if Source::recognizes(path) && Source::recognizes(parent(path)) => {
-            Tables::of_file(path).and(Err(refusal))
+            Tables::of_file(&Disk::LOCAL, path).and(Err(refusal))
         }
         _ => Err(refusal),
     }
 }
 
 fn log(path: &Path, entries: bool, out: Out<'_>) -> Result<()> {
-    let (bytes, mut batches) = (read(path)?, 0);
+    let (bytes, mut batches) = (Disk::LOCAL.read(path)?, 0);
     let mut log = Log::new(&bytes, log_number(path));
     out(Inspected::Line("write-ahead log of LevelDB or RocksDB".to_owned()));
     while let Some((at, record)) = log.next().map_err(in_file(path))? {
@@ -125,7 +134,7 @@ fn manifest(path: &Path, entries: bool, out: Out<'_>) -> Result<()> {
             .filter(|_| entries)
             .for_each(|said| line(format!("{at:>10}  column family {}: {said}", edit.family)));
     };
-    let manifest = Manifest::read(&read(path)?, &mut each).map_err(in_file(path))?;
+    let manifest = Manifest::read(&Disk::LOCAL.read(path)?, &mut each).map_err(in_file(path))?;
     manifest.torn.iter().for_each(|at| line(format!("{at:>10}  an incomplete edit")));
     line(format!("last sequence number {}", manifest.last_seqno));
     for (id, family) in &manifest.families {

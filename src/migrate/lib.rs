@@ -24,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 mod directory;
+mod disk;
 mod engine;
 mod export;
 mod failure;
@@ -31,7 +32,10 @@ mod files;
 mod import;
 mod in_place;
 mod inspect;
+mod logs;
+mod old_batches;
 mod operators;
+mod program;
 mod replay;
 mod source;
 mod staging;
@@ -44,8 +48,13 @@ pub use export::{Export, ExportReport, export};
 pub use files::fuzz;
 pub use import::{ImportReport, Mode, import};
 pub use in_place::{
-    OLD_STORE, finish_replacement, holds_other_store, remove_old_logs, remove_store, replace, take_over,
+    OLD_STORE, finish_replacement, finish_replacement_in, holds_other_store, remove_old_logs, remove_store,
+    replace, take_over,
 };
 pub use inspect::inspect;
+pub use old_batches::OldBatches;
 pub use operators::built_in_operator;
 pub use source::{Source, SourceOptions};
+
+#[cfg(test)]
+mod tests;

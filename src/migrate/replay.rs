@@ -1,17 +1,24 @@
 //! [`Replay`]: applies the writes that are only in the logs.
+//!
+//! A *gap* is a place where logged writes are damaged or missing, other than the torn end of the last log. It fails the replay, unless
+//! the caller accepts the loss. Then the writes after it are dropped too, as in RocksDB's point-in-time recovery.
 
-use crate::directory::read;
+use crate::disk::Disk;
 use crate::failure::{damaged, in_file, refused};
 use crate::files::{Batch, Log, Manifest, Op, Write};
-use esker::Result;
+use crate::logs::NeededLog;
 use esker::tools::KeyspaceParts;
+use esker::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The id of a family, and a write with its key and value.
 type HeldWrite = (u64, Write, Vec<u8>, Vec<u8>);
 
+const WAY_OUT: &str = "to drop the logged writes from there on, import with `--accept-loss`, or take the store over with ESKER_ACCEPT_LOSS=1";
+
 /// What the logs have added so far.
+#[derive(Default)]
 pub(crate) struct Replay<'a> {
     /// `None` for a log that is in no store. Its families are then named by their ids.
     manifest: Option<&'a Manifest>,
@@ -26,50 +33,88 @@ pub(crate) struct Replay<'a> {
     pub(crate) torn: Vec<(PathBuf, u64)>,
     /// Whether no record has followed the last of them.
     is_after_tear: bool,
+    pub(crate) accepts_loss: bool,
+    /// The gaps that were accepted.
+    pub(crate) gaps: Vec<Error>,
+    is_after_gap: bool,
+    /// The sequence number that follows the last applied record.
+    continues_at: Option<u64>,
     /// The log and the writes of each prepared transaction, by its name.
     prepared: BTreeMap<Vec<u8>, (PathBuf, Vec<HeldWrite>)>,
 }
 
 impl<'a> Replay<'a> {
     pub(crate) fn new(manifest: Option<&'a Manifest>, keyspaces: BTreeMap<u64, KeyspaceParts>) -> Replay<'a> {
-        let (with_operands, records, first_seqno, torn, is_after_tear, prepared) = Default::default();
         let next_seqno = manifest.map_or(0, |manifest| manifest.last_seqno + 1);
-        Replay {
-            manifest,
-            keyspaces,
-            with_operands,
-            records,
-            first_seqno,
-            next_seqno,
-            torn,
-            is_after_tear,
-            prepared,
-        }
+        Replay { manifest, keyspaces, next_seqno, ..Replay::default() }
     }
 
-    /// Applies the log with this number. Logs must come in the order of their numbers.
-    pub(crate) fn log(&mut self, path: &Path, number: Option<u64>) -> Result<()> {
-        let bytes = read(path)?;
-        let mut log = Log::new(&bytes, number);
-        while let Some((at, record)) = log.next().map_err(in_file(path))? {
+    /// Applies a log. Logs must come in the order of their numbers.
+    pub(crate) fn log(&mut self, disk: &Disk, needed: &NeededLog) -> Result<()> {
+        let NeededLog { number, ref path, recorded_len } = *needed;
+        if recorded_len > 0 && !disk.exists(path)? {
+            return self.gap(
+                path,
+                0,
+                &format!("the file is missing, although RocksDB has recorded {recorded_len} bytes of it"),
+            );
+        }
+        let bytes = disk.read(path)?;
+        self.records(Log::new(&bytes, Some(number)), path, number)?;
+        let len = bytes.len() as u64;
+        if len < recorded_len {
+            return self.gap(
+                path,
+                len,
+                &format!("the file ends here, although RocksDB has recorded {recorded_len} bytes of it"),
+            );
+        }
+        Ok(())
+    }
+
+    fn records(&mut self, mut log: Log<'_>, path: &Path, number: u64) -> Result<()> {
+        loop {
+            let (at, record) = match log.next().map_err(in_file(path)) {
+                Ok(Some(record)) => record,
+                Ok(None) => break,
+                Err(Error::Corruption { offset, what, .. }) => return self.gap(path, offset, &what),
+                Err(error) => return Err(error),
+            };
             let batch = Batch::decode(&record, at).map_err(in_file(path))?;
             // After a crash, the engine continues in a new log with the next sequence number.
-            if let Some((torn, at)) =
-                self.torn.last().filter(|_| self.is_after_tear && batch.seqno > self.next_seqno)
+            if self.is_after_gap && self.continues_at != Some(batch.seqno) {
+                return Ok(());
+            }
+            if self.is_after_tear
+                && batch.seqno > self.next_seqno
+                && let Some((torn, at)) = self.torn.pop()
             {
-                return Err(damaged(
-                    torn,
-                    *at,
+                return self.gap(
+                    &torn,
+                    at,
                     "its end is cut off or not intact, and a later log does not continue from there",
-                ));
+                );
             }
             self.first_seqno.get_or_insert(batch.seqno);
-            (self.records, self.is_after_tear) = (self.records + 1, false);
-            let writes = self.apply(&batch.ops, (path, at), number.unwrap_or(u64::MAX))?;
-            self.next_seqno = self.next_seqno.max(batch.seqno.saturating_add(writes));
+            self.records += 1;
+            (self.is_after_tear, self.is_after_gap) = (false, false);
+            let end = batch.seqno.saturating_add(self.apply(&batch.ops, (path, at), number)?);
+            self.continues_at = Some(end);
+            self.next_seqno = self.next_seqno.max(end);
         }
         self.is_after_tear |= log.torn.is_some();
         self.torn.extend(log.torn.map(|at| (path.to_owned(), at)));
+        Ok(())
+    }
+
+    fn gap(&mut self, path: &Path, at: u64, what: &str) -> Result<()> {
+        if !self.accepts_loss {
+            return Err(damaged(path, at, format!("{what} ({WAY_OUT})")));
+        }
+        if !self.is_after_gap {
+            self.gaps.push(damaged(path, at, what));
+        }
+        self.is_after_gap = true;
         Ok(())
     }
 

@@ -1,9 +1,11 @@
 //! [`Source`]: a store of LevelDB or RocksDB as its own engine would recover it. Nothing here writes a file.
 
-use crate::directory::{Directory, Options, escape, number_in, parent, read, unescape};
+use crate::directory::{Directory, Options, number_in};
+use crate::disk::{Disk, parent};
 use crate::engine::Engine;
-use crate::failure::{damaged, in_file, missing, refused};
+use crate::failure::{damaged, in_file, refused};
 use crate::files::{Family, Manifest};
+use crate::logs::{self, NeededLog};
 use crate::operators::Operator;
 use crate::replay::Replay;
 use crate::tables::{Tables, rocksdb_in};
@@ -24,6 +26,18 @@ pub struct SourceOptions {
     pub engine: Option<Engine>,
     /// The directory of the logs, if RocksDB's option `wal_dir` has put them elsewhere.
     pub log_dir: Option<PathBuf>,
+    /// Whether a log that is damaged, shortened or missing is accepted. All logged writes from there on are then dropped, and a
+    /// [note](Source::notes) says so. A power loss can leave such logs. Default false.
+    pub accept_loss: bool,
+    pub(crate) disk: Disk,
+}
+
+impl SourceOptions {
+    /// Sets the environment that has the store, and gets what an import or a take-over writes. Default: the local file system.
+    #[must_use]
+    pub fn env(self, env: Arc<dyn Env>) -> SourceOptions {
+        SourceOptions { disk: Disk::of(env), ..self }
+    }
 }
 
 /// A directory of LevelDB or RocksDB, or one table or log of it. Its engine cannot open a directory while this exists.
@@ -31,6 +45,7 @@ pub struct SourceOptions {
 /// It holds the writes that are only in the logs in memory, and a [`db`](Source::db) holds them once more.
 #[derive(Debug)]
 pub struct Source {
+    pub(crate) disk: Disk,
     pub(crate) path: PathBuf,
     engine: Engine,
     pub(crate) keyspaces: Vec<SourceKeyspace>,
@@ -66,7 +81,7 @@ impl Source {
     pub fn recognizes(path: impl AsRef<Path>) -> bool {
         let path = path.as_ref();
         if !path.is_file() {
-            return Directory::list(path).is_ok_and(|dir| dir.is_known());
+            return Directory::list(&Disk::LOCAL, path).is_ok_and(|dir| dir.is_known());
         }
         let tail = LocalEnv
             .open(path)
@@ -91,20 +106,25 @@ impl Source {
     /// Those of [`open`](Source::open).
     pub fn open_with(path: impl AsRef<Path>, options: &SourceOptions) -> Result<Source> {
         let path = path.as_ref();
-        if path.is_file() {
-            Source::of_file(path)
+        if options.disk.exists(path)? && !options.disk.is_dir(path)? {
+            Source::of_file(path, options)
         } else {
             Source::of_directory(path, options, LockMode::Shared)
         }
     }
 
-    fn of_file(path: &Path) -> Result<Source> {
+    fn of_file(path: &Path, options: &SourceOptions) -> Result<Source> {
+        let disk = &options.disk;
         let mut replay = Replay::new(None, BTreeMap::from([(0, KeyspaceParts::new(DEFAULT_KEYSPACE_NAME))]));
+        replay.accepts_loss = options.accept_loss;
         let (tables, engine) = match log_number(path) {
-            Some(number) => replay.log(path, Some(number)).map(|()| (Tables::default(), Engine::RocksDb))?,
-            None => Tables::of_file(path)?,
+            Some(number) => {
+                replay.log(disk, &NeededLog { number, path: path.to_owned(), recorded_len: 0 })?;
+                (Tables::default(), Engine::RocksDb)
+            }
+            None => Tables::of_file(disk, path)?,
         };
-        Source::of_parts(path, engine, BTreeMap::from([(0, tables)]), replay, &Options::default())
+        Source::of_parts(disk, path, engine, BTreeMap::from([(0, tables)]), replay, &Options::default())
     }
 
     /// The names of the column families of a directory, in the order of their creation. Reads only the MANIFEST, and takes no lock.
@@ -112,19 +132,19 @@ impl Source {
     /// # Errors
     /// Those of [`open`](Source::open), but never `Locked`.
     pub fn family_names(path: impl AsRef<Path>) -> Result<Vec<String>> {
-        let path = Directory::list(path.as_ref())?.manifest()?;
-        let manifest = Manifest::read(&read(&path)?, &mut |_, _| ()).map_err(in_file(&path))?;
+        let path = Directory::list(&Disk::LOCAL, path.as_ref())?.manifest()?;
+        let manifest = Manifest::read(&Disk::LOCAL.read(&path)?, &mut |_, _| ()).map_err(in_file(&path))?;
         Ok(manifest.families.values().map(keyspace_name).collect())
     }
 
     pub(crate) fn of_directory(path: &Path, options: &SourceOptions, mode: LockMode) -> Result<Source> {
-        Directory::list(path)?.check()?;
-        let lock = crate::directory::lock(path, mode)?;
+        Directory::list(&options.disk, path)?.check()?;
+        let lock = options.disk.lock(path, mode)?;
         // The files may have changed up to the lock.
-        let dir = Directory::list(path)?;
+        let dir = Directory::list(&options.disk, path)?;
         let manifest_path = dir.manifest()?;
-        let manifest =
-            Manifest::read(&read(&manifest_path)?, &mut |_, _| ()).map_err(in_file(&manifest_path))?;
+        let manifest = Manifest::read(&dir.disk.read(&manifest_path)?, &mut |_, _| ())
+            .map_err(in_file(&manifest_path))?;
         let source = Source::of_manifest(&dir, (&manifest, &manifest_path), options).map_err(|error| {
             match (manifest.torn, error) {
                 // No crash removes a file before the edit that ends its use is whole.
@@ -167,14 +187,15 @@ impl Source {
             tables.insert(id, Tables::of_family(dir, engine, family, manifest.last_seqno)?);
             keyspaces.insert(id, KeyspaceParts::new(name));
         }
-        let logs = logs(dir, engine, manifest, &theirs, options)?;
+        let logs = logs::needed(dir, engine, manifest, &theirs, options.log_dir.as_deref())?;
         let mut replay = Replay::new(Some(manifest), keyspaces);
-        logs.iter().try_for_each(|(number, path)| replay.log(path, Some(*number)))?;
+        replay.accepts_loss = options.accept_loss;
+        logs.iter().try_for_each(|log| replay.log(&dir.disk, log))?;
         if let Some(at) = manifest.torn {
             check_torn_manifest(dir, manifest, &replay).map_err(|what| damaged(manifest_path, at, what))?;
             replay.torn.push((manifest_path.to_owned(), at));
         }
-        let mut source = Source::of_parts(path, engine, tables, replay, &theirs)?;
+        let mut source = Source::of_parts(&dir.disk, path, engine, tables, replay, &theirs)?;
         source.notes.extend(logs.is_empty().then(|| {
             format!(
                 "{} has no log, so only tables are read",
@@ -185,6 +206,7 @@ impl Source {
     }
 
     fn of_parts(
+        disk: &Disk,
         path: &Path,
         engine: Engine,
         mut tables: BTreeMap<u64, Tables>,
@@ -196,7 +218,7 @@ impl Source {
         let keyspace = |(id, mut parts): (u64, KeyspaceParts)| {
             (parts.id, parts.last_seqno) = (id.try_into().unwrap_or(0), last_seqno);
             let Tables { runs, has_operands, has_blobs, operator } = tables.remove(&id).unwrap_or_default();
-            let option = theirs.get(&format!("CFOptions \"{}\"", escape(&parts.name)), "merge_operator");
+            let option = theirs.of_family(&parts.name, "merge_operator");
             let operator = (has_operands || replay.with_operands.contains(&id))
                 .then(|| Arc::new(Operator::of(option, operator)));
             (parts.runs, parts.merge_operator) = (runs, operator.clone().map(|operator| operator as _));
@@ -209,8 +231,11 @@ impl Source {
                 path.display()
             )
         };
-        let notes = replay.torn.iter().map(note).collect();
+        let losses =
+            replay.gaps.iter().map(|gap| format!("{gap}; the logged writes from there on are dropped"));
+        let notes = replay.torn.iter().map(note).chain(losses).collect();
         Ok(Source {
+            disk: disk.clone(),
             path: path.to_owned(),
             engine,
             keyspaces,
@@ -262,13 +287,12 @@ impl Source {
     pub(crate) fn assemble(&self, keyspaces: &[KeyspaceParts], builder: Builder) -> Result<Db> {
         let dir = if self.lock.is_some() { &self.path } else { parent(&self.path) };
         let lock = self.lock.clone().map(|lock| Box::new(lock) as _);
-        builder.table_format(Arc::new(rocksdb_in(dir))).open_assembled(keyspaces, lock).map_err(|error| {
-            match error {
-                Error::Invalid { option: "version edit" | "tables" | "keyspace", what } => {
-                    refused(&self.path, what)
-                }
-                other => other,
+        let builder = builder.table_format(Arc::new(rocksdb_in(&self.disk, dir)));
+        builder.open_assembled_in(self.disk.env(), keyspaces, lock).map_err(|error| match error {
+            Error::Invalid { option: "version edit" | "tables" | "keyspace", what } => {
+                refused(&self.path, what)
             }
+            other => other,
         })
     }
 }
@@ -276,52 +300,6 @@ impl Source {
 /// The number of a log.
 pub(crate) fn log_number(path: &Path) -> Option<u64> {
     number_in(path.file_name()?.to_str()?, "", ".log")
-}
-
-/// The logs that recovery reads, ascending.
-fn logs(
-    dir: &Directory,
-    engine: Engine,
-    manifest: &Manifest,
-    theirs: &Options,
-    options: &SourceOptions,
-) -> Result<Vec<(u64, PathBuf)>> {
-    let mut logs = options
-        .log_dir
-        .as_deref()
-        .map(Directory::list)
-        .transpose()?
-        .as_ref()
-        .unwrap_or(dir)
-        .numbered("", ".log");
-    // That path is not followed by itself: in a copy of a store, it leads to the logs of the original.
-    let elsewhere = theirs.get("DBOptions", "wal_dir").map(unescape).filter(|logs| !logs.is_empty());
-    if let Some(elsewhere) = elsewhere.filter(|_| logs.is_empty() && options.log_dir.is_none()) {
-        let what = format!(
-            "it has no log, and was last opened with its logs in {elsewhere}; name their directory with `esker import --wal-dir`, or its own if it needs none"
-        );
-        return Err(refused(&dir.path, what));
-    }
-    let first = manifest.families.values().map(|family| family.log).min().unwrap_or(0);
-    if engine == Engine::LevelDb && first > 0 && logs.iter().all(|(number, _)| *number != first) {
-        let why = "the MANIFEST needs it, or has lost its end; to do without its writes, create an empty file of this name";
-        return Err(missing(&dir.path.join(format!("{first:06}.log")), why));
-    }
-    let first = if manifest.oldest_log > 0 { first.min(manifest.oldest_log) } else { first };
-    let is_needed = |(number, _): &(u64, PathBuf)| *number >= first || *number == manifest.previous_log;
-    logs.retain(is_needed);
-    let has_writes = |(_, path): &(u64, PathBuf)| LocalEnv.file_len(path).is_ok_and(|len| len > 0);
-    let is_apart =
-        options.log_dir.as_ref().is_some_and(|logs| logs.canonicalize().ok() != dir.path.canonicalize().ok());
-    if let Some((_, own)) =
-        dir.numbered("", ".log").iter().find(|log| is_apart && is_needed(log) && has_writes(log))
-    {
-        return Err(refused(
-            own,
-            "this log has writes, which would be lost; name no other directory for the logs, or move it there",
-        ));
-    }
-    Ok(logs)
 }
 
 /// A crash can tear the last edit, but then the logs still have its writes. If they do not, and there are tables that no edit names,

@@ -5,11 +5,10 @@
 //!   DEST.tmp/store             becomes DEST
 //! ```
 
-use crate::directory::parent;
+use crate::disk::{Disk, parent};
 use crate::failure::io;
-use esker::env::{DirLock, Env, LocalEnv, LockMode};
+use esker::env::{DirLock, LockMode};
 use esker::{Error, Result};
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +16,7 @@ const MARK: &str = "unfinished-move";
 
 /// Dropping this removes what is unfinished.
 pub(crate) struct Staging {
+    disk: Disk,
     dest: PathBuf,
     dir: PathBuf,
     lock: Option<Box<dyn DirLock>>,
@@ -26,36 +26,34 @@ fn occupied(path: &Path, what: &str) -> Error {
     Error::NotEmpty { path: path.to_owned(), what: what.to_owned() }
 }
 
-/// The absolute path without links, as far as it exists.
-fn resolve(path: &Path) -> Result<PathBuf> {
-    match (path.canonicalize(), path.file_name()) {
-        (Err(error), Some(name)) if error.kind() == ErrorKind::NotFound => {
-            Ok(resolve(parent(path))?.join(name))
-        }
-        (resolved, _) => resolved.map_err(io(path, "find")),
-    }
+#[cfg(unix)]
+fn is_mount_point(path: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    matches!((path.metadata(), parent(path).metadata()), (Ok(own), Ok(above)) if own.dev() != above.dev())
 }
 
 impl Staging {
     /// Prepares a store for `dest`, which must be missing or an empty directory, and not inside any of `sources`.
-    pub(crate) fn begin<'a>(dest: &Path, sources: impl IntoIterator<Item = &'a Path>) -> Result<Staging> {
-        let resolved = resolve(dest)?;
+    pub(crate) fn begin<'a>(
+        disk: &Disk,
+        dest: &Path,
+        sources: impl IntoIterator<Item = &'a Path>,
+    ) -> Result<Staging> {
+        let resolved = disk.resolve(dest)?;
         if sources
             .into_iter()
-            .any(|source| source.canonicalize().is_ok_and(|source| resolved.starts_with(source)))
+            .any(|source| disk.env().canonicalize(source).is_ok_and(|source| resolved.starts_with(source)))
         {
             return Err(occupied(
                 dest,
                 "this is or lies in the store that is read, which must not change; give a directory outside of it",
             ));
         }
-        if resolved.exists() && !fs::read_dir(&resolved).is_ok_and(|mut names| names.next().is_none()) {
+        if disk.exists(&resolved)? && !disk.list(&resolved).is_ok_and(|names| names.is_empty()) {
             return Err(occupied(dest, "it exists and is no empty directory; give a new one"));
         }
         #[cfg(unix)]
-        if let (Ok(own), Ok(above)) = (resolved.metadata(), parent(&resolved).metadata())
-            && std::os::unix::fs::MetadataExt::dev(&own) != std::os::unix::fs::MetadataExt::dev(&above)
-        {
+        if disk.is_local() && is_mount_point(&resolved) {
             return Err(occupied(
                 dest,
                 "it is a mount point, which cannot be replaced; give a new directory in it",
@@ -64,26 +62,32 @@ impl Staging {
         let mut dir = resolved.clone().into_os_string();
         dir.push(".tmp");
         let dir = PathBuf::from(dir);
-        fs::create_dir_all(&dir).map_err(io(&dir, "create"))?;
-        if !dir.join(MARK).exists() && !LocalEnv.read_dir(&dir).map_err(io(&dir, "list"))?.is_empty() {
+        disk.create_dir(&dir)?;
+        if !disk.exists(&dir.join(MARK))? && !disk.list(&dir)?.is_empty() {
             return Err(occupied(
                 &dir,
                 "the new store is made under this name first; move or remove what is there",
             ));
         }
         let lock =
-            LocalEnv.lock(&dir.join(MARK), LockMode::Exclusive).map_err(|error| match error.kind() {
+            disk.env().lock(&dir.join(MARK), LockMode::Exclusive).map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock => occupied(
                     dest,
                     "another process is making a store here; wait for it, or give another directory",
                 ),
                 _ => io(&dir, "lock")(error),
             })?;
-        let staging = Staging { dest: resolved, dir, lock: Some(lock) };
-        if staging.store().exists() {
-            fs::remove_dir_all(staging.store()).map_err(io(&staging.store(), "remove"))?;
-        }
+        let staging = Staging { disk: disk.clone(), dest: resolved, dir, lock: Some(lock) };
+        staging.clear()?;
         Ok(staging)
+    }
+
+    /// Removes everything but the mark. The sync ensures that no power loss leaves other files without the mark.
+    fn clear(&self) -> Result<()> {
+        for name in self.disk.list(&self.dir)?.iter().filter(|name| *name != MARK) {
+            self.disk.remove(&self.dir.join(name))?;
+        }
+        self.disk.sync_dir(&self.dir)
     }
 
     /// Where the store is built. It does not exist at first.
@@ -93,25 +97,30 @@ impl Staging {
 
     /// Puts the store into its place. Its files must be durable.
     pub(crate) fn finish(self) -> Result<()> {
-        let (store, dest) = (self.store(), &self.dest);
-        if let Ok(empty) = dest.metadata() {
-            fs::set_permissions(&store, empty.permissions())
-                .and_then(|()| fs::remove_dir(dest))
-                .map_err(io(dest, "replace"))?;
+        let (disk, store, dest) = (&self.disk, self.store(), &self.dest);
+        if disk.exists(dest)? {
+            // `Env` knows no permissions.
+            if disk.is_local() {
+                let empty = dest.metadata().map_err(io(dest, "look at"))?;
+                std::fs::set_permissions(&store, empty.permissions()).map_err(io(dest, "replace"))?;
+            }
+            disk.env().remove_dir(dest).map_err(io(dest, "replace"))?;
         }
-        LocalEnv.sync_dir(&store).and_then(|()| fs::rename(&store, dest)).map_err(io(dest, "create"))?;
-        // The directories further up may be new too. Syncing one that is not may be forbidden.
-        dest.ancestors().skip(2).for_each(|above| _ = LocalEnv.sync_dir(above));
-        LocalEnv.sync_dir(parent(dest)).map_err(io(parent(dest), "sync"))
+        disk.sync_dir(&store)?;
+        disk.rename(&store, dest)?;
+        // An interrupted attempt may have created the directories further up. Syncing an older one may be forbidden.
+        dest.ancestors().skip(2).for_each(|above| _ = disk.sync_dir(above));
+        disk.sync_dir(parent(dest))
     }
 }
 
 impl Drop for Staging {
     fn drop(&mut self) {
         // The mark goes last. Whatever stays is removed by the next attempt.
-        let _ = fs::remove_dir_all(self.store());
-        // Windows does not remove a file that is locked.
-        self.lock.take_if(|_| cfg!(windows));
-        let _ = fs::remove_dir_all(&self.dir);
+        if self.clear().is_ok() {
+            // Windows does not remove a file that is locked.
+            self.lock.take_if(|_| cfg!(windows));
+            let _ = self.disk.remove(&self.dir);
+        }
     }
 }

@@ -1,10 +1,10 @@
 //! [`Tables`]: opens the tables of a column family, and arranges them into the runs of a keyspace.
 
 use crate::directory::Directory;
+use crate::disk::{Disk, parent};
 use crate::engine::Engine;
 use crate::failure::{damaged, in_file, io, missing, refused};
 use crate::files::{Family, TableRecord};
-use esker::env::{Env, LocalEnv};
 use esker::tools::TablePart;
 use esker::{MAX_KEY_LEN, Result};
 use esker_format_leveldb::LevelDbFormat;
@@ -22,24 +22,24 @@ fn blob_file(dir: &Path, number: u64) -> PathBuf {
 }
 
 /// The format of RocksDB's tables in `dir`, which finds the blob files there.
-pub(crate) fn rocksdb_in(dir: &Path) -> RocksDbFormat {
-    let dir = dir.to_owned();
-    RocksDbFormat::with_blobs(Arc::new(move |number| LocalEnv.open(&blob_file(&dir, number))))
+pub(crate) fn rocksdb_in(disk: &Disk, dir: &Path) -> RocksDbFormat {
+    let (env, dir) = (disk.env(), dir.to_owned());
+    RocksDbFormat::with_blobs(Arc::new(move |number| env.open(&blob_file(&dir, number))))
 }
 
 /// Opens a table. LevelDB's have no facts.
-pub(crate) fn open(path: &Path, format: FormatId) -> Result<(Arc<dyn TableReader>, Facts)> {
-    let source = BlockSource::new(LocalEnv.open(path).map_err(io(path, "open"))?);
+pub(crate) fn open(disk: &Disk, path: &Path, format: FormatId) -> Result<(Arc<dyn TableReader>, Facts)> {
+    let source = BlockSource::new(disk.open(path)?);
     let opened = match format {
         FormatId::LEVELDB => LevelDbFormat::new().open(source).map(|table| (table, Facts::default())),
-        _ => rocksdb_in(crate::directory::parent(path)).open_with_facts(source),
+        _ => rocksdb_in(disk, parent(path)).open_with_facts(source),
     };
     opened.map_err(in_file(path))
 }
 
 /// Checks that a file has the length that the MANIFEST records.
-fn check_len(path: &Path, recorded: u64) -> Result<()> {
-    match LocalEnv.file_len(path) {
+fn check_len(disk: &Disk, path: &Path, recorded: u64) -> Result<()> {
+    match disk.env().file_len(path) {
         Ok(len) if len == recorded => Ok(()),
         Ok(len) => Err(damaged(
             path,
@@ -67,8 +67,8 @@ pub(crate) struct Tables {
 
 impl Tables {
     /// A table that is in no store.
-    pub(crate) fn of_file(path: &Path) -> Result<(Tables, Engine)> {
-        let source = BlockSource::new(LocalEnv.open(path).map_err(io(path, "open"))?);
+    pub(crate) fn of_file(disk: &Disk, path: &Path) -> Result<(Tables, Engine)> {
+        let source = BlockSource::new(disk.open(path)?);
         let (format, engine) = match LevelDbFormat::new().open(source.clone()) {
             Ok(_) => (FormatId::LEVELDB, Engine::LevelDb),
             Err(error @ TableError::Corruption { .. })
@@ -78,7 +78,7 @@ impl Tables {
             }
             Err(_) => (FormatId::ROCKSDB, Engine::RocksDb),
         };
-        let (table, facts) = open(path, format)?;
+        let (table, facts) = open(disk, path, format)?;
         let mut part = TablePart::new(
             path.to_owned(),
             format,
@@ -128,13 +128,13 @@ impl Tables {
                 .iter()
                 .filter_map(|record| tables.describe(dir, engine, record, last_seqno).transpose());
             let parts = parts.collect::<Result<_>>()?;
-            tables.arrange(usize::try_from(level[0].level).unwrap_or(usize::MAX), parts)?;
+            tables.arrange(&dir.disk, usize::try_from(level[0].level).unwrap_or(usize::MAX), parts)?;
         }
         if let Some(oldest) = records.iter().filter_map(|record| record.oldest_blob_file).min() {
             tables.has_blobs = true;
             let mut needed = family.blob_files.range(oldest..).filter(|(_, (records, _))| *records > 0);
             needed.try_for_each(|(&number, &(_, bytes))| {
-                check_len(&blob_file(&dir.path, number), blob_file_len(bytes))
+                check_len(&dir.disk, &blob_file(&dir.path, number), blob_file_len(bytes))
             })?;
         }
         Ok(tables)
@@ -154,8 +154,8 @@ impl Tables {
             (FormatId::ROCKSDB, "sst", SEQNO_SHIFT)
         };
         let path = dir.table(record.number, ending);
-        check_len(&path, record.size)?;
-        let (table, facts) = open(&path, format)?;
+        check_len(&dir.disk, &path, record.size)?;
+        let (table, facts) = open(&dir.disk, &path, format)?;
         self.has_operands |= facts.has_operands();
         self.operator = self.operator.take().or(facts.merge_operator());
         // RocksDB records an empty range for the tables that it has taken over from LevelDB.
@@ -178,7 +178,9 @@ impl Tables {
         let is_empty = properties.is_empty()
             || (properties.largest_exclusive && properties.largest <= properties.smallest);
         // A link to a symbolic link would lead nowhere from another directory.
-        let path = if path.is_symlink() { path.canonicalize().map_err(io(&path, "find"))? } else { path };
+        let target = dir.disk.resolve(&path)?;
+        let is_link = target != dir.disk.resolve(&dir.path)?.join(path.file_name().unwrap_or_default());
+        let path = if is_link { target } else { path };
         let mut part = TablePart::new(path, format, record.size, properties);
         // A table has its range tombstones whole, although the next table may be the one to apply them.
         (part.has_one_seqno, part.is_clipped) = (facts.is_ingested(), range_tombstones > 0);
@@ -187,7 +189,7 @@ impl Tables {
 
     /// Adds the tables of a level. Each one of L0 is a run. Deeper levels are one run, unless the entries of a key continue in the next
     /// table. Esker does not allow that in a run, so the next table goes into an older run.
-    fn arrange(&mut self, level: usize, parts: Vec<TablePart>) -> Result<()> {
+    fn arrange(&mut self, disk: &Disk, level: usize, parts: Vec<TablePart>) -> Result<()> {
         let (first, mut run) = (self.runs.len(), self.runs.len());
         let mut parts = parts.into_iter().peekable();
         while let Some(part) = parts.next() {
@@ -197,7 +199,7 @@ impl Tables {
                 && parts.peek().is_some_and(|next| next.properties.smallest == *largest);
             self.runs.resize_with(self.runs.len().max(run + 1), || (level, Vec::new()));
             self.runs[run].1.extend(if shares_key && self.has_operands {
-                free_last_key(part)?
+                free_last_key(disk, part)?
             } else {
                 vec![part]
             });
@@ -210,8 +212,8 @@ impl Tables {
 /// Prepares a table whose last key continues in the next table. In Esker, a range tombstone hides everything in older runs. But that
 /// table may have operands that are newer than the tombstone. So if the tombstone hides no entry of the key here, the key becomes a
 /// table of its own, in the same file and without tombstones. The next table has the tombstone too.
-fn free_last_key(mut part: TablePart) -> Result<Vec<TablePart>> {
-    let (table, key) = (open(&part.path, part.format)?.0, part.properties.largest.clone());
+fn free_last_key(disk: &Disk, mut part: TablePart) -> Result<Vec<TablePart>> {
+    let (table, key) = (open(disk, &part.path, part.format)?.0, part.properties.largest.clone());
     let Some(deleted) = table.range_tombstones().map_err(in_file(&part.path))?.covering(&key, MAX_SEQNO)
     else {
         return Ok(vec![part]);
@@ -249,7 +251,7 @@ mod tests {
             let to = if p.largest_exclusive { ".." } else { "..=" };
             (format!("{}{to}{}", p.smallest.escape_ascii(), p.largest.escape_ascii()), p.range_tombstones)
         };
-        free_last_key(part).unwrap().into_iter().map(shown).collect()
+        free_last_key(&Disk::LOCAL, part).unwrap().into_iter().map(shown).collect()
     }
 
     #[test]

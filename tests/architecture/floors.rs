@@ -94,7 +94,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/redis/commands/hashes", "reads writes"),
     (
         "src/migrate",
-        "engine failure files < directory < operators replay staging tables unapplied < source < import inspect < export in_place",
+        "engine failure files < disk < directory < logs operators program staging tables unapplied < replay < source < import inspect < \
+         export in_place < old_batches",
     ),
     (
         "src/rocksdb",

@@ -106,7 +106,7 @@ def export(db, expected, codec):
         assert real(version, "dump", WORK / "exported", "block_based_table_factory={filter_policy=bloomfilter:10:false}") == expected
         assert real(version, "continue", WORK / "exported") == {name: written(found) for name, found in expected.items()}
     name = max(expected)
-    esker("export", "--to", "leveldb", "--db", db, fresh("exported"), "--keyspace", name)
+    esker("export", "--to", "leveldb", "--db", db, fresh("exported"), "--keyspace", name, *["--compression", "fast"] * (codec == "fast"))
     assert real(1, "dump", WORK / "exported", "filter_policy=10") == {"default": expected[name]}
     assert real(1, "continue", WORK / "exported") == {"default": written(expected[name])}
 
@@ -173,7 +173,24 @@ def golden(to, *seeds):
     subprocess.check_call(library(11, "tables", to, ""))
 
 
+def lost_logs():
+    in_manifest, in_logs = "track_and_verify_wals_in_manifest=true", "track_and_verify_wals=true"
+    for options in [in_manifest, in_logs, f"{in_logs};wal_compression=kZSTD", f"{in_logs};recycle_log_file_num=2"]:
+        source = fresh("source")
+        subprocess.check_call(library(11, "logs", source, options))
+        assert pairs(source) == real(11, "dump", source, options)
+        older, _ = sorted(source.glob("*.log"))
+        for lose in [lambda: older.write_bytes(b""), older.unlink]:
+            lose()
+            print(refused(source, older.name, "--accept-loss"))
+            esker("import", source, "--db", fresh("db"), "--accept-loss")
+            assert pairs(WORK / "db") == {"default": [(b"flushed", b"")], "other": []}
+
+
 def refusals():
+    lost_logs()
+    subprocess.check_call(library(11, "long key", fresh("source"), ""))
+    print(refused(WORK / "source", "65535", commands=[["import", "--attach"], ["import", "--rewrite"]]))
     for store, words in unreadable():
         print(refused(store, words))
     for version in [1, 11]:

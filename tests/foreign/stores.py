@@ -174,6 +174,24 @@ def load(library, path, text, pairs):
     store.close()
 
 
+def logs(library, path, text):
+    """Leaves two logs that are both needed: the flush of one family begins a new log, and the other family keeps the old one."""
+    store = Store(library, path, text)
+    store.families["other"] = library.checked("create_column_family", store.db, store.options, "other")
+    library.call("writeoptions_set_sync", store.writing, 1)
+    store.write([("put", "default", b"flushed", b""), ("put", "other", b"first", b"")])
+    library.checked("flush", store.db, library.call("flushoptions_create"))
+    store.write([("put", "other", b"second", b"")])
+    os._exit(0)
+
+
+def long_key(library, path, text):
+    store = Store(library, path, text)
+    store.write([("put", "default", b"%03d" % i * (30000 if i == 69 else 1), os.urandom(1 << 20)) for i in range(71)])
+    library.checked("flush", store.db, library.call("flushoptions_create"))
+    store.close()
+
+
 def hold(library, path, text):
     Store(library, path, text)
     print("open", flush=True)
@@ -182,4 +200,5 @@ def hold(library, path, text):
 
 if __name__ == "__main__":
     tasks = {"write": write, "dump": dump, "continue": go_on, "prepare": prepare, "lists": lists, "tables": tables, "load": load, "hold": hold}
+    tasks |= {"logs": logs, "long key": long_key}
     tasks[sys.argv[2]](Library(sys.argv[1]), *sys.argv[3:])

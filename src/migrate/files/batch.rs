@@ -55,7 +55,7 @@ impl<'a> Batch<'a> {
         if batch.writes() == u64::from(count) { Ok(batch) } else { Err(malformed()) }
     }
 
-    fn writes(&self) -> u64 {
+    pub(crate) fn writes(&self) -> u64 {
         self.ops.iter().filter(|op| matches!(op, Op::Write { .. })).count() as u64
     }
 }

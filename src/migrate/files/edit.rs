@@ -29,6 +29,12 @@ const OLD_BLOB_FILE: u64 = OPTIONAL + 2;
 const OLD_BLOB_GARBAGE: u64 = OPTIONAL + 3;
 const OLD_LOG_ADDED: u64 = OPTIONAL + 4;
 const OLD_LOG_REMOVED: u64 = OPTIONAL + 5;
+const LOG_ADDED: u64 = OPTIONAL + 7;
+const LOG_REMOVED: u64 = OPTIONAL + 8;
+
+/// The tags within `LOG_ADDED`.
+const END_OF_LOG: u64 = 1;
+const SYNCED_LEN: u64 = 2;
 
 /// A table as the MANIFEST records it.
 #[derive(Clone, Debug, Default)]
@@ -61,6 +67,10 @@ pub(crate) struct Edit {
     pub(crate) previous_log: Option<u64>,
     /// Logs from this one on may have prepared transactions.
     pub(crate) oldest_log: Option<u64>,
+    /// With `track_and_verify_wals_in_manifest`: the number of a log, and how many of its bytes were synced.
+    pub(crate) synced_logs: Vec<(u64, u64)>,
+    /// Logs below this number are no longer tracked.
+    pub(crate) first_tracked_log: u64,
     pub(crate) next_file: Option<u64>,
     pub(crate) last_seqno: Option<u64>,
     /// How many more edits must follow for this one to count.
@@ -122,13 +132,25 @@ impl Edit {
                 self.blob_garbage.push([rest.varint()?, rest.varint()?, rest.varint()?]);
                 self.decode_nested(rest, 0, |_, _| Some(()))?;
             }
-            // A number, and pairs of a tag and a number up to the tag 1.
-            OLD_LOG_ADDED => while rest.varint().and(rest.varint())? != 1 {},
-            OLD_LOG_REMOVED => _ = rest.varint()?,
+            OLD_LOG_ADDED => self.decode_log(rest)?,
+            LOG_ADDED => self.decode_log(&mut Reader::new(rest.bytes()?))?,
+            OLD_LOG_REMOVED => self.first_tracked_log = rest.varint()?,
+            LOG_REMOVED => self.first_tracked_log = Reader::new(rest.bytes()?).varint()?,
             _ if tag & OPTIONAL != 0 => _ = rest.bytes()?,
             _ => self.unknown = Some(tag),
         }
         Some(())
+    }
+
+    fn decode_log(&mut self, rest: &mut Reader<'_>) -> Option<()> {
+        let number = rest.varint()?;
+        loop {
+            match rest.varint()? {
+                END_OF_LOG => return Some(()),
+                SYNCED_LEN => self.synced_logs.push((number, rest.varint()?)),
+                tag => return self.unknown.replace(tag).and(None),
+            }
+        }
     }
 
     /// Passes tags with their bytes to `field`, up to the tag `end`. A tag with the bit 64 must be understood.

@@ -11,6 +11,7 @@
 //! A crash can tear the end of a log. If an intact fragment follows a broken one, the log is damaged instead.
 
 use esker_format_leveldb::family::{codecs, masked_crc};
+use esker_table::codec::varint::Reader;
 use esker_table::{Result, TableError};
 use std::borrow::Cow;
 
@@ -27,6 +28,11 @@ const COMPRESSION: u8 = 9;
 const TIMESTAMP_SIZES: u8 = 10;
 /// A reader may skip kinds from this one on.
 const OPTIONAL: u8 = 128;
+/// With `track_and_verify_wals`: has the number and the length of the log before this one, and its last sequence number.
+const PREDECESSOR: u8 = 130;
+
+/// The fragment `PREDECESSOR` lies within this many bytes from the start. Only `COMPRESSION` comes before it.
+pub(crate) const HEAD: u64 = 64;
 
 struct Fragment<'a> {
     /// As in a log that is not recycled.
@@ -84,6 +90,19 @@ impl<'a> Log<'a> {
     /// Whether a fragment is not left over from the log that was recycled.
     fn is_own(&self, fragment: &Fragment<'_>) -> bool {
         fragment.number.map_or(!self.is_recycled, |number| self.number.is_none_or(|own| own == number))
+    }
+
+    /// The number and the length of the log before this one, if this one records them. Needs only the file's [`HEAD`].
+    pub(crate) fn predecessor(&self) -> Option<(u64, u64)> {
+        let mut found = fragment(self.bytes, 0)?;
+        if found.kind == COMPRESSION {
+            found = fragment(self.bytes, found.end)?;
+        }
+        if found.kind != PREDECESSOR || !self.is_own(&found) {
+            return None;
+        }
+        let mut payload = Reader::new(found.payload);
+        payload.u64().zip(payload.u64())
     }
 
     /// Returns the next record with its offset.

@@ -28,6 +28,9 @@ pub(crate) struct Manifest {
     /// Logs that may be needed although no family names them; 0 for none. See [`Edit`].
     pub(crate) previous_log: u64,
     pub(crate) oldest_log: u64,
+    /// The synced length of each tracked log, by its number.
+    pub(crate) synced_logs: BTreeMap<u64, u64>,
+    first_tracked_log: u64,
     pub(crate) is_of_rocksdb: bool,
     /// Where an incomplete edit or group of edits begins.
     pub(crate) torn: Option<u64>,
@@ -70,6 +73,13 @@ impl Manifest {
         self.last_seqno = self.last_seqno.max(edit.last_seqno.unwrap_or(0));
         self.oldest_log = self.oldest_log.max(edit.oldest_log.unwrap_or(0));
         self.previous_log = edit.previous_log.unwrap_or(self.previous_log);
+        // The edits of several syncs may come in any order.
+        for (number, len) in edit.synced_logs {
+            let synced = self.synced_logs.entry(number).or_default();
+            *synced = len.max(*synced);
+        }
+        self.first_tracked_log = self.first_tracked_log.max(edit.first_tracked_log);
+        self.synced_logs = self.synced_logs.split_off(&self.first_tracked_log);
         if let Some(name) = edit.created {
             self.families.insert(edit.family, Family { name, ..Family::default() });
         }

@@ -7,7 +7,7 @@ mod manifest;
 
 pub(crate) use batch::{Batch, Op, Write};
 pub(crate) use edit::{Edit, TableRecord};
-pub(crate) use log::{Log, frame};
+pub(crate) use log::{HEAD, Log, frame};
 pub(crate) use manifest::{Family, Manifest};
 
 /// The decoders as functions of arbitrary bytes, for fuzzing. If `is_payload`, the bytes get an intact frame first.

@@ -30,9 +30,9 @@ pub(crate) struct Export {
     /// The compression of blocks.
     #[arg(long, value_enum, default_value_t)]
     compression: Codec,
-    /// RocksDB's option `num_levels` in the program that will open the store.
-    #[arg(long, default_value_t = 7, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
-    num_levels: u8,
+    /// RocksDB's option `num_levels` in the program that will open the store. [default: what it has set on Esker, or 7]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    num_levels: Option<u8>,
     /// Write the store although the other engine cannot hold everything.
     #[arg(long)]
     accept_loss: bool,
@@ -43,10 +43,10 @@ pub(crate) struct Export {
 
 #[derive(Clone, Copy, Default, ValueEnum)]
 enum Codec {
-    /// No compression.
+    /// No compression. Every build of the engine reads this.
+    #[default]
     None,
     /// Snappy for LevelDB, and LZ4 for RocksDB.
-    #[default]
     Fast,
     /// Zstandard, which LevelDB 1.23 cannot read.
     Zstd,
@@ -55,12 +55,14 @@ enum Codec {
 impl Export {
     pub(crate) fn run(&self) -> RunResult {
         let (db, engine) = (open_any_for_reading(&self.location)?.0, Engine::from(self.to));
-        let mut export =
-            esker_migrate::Export::new(engine).levels(self.num_levels).compression(match self.compression {
-                Codec::None => Compression::None,
-                Codec::Fast => Compression::Lz4,
-                Codec::Zstd => Compression::Zstd(3),
-            });
+        let mut export = esker_migrate::Export::new(engine).compression(match self.compression {
+            Codec::None => Compression::None,
+            Codec::Fast => Compression::Lz4,
+            Codec::Zstd => Compression::Zstd(3),
+        });
+        if let Some(levels) = self.num_levels {
+            export = export.levels(levels);
+        }
         let spinner = progress::spinner("looking for what would be lost");
         let (mut losses, mut sorted) = (Vec::new(), None);
         export.keep_out_of(&self.location.db);

@@ -21,7 +21,7 @@ pub(crate) struct Import {
     /// The engine. [default: as the files show]
     #[arg(long, value_enum, value_name = "ENGINE")]
     from: Option<EngineChoice>,
-    /// Link the tables, and serve them at once. Compactions rewrite them over time.
+    /// Verify and link the tables, without copying them. Compactions rewrite them over time.
     #[arg(long, conflicts_with = "rewrite")]
     attach: bool,
     /// Copy the pairs into tables of Esker. This is the default.
@@ -30,6 +30,9 @@ pub(crate) struct Import {
     /// The directory of RocksDB's logs, if its option wal_dir has put them elsewhere.
     #[arg(long, value_name = "DIR", value_hint = ValueHint::AnyPath)]
     wal_dir: Option<PathBuf>,
+    /// If a log is damaged or missing, drop the logged writes from there on. A power loss can leave such a log.
+    #[arg(long)]
+    accept_loss: bool,
     #[command(flatten)]
     layout: Layout,
     /// Print a JSON object.
@@ -41,6 +44,7 @@ impl Import {
     pub(crate) fn run(&self) -> RunResult {
         let mut options = SourceOptions::default();
         (options.engine, options.log_dir) = (self.from.map(Into::into), self.wal_dir.clone());
+        options.accept_loss = self.accept_loss;
         let source = open_other(&self.source, &options)?;
         let mode = if self.attach { Mode::Attach } else { Mode::Rewrite };
         let report = progress::counting("importing", |progress| {
@@ -49,11 +53,6 @@ impl Import {
         let ImportReport { keyspaces, rewritten, pairs, tables, unread_tables, .. } = report;
         for name in rewritten.iter().filter(|_| self.attach) {
             say(&format!("note: `{name}` was rewritten, because it has blob files or merge operands"));
-        }
-        if unread_tables > 0 {
-            say(&format!(
-                "note: {unread_tables} tables were linked without being read; run `esker verify` before you remove the source"
-            ));
         }
         let engine = source.engine().to_string();
         finish_with(match self.json {
