@@ -63,11 +63,11 @@ impl Iter {
         let options = &self.options;
         self.rules.iter_mut().for_each(|rules| rules.seqno = self.family.db.seqno());
         self.cursor = Some(match (&options.lower_bound, &options.upper_bound) {
-            (None, None) => self.family.keyspace.cursor_with(options.checked()?),
+            (None, None) => self.family.keyspace.cursor_with(&*options.checked()?),
             (lower, upper) => {
                 let bounds =
                     (lower.as_ref().map_or(Unbounded, Included), upper.as_ref().map_or(Unbounded, Excluded));
-                self.family.keyspace.cursor_within(bounds, options.checked()?)
+                self.family.keyspace.cursor_within(bounds, &*options.checked()?)
             }
         }?);
         Ok(())
@@ -78,6 +78,12 @@ impl Iter {
         self.options.set_snapshot(None);
         (self.is_valid, self.failed) = (false, None);
         self.open()
+    }
+
+    /// Ends it with an error after a panic in one of its moves. Only [`refresh`](Iter::refresh) makes it usable again.
+    pub fn fail(&mut self, status: Status) {
+        self.cursor = None;
+        self.arrive(Err(status));
     }
 
     /// Whether it stands on a key.

@@ -37,10 +37,10 @@ impl Quota {
         self.0.bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// The memory of the largest block cache among its stores, in bytes. Blocks that are read through memory maps need none.
+    /// The bytes of the blocks in the largest cache among its stores. Blocks that are read through memory maps need none.
     pub fn cached_bytes(&self) -> u64 {
         // The stores of a pool report the same cache.
-        self.stats().iter().map(|stats| stats.cache_bytes + stats.cache_overhead_bytes).max().unwrap_or(0)
+        self.stats().iter().map(|stats| stats.cache_bytes).max().unwrap_or(0)
     }
 
     /// The bytes in the memtables of its stores.

@@ -3,6 +3,7 @@
 use crate::batch::Write;
 use crate::options::Options;
 use crate::status::{Code, Result, Status};
+use esker::env::{Env, LocalEnv};
 use esker_format_rocksdb::{Purpose, RocksDbFormat, SEQNO_SHIFT};
 use esker_table::{
     Fragments, Kind, RangeTombstone, TableError, TableFormat, TableWriter, Trailer, WriteOptions,
@@ -21,7 +22,8 @@ pub struct TableFile {
 
 struct Open {
     path: PathBuf,
-    file: File,
+    /// Keeps the file open until it is synced, so that the system remembers a failed write.
+    _file: File,
     writer: Box<dyn TableWriter>,
     ranges: Vec<RangeTombstone>,
     last_key: Option<Vec<u8>>,
@@ -50,10 +52,16 @@ impl TableFile {
         let file = File::create(path).map_err(Status::io(path, "create"))?;
         let out =
             Box::new(BufWriter::with_capacity(1 << 20, file.try_clone().map_err(Status::io(path, "open"))?));
-        let options = WriteOptions::default().with_compression(self.options.compression_at(6));
+        let options = WriteOptions::default().with_compression(self.options.portable_compression());
         let writer =
             RocksDbFormat::writing_for(Purpose::Ingest).writer(out, &options).map_err(failure(path))?;
-        self.open = Some(Open { path: path.to_owned(), file, writer, ranges: Vec::new(), last_key: None });
+        self.open = Some(Open {
+            path: LocalEnv.absolute(path).map_err(Status::io(path, "find"))?,
+            _file: file,
+            writer,
+            ranges: Vec::new(),
+            last_key: None,
+        });
         Ok(())
     }
 
@@ -87,13 +95,13 @@ impl TableFile {
         if self.open.as_ref().is_some_and(|open| open.last_key.is_none() && open.ranges.is_empty()) {
             return Err(Code::InvalidArgument.with("a table file cannot be empty"));
         }
-        let Open { path, file, mut writer, ranges, .. } = self.open.take().ok_or_else(not_open)?;
+        let Open { path, _file, mut writer, ranges, .. } = self.open.take().ok_or_else(not_open)?;
         Fragments::new(ranges)
             .iter()
             .try_for_each(|range| writer.add_range_tombstone(&range))
             .map_err(failure(&path))?;
         self.finished_bytes = writer.finish(Vec::new()).map_err(failure(&path))?.file_size;
-        file.sync_all().map_err(Status::io(&path, "sync"))
+        LocalEnv.sync_file(&path).map_err(Status::io(&path, "sync"))
     }
 
     /// The size of the file so far, or that of the last one, in bytes.

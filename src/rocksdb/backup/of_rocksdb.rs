@@ -9,7 +9,7 @@ use esker::{Error, Result};
 use esker_table::codec::checksum::crc32c_append;
 use std::collections::HashSet;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
@@ -87,16 +87,16 @@ impl OldBackup {
                 .map_or(name.to_string(), |((number, _), (_, ending))| format!("{number}.{ending}"));
             let target = to.map(|to| to.join(name));
             let failed = io(target.as_deref().unwrap_or(path), "write");
-            let mut copy = target.as_ref().map(File::create).transpose().map_err(&failed)?;
+            let copy = target.as_ref().map(|target| LocalEnv.create(target)).transpose().map_err(&failed)?;
             let (mut file, mut sum) = (File::open(path).map_err(io(path, "open"))?, 0);
             while let len @ 1.. = file.read(&mut buffer).map_err(io(path, "read"))? {
                 sum = crc32c_append(sum, &buffer[..len]);
-                copy.iter_mut().try_for_each(|copy| copy.write_all(&buffer[..len])).map_err(&failed)?;
+                copy.iter().try_for_each(|copy| copy.append(&buffer[..len])).map_err(&failed)?;
             }
             if checksum.is_some_and(|checksum| checksum != sum) {
                 return Err(damaged(path, "its checksum is wrong"));
             }
-            copy.iter().try_for_each(File::sync_all).map_err(&failed)?;
+            copy.iter().try_for_each(|copy| copy.sync()).map_err(&failed)?;
         }
         to.map_or(Ok(()), |to| LocalEnv.sync_dir(to).map_err(io(to, "sync")))
     }

@@ -1,13 +1,17 @@
 //! [`ReadOptions`] and [`WriteOptions`]. Programs make new ones for each call, so they are plain and cheap.
 
-use crate::status::{Result, Status};
+use crate::status::{Code, Result, Status};
 use esker::{Slice, Snapshot};
+use std::borrow::Cow;
+use std::sync::{Arc, Weak};
 
 /// The options of a read.
 #[derive(Clone, Debug, Default)]
 pub struct ReadOptions {
     pub(crate) engine: esker::ReadOptions,
     pub(crate) has_snapshot: bool,
+    /// A snapshot that is not in `engine`, because these options must not keep it.
+    referred: Option<Weak<Snapshot>>,
     skips_cache: bool,
     /// The first key that an iterator may show.
     pub lower_bound: Option<Slice>,
@@ -29,7 +33,16 @@ impl ReadOptions {
     pub fn set_snapshot(&mut self, snapshot: Option<&Snapshot>) {
         let engine = esker::ReadOptions::new().fill_cache(!self.skips_cache);
         self.has_snapshot = snapshot.is_some();
+        self.referred = None;
         self.engine = if let Some(snapshot) = snapshot { engine.snapshot(snapshot) } else { engine };
+    }
+
+    /// Like [`set_snapshot`](ReadOptions::set_snapshot), but the options do not keep the snapshot alive, as in RocksDB. Once it is
+    /// dropped, new reads fail with `InvalidArgument`. Iterators that exist go on.
+    pub fn refer_to_snapshot(&mut self, snapshot: Option<&Arc<Snapshot>>) {
+        self.set_snapshot(None);
+        self.has_snapshot = snapshot.is_some();
+        self.referred = snapshot.map(Arc::downgrade);
     }
 
     /// Sets whether the cache may keep the blocks that are read. Default true.
@@ -38,11 +51,18 @@ impl ReadOptions {
     }
 
     #[inline]
-    pub(crate) fn checked(&self) -> Result<&esker::ReadOptions> {
-        match (self.has_timestamp, self.reads_one_tier) {
-            (false, false) => Ok(&self.engine),
-            (true, _) => Err(Status::refused("user timestamps")),
-            (_, true) => Err(Status::refused("the option `read_tier` for tables or memtables alone")),
+    pub(crate) fn checked(&self) -> Result<Cow<'_, esker::ReadOptions>> {
+        if self.has_timestamp {
+            return Err(Status::refused("user timestamps"));
+        }
+        if self.reads_one_tier {
+            return Err(Status::refused("the option `read_tier` for tables or memtables alone"));
+        }
+        let Some(referred) = &self.referred else { return Ok(Cow::Borrowed(&self.engine)) };
+        match referred.upgrade() {
+            Some(snapshot) => Ok(Cow::Owned(self.engine.clone().snapshot(&snapshot))),
+            None => Err(Code::InvalidArgument
+                .with("the snapshot of these read options was released; set another, or none")),
         }
     }
 }

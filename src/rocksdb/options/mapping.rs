@@ -7,11 +7,17 @@ use crate::status::{Code, Result, Status};
 use esker::operator::MergeOperator;
 use esker::options::{ByLevel, CompactionStrategy, Compression, Recovery};
 use esker::{Builder, KeyspaceOptions};
+use esker_migrate::SourceOptions;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The environment variable that allows what the option `esker_take_over` does.
-const TAKE_OVER: &str = "ESKER_TAKE_OVER";
+/// RocksDB's numbers of codecs.
+const NO_CODEC: u64 = 0;
+const ZLIB: u64 = 2;
+const BZIP2: u64 = 3;
+const LZ4: u64 = 4;
+const LZ4HC: u64 = 5;
+const ZSTD: u64 = 7;
 
 const DEFAULT_CACHE: u64 = 32 << 20;
 
@@ -78,15 +84,28 @@ impl Options {
         refused.map_or(Ok(()), |(name, value)| Err(Status::refused(&format!("the option `{name}={value}`"))))
     }
 
+    /// Whether one of Esker's own flags is true, as an option or as the environment variable of that name in capitals.
+    pub(crate) fn allows(&self, name: &str) -> bool {
+        self.flag(name)
+            || std::env::var(name.to_uppercase()).is_ok_and(|value| text::flag(&value) == Some(true))
+    }
+
+    /// How a directory of RocksDB is read.
+    pub(crate) fn source(&self) -> SourceOptions {
+        let mut options = SourceOptions::default();
+        options.log_dir = self.text("wal_dir").filter(|dir| !dir.is_empty()).map(Into::into);
+        options.accept_loss = self.allows("esker_accept_loss");
+        options
+    }
+
     /// Fails unless the program or its environment allows `change` of a directory of RocksDB.
     pub(crate) fn check_take_over(&self, path: &std::path::Path, change: &str) -> Result<()> {
-        let by_variable = std::env::var(TAKE_OVER).ok().and_then(|value| text::flag(&value)) == Some(true);
-        if by_variable || self.flag("esker_take_over") {
+        if self.allows("esker_take_over") {
             return Ok(());
         }
         Err(Code::NotSupported.with(format!(
             "{} is a store of RocksDB, and this program runs on Esker. Nothing was changed. To let Esker {change}, set the \
-             environment variable {TAKE_OVER}=1",
+             environment variable ESKER_TAKE_OVER=1",
             path.display()
         )))
     }
@@ -144,7 +163,8 @@ impl Options {
         }
     }
 
-    pub(crate) fn compression_at(&self, level: usize) -> Compression {
+    /// The number of the codec that the program has chosen for a level, and zstd's effort there.
+    fn codec_at(&self, level: usize) -> (Option<u64>, i32) {
         let bottommost = self.number("bottommost_compression").filter(|&kind| level == 6 && kind != 255);
         let by_level = self
             .text("compression_per_level")
@@ -152,10 +172,25 @@ impl Options {
         let effort =
             |name| self.text(name)?.split(':').nth(1)?.parse().ok().filter(|level| (1..=22).contains(level));
         let effort = bottommost.and(effort("bottommost_compression_opts")).or(effort("compression_opts"));
-        match bottommost.or(by_level).or(self.number("compression")) {
-            Some(0) => Compression::None,
-            Some(2 | 3 | 7) if Compression::Zstd(3).is_available() => Compression::Zstd(effort.unwrap_or(3)),
+        (bottommost.or(by_level).or(self.number("compression")), effort.unwrap_or(3))
+    }
+
+    fn compression_at(&self, level: usize) -> Compression {
+        match self.codec_at(level) {
+            (Some(NO_CODEC), _) => Compression::None,
+            (Some(ZLIB | BZIP2 | ZSTD), effort) if Compression::Zstd(effort).is_available() => {
+                Compression::Zstd(effort)
+            }
             _ => Compression::Lz4,
+        }
+    }
+
+    /// The compression of a table that RocksDB may read. The program's build of it is only known to have the codec that it has chosen.
+    pub(crate) fn portable_compression(&self) -> Compression {
+        match self.codec_at(6) {
+            (Some(LZ4 | LZ4HC), _) => Compression::Lz4,
+            (Some(ZSTD), effort) if Compression::Zstd(effort).is_available() => Compression::Zstd(effort),
+            _ => Compression::None,
         }
     }
 }

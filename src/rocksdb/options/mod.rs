@@ -54,17 +54,8 @@ pub struct Options {
     pub info_log: Option<Logger>,
 }
 
-/// RocksDB's defaults, of the options that are ever read. Some programs read those of tables in `LOG`.
+/// RocksDB's defaults, of the options that are ever read.
 const DEFAULTS: &[(&str, &str)] = &[
-    ("block_restart_interval", "16"),
-    ("block_size", "4096"),
-    ("cache_index_and_filter_blocks", "0"),
-    ("cache_index_and_filter_blocks_with_high_priority", "1"),
-    ("data_block_hash_table_util_ratio", "0.750000"),
-    ("data_block_index_type", "0"),
-    ("format_version", "7"),
-    ("index_block_restart_interval", "1"),
-    ("pin_l0_filter_and_index_blocks_in_cache", "0"),
     ("level0_file_num_compaction_trigger", "4"),
     ("max_background_jobs", "2"),
     ("max_bytes_for_level_multiplier", "10"),
@@ -80,6 +71,11 @@ impl Options {
     pub fn set(&mut self, name: &str, value: impl ToString) {
         debug_assert!(Treatment::of(name).is_some(), "{name} is not in the table of options");
         self.values.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Lets the family have block-based tables, whatever was set before. That only matters to an export.
+    pub fn reset_table_factory(&mut self) {
+        self.values.retain(|name, _| !name.ends_with("table_factory"));
     }
 
     /// Sets the prefix of [`ReadOptions::prefix_same_as_start`].
@@ -112,11 +108,6 @@ impl Options {
     /// The value of a numeric option. A negative one counts as 0.
     pub fn number(&self, name: &str) -> Option<u64> {
         self.text(name).and_then(text::number)
-    }
-
-    /// The options that were set, and then the known defaults of the others.
-    pub(crate) fn in_force(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.values().chain(DEFAULTS.iter().copied().filter(|(name, _)| !self.values.contains_key(*name)))
     }
 
     /// The options that were set, by name.

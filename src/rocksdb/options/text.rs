@@ -20,7 +20,7 @@ const LOG_LEVELS: &str = "DEBUG_LEVEL INFO_LEVEL WARN_LEVEL ERROR_LEVEL FATAL_LE
 
 /// The mapped and refused options that are true or false.
 const FLAGS: &str = "allow_2pc atomic_flush create_if_missing create_missing_column_families disable_auto_compactions \
-    disallow_memtable_writes error_if_exists esker_take_over no_block_cache use_delta_encoding";
+    disallow_memtable_writes error_if_exists esker_accept_loss esker_take_over no_block_cache use_delta_encoding";
 
 pub(super) fn flag(text: &str) -> Option<bool> {
     match &*text.trim().to_ascii_lowercase() {
@@ -95,6 +95,9 @@ impl Options {
 
     /// Sets an option. `InvalidArgument` if it is unknown, or is not ignored and cannot have this value.
     pub fn set_checked(&mut self, name: &str, value: &str) -> Result<()> {
+        if name.ends_with("table_factory") {
+            self.reset_table_factory();
+        }
         if GROUPS.contains(&name) {
             let each =
                 |(name, value)| if GROUPS.contains(&name) { Ok(()) } else { self.set_checked(name, value) };
@@ -169,6 +172,10 @@ impl Options {
 #[derive(Debug, Default)]
 pub(crate) struct OptionsFile {
     pub(crate) identity: String,
+    /// Whether the store is as a take-over has left it. The first opening replaces this by `taken_over_at`.
+    pub(crate) is_just_taken_over: bool,
+    /// The last sequence number from before the take-over.
+    pub(crate) taken_over_at: Option<u64>,
     pub(crate) store: Options,
     pub(crate) families: Vec<(String, Options)>,
 }
@@ -183,6 +190,10 @@ impl OptionsFile {
                 file.families.push((name, Options::default()));
             } else if let Some(identity) = line.strip_prefix("identity=") {
                 identity.clone_into(&mut file.identity);
+            } else if line == "taken_over" {
+                file.is_just_taken_over = true;
+            } else if let Some(seqno) = line.strip_prefix("taken_over_at=") {
+                file.taken_over_at = seqno.parse().ok();
             } else if let Some((name, value)) = line.split_once('=') {
                 let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
                 let _ = options.set_checked(name, value);
@@ -193,6 +204,7 @@ impl OptionsFile {
 
     pub(crate) fn text(&self) -> String {
         let mut text = format!("identity={}\n", self.identity);
+        text.extend(self.taken_over_at.map(|seqno| format!("taken_over_at={seqno}\n")));
         let families = self
             .families
             .iter()
@@ -200,7 +212,7 @@ impl OptionsFile {
         for (heading, options) in [("DBOptions".to_owned(), &self.store)].into_iter().chain(families) {
             let _ = writeln!(text, "[{heading}]");
             for (name, value) in
-                options.values().filter(|(name, value)| *name != "esker_take_over" && !value.contains('\n'))
+                options.values().filter(|(name, value)| !name.starts_with("esker_") && !value.contains('\n'))
             {
                 let _ = writeln!(text, "{name}={value}");
             }

@@ -65,7 +65,7 @@ impl Store {
         esker_migrate::finish_replacement(path)?;
         if Source::recognizes(path) {
             return Err(Code::NotSupported
-                .with(format!("{} is a store of RocksDB; repair it with RocksDB", path.display())));
+                .with(format!("{} is a store of RocksDB; repair it with RocksDB, or if only a log is damaged, take it over with ESKER_ACCEPT_LOSS=1", path.display())));
         }
         let report = esker::tools::repair(path, Default::default())?;
         side_files::logger(path, options)(side_files::INFO, &format!("repair: {report}"));

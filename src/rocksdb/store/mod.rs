@@ -45,6 +45,8 @@ pub struct Store {
     /// Whether writes that ask for no log get one all the same.
     logs_all: bool,
     identity: String,
+    /// The last sequence number from before the take-over, if there was one.
+    taken_over_at: Option<u64>,
     default: Arc<Family>,
     /// By id.
     families: RwLock<BTreeMap<u32, Arc<Family>>>,
@@ -116,7 +118,7 @@ impl Store {
     #[inline]
     pub fn get(&self, options: &ReadOptions, family: &Family, key: &[u8]) -> Result<Option<Slice>> {
         let began = self.options.statistics.as_ref().map(|statistics| (statistics, Instant::now()));
-        let value = family.shown(family.keyspace.get_with(key, options.checked()?))?;
+        let value = family.shown(family.keyspace.get_with(key, &*options.checked()?))?;
         if let Some((statistics, began)) = began {
             statistics.count(
                 Timed::Get,
@@ -132,8 +134,8 @@ impl Store {
     pub fn multi_get(&self, options: &ReadOptions, keys: &[(&Family, &[u8])]) -> Vec<Result<Option<Slice>>> {
         let is_same = |a: &(&Family, &[u8]), b: &(&Family, &[u8])| a.0.id() == b.0.id();
         let engine = match options.checked() {
-            Ok(engine) if options.has_snapshot || keys.chunk_by(is_same).count() < 2 => engine.clone(),
-            Ok(engine) => engine.clone().snapshot(&self.snapshot()),
+            Ok(engine) if options.has_snapshot || keys.chunk_by(is_same).count() < 2 => engine.into_owned(),
+            Ok(engine) => engine.into_owned().snapshot(&self.snapshot()),
             Err(status) => return vec![Err(status); keys.len()],
         };
         let mut values = Vec::with_capacity(keys.len());

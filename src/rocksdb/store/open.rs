@@ -8,9 +8,12 @@ use crate::options::{self, MemoryEnv, Options};
 use crate::status::{Code, Result};
 use esker::stats::Event;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions};
-use esker_migrate::{Source, SourceOptions};
+use esker_migrate::Source;
 use std::path::Path;
 use std::sync::Arc;
+
+/// The family that RocksDB makes for `persist_stats_to_disk`. Programs need not name it.
+const STATISTICS_FAMILY: &str = "___rocksdb_stats_history___";
 
 /// How a store is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,12 +71,11 @@ impl Store {
             builder = builder.keyspace_options(*name, keyspace_options(options, ttl(index), writes));
             builder = if options.pauses_compaction() { builder.pause_compaction(*name) } else { builder };
         }
-        // A take-over moves RocksDB's file with the identity away.
-        let identity = side_files::identity(path);
+        let mut notes = Vec::new();
         let opening = Opening { path, options, families, writes };
         let db = Arc::new(match &options.env {
             Some(env) => opening.in_memory(env, builder)?,
-            None => opening.on_disk(builder)?,
+            None => opening.on_disk(builder, &mut notes)?,
         });
         if access == Access::ReadWithoutLog && db.recovery().replayed_records > 0 {
             return Err(Code::Corruption
@@ -92,6 +94,7 @@ impl Store {
         };
         let opened = families.iter().enumerate().map(open_family).collect::<Result<Vec<_>>>()?;
         let retention = if writes { Retention::start(&db, path, options)? } else { None };
+        let recorded = side_files::read_options(path);
         let store = Store {
             path: if options.env.is_some() {
                 path.to_owned()
@@ -101,7 +104,12 @@ impl Store {
             options: options.clone(),
             is_writable: writes,
             logs_all: options.flag("atomic_flush"),
-            identity,
+            identity: side_files::identity(path, recorded.identity),
+            taken_over_at: if recorded.is_just_taken_over {
+                Some(db.seqno())
+            } else {
+                recorded.taken_over_at
+            },
             has_unlogged: Default::default(),
             is_closed: Default::default(),
             definitions: Default::default(),
@@ -123,18 +131,19 @@ impl Store {
                 drop(lock(&env.0).entry(path.to_owned()).and_modify(|(_, is_open)| *is_open = true))
             });
             store.record_options();
-            store.begin_log();
+            store.begin_log(&notes);
         }
         Ok((store, opened))
     }
 }
 
 impl Opening<'_> {
-    fn on_disk(&self, builder: Builder) -> Result<Db> {
+    /// `notes` gets those of a take-over.
+    fn on_disk(&self, builder: Builder, notes: &mut Vec<String>) -> Result<Db> {
         let (path, options) = (self.path, self.options);
         if !self.writes {
             return Ok(match Source::recognizes(path) {
-                true => Source::open_with(path, &self.source_options())?.db(builder),
+                true => Source::open_with(path, &options.source())?.db(builder),
                 false => builder.open_reader(path),
             }?);
         }
@@ -145,10 +154,10 @@ impl Opening<'_> {
             self.check_families(&Source::family_names(path)?)?;
             options
                 .check_take_over(path, "take it over, and keep the old files in its folder `before-esker`")?;
-            esker_migrate::take_over(path, &self.source_options(), builder.clone())?;
+            *notes = esker_migrate::take_over(path, &options.source(), builder.clone())?.notes;
         }
         self.check_existence(path.join("CURRENT").exists())?;
-        esker_migrate::remove_old_logs(path, &self.source_options())?;
+        esker_migrate::remove_old_logs(path, &options.source())?;
         let log = side_files::logger(path, options);
         let listener = move |event: &Event| match event {
             Event::BackgroundError { what } => log(side_files::ERROR, what),
@@ -161,8 +170,7 @@ impl Opening<'_> {
             Event::Writable => log(side_files::INFO, "the store accepts writes again"),
             _ => {}
         };
-        // RocksDB does not notice a removal, and the tests of many programs drop their temporary directory too early.
-        Ok(builder.stop_if_removed(false).listener(Arc::new(listener)).open(path)?)
+        Ok(builder.listener(Arc::new(listener)).open(path)?)
     }
 
     fn in_memory(&self, env: &MemoryEnv, builder: Builder) -> Result<Db> {
@@ -178,12 +186,6 @@ impl Opening<'_> {
         }
     }
 
-    fn source_options(&self) -> SourceOptions {
-        let mut options = SourceOptions::default();
-        options.log_dir = self.options.text("wal_dir").filter(|dir| !dir.is_empty()).map(Into::into);
-        options
-    }
-
     fn check_existence(&self, exists: bool) -> Result<()> {
         let wrong = match exists {
             true if self.writes && self.options.flag("error_if_exists") => "exists (error_if_exists is true)",
@@ -195,10 +197,9 @@ impl Opening<'_> {
 
     /// Compares the families that the program names with those that exist. Programs search the errors for these words.
     fn check_families(&self, existing: &[String]) -> Result<()> {
-        let unnamed = existing
-            .iter()
-            .map(String::as_str)
-            .filter(|name| self.families.iter().all(|family| family.0 != *name));
+        let unnamed = existing.iter().map(String::as_str).filter(|name| {
+            *name != STATISTICS_FAMILY && self.families.iter().all(|family| family.0 != *name)
+        });
         let unnamed = Vec::from_iter(unnamed);
         if self.writes && !unnamed.is_empty() {
             return Err(

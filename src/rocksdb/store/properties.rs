@@ -54,9 +54,9 @@ impl Store {
             return Some(own.levels.get(level).map_or(0, |level| level.tables).to_string());
         }
         Some(match name {
-            "stats" => format!("{}\n{}", levels(own), totals(&self.stats())),
+            "stats" => format!("{}\n{}", levels(own), self.stats()),
             "cfstats" | "cfstats-no-file-histogram" | "levelstats" => levels(own),
-            "dbstats" => totals(&self.stats()),
+            "dbstats" => self.stats().to_string(),
             "sstables" => {
                 let line = |LiveFile { name, table, .. }| {
                     format!("level {}: {name}, {} bytes\n", table.level, table.bytes)
@@ -118,16 +118,5 @@ fn levels(keyspace: &KeyspaceStats) -> String {
     let line = |LevelStats { level, runs, tables, bytes, entries, .. }: &LevelStats| {
         format!("L{level}: {runs} runs, {tables} tables, {bytes} bytes, {entries} entries\n")
     };
-    format!(
-        "** Compaction Stats [{}] **\n{}",
-        keyspace.name,
-        String::from_iter(keyspace.levels.iter().map(line))
-    )
-}
-
-fn totals(stats: &Stats) -> String {
-    format!(
-        "** DB Stats **\nCumulative writes: {} writes, {} bytes\n{stats}\n",
-        stats.writes, stats.user_bytes
-    )
+    format!("column family `{}`\n{}", keyspace.name, String::from_iter(keyspace.levels.iter().map(line)))
 }

@@ -4,6 +4,7 @@ use super::Store;
 use crate::hooks::Logger;
 use crate::lock;
 use crate::options::{Options, OptionsFile, Treatment};
+use esker::env::{Env, LocalEnv};
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
@@ -55,10 +56,9 @@ pub(super) fn read_options(dir: &Path) -> OptionsFile {
 }
 
 /// The recorded identity, or the one that RocksDB gave the store, or a new one.
-pub(super) fn identity(dir: &Path) -> String {
+pub(super) fn identity(dir: &Path, recorded: String) -> String {
     let theirs = fs::read_to_string(dir.join("IDENTITY"));
-    let known =
-        [read_options(dir).identity].into_iter().chain(theirs).find(|identity| !identity.trim().is_empty());
+    let known = [recorded].into_iter().chain(theirs).find(|identity| !identity.trim().is_empty());
     known.map(|identity| identity.trim().to_owned()).unwrap_or_else(|| {
         let digits =
             String::from_iter([0, 1].map(|half| format!("{:016x}", RandomState::new().hash_one(half))));
@@ -73,9 +73,10 @@ pub(super) fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     }
     // The name is one that a store may have, so that a crash leaves no stranger behind.
     let next = path.with_file_name(format!("{:020}.dbtmp", RandomState::new().hash_one(0)));
-    let written = fs::File::create(&next)
-        .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_data()));
-    written.and_then(|()| fs::rename(&next, path)).inspect_err(|_| _ = fs::remove_file(&next))
+    let written =
+        LocalEnv.create(&next).and_then(|file| file.append(text.as_bytes()).and_then(|()| file.sync()));
+    written.and_then(|()| LocalEnv.rename(&next, path)).inspect_err(|_| _ = fs::remove_file(&next))?;
+    path.parent().map_or(Ok(()), |dir| LocalEnv.sync_dir(dir))
 }
 
 impl Store {
@@ -85,7 +86,13 @@ impl Store {
             .values()
             .map(|family| (family.name().to_owned(), lock(&family.options).clone()))
             .collect();
-        OptionsFile { identity: self.identity.clone(), store: self.options.clone(), families }
+        OptionsFile {
+            identity: self.identity.clone(),
+            is_just_taken_over: false,
+            taken_over_at: self.taken_over_at,
+            store: self.options.clone(),
+            families,
+        }
     }
 
     pub(super) fn record_options(&self) {
@@ -103,8 +110,8 @@ impl Store {
         }
     }
 
-    /// Logs which engine this is, what recovery has dropped, and what becomes of each option that the program has set.
-    pub(super) fn begin_log(&self) {
+    /// Logs which engine this is, what recovery or a take-over has dropped, and what becomes of each option that the program has set.
+    pub(super) fn begin_log(&self, notes: &[String]) {
         let (log, file) = (logger(&self.path, &self.options), self.options_file());
         if self.options.env.is_none() && self.options.info_log.is_none() {
             let _ = fs::rename(self.path.join("LOG"), self.path.join("LOG.old"));
@@ -117,18 +124,18 @@ impl Store {
         let families = file
             .families
             .iter()
-            .map(|(name, options)| (format!("column family `{name}`"), Vec::from_iter(options.in_force())));
+            .map(|(name, options)| (format!("column family `{name}`"), Vec::from_iter(options.values())));
         for (owner, all) in
             [("the store".to_owned(), Vec::from_iter(file.store.values()))].into_iter().chain(families)
         {
             for (treatment, word) in [(Treatment::Mapped, "mapped"), (Treatment::Ignored, "ignored")] {
                 let treated = all.iter().filter(|(name, _)| Treatment::of(name) == Some(treatment));
-                let lines =
-                    String::from_iter(treated.map(|(name, value)| format!("\n    Options.{name}: {value}")));
+                let lines = String::from_iter(treated.map(|(name, value)| format!("\n    {name}={value}")));
                 text.extend((!lines.is_empty()).then(|| format!("\n  {word} for {owner}:{lines}")));
             }
         }
         log(INFO, &text);
+        notes.iter().for_each(|note| log(INFO, &format!("take-over: {note}")));
         self.db
             .recovery()
             .torn

@@ -5,11 +5,14 @@ use crate::batch::{Batch, Write};
 use crate::status::{Code, Result, Status};
 use esker::changes::{ChangeKind, Changes};
 use esker::{Durability, Error};
+use esker_migrate::{OLD_STORE, OldBatches};
 use std::collections::BTreeMap;
 
 /// A position among the batches in the log. Ingests and writes without a log are missing, as in RocksDB, and leave a gap in the numbers.
 #[derive(Debug)]
 pub struct Updates {
+    /// The batches from before a take-over, which come first, and the last sequence number that they can have.
+    old: Option<(OldBatches, u64)>,
     feed: Changes,
     /// The id of each family, by its name.
     ids: BTreeMap<String, u32>,
@@ -20,6 +23,8 @@ pub struct Updates {
 
 impl Store {
     /// The batches up to now, from the one with this sequence number on. If the log no longer has that one, they begin with its oldest.
+    ///
+    /// If the options keep the log, the batches from before a take-over come from the folder `before-esker`. `NotFound` if it is gone.
     pub fn updates_since(&self, seqno: u64) -> Result<Updates> {
         let last = self.seqno();
         if seqno > last {
@@ -37,9 +42,27 @@ impl Store {
         }
         let feed = feed.map_or_else(|| self.db.changes(last + 1), Ok)?.durability(Durability::Buffered);
         let ids = self.families().values().map(|family| (family.name().to_owned(), family.id())).collect();
-        let mut updates = Updates { feed, ids, last, current: Ok(None) };
+        // Once the engine's own log has lost its start, RocksDB's logs have outlived their time too.
+        let old = match self.taken_over_at {
+            Some(at) if self.keeps_log && seqno <= at && low <= at.saturating_add(1) => {
+                Some((self.old_batches(seqno, at)?, at))
+            }
+            _ => None,
+        };
+        let mut updates = Updates { old, feed, ids, last, current: Ok(None) };
         updates.advance();
         updates.status().map(|()| updates)
+    }
+
+    fn old_batches(&self, seqno: u64, taken_over_at: u64) -> Result<OldBatches> {
+        let old = self.path.join(OLD_STORE);
+        if !old.exists() {
+            return Err(Code::NotFound.with(format!(
+                "the updates up to {taken_over_at} were in {}, which is gone; start the follower from a new checkpoint",
+                old.display()
+            )));
+        }
+        Ok(OldBatches::since(&self.path, &self.options.source(), seqno)?)
     }
 }
 
@@ -62,6 +85,12 @@ impl Updates {
     }
 
     fn read(&mut self) -> Result<Option<(u64, Batch)>> {
+        if let Some((batches, last)) = &mut self.old {
+            match batches.try_next()? {
+                Some((seqno, bytes)) if seqno <= *last => return Ok(Some((seqno, Batch::from_data(&bytes)))),
+                _ => self.old = None,
+            }
+        }
         while let Some(changes) = self.feed.try_next()?.map(|batch| batch.changes) {
             let Some(seqno) = changes.first().map(|first| first.seqno).filter(|seqno| *seqno <= self.last)
             else {

@@ -373,3 +373,116 @@ fn a_scan_shows_the_keys_that_were_ingested_with_a_range_delete_over_them() {
     store.compact(store.default_family(), None, None).unwrap();
     assert_eq!(pairs(&store), "50=new");
 }
+
+/// A log of RocksDB with one put. The checksum covers the kind of the record and the batch.
+fn log_with_put(seqno: u64, key: &str) -> Vec<u8> {
+    let mut batch = Batch::default();
+    batch.add(Put, 0, key.as_bytes(), b"");
+    let checked = [&[1][..], &seqno.to_le_bytes(), &batch.data()[8..]].concat();
+    let sum = esker_table::codec::checksum::crc32c(&checked).rotate_right(15).wrapping_add(0xa282_ead8);
+    [&sum.to_le_bytes()[..], &(batch.data().len() as u16).to_le_bytes(), &checked].concat()
+}
+
+/// Makes a store of RocksDB with the key `a` at the sequence number 1, and with its family of statistics.
+fn store_of_rocksdb(dir: &Path) {
+    let db = esker::Db::in_memory().unwrap();
+    db.put("a", "").unwrap();
+    db.create_keyspace("___rocksdb_stats_history___", Default::default()).unwrap();
+    esker_migrate::export(&db, Engine::RocksDb, dir).unwrap();
+}
+
+#[test]
+fn a_follower_gets_the_updates_from_before_a_take_over_or_an_error() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("store");
+    store_of_rocksdb(&dir);
+    std::fs::create_dir(dir.join("archive")).unwrap();
+    std::fs::write(dir.join("archive/000008.log"), log_with_put(1, "a")).unwrap();
+    std::fs::write(dir.join("000009.log"), log_with_put(2, "b")).unwrap();
+    write(&open(&dir, "esker_take_over=true; WAL_ttl_seconds=3600"), Put, "c", "");
+
+    let store = open(&dir, "WAL_ttl_seconds=3600");
+    let keys_since = |seqno| -> Result<String> {
+        let (mut updates, mut keys) = (store.updates_since(seqno)?, String::new());
+        while let Some((_, batch)) = updates.current() {
+            batch.each(|op| {
+                keys += str::from_utf8(op.key).unwrap();
+                Ok(())
+            })?;
+            updates.advance();
+        }
+        updates.status().map(|()| keys)
+    };
+    assert_eq!([0, 1, 2, 3].map(|seqno| keys_since(seqno).unwrap()), ["abc", "abc", "bc", "c"]);
+    std::fs::remove_dir_all(dir.join("before-esker")).unwrap();
+    assert_eq!((code(keys_since(2)), keys_since(3)), (Some(Code::NotFound), Ok("c".to_owned())));
+}
+
+#[test]
+fn a_hole_in_a_log_of_rocksdb_has_a_way_out() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("store");
+    store_of_rocksdb(&dir);
+    std::fs::write(
+        dir.join("000009.log"),
+        [log_with_put(2, "b"), vec![0; 23], log_with_put(4, "d")].concat(),
+    )
+    .unwrap();
+    assert!(try_open(&dir, "esker_take_over=true").unwrap_err().message.contains("ESKER_ACCEPT_LOSS=1"));
+    assert_eq!(pairs(&open(&dir, "esker_take_over=true; esker_accept_loss=true")), "a= b=");
+    assert!(std::fs::read_to_string(dir.join("LOG")).unwrap().contains("are dropped"));
+}
+
+#[test]
+fn an_export_that_its_program_could_not_read_is_refused() {
+    let root = tempfile::tempdir().unwrap();
+    let export = |text| {
+        drop(open(&root.path().join("store"), text));
+        let db = esker::Db::open_reader(root.path().join("store")).unwrap();
+        esker_migrate::export(&db, Engine::RocksDb, root.path().join("new"))
+    };
+    for option in ["table_factory=CuckooTable", "plain_table_factory={user_key_len=16}"] {
+        assert!(export(option).unwrap_err().to_string().contains(option));
+    }
+    export("table_factory=PlainTable; block_based_table_factory={block_size=8k}").unwrap();
+}
+
+#[test]
+fn a_table_file_has_no_codec_that_its_program_has_not_chosen() {
+    let dir = tempfile::tempdir().unwrap();
+    let is_compressed = |text| {
+        let mut file = TableFile::new(&options(text));
+        file.open(&dir.path().join("table")).unwrap();
+        file.add(Put, b"key", &[0; 9000]).unwrap();
+        file.finish().unwrap();
+        file.bytes() < 9000
+    };
+    assert_eq!(
+        ["", "compression=kSnappyCompression", "compression=kLZ4Compression"].map(is_compressed),
+        [false, false, true]
+    );
+}
+
+#[test]
+fn the_log_names_exactly_the_options_that_are_set() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path(), "format_version=4"));
+    let log = std::fs::read_to_string(dir.path().join("LOG")).unwrap();
+    let named =
+        std::collections::BTreeSet::from_iter(log.lines().filter_map(|line| line.strip_prefix("    ")));
+    assert_eq!(Vec::from_iter(named), ["create_if_missing=true", "format_version=4", "write_buffer_size=1M"]);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_store_whose_directory_is_removed_stops_taking_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open(dir.path(), "");
+    write(&store, Put, "key", "");
+    drop(dir);
+    // The store looks several times a second. All these writes fit into its memtable.
+    assert!((0..1000).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        store.put(&WriteOptions::default(), store.default_family(), b"key", b"").is_err()
+    }));
+}

@@ -318,11 +318,7 @@ impl Transaction {
 
     /// Fails: Esker has no two-phase commit.
     pub fn prepare(&self) -> Result<()> {
-        Err(if self.name.is_empty() {
-            Code::InvalidArgument.with("only a named transaction can be prepared")
-        } else {
-            Status::refused("two-phase commit")
-        })
+        Err(Status::refused("two-phase commit"))
     }
 }
 
