@@ -62,7 +62,7 @@ functions! {
         batch.refuse(Status::refused("user timestamps"))
     }
 
-    fn rocksdb_writebatch_wi_data(batch: &rocksdb_writebatch_wi_t, len: out usize) -> *const c_char {
-        len.lend(batch.get().map_or(&[], Batch::data))
+    fn rocksdb_writebatch_wi_data(batch: Lent<rocksdb_writebatch_wi_t>, len: out usize) -> *const c_char {
+        len.lend(batch.as_deref().map(crate::lock).as_deref().map_or(&[], Batch::data))
     }
 }

@@ -6,6 +6,7 @@
 //! - A pointer to a [`Handle`] type always points to that type's `Rust` value, because only [`give`] and [`give_plain`] make one. The one
 //!   cast that programs make is provided for: see `Locking`.
 //! - What the caller will `free` comes from `malloc`, and owns nothing.
+//! - A [`Lent`] points into an `Arc`, and never into a handle that a later call may borrow mutably. Safe code cannot follow it.
 
 use esker_rocksdb::{Code, Result, Status};
 use std::borrow::Cow;
@@ -14,6 +15,7 @@ use std::mem::MaybeUninit;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::ptr::null_mut;
+use std::sync::Arc;
 
 /// An opaque C type.
 pub(crate) trait Handle {
@@ -34,13 +36,16 @@ macro_rules! handles {
     )*};
 }
 
-/// Declares C functions. With `fails`, a function has a last parameter for an error, and its body gives a `Result`.
+/// Declares C functions. With `fails`, a function has a last parameter for an error, and its body gives a `Result`. Without it, a
+/// panic that the body does not [`contain`] aborts the process, as in any `extern "C"` function.
 ///
 /// | parameter | in C | in the body |
 /// |---|---|---|
 /// | `&H`, `&mut H` | a pointer to a handle | a reference to its Rust value. Null is an error |
 /// | `?&H`, `Box<H>` | the same | an `Option` of a reference, or of the value itself, which is then the function's |
 /// | `Clone<H>` | the same | a copy, for where a later parameter may be the same object |
+/// | `Lent<H>` | a pointer to a handle that is a [`Lent`] | an `Option` of an `Arc` with the value |
+/// | `copied bytes` | a pointer and a length | a copy that is made first, for bytes that may lie in a `&mut H` |
 /// | `bytes`, `?bytes` | a pointer and a length | `&[u8]`, or an `Option` of it |
 /// | `text`, `path` | a C string | `Cow<str>`, `PathBuf` |
 /// | `out T` | a pointer, which may be null | [`Out`] |
@@ -58,7 +63,8 @@ macro_rules! function {
         #[cfg_attr(feature = "symbols", unsafe(no_mangle))]
         #[cfg_attr(not(feature = "symbols"), inline)]
         pub unsafe extern "C" fn $name($($c)*) $(-> $result)? {
-            $crate::boundary::contain(|| { $($convert)* Ok($crate::boundary::run(|| $body)) }).unwrap_or_default()
+            // Only a null pointer is an error here.
+            $crate::boundary::run(|| -> esker_rocksdb::Result<_> { $($convert)* Ok($crate::boundary::run(|| $body)) }).unwrap_or_default()
         }
     };
     ([$(#[$meta:meta])* $name:ident [$($result:ty)?] [fails] $body:block] [$($c:tt)*] [$($convert:tt)*] ()) => {
@@ -93,6 +99,16 @@ macro_rules! function {
     };
     ($h:tt $c:tt $v:tt ($p:ident: Box<$t:ty> $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => taken($p) }
+    };
+    ($h:tt $c:tt $v:tt ($p:ident: Lent<$t:ty> $(, $($r:tt)*)?)) => {
+        function! { @ $h $c $v ($($($r)*)?) ($p: *const $t) $p => shared($p) }
+    };
+    ($h:tt [$($c:tt)*] [$($convert:tt)*] ($p:ident: copied bytes $(, $($r:tt)*)?)) => {
+        function! { $h [$($c)* $p: *const std::ffi::c_char, len: usize,] [
+            // SAFETY: The caller's promise; see the head of this file.
+            let $p = unsafe { $crate::boundary::array($p.cast::<u8>(), len) }.to_vec();
+            $($convert)*
+        ] ($($($r)*)?) }
     };
     ($h:tt $c:tt $v:tt ($p:ident: bytes $(, $($r:tt)*)?)) => {
         function! { @ $h $c $v ($($($r)*)?) ($p: *const std::ffi::c_char, len: usize) $p => array($p.cast::<u8>(), len) }
@@ -350,18 +366,27 @@ impl<T> Copy for Lent<T> {}
 
 impl<T> Lent<T> {
     /// Lends a value that belongs to another handle. The C interface says that the caller uses the loan only while that one lives.
-    pub(crate) fn of(value: Option<&T>) -> Lent<T> {
-        Lent(value.map_or(std::ptr::null(), std::ptr::from_ref))
+    pub(crate) fn of(value: Option<&Arc<T>>) -> Lent<T> {
+        let Some(value) = value else { return Lent(std::ptr::null()) };
+        let pointer = Arc::into_raw(value.clone());
+        // SAFETY: This gives up the count of the clone above.
+        unsafe { Arc::decrement_strong_count(pointer) };
+        Lent(pointer)
     }
 
     /// Keeps a value until [`release`].
     pub(crate) fn keeping(value: T) -> Lent<T> {
-        Lent(Box::into_raw(Box::new(value)))
+        Lent(Arc::into_raw(Arc::new(value)))
     }
+}
 
-    pub(crate) fn get(&self) -> Option<&T> {
-        // SAFETY: A `Lent` is reached only through a handle, and the caller's promise covers what that refers to.
-        unsafe { self.0.as_ref() }
+/// The value of a loan. `None` if the handle is null or lends nothing.
+pub(crate) unsafe fn shared<T, H: Handle<Rust = Lent<T>>>(handle: *const H) -> Option<Arc<T>> {
+    // SAFETY: The pointer comes from `Arc::into_raw`. The caller promises that the lender lives, and that one holds a count.
+    unsafe {
+        let value = borrowed(handle).filter(|lent| !lent.0.is_null())?.0;
+        Arc::increment_strong_count(value);
+        Some(Arc::from_raw(value))
     }
 }
 
@@ -382,7 +407,7 @@ pub(crate) unsafe fn release<T, H: Handle<Rust = Lent<T>>>(handle: *const H) -> 
     unsafe {
         let kept = borrowed(handle).ok_or_else(is_null)?.0;
         libc::free(handle.cast_mut().cast());
-        drop(Box::from_raw(kept.cast_mut()));
+        drop(Arc::from_raw(kept));
     }
     Ok(())
 }
@@ -406,6 +431,8 @@ pub unsafe extern "C" fn rocksdb_list_column_families_destroy(names: *mut *mut c
 mod tests {
     #![allow(unreachable_pub, reason = "the macro makes its functions public")]
     use super::*;
+    use crate::*;
+    use esker_rocksdb::{Access, MemoryEnv, Options, Prefix, Store, Transaction, Write};
 
     functions! {
         fn panics_with_a_place_for_it(why: text) -> u32, fails { if why.is_empty() { Ok(1) } else { panic!("{why}") } }
@@ -417,11 +444,138 @@ mod tests {
         let mut error = null_mut();
         // SAFETY: The strings end with a zero, and the error is freed once.
         unsafe {
-            assert_eq!((panics_without_one(2), panics_without_one(0)), (3, 0));
             assert_eq!((panics_with_a_place_for_it(c"".as_ptr(), &raw mut error), error), (1, null_mut()));
             assert_eq!(panics_with_a_place_for_it(c"oh".as_ptr(), &raw mut error), 0);
             assert_eq!(text(error), "Operation aborted: Esker has panicked: oh");
             rocksdb_free(error.cast());
+        }
+    }
+
+    #[test]
+    fn a_panic_that_cannot_be_reported_ends_the_process() {
+        const DIVISOR: &str = "ESKER_TEST_DIVISOR";
+        if let Ok(divisor) = std::env::var(DIVISOR) {
+            // SAFETY: It takes only a number.
+            unsafe { panics_without_one(divisor.parse().unwrap()) };
+            return;
+        }
+        let (program, dir) = (std::env::current_exe().unwrap(), tempfile::tempdir().unwrap());
+        let survives = |divisor| {
+            let mut child = std::process::Command::new(&program);
+            child
+                .arg("cannot_be_reported")
+                .env(DIVISOR, divisor)
+                .current_dir(&dir)
+                .output()
+                .unwrap()
+                .status
+                .success()
+        };
+        assert_eq!(["2", "0"].map(survives), [true, false]);
+    }
+
+    struct Panics;
+
+    impl esker::operator::MergeOperator for Panics {
+        fn name(&self) -> &str {
+            "panics"
+        }
+
+        fn merge(&self, _: &[u8], _: Option<&[u8]>, _: &[&[u8]]) -> std::result::Result<Vec<u8>, String> {
+            panic!("in a merge")
+        }
+    }
+
+    /// A store with the keys `a` and `b`. Each merge panics, and so does the prefix of `b`.
+    fn store() -> Arc<Store> {
+        let mut options = Options::default().with_text("create_if_missing=true").unwrap();
+        (options.env, options.merge_operator) = (Some(MemoryEnv::default()), Some(Arc::new(Panics) as _));
+        options.set_prefix(Some(Prefix::Custom(Arc::new(|key| {
+            if key == b"b" { panic!("in a prefix") } else { Some(Vec::new()) }
+        }))));
+        let store =
+            Store::open("store".as_ref(), &options, &[("default", &options)], Access::Write).unwrap().0;
+        for key in [b"a", b"b"] {
+            store.put(&Default::default(), store.default_family(), key, key).unwrap();
+        }
+        Arc::new(store)
+    }
+
+    #[test]
+    fn a_panic_in_a_read_is_an_error_and_no_absent_key() {
+        let store = store();
+        let mut txn = Transaction::optimistic(&store, Default::default(), Default::default());
+        txn.write(Write::Merge, store.default_family(), b"c", b"").unwrap();
+        let txn: *mut rocksdb_transaction_t = give((txn, Default::default()));
+        let (mut value, mut len, mut error) = (std::ptr::dangling_mut(), 7, null_mut());
+        // SAFETY: Each object lives until it is destroyed, once.
+        unsafe {
+            let options = rocksdb_readoptions_create();
+            rocksdb_transaction_multi_get(
+                txn,
+                options,
+                1,
+                &c"c".as_ptr(),
+                &1,
+                &raw mut value,
+                &raw mut len,
+                &raw mut error,
+            );
+            assert!(value.is_null() && len == 0 && text(error).contains("in a merge"));
+
+            rocksdb_readoptions_set_prefix_same_as_start(options, 1);
+            let iter = rocksdb_transaction_create_iterator(txn, options);
+            rocksdb_iter_seek_to_first(iter);
+            rocksdb_iter_seek(iter, rocksdb_iter_key(iter, null_mut()), 1);
+            assert_eq!(rocksdb_iter_valid(iter), 1);
+            rocksdb_iter_next(iter);
+            rocksdb_iter_get_error(iter, &raw mut error);
+            assert!(rocksdb_iter_valid(iter) == 0 && text(error).contains("in a prefix"));
+            rocksdb_free(error.cast());
+            drop((taken(iter), taken(options), taken(txn)));
+        }
+    }
+
+    #[test]
+    fn read_options_do_not_keep_a_released_snapshot() {
+        let (store, mut error) = (store(), null_mut());
+        let db: *mut rocksdb_t = give(store.clone());
+        // SAFETY: Each object lives until it is destroyed, once.
+        unsafe {
+            let (options, snapshot) = (rocksdb_readoptions_create(), rocksdb_create_snapshot(db));
+            rocksdb_readoptions_set_snapshot(options, snapshot);
+            store.put(&Default::default(), store.default_family(), b"a", b"new").unwrap();
+            assert_eq!(
+                *taken(rocksdb_get_pinned(db, options, c"a".as_ptr(), 1, &raw mut error)).unwrap(),
+                "a"
+            );
+            rocksdb_release_snapshot(db, snapshot);
+            assert_eq!(store.stats().snapshots, 0);
+            assert!(rocksdb_get_pinned(db, options, c"a".as_ptr(), 1, &raw mut error).is_null());
+            assert!(text(error).contains("was released"));
+            rocksdb_free(error.cast());
+            drop((taken(options), taken(db)));
+        }
+    }
+
+    #[test]
+    fn the_loans_of_a_transaction_outlive_its_later_calls() {
+        let options = esker_rocksdb::TransactionOptions { set_snapshot: true, ..Default::default() };
+        let txn: *mut rocksdb_transaction_t =
+            give((Transaction::optimistic(&store(), Default::default(), options), Default::default()));
+        // SAFETY: The loans end before the transaction does.
+        unsafe {
+            let (snapshot, batch) =
+                (rocksdb_transaction_get_snapshot(txn), rocksdb_transaction_get_writebatch_wi(txn));
+            rocksdb_transaction_delete(txn, c"a".as_ptr(), 1, null_mut());
+            rocksdb_free(rocksdb_transaction_get_writebatch_wi(txn).cast());
+            assert_eq!(
+                (rocksdb_snapshot_get_sequence_number(snapshot), lock(&shared(batch).unwrap()).count()),
+                (2, 1)
+            );
+            rocksdb_free(snapshot.cast_mut().cast());
+            rocksdb_free(batch.cast());
+            rocksdb_transaction_destroy(txn);
         }
     }
 }

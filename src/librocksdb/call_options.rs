@@ -21,8 +21,8 @@ fn millis(time: i64) -> Option<Duration> {
 }
 
 functions! {
-    fn rocksdb_readoptions_set_snapshot(options: &mut rocksdb_readoptions_t, snapshot: ?&rocksdb_snapshot_t) {
-        options.set_snapshot(snapshot.and_then(|snapshot| snapshot.get()))
+    fn rocksdb_readoptions_set_snapshot(options: &mut rocksdb_readoptions_t, snapshot: Lent<rocksdb_snapshot_t>) {
+        options.refer_to_snapshot(snapshot.as_ref())
     }
     fn rocksdb_readoptions_set_iterate_lower_bound(options: &mut rocksdb_readoptions_t, key: ?bytes) {
         options.lower_bound = key.map(Into::into)

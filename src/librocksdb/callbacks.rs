@@ -1,19 +1,23 @@
 //! The program's callbacks, as the objects that a store takes.
 //!
 //! This file has `unsafe` code. It is sound for these reasons:
-//! - RocksDB calls these functions from any thread, and several at once. So the program has promised that its state bears that.
+//! - RocksDB calls operators, prefixes and loggers from any thread, and several at once. So the program has promised that their state
+//!   bears that.
+//! - It has not promised that for compaction filters and their factories, because RocksDB has one thread for compactions by default.
+//!   So each of these is behind a mutex, which is held until the result is copied.
 //! - Each is called with the state that it was given with, and with pointers that live for the call.
 //! - A result is copied before it is freed, or before the next call could change it.
 //! - The destructor runs once, when the last user of the state is gone.
 
 use crate::boundary::{array, give, taken, text};
 use crate::handles::*;
+use crate::lock;
 use esker::hooks::{CompactionFilter, CompactionInfo, FilterDecision};
 use esker::operator::MergeOperator;
 use esker_rocksdb::{Batch, Code, Logger, Prefix, Result, Write};
 use std::ffi::{c_char, c_int, c_uint, c_void};
 use std::ptr::{null, null_mut};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 type State = *mut c_void;
 type Bytes = *const c_char;
@@ -159,7 +163,7 @@ impl MergeOperator for Operator {
     }
 }
 
-pub(crate) struct Filter(Owned, Decide);
+pub(crate) struct Filter(Mutex<Owned>, Decide);
 
 impl CompactionFilter for Filter {
     fn name(&self) -> &str {
@@ -167,12 +171,13 @@ impl CompactionFilter for Filter {
     }
 
     fn filter_at(&self, level: usize, key: &[u8], value: &[u8]) -> FilterDecision {
-        let Filter(Owned(state, _), Some(decide)) = *self else { return FilterDecision::Keep };
+        let Some(decide) = self.1 else { return FilterDecision::Keep };
+        let state = lock(&self.0);
         let (mut new, mut len, mut is_changed) = (null_mut(), 0, 0);
         // SAFETY: As above.
         unsafe {
             match decide(
-                state,
+                state.get(),
                 level as c_int,
                 start(key),
                 key.len(),
@@ -190,7 +195,7 @@ impl CompactionFilter for Filter {
     }
 }
 
-struct Factory(Owned, MakeFilter);
+struct Factory(Mutex<Owned>, MakeFilter);
 
 impl CompactionFilter for Factory {
     fn name(&self) -> &str {
@@ -198,9 +203,9 @@ impl CompactionFilter for Factory {
     }
 
     fn for_compaction(&self, compaction: &CompactionInfo) -> Option<Box<dyn CompactionFilter>> {
-        let mut context = *compaction;
+        let (state, mut context) = (lock(&self.0), *compaction);
         // SAFETY: As above. The context is the Rust value of its handle, and the filter is new and ours.
-        let filter = unsafe { taken(self.1?(self.0.0, (&raw mut context).cast())) }?;
+        let filter = unsafe { taken(self.1?(state.get(), (&raw mut context).cast())) }?;
         Some(Box::new(Arc::into_inner(*filter)?))
     }
 }
@@ -272,13 +277,13 @@ functions! {
     fn rocksdb_compactionfilter_create(
         state: State, destroy: Destroy, decide: Decide, _name: Name
     ) -> *mut rocksdb_compactionfilter_t {
-        give(Arc::new(Filter(Owned(state, destroy), decide)))
+        give(Arc::new(Filter(Mutex::new(Owned(state, destroy)), decide)))
     }
     fn rocksdb_compactionfilter_destroy(_filter: Box<rocksdb_compactionfilter_t>) {}
     fn rocksdb_compactionfilterfactory_create(
         state: State, destroy: Destroy, make: MakeFilter, _name: Name
     ) -> *mut rocksdb_compactionfilterfactory_t {
-        give(Arc::new(Factory(Owned(state, destroy), make)) as Arc<dyn CompactionFilter>)
+        give(Arc::new(Factory(Mutex::new(Owned(state, destroy)), make)) as Arc<dyn CompactionFilter>)
     }
     fn rocksdb_compactionfilterfactory_destroy(_factory: Box<rocksdb_compactionfilterfactory_t>) {}
     fn rocksdb_compactionfiltercontext_is_full_compaction(context: &rocksdb_compactionfiltercontext_t) -> u8 {
@@ -336,5 +341,66 @@ functions! {
                 _ => None,
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use esker_rocksdb::{Access, MemoryEnv, Options, Store};
+    use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+
+    static INSIDE: AtomicU32 = AtomicU32::new(0);
+    static MOST_INSIDE: AtomicU32 = AtomicU32::new(0);
+
+    fn stay_inside() {
+        MOST_INSIDE.fetch_max(INSIDE.fetch_add(1, SeqCst) + 1, SeqCst);
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        INSIDE.fetch_sub(1, SeqCst);
+    }
+
+    extern "C" fn decide(
+        _: State,
+        _: c_int,
+        _: Bytes,
+        _: usize,
+        _: Bytes,
+        _: usize,
+        _: *mut *mut c_char,
+        _: *mut usize,
+        _: *mut u8,
+    ) -> u8 {
+        stay_inside();
+        0
+    }
+
+    extern "C" fn make(
+        _: State,
+        _: *mut rocksdb_compactionfiltercontext_t,
+    ) -> *mut rocksdb_compactionfilter_t {
+        stay_inside();
+        null_mut()
+    }
+
+    #[test]
+    fn compactions_that_share_a_filter_or_a_factory_take_turns() {
+        let state = || Owned(null_mut(), None).into();
+        let filters: [Arc<dyn CompactionFilter>; 2] =
+            [Arc::new(Filter(state(), Some(decide))), Arc::new(Factory(state(), Some(make)))];
+        for filter in filters {
+            let mut options = Options::default()
+                .with_text("create_if_missing=1; create_missing_column_families=1")
+                .unwrap();
+            (options.env, options.compaction_filter) = (Some(MemoryEnv::default()), Some(filter));
+            let named = ["default", "b", "c", "d"].map(|name| (name, &options));
+            let (store, families) = &Store::open("store".as_ref(), &options, &named, Access::Write).unwrap();
+            std::thread::scope(|scope| {
+                for family in families {
+                    store.put(&Default::default(), family, b"key", b"value").unwrap();
+                    scope.spawn(move || store.compact(family, None, None).unwrap());
+                }
+            });
+            assert_eq!(MOST_INSIDE.swap(0, SeqCst), 1);
+        }
     }
 }

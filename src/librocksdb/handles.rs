@@ -8,7 +8,7 @@ use esker::{Slice, Snapshot};
 use esker_rocksdb::*;
 use std::ffi::{CString, c_uint};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 handles! {
@@ -20,8 +20,8 @@ handles! {
     rocksdb_iterator_t => Iter,
     rocksdb_pinnableslice_t => Slice,
     rocksdb_writebatch_t => Batch,
-    rocksdb_writebatch_wi_t => Lent<Batch>,
-    rocksdb_transaction_t => (Transaction, Option<Batch>),
+    rocksdb_writebatch_wi_t => Lent<Mutex<Batch>>,
+    rocksdb_transaction_t => (Transaction, Loans),
     rocksdb_wal_iterator_t => Updates,
     rocksdb_checkpoint_t => std::sync::Weak<Store>,
     rocksdb_backup_engine_t => Backups,
@@ -82,6 +82,14 @@ impl Locking {
         let store = Arc::new(store);
         Locking { locking: Arc::new(LockingStore::new(store.clone(), options)), store }
     }
+}
+
+/// What a transaction has lent out. Each stays at its address for as long as the transaction lives.
+#[derive(Default)]
+pub(crate) struct Loans {
+    pub(crate) snapshot: OnceLock<Arc<Snapshot>>,
+    /// A copy of its writes, as they were when they were last asked for.
+    pub(crate) batch: OnceLock<Arc<Mutex<Batch>>>,
 }
 
 #[derive(Default)]

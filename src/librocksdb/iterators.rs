@@ -1,18 +1,22 @@
 //! Iterators over keys, and over the batches in the log.
 
-use crate::boundary::give;
+use crate::boundary::{contain, give};
 use crate::handles::*;
+use esker_rocksdb::Iter;
 use std::ffi::c_char;
 
 type Cf = rocksdb_column_family_handle_t;
 
-/// A C program may seek to the iterator's own key, whose memory the seek can free.
+/// Makes a move. A panic becomes the iterator's error.
 #[inline]
-fn seek(iter: &mut esker_rocksdb::Iter, key: &[u8], forward: bool) {
-    let is_own = iter.valid()
-        && [iter.key(), iter.value()].iter().any(|own| own.as_ptr_range().contains(&key.as_ptr()));
-    let copy = is_own.then(|| key.to_vec());
-    iter.seek(Some(copy.as_deref().unwrap_or(key)), forward);
+fn moving(iter: &mut Iter, step: impl FnOnce(&mut Iter)) {
+    let moved = contain(|| {
+        step(iter);
+        Ok(())
+    });
+    if let Err(panic) = moved {
+        iter.fail(panic);
+    }
 }
 
 functions! {
@@ -34,12 +38,17 @@ functions! {
     }
     fn rocksdb_iter_destroy(_iter: Box<rocksdb_iterator_t>) {}
     fn rocksdb_iter_refresh(iter: &mut rocksdb_iterator_t), fails { iter.refresh() }
-    fn rocksdb_iter_seek_to_first(iter: &mut rocksdb_iterator_t) { iter.seek(None, true) }
-    fn rocksdb_iter_seek_to_last(iter: &mut rocksdb_iterator_t) { iter.seek(None, false) }
-    fn rocksdb_iter_seek(iter: &mut rocksdb_iterator_t, key: bytes) { seek(iter, key, true) }
-    fn rocksdb_iter_seek_for_prev(iter: &mut rocksdb_iterator_t, key: bytes) { seek(iter, key, false) }
-    fn rocksdb_iter_next(iter: &mut rocksdb_iterator_t) { iter.step(true) }
-    fn rocksdb_iter_prev(iter: &mut rocksdb_iterator_t) { iter.step(false) }
+    fn rocksdb_iter_seek_to_first(iter: &mut rocksdb_iterator_t) { moving(iter, |iter| iter.seek(None, true)) }
+    fn rocksdb_iter_seek_to_last(iter: &mut rocksdb_iterator_t) { moving(iter, |iter| iter.seek(None, false)) }
+    // A program may seek to the iterator's own key, whose memory the seek can free.
+    fn rocksdb_iter_seek(iter: &mut rocksdb_iterator_t, key: copied bytes) {
+        moving(iter, |iter| iter.seek(Some(&key), true))
+    }
+    fn rocksdb_iter_seek_for_prev(iter: &mut rocksdb_iterator_t, key: copied bytes) {
+        moving(iter, |iter| iter.seek(Some(&key), false))
+    }
+    fn rocksdb_iter_next(iter: &mut rocksdb_iterator_t) { moving(iter, |iter| iter.step(true)) }
+    fn rocksdb_iter_prev(iter: &mut rocksdb_iterator_t) { moving(iter, |iter| iter.step(false)) }
     fn rocksdb_iter_valid(iter: &rocksdb_iterator_t) -> u8 { iter.valid().into() }
     fn rocksdb_iter_key(iter: &rocksdb_iterator_t, len: out usize) -> *const c_char { len.lend(iter.key()) }
     fn rocksdb_iter_value(iter: &rocksdb_iterator_t, len: out usize) -> *const c_char { len.lend(iter.value()) }

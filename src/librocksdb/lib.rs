@@ -7,7 +7,8 @@
 //! Every function has the contract that RocksDB's header gives it: each pointer is to a living object of its type, or to as many
 //! bytes or elements as its length says, and no other thread uses an object that the function changes or destroys.
 //!
-//! No panic leaves a function. It becomes the function's error if there is a place for one, and else the result is null or 0.
+//! No panic leaves a function. It becomes the error of the function, of its iterator or of each of its keys. A function that has
+//! no way to report it ends the process, because any result would be false.
 #![allow(non_camel_case_types, non_snake_case, non_upper_case_globals, reason = "the names are RocksDB's")]
 #![allow(missing_docs, clippy::missing_safety_doc, reason = "RocksDB's header documents them")]
 
@@ -38,3 +39,8 @@ pub use {
     opening::*, options::*, reads::*, reports::*, resources::*, table_files::*, transactions::*, upkeep::*,
     writes::*,
 };
+
+/// Locks a mutex. No panic leaves the data behind these half changed.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

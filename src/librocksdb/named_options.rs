@@ -8,7 +8,7 @@ macro_rules! by_name {
     ($test:ident, $handle:ty: $($function:ident($kind:ty) $(as $name:ident)?;)*) => {
         functions! {$(
             fn $function(options: &mut $handle, value: $kind) {
-                options.set(name(&[stringify!($function), $(stringify!($name))?]), format_args!("{value:.6}"))
+                options.set(name(&[stringify!($function), $(stringify!($name))?]), value)
             }
         )*}
 

@@ -76,6 +76,8 @@ functions! {
     }
     fn rocksdb_options_prepare_for_bulk_load(options: &mut rocksdb_options_t) {
         options.set("disable_auto_compactions", true);
+        // RocksDB sets this here, so an export must keep to it.
+        options.set("num_levels", 2);
         options.set("max_write_buffer_number", 6)
     }
 
@@ -114,6 +116,7 @@ functions! {
     fn rocksdb_options_set_block_based_table_factory(
         options: &mut rocksdb_options_t, group: &rocksdb_block_based_table_options_t
     ) {
+        options.reset_table_factory();
         options.include(group)
     }
     fn rocksdb_options_set_fifo_compaction_options(
@@ -156,7 +159,7 @@ functions! {
     }
     fn rocksdb_options_set_wal_dir(options: &mut rocksdb_options_t, dir: text) { options.set("wal_dir", dir) }
 
-    // The rest is ignored. It is recorded only so that `LOG` can say so.
+    // The rest is ignored. It is recorded only for `LOG` and for exports.
     fn rocksdb_options_compaction_readahead_size(options: &mut rocksdb_options_t, bytes: usize) {
         options.set("compaction_readahead_size", bytes)
     }

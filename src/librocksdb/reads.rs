@@ -1,6 +1,6 @@
 //! Lookups and snapshots.
 
-use crate::boundary::{Lent, Out, copy_of, give, give_plain};
+use crate::boundary::{Lent, Out, contain, copy_of, give, give_plain};
 use crate::handles::*;
 use esker::Slice;
 use esker_rocksdb::{Family, ReadOptions, Result, Status, Store};
@@ -37,7 +37,8 @@ pub(crate) fn copy_all(all: &[Found], (values, lens, errors): Places<'_>) {
 
 /// Looks up each key in its family, or all in the only one.
 fn get_all(db: &Store, options: &ReadOptions, families: &[&Arc<Family>], keys: Vec<&[u8]>) -> Vec<Found> {
-    db.multi_get(options, &Vec::from_iter(families.iter().cycle().map(|family| &***family).zip(keys)))
+    let keys = Vec::from_iter(families.iter().cycle().map(|family| &***family).zip(keys));
+    contain(|| Ok(db.multi_get(options, &keys))).unwrap_or_else(|panic| vec![Err(panic); keys.len()])
 }
 
 /// The answer is exact, unless the lookup fails.
@@ -133,13 +134,13 @@ functions! {
         db: &rocksdb_t, options: &rocksdb_readoptions_t, key: bytes, value: out *mut c_char, len: out usize, _time: bytes,
         is_given: out u8
     ) -> u8 {
-        may_exist(db.get(options, db.default_family(), key), value, len, is_given)
+        may_exist(contain(|| db.get(options, db.default_family(), key)), value, len, is_given)
     }
     fn rocksdb_key_may_exist_cf(
         db: &rocksdb_t, options: &rocksdb_readoptions_t, family: &Cf, key: bytes, value: out *mut c_char, len: out usize,
         _time: bytes, is_given: out u8
     ) -> u8 {
-        may_exist(db.get(options, family, key), value, len, is_given)
+        may_exist(contain(|| db.get(options, family, key)), value, len, is_given)
     }
     fn rocksdb_get_full_history_ts_low(_db: &rocksdb_t, _family: &Cf, _len: out usize) -> *mut c_char, fails {
         Err(Status::refused("user timestamps"))
@@ -151,8 +152,8 @@ functions! {
     fn rocksdb_transactiondb_create_snapshot(db: &rocksdb_transactiondb_t) -> *const rocksdb_snapshot_t {
         give_plain::<rocksdb_snapshot_t>(Lent::keeping(db.store.snapshot())).cast_const()
     }
-    fn rocksdb_snapshot_get_sequence_number(snapshot: &rocksdb_snapshot_t) -> u64 {
-        snapshot.get().map_or(0, esker::Snapshot::seqno)
+    fn rocksdb_snapshot_get_sequence_number(snapshot: Lent<rocksdb_snapshot_t>) -> u64 {
+        snapshot.as_deref().map_or(0, esker::Snapshot::seqno)
     }
     fn rocksdb_get_latest_sequence_number(db: &rocksdb_t) -> u64 { db.seqno() }
 }

@@ -4,7 +4,7 @@ use crate::boundary::{Out, copy_of, give};
 use crate::handles::*;
 use esker_rocksdb::{Family, LiveFile, Options, Quota, Result, Store, Ticker, Timed};
 use std::ffi::{CString, c_char, c_int};
-use std::ptr::null_mut;
+use std::ptr::{null, null_mut};
 use std::sync::{Arc, Weak};
 
 type Cf = rocksdb_column_family_handle_t;
@@ -89,18 +89,28 @@ functions! {
     fn rocksdb_livefiles_destroy(_files: Box<Files>) {}
     fn rocksdb_livefiles_count(files: &Files) -> c_int { files.len() as c_int }
     fn rocksdb_livefiles_column_family_name(files: &Files, index: c_int) -> *const c_char {
-        files[index as usize].1[0].as_ptr()
+        files.get(index as usize).map_or(null(), |(_, [name, _])| name.as_ptr())
     }
-    fn rocksdb_livefiles_name(files: &Files, index: c_int) -> *const c_char { files[index as usize].1[1].as_ptr() }
-    fn rocksdb_livefiles_level(files: &Files, index: c_int) -> c_int { files[index as usize].0.table.level as c_int }
-    fn rocksdb_livefiles_size(files: &Files, index: c_int) -> usize { files[index as usize].0.table.bytes as usize }
-    fn rocksdb_livefiles_entries(files: &Files, index: c_int) -> u64 { files[index as usize].0.table.entries }
-    fn rocksdb_livefiles_deletions(files: &Files, index: c_int) -> u64 { files[index as usize].0.table.deletes }
+    fn rocksdb_livefiles_name(files: &Files, index: c_int) -> *const c_char {
+        files.get(index as usize).map_or(null(), |(_, [_, name])| name.as_ptr())
+    }
+    fn rocksdb_livefiles_level(files: &Files, index: c_int) -> c_int {
+        files.get(index as usize).map_or(0, |(file, _)| file.table.level as c_int)
+    }
+    fn rocksdb_livefiles_size(files: &Files, index: c_int) -> usize {
+        files.get(index as usize).map_or(0, |(file, _)| file.table.bytes as usize)
+    }
+    fn rocksdb_livefiles_entries(files: &Files, index: c_int) -> u64 {
+        files.get(index as usize).map_or(0, |(file, _)| file.table.entries)
+    }
+    fn rocksdb_livefiles_deletions(files: &Files, index: c_int) -> u64 {
+        files.get(index as usize).map_or(0, |(file, _)| file.table.deletes)
+    }
     fn rocksdb_livefiles_smallestkey(files: &Files, index: c_int, len: out usize) -> *const c_char {
-        len.lend(&files[index as usize].0.table.smallest)
+        files.get(index as usize).map_or(null(), |(file, _)| len.lend(&file.table.smallest))
     }
     fn rocksdb_livefiles_largestkey(files: &Files, index: c_int, len: out usize) -> *const c_char {
-        len.lend(&files[index as usize].0.table.largest)
+        files.get(index as usize).map_or(null(), |(file, _)| len.lend(&file.table.largest))
     }
 
     fn rocksdb_get_column_family_metadata(db: &rocksdb_t) -> *mut Metadata { metadata(db, db.default_family()) }

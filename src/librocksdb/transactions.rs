@@ -1,6 +1,6 @@
 //! Transactions of both kinds.
 
-use crate::boundary::{Lent, give, give_plain};
+use crate::boundary::{Lent, contain, give, give_plain};
 use crate::handles::*;
 use crate::reads::{copied, copy_all, pinned};
 use esker_rocksdb::Write::{Delete, Merge, Put};
@@ -13,12 +13,8 @@ type Cf = rocksdb_column_family_handle_t;
 type Txn = rocksdb_transaction_t;
 type Read = rocksdb_readoptions_t;
 
-/// The second part of the handle keeps the copy of the batch that was last lent out.
-fn handle(
-    transaction: Transaction,
-    old: Option<Box<(Transaction, Option<esker_rocksdb::Batch>)>>,
-) -> *mut Txn {
-    let new = (transaction, None);
+fn handle(transaction: Transaction, old: Option<Box<(Transaction, Loans)>>) -> *mut Txn {
+    let new = (transaction, Loans::default());
     // A caller that gives an old handle may go on using its pointer.
     let Some(mut old) = old else { return give(new) };
     *old = new;
@@ -47,7 +43,8 @@ functions! {
     fn rocksdb_transaction_set_savepoint(txn: &mut Txn) { txn.0.set_savepoint() }
     fn rocksdb_transaction_rollback_to_savepoint(txn: &mut Txn), fails { txn.0.rollback_to_savepoint() }
     fn rocksdb_transaction_get_snapshot(txn: &Txn) -> *const rocksdb_snapshot_t {
-        give_plain::<rocksdb_snapshot_t>(Lent::of(txn.0.snapshot())).cast_const()
+        let snapshot = txn.0.snapshot().map(|snapshot| txn.1.snapshot.get_or_init(|| Arc::new(snapshot.clone())));
+        give_plain::<rocksdb_snapshot_t>(Lent::of(snapshot)).cast_const()
     }
 
     fn rocksdb_transaction_set_name(txn: &mut Txn, name: bytes), fails { txn.0.set_name(name) }
@@ -79,8 +76,9 @@ functions! {
         txn.0.write_batch(batch)
     }
     fn rocksdb_transaction_get_writebatch_wi(txn: &mut Txn) -> *mut rocksdb_writebatch_wi_t {
-        txn.1 = Some(txn.0.batch());
-        give_plain(Lent::of(txn.1.as_ref()))
+        let batch = txn.1.batch.get_or_init(Arc::default);
+        *crate::lock(batch) = txn.0.batch();
+        give_plain(Lent::of(Some(batch)))
     }
 
     fn rocksdb_transaction_get(txn: &Txn, options: &Read, key: bytes, len: out usize) -> *mut c_char, fails {
@@ -121,13 +119,15 @@ functions! {
         txn: &Txn, options: &Read, n: usize, keys: [bytes; n], values: [out *mut c_char; n], lens: [out usize; n],
         errors: [out *mut c_char; n]
     ) {
-        copy_all(&Vec::from_iter(keys.iter().map(|key| txn.0.get(options, txn.0.store().default_family(), key))), (values, lens, errors))
+        let found = keys.iter().map(|key| contain(|| txn.0.get(options, txn.0.store().default_family(), key)));
+        copy_all(&Vec::from_iter(found), (values, lens, errors))
     }
     fn rocksdb_transaction_multi_get_cf(
         txn: &Txn, options: &Read, families: [&Cf; n], n: usize, keys: [bytes; n], values: [out *mut c_char; n],
         lens: [out usize; n], errors: [out *mut c_char; n]
     ) {
-        copy_all(&Vec::from_iter(families.iter().zip(keys).map(|(family, key)| txn.0.get(options, family, key))), (values, lens, errors))
+        let found = families.iter().zip(keys).map(|(family, key)| contain(|| txn.0.get(options, family, key)));
+        copy_all(&Vec::from_iter(found), (values, lens, errors))
     }
     fn rocksdb_transaction_create_iterator(txn: &Txn, options: &Read) -> *mut rocksdb_iterator_t {
         give(txn.0.iter(options, txn.0.store().default_family()))
