@@ -27,6 +27,10 @@ const LEVELS: u8 = 7;
 /// The size at which a table ends.
 const TABLE_BYTES: u64 = 32 << 20;
 
+/// Generous estimates of what a table adds to its pairs: bytes for each pair, and one part in so many for the index.
+const PAIR_OVERHEAD: u64 = 16;
+const INDEX_SHARE: u64 = 16;
+
 /// The sequence number of the oldest entry of each key.
 const SEQNO: u64 = 1;
 
@@ -200,11 +204,17 @@ impl Export {
         }));
         for (keyspace, options) in written {
             let (name, mut cursor, mut expiring) = (keyspace.name(), keyspace.cursor_with(options)?, 0u64);
+            let mut bytes = 0;
             while cursor.next()? {
+                bytes += (cursor.key().len() + cursor.value().len()) as u64 + PAIR_OVERHEAD;
                 expiring += u64::from(cursor.expires_at().is_some());
             }
             losses.extend((expiring > 0).then(|| {
                 format!("{engine} has no expiry times, so {expiring} pairs of `{name}` will never expire")
+            }));
+            bytes += bytes / INDEX_SHARE;
+            losses.extend(self.program.fifo_limit(name).filter(|&limit| bytes > limit).map(|limit| {
+                format!("`{name}` takes about {bytes} bytes uncompressed, so FIFO compaction may delete pairs of any age unless the program raises `max_table_files_size` from {limit}")
             }));
             losses.extend(self.program.other_table_factory(name).map(|option| {
                 format!("an export has block-based tables, so the program cannot read `{name}` until it drops its option `{option}`")

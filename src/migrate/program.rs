@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 /// The value of `compaction_style` for FIFO.
 const FIFO: &str = "2";
 
+/// The default of `max_table_files_size`.
+const FIFO_BYTES: u64 = 1 << 30;
+
 /// The options of the stores that are exported. Only a store that such a program has opened has any.
 #[derive(Debug, Default)]
 pub(crate) struct Program(Vec<(PathBuf, Options)>);
@@ -26,9 +29,15 @@ impl Program {
         self.0.iter().find_map(|(_, options)| options.of_family(family, name))
     }
 
+    /// The size in bytes above which RocksDB deletes tables of a family, if that has FIFO compaction.
+    pub(crate) fn fifo_limit(&self, family: &str) -> Option<u64> {
+        let limit = self.option(family, "max_table_files_size").and_then(size).unwrap_or(FIFO_BYTES);
+        (self.option(family, "compaction_style") == Some(FIFO)).then_some(limit)
+    }
+
     /// The number of levels that a family may use, if its options limit that.
     pub(crate) fn levels(&self, family: &str) -> Option<u8> {
-        if self.option(family, "compaction_style") == Some(FIFO) {
+        if self.fifo_limit(family).is_some() {
             return Some(1);
         }
         self.option(family, "num_levels")?.parse().ok()
@@ -54,4 +63,12 @@ impl Program {
             .find_map(|(_, options)| options.get("DBOptions", "wal_dir"))
             .filter(|dir| !dir.is_empty())
     }
+}
+
+/// A size such as `4096` or `64M`.
+fn size(text: &str) -> Option<u64> {
+    let digits = text.trim_end_matches(char::is_alphabetic);
+    let power =
+        ["", "k", "m", "g", "t"].iter().position(|unit| text[digits.len()..].eq_ignore_ascii_case(unit))?;
+    Some((digits.parse::<f64>().ok()? as u64).saturating_mul(1 << (10 * power)))
 }

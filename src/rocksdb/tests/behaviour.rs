@@ -448,6 +448,22 @@ fn an_export_that_its_program_could_not_read_is_refused() {
 }
 
 #[test]
+fn an_export_that_fifo_compaction_would_cut_is_refused() {
+    let root = tempfile::tempdir().unwrap();
+    let export = |limit| {
+        let store = open(
+            &root.path().join("store"),
+            &format!("compaction_style=kCompactionStyleFIFO; max_table_files_size={limit}"),
+        );
+        write(&store, Put, "key", &"v".repeat(100_000));
+        let db = esker::Db::open_reader(root.path().join("store")).unwrap();
+        esker_migrate::export(&db, Engine::RocksDb, root.path().join("new"))
+    };
+    assert!(export("90k").unwrap_err().to_string().contains("`max_table_files_size` from 92160"));
+    export("110000").unwrap();
+}
+
+#[test]
 fn a_table_file_has_no_codec_that_its_program_has_not_chosen() {
     let dir = tempfile::tempdir().unwrap();
     let is_compressed = |text| {
