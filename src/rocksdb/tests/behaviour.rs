@@ -126,15 +126,17 @@ fn options_are_checked_and_not_remembered() {
     let store = open(dir.path(), "");
     let fifo = [("compaction_style", "kCompactionStyleFIFO"), ("max_table_files_size", "1")];
     store.set_options(store.default_family(), &fifo).unwrap();
-    write(&store, Put, "old", "");
-    store.wait_for_compaction(true, None).unwrap();
-    assert_eq!(pairs(&store), "");
+    for key in ["older", "old"] {
+        write(&store, Put, key, "");
+        store.wait_for_compaction(true, None).unwrap();
+    }
+    assert_eq!(pairs(&store), "old=");
     drop(store);
     assert_eq!(Store::latest_options(dir.path()).unwrap().1[0].1.number("compaction_style"), Some(2));
     let store = open(dir.path(), "");
     write(&store, Put, "new", "");
     store.wait_for_compaction(true, None).unwrap();
-    assert_eq!(pairs(&store), "new=");
+    assert_eq!(pairs(&store), "new= old=");
 }
 
 #[test]
