@@ -11,7 +11,8 @@ use std::path::Path;
 
 const ALL: &str = "a b c z";
 
-/// Runs `work` on copies of a disk, with each fault at each call. `check` gets what is left, and whether the work had succeeded.
+/// Runs `work` on copies of a disk, with a power loss at each call. Quick runs try the other faults only at some calls.
+/// `check` gets what is left, and whether the work had succeeded.
 fn at_every_call(start: &SimEnv, work: impl Fn(&SimEnv) -> Result<()>, check: impl Fn(&SimEnv, bool)) {
     let whole = start.kill();
     whole.start_trace();
@@ -20,6 +21,9 @@ fn at_every_call(start: &SimEnv, work: impl Fn(&SimEnv) -> Result<()>, check: im
     for call in whole.trace() {
         for fault in [Fault::Stop, Fault::Io, Fault::NoSpace].into_iter().filter(|fault| fault.meets(call.op))
         {
+            if fault != Fault::Stop && !call.number.is_multiple_of(by_depth(5, 1)) {
+                continue;
+            }
             let env = start.kill();
             env.fail_at(call.number, fault);
             let has_succeeded = work(&env).is_ok();
