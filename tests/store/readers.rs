@@ -314,7 +314,10 @@ fn a_reader_reports_or_refuses_a_log_beyond_its_budget() {
 
     let (tell, told) = std::sync::mpsc::channel();
     let listener = move |event: &esker::Event| drop(tell.send(format!("{event:?}")));
-    assert_eq!(small().listener(std::sync::Arc::new(listener)).open_reader(dir.path()).unwrap().range(..).count(), 20);
+    assert_eq!(
+        small().listener(std::sync::Arc::new(listener)).open_reader(dir.path()).unwrap().range(..).count(),
+        20
+    );
     assert!(told.try_recv().unwrap().contains("memory_budget"));
 
     writer.flush().unwrap();
