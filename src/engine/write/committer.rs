@@ -32,6 +32,7 @@ use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::memtable::{Memtable, entry_bound};
 use crate::options::Durability;
+use crate::record::MAX_PAYLOAD_LEN;
 use crate::sync::{Condvar, Mutex, MutexGuard, Ordering, lock, wait, yield_now};
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
@@ -179,13 +180,17 @@ impl Committer {
     ) -> Result<Committed> {
         self.store.health.check_writable()?;
         self.backpressure.wait(keyspace, ops, options.no_stall, step)?;
-        self.check_size(ops)?;
+        Committer::check_size(ops, self.limits.batch_bytes)?;
         let state = self.lock_for(reads, options.no_stall)?;
         let (closed, closed_ops);
         let ops = if let Ops::Encoded { has_open_end: true, .. } = ops {
             closed = self.close_ends(&state, ops);
             closed_ops = closed.ops();
-            self.check_size(&closed_ops)?;
+            // The caller could not know the length of the ends, so they get room of their own.
+            Committer::check_size(
+                &closed_ops,
+                (2 * self.limits.batch_bytes).min(MAX_PAYLOAD_LEN - MAX_TIME_HEADER_LEN),
+            )?;
             &closed_ops
         } else {
             ops
@@ -203,8 +208,8 @@ impl Committer {
     }
 
     #[inline]
-    fn check_size(&self, ops: &Ops<'_>) -> Result<()> {
-        let (len, max) = (ops.byte_len(), self.limits.batch_bytes);
+    fn check_size(ops: &Ops<'_>, max: usize) -> Result<()> {
+        let len = ops.byte_len();
         if len > max && ops.count() > 1 { Err(Error::BatchTooLarge { len, max }) } else { Ok(()) }
     }
 

@@ -23,7 +23,7 @@ impl Store {
 
     /// With `sync`, makes all logged writes survive a power loss. The operating system has them anyway.
     pub fn flush_log(&self, sync: bool) -> Result<()> {
-        Ok(if sync && self.is_writable { self.db.sync() } else { Ok(()) }?)
+        Ok(if sync && self.is_writable { self.db.sync_log() } else { Ok(()) }?)
     }
 
     /// Compacts the keys from `first` to `last` into the last level. An error is also logged, because the C interface drops it.

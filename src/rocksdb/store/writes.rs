@@ -70,7 +70,7 @@ impl Store {
                 )));
             }
             write(&translated, engine)?;
-            Ok(if translated.is_empty() && options.sync { self.db.sync() } else { Ok(()) }?)
+            Ok(if translated.is_empty() && options.sync { self.db.sync_log() } else { Ok(()) }?)
         })
     }
 
