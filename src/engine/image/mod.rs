@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn a_table_that_the_listing_has_missed_is_missing() {
         let dir = tempfile::tempdir().unwrap();
-        let image = Image::new(Arc::new(LocalEnv), dir.path(), TableIo::Pread);
+        let image = Image::new(Arc::new(LocalEnv), Arc::new(LocalEnv), dir.path(), TableIo::Pread);
         let table = FileName::Table(7).path(dir.path());
         image.advance(|| Ok(())).unwrap();
         std::fs::write(&table, "table").unwrap();
