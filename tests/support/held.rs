@@ -1,7 +1,7 @@
 //! [`Held`]: what a key holds in the model, including what the store's hooks may have done to it.
 
+use crate::data::Value;
 use crate::hooks::{self, Carried};
-use crate::op::Value;
 use esker::FilterDecision;
 use esker_table::codec::checksum::crc32c;
 use std::fmt;
@@ -14,7 +14,9 @@ pub struct Liberties {
     pub filter: bool,
     /// The fold [`hooks::Carry`] is active.
     pub fold: bool,
-    /// Any entry may have been dropped.
+    /// The oldest entries may have been dropped for a limit.
+    pub evicts: bool,
+    /// Any key may have been dropped, with all of its operands.
     pub drops: bool,
     /// Entries of this age in seconds may have been dropped.
     pub ttl: Option<u64>,
@@ -26,14 +28,15 @@ impl Liberties {
         Liberties {
             filter: self.filter || other.filter,
             fold: self.fold || other.fold,
+            evicts: self.evicts || other.evicts,
             drops: self.drops || other.drops,
             ttl: self.ttl.into_iter().chain(other.ttl).min(),
         }
     }
 
-    /// What may happen to entries that a snapshot sees: the filter does not change them, and they do not expire.
+    /// What may happen to entries that a snapshot sees: the filter does not change them.
     pub fn at_snapshot(self) -> Liberties {
-        Liberties { filter: false, ttl: None, ..self }
+        Liberties { filter: false, ..self }
     }
 
     /// Whether every result must be exactly that of the model.
@@ -58,27 +61,86 @@ enum Form {
     Folded(usize, bool),
 }
 
+/// When something was written.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment {
+    /// The number of its commit.
+    pub order: u64,
+    /// The model's clock in seconds.
+    pub now: u64,
+}
+
+/// A value or an operand in the store.
+#[derive(Clone)]
+pub struct Part {
+    /// What was written.
+    pub value: Value,
+    /// When it was written.
+    pub at: Moment,
+}
+
 /// What a key holds.
 #[derive(Clone)]
 pub struct Held {
-    /// The value that was written last.
-    pub value: Value,
-    /// When it was written, by the model's clock.
-    written: u64,
+    /// The value and the operands that were appended to it. Never empty.
+    pub parts: Rc<[Part]>,
+    /// When it expires, by the model's clock.
+    pub expires: Option<u64>,
     form: Form,
     /// Only in keyspaces with a fold.
     older: Option<Rc<Put>>,
 }
 
 impl Held {
-    /// A value that is written now.
-    pub fn new(value: Value, now: u64) -> Held {
-        Held { value, written: now, form: Form::Written, older: None }
+    /// A new value.
+    pub fn new(value: &Value, at: Moment) -> Held {
+        Held {
+            parts: Rc::new([Part { value: value.clone(), at }]),
+            expires: None,
+            form: Form::Written,
+            older: None,
+        }
+    }
+
+    /// This value with an expiry.
+    pub fn until(self, expires: u64) -> Held {
+        Held { expires: Some(expires), ..self }
+    }
+
+    /// This value with one more operand.
+    pub fn with_operand(self, value: &Value, at: Moment) -> Held {
+        let parts = self.parts.iter().cloned().chain([Part { value: value.clone(), at }]).collect();
+        Held { parts, ..self }
+    }
+
+    /// Whether both were written with the same bytes and expiry.
+    pub fn was_written_like(&self, other: &Held) -> bool {
+        self.expires == other.expires
+            && (Rc::ptr_eq(&self.parts, &other.parts) || self.written() == other.written())
+    }
+
+    /// What was written last.
+    pub fn newest(&self) -> &Part {
+        &self.parts[self.parts.len() - 1]
+    }
+
+    /// The parts that a later form of this entry lacks.
+    pub fn lost_in(&self, later: Option<&Held>) -> &[Part] {
+        &self.parts[..self.parts.len() - later.map_or(0, |later| later.parts.len())]
+    }
+
+    /// The bytes before any hook has changed them.
+    pub fn written(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for part in &*self.parts {
+            bytes.extend_from_slice(&part.value.bytes);
+        }
+        bytes
     }
 
     /// This value, written over another one in a keyspace with a fold.
     pub fn upon(self, before: &Held) -> Held {
-        let put = Put { digest: crc32c(&before.value.bytes()), older: before.older.clone() };
+        let put = Put { digest: crc32c(&before.written()), older: before.older.clone() };
         Held { older: Some(Rc::new(put)), ..self }
     }
 
@@ -89,7 +151,7 @@ impl Held {
 
     /// The bytes that a reader gets.
     pub fn bytes(&self) -> Vec<u8> {
-        let written = self.value.bytes();
+        let written = self.written();
         match self.form {
             Form::Written => written,
             Form::Kept => hooks::kept(&written),
@@ -99,17 +161,9 @@ impl Held {
         }
     }
 
-    /// Whether it still reads as it was written.
-    pub fn is_untouched(&self) -> bool {
-        self.form == Form::Written
-    }
-
-    /// Whether the entry may have been dropped.
-    pub fn may_go(&self, key: &[u8], liberties: Liberties, now: u64) -> bool {
-        let expired = liberties.ttl.is_some_and(|ttl| self.written + ttl <= now);
-        liberties.drops
-            || expired
-            || (liberties.filter && matches!(self.verdict(key), FilterDecision::Remove))
+    /// Whether the filter removes the entry.
+    pub fn is_filtered(&self, key: &[u8]) -> bool {
+        matches!(self.verdict(key), FilterDecision::Remove)
     }
 
     /// Whether no hook will change the entry again.
@@ -125,16 +179,25 @@ impl Held {
 
     fn verdict(&self, key: &[u8]) -> FilterDecision {
         match self.form {
-            Form::Written => hooks::verdict(key, &self.value.bytes()),
+            Form::Written => hooks::verdict(key, &self.written()),
             _ => FilterDecision::Keep,
         }
     }
 
     /// The new form of the entry if it reads as these bytes. `None` if that is impossible. Earlier changes cannot be undone.
     pub fn reads_as(&self, key: &[u8], bytes: &[u8], liberties: Liberties) -> Option<Held> {
-        let written = self.value.bytes();
+        let written = self.written();
         if self.form == Form::Written && written == bytes {
             return Some(self.clone());
+        }
+        if self.parts.len() > 1 {
+            // The oldest parts may be gone.
+            let len_from =
+                |first: usize| self.parts[first..].iter().map(|part| part.value.bytes.len()).sum::<usize>();
+            let first = (1..self.parts.len()).find(|&first| len_from(first) == bytes.len())?;
+            return written
+                .ends_with(bytes)
+                .then(|| Held { parts: self.parts[first..].into(), ..self.clone() });
         }
         if self.form == Form::Kept && hooks::kept(&written) == bytes {
             return Some(self.clone());
@@ -165,7 +228,7 @@ impl Held {
 
 impl fmt::Debug for Held {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.value)?;
+        f.debug_list().entries(self.parts.iter().map(|part| &part.value)).finish()?;
         match self.form {
             Form::Written => {}
             form => write!(f, " {form:?}")?,

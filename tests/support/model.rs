@@ -4,8 +4,9 @@
 //! keyspace. The contents must be something that the entries may have become; see [`became`]. After that they are the expected
 //! contents.
 
-use crate::held::{Held, Liberties};
-use crate::op::{KEYSPACES, Move, Span, Write};
+use crate::data::{Edit, KEYSPACES, Span, Write};
+use crate::held::{Held, Liberties, Moment};
+use crate::op::Move;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::ops::Bound;
 use std::rc::Rc;
@@ -18,6 +19,8 @@ pub type Map = BTreeMap<Rc<[u8]>, Held>;
 pub struct Tree {
     /// Unique among all keyspaces of the case, including dropped ones.
     pub id: u32,
+    /// Its name.
+    pub name: Rc<str>,
     /// Whether it has a fold.
     pub fold: bool,
     /// Its entries.
@@ -43,23 +46,42 @@ impl State {
     }
 
     /// Applies a write.
-    pub fn apply(&mut self, write: &Write) {
-        let Some(tree) = &mut self.trees[write.keyspace()] else { return };
-        let map = Rc::make_mut(&mut tree.map);
-        match write {
-            Write::Put(_, key, value) => {
-                let (held, before) = (Held::new(*value, self.now), map.get(key.0.as_slice()));
-                let held = match before.filter(|_| tree.fold) {
-                    Some(before) => held.upon(before),
-                    None => held,
-                };
-                map.insert(key.0.as_slice().into(), held);
-            }
-            Write::Delete(_, key) => {
-                map.remove(key.0.as_slice());
-            }
-            Write::DeleteRange(_, span) => map.retain(|key, _| !span.contains(key)),
+    pub fn apply(&mut self, Write(keyspace, edit): &Write, at: Moment, gone: &Gone) {
+        if let Some(tree) = &mut self.trees[*keyspace] {
+            tree.apply(edit, at, gone);
         }
+    }
+
+    /// Sets the clock, and removes the entries that have expired by then.
+    pub fn advance_to(&mut self, now: u64) {
+        self.now = now;
+        self.trees.iter_mut().flatten().for_each(|tree| tree.expire(now));
+    }
+}
+
+impl Tree {
+    /// Applies a change.
+    pub fn apply(&mut self, edit: &Edit, at: Moment, gone: &Gone) {
+        let map = Rc::make_mut(&mut self.map);
+        let before = edit.key().and_then(|key| map.remove(key.as_ref()));
+        let before = before.filter(|held| !gone.contains(&held.newest().value.number));
+        let (key, held) = match (edit, before) {
+            (Edit::Put(key, value), Some(before)) if self.fold => (key, Held::new(value, at).upon(&before)),
+            (Edit::Merge(key, value), Some(before)) => (key, before.with_operand(value, at)),
+            (Edit::Put(key, value) | Edit::Merge(key, value), _) => (key, Held::new(value, at)),
+            (Edit::Delete(_) | Edit::PutExpiring(_, _, 0), _) => return,
+            (Edit::PutExpiring(key, value, seconds), _) => {
+                (key, Held::new(value, at).until(at.now + seconds))
+            }
+            (Edit::DeleteRange(span), _) => return map.retain(|key, _| !span.contains(key)),
+            (Edit::DeletePrefix(prefix), _) => return map.retain(|key, _| !key.starts_with(&prefix.0)),
+        };
+        map.insert(key.as_ref().into(), held);
+    }
+
+    /// Removes the entries that have expired by `now`.
+    pub fn expire(&mut self, now: u64) {
+        Rc::make_mut(&mut self.map).retain(|_, held| held.expires.is_none_or(|expires| expires > now));
     }
 }
 
@@ -68,7 +90,7 @@ pub fn entries_of(map: &Map, span: &Span) -> VecDeque<(Rc<[u8]>, Held)> {
     map.iter().filter(|(key, _)| span.contains(key)).map(|(key, held)| (key.clone(), held.clone())).collect()
 }
 
-/// Numbers of values that the store has removed or replaced. They must not return.
+/// Numbers of values that the store has removed. They must not return.
 pub type Gone = HashSet<u32>;
 
 /// Finds out what the entries of a keyspace have become if a scan returns this content.
@@ -82,28 +104,51 @@ pub fn became(
     gone: &Gone,
     now: u64,
 ) -> Result<Map, String> {
-    let mut map_now = Map::new();
+    let mut kept = Vec::new();
+    let mut newest_evicted = None;
     let mut content = content.iter().peekable();
     for (key, held) in map {
-        let found = content.next_if(|(k, _)| k[..] == key[..]);
-        if found.is_none() && held.may_go(key, liberties, now) {
+        if content.peek().is_some_and(|(k, _)| k[..] < key[..]) {
+            break;
+        }
+        let found = content.next_if(|(k, _)| k[..] == key[..]).map(|(_, value)| value);
+        let differs = || format!("{} is {:?}, not {held:?}", short(key), found.map(|value| short(value)));
+        let held_now =
+            found.map(|value| held.reads_as(key, value, liberties).ok_or_else(differs)).transpose()?;
+        if held_now.is_none() && (liberties.drops || liberties.filter && held.is_filtered(key)) {
             continue;
         }
-        let held_now = found.and_then(|(_, value)| held.reads_as(key, value, liberties));
-        let is_back =
-            held_now.as_ref().is_some_and(|held| held.is_untouched() && gone.contains(&held.value.number));
-        match held_now {
-            Some(held) if !is_back => map_now.insert(key.clone(), held),
-            _ => {
-                let got = found.or_else(|| content.peek().copied()).map(|(k, v)| (short(k), short(v)));
-                return Err(format!("there is {got:?} where ({}, {held:?}) belongs", short(key)));
+        for part in held.lost_in(held_now.as_ref()) {
+            let has_expired = liberties.ttl.is_some_and(|ttl| part.at.now + ttl <= now);
+            if has_expired || gone.contains(&part.value.number) {
+                continue;
             }
-        };
+            if !liberties.evicts {
+                return Err(differs());
+            }
+            newest_evicted = newest_evicted.max(Some((part.at.order, key)));
+        }
+        if let Some(held) = held_now {
+            if held.parts.iter().any(|part| gone.contains(&part.value.number)) {
+                return Err(format!("{} = {held:?} was gone, and is back", short(key)));
+            }
+            kept.push((key.clone(), held));
+        }
     }
-    match content.next() {
-        Some((key, value)) => Err(format!("there also is {} = {}", short(key), short(value))),
-        None => Ok(map_now),
+    if let Some((key, value)) = content.next() {
+        return Err(format!("there also is {} = {}", short(key), short(value)));
     }
+    if let Some((order, evicted)) = newest_evicted
+        && let Some((key, held)) = kept.iter().find(|(_, held)| held.newest().at.order < order)
+    {
+        return Err(format!(
+            "{} = {:?} is gone, but the older {} = {held:?} stays",
+            short(evicted),
+            map[evicted],
+            short(key)
+        ));
+    }
+    Ok(Map::from_iter(kept))
 }
 
 /// Bytes for a message. Long keys are cut.

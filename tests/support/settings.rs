@@ -5,11 +5,27 @@ use crate::bytes::Bytes;
 use crate::collected::Everything;
 use crate::held::Liberties;
 use crate::hooks::{Carry, Verdict};
+use crate::tally::set;
+use esker::operator::Append;
 use esker::testing::SimEnv;
-use esker::{ByLevel, CompactionStrategy, Durability, KeyspaceOptions, MIN_MEMORY_BUDGET, Recovery, TableIo};
+use esker::{
+    Background, Builder, ByLevel, CompactionStrategy, Durability, KeyspaceOptions, MIN_MEMORY_BUDGET,
+    Recovery, TableIo,
+};
 use esker_table::codec::Compression;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Who does the background work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workers {
+    /// The case itself, so that it repeats exactly.
+    Stepped,
+    /// This many threads of the store.
+    Threads(usize),
+    /// The threads of a pool.
+    Pool,
+}
 
 /// The settings of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,31 +42,54 @@ pub struct StoreChoice {
     pub absolute: bool,
     /// Whether the store assumes that tables are larger than the available memory.
     pub small: bool,
+    /// Who does the background work.
+    pub workers: Workers,
+    /// Whether the builder repeats the options that the store has recorded.
+    pub restates: bool,
+    /// Whether the default keyspace opens with its compactions paused.
+    pub paused: bool,
+    /// One bit for each option that must change no answer.
+    pub switches: u8,
 }
 
 impl StoreChoice {
-    pub(crate) fn decode(bytes: &mut Bytes<'_>) -> StoreChoice {
+    pub(crate) fn decode(bytes: &mut Bytes<'_>, has_threads: bool) -> StoreChoice {
         let byte = bytes.u8();
         StoreChoice {
-            memory: MIN_MEMORY_BUDGET << (byte & 1),
+            memory: MIN_MEMORY_BUDGET * bytes.pick(&[1, 1, 1, 2, 16]),
             segment: [4096, 4096, 20_000, 1 << 20][usize::from(byte >> 1 & 3)],
             pread: byte & 8 != 0,
             synced: byte & 0x30 == 0x30,
             absolute: byte & 0x40 != 0,
             small: byte & 0x80 != 0,
+            workers: match has_threads {
+                true => bytes.pick(&[Workers::Threads(1), Workers::Threads(3), Workers::Pool]),
+                false => Workers::Stepped,
+            },
+            restates: byte & 1 != 0,
+            paused: bytes.one_in(12),
+            switches: bytes.u8() % 8,
         }
     }
 
     /// A builder for stores with these settings on the disk of `env`.
-    pub fn builder(&self, env: &SimEnv, keyspace: &KeyspaceChoice) -> esker::Builder {
-        esker::Db::builder()
-            .env(Arc::new(env.clone().with_memory_limit(self.small.then_some(0))))
-            .memory_budget(self.memory)
-            .segment_bytes(self.segment)
-            .table_io(if self.pread { TableIo::Pread } else { TableIo::Mmap })
-            .durability(if self.synced { Durability::Synced } else { Durability::Buffered })
-            .table_format(Arc::new(Bare))
-            .keyspace_defaults(keyspace.options())
+    pub fn builder(&self, env: &SimEnv) -> Builder {
+        let background =
+            if self.workers == Workers::Stepped { Background::Stepped } else { Background::Threads };
+        let env = env.clone().with_memory_limit(self.small.then_some(0)).with_background(background);
+        set!(
+            Builder,
+            Builder::new(),
+            env(Arc::new(env)),
+            memory_budget(self.memory),
+            segment_bytes(self.segment),
+            table_io(if self.pread { TableIo::Pread } else { TableIo::Mmap }),
+            durability(durability(self.synced)),
+            table_format(Arc::new(Bare)),
+            poll_reads(self.switches & 1 != 0),
+            stop_if_removed(self.switches & 2 != 0),
+            allow_other_files(self.switches & 4 != 0)
+        )
     }
 
     /// The recovery mode after the store was closed.
@@ -59,8 +98,15 @@ impl StoreChoice {
     }
 }
 
+pub(crate) fn durability(synced: bool) -> Durability {
+    if synced { Durability::Synced } else { Durability::Buffered }
+}
+
 /// The table formats to choose from.
 const FORMATS: [&str; 4] = ["dict", "plain", "block", bare::NAME];
+
+/// The kind of a typed keyspace of bytes.
+pub const TYPED: &str = "typed bytes -> bytes";
 
 /// The hook in a keyspace's compactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +117,8 @@ pub enum Hook {
     Filter,
     /// The fold [`Carry`].
     Fold,
+    /// The merge operator `Append`.
+    Operator,
 }
 
 /// The settings of a keyspace.
@@ -94,10 +142,14 @@ pub struct KeyspaceChoice {
     pub collector: bool,
     /// The hook.
     pub hook: Hook,
+    /// The label.
+    pub kind: &'static str,
+    /// Whether a damaged table would leave the store writable.
+    pub keep_unreadable: bool,
 }
 
 impl KeyspaceChoice {
-    pub(crate) fn decode(bytes: &mut Bytes<'_>) -> KeyspaceChoice {
+    pub(crate) fn decode(bytes: &mut Bytes<'_>, has_threads: bool) -> KeyspaceChoice {
         let compressions = [Compression::None, Compression::None, Compression::Lz4, Compression::Zstd(1)];
         let compaction = match bytes.below(8) {
             0..=4 => CompactionStrategy::Leveled {
@@ -109,7 +161,11 @@ impl KeyspaceChoice {
                 runs: 2 + bytes.below(3),
                 max_space_amp_percent: bytes.pick(&[25, 200]),
             },
-            _ => CompactionStrategy::Fifo { max_bytes: bytes.pick(&[u64::MAX, 30_000, 3000]) },
+            // The model cannot tell when threads remove or change entries. So they get no limit, filter or fold.
+            _ if has_threads => CompactionStrategy::Fifo { max_bytes: u64::MAX },
+            _ => CompactionStrategy::Fifo {
+                max_bytes: bytes.pick(&[u64::MAX, 1 << 20, 200_000, 30_000, 3000]),
+            },
         };
         let choice = KeyspaceChoice {
             block: bytes.pick(&[64, 100, 512, 4096]),
@@ -120,12 +176,18 @@ impl KeyspaceChoice {
             ttl: bytes.pick(&[None, None, None, None, None, Some(20_000), Some(100_000)]),
             log: !bytes.one_in(8),
             collector: bytes.one_in(3),
-            hook: bytes.pick(&[Hook::None, Hook::None, Hook::Filter, Hook::Fold]),
+            hook: bytes.pick(&[Hook::None, Hook::None, Hook::Filter, Hook::Fold, Hook::Operator]),
+            kind: bytes.pick(&["", "label", TYPED]),
+            keep_unreadable: bytes.one_in(4),
         };
         // Chance alone would seldom give the settings with which long values are kept apart.
-        match choice.block {
-            512 => KeyspaceChoice { format: ("dict", "dict"), collector: false, hook: Hook::None, ..choice },
-            _ => choice,
+        let apart = bytes.one_in(3);
+        let rewrites = matches!(choice.hook, Hook::Filter | Hook::Fold);
+        KeyspaceChoice {
+            format: if apart { ("dict", "dict") } else { choice.format },
+            collector: choice.collector && !apart && choice.hook != Hook::Operator,
+            hook: if rewrites && (apart || has_threads) { Hook::None } else { choice.hook },
+            ..choice
         }
     }
 
@@ -133,28 +195,41 @@ impl KeyspaceChoice {
     pub fn options(&self) -> KeyspaceOptions {
         let (top, below) = self.compression;
         let formats = [self.format.0, self.format.0, self.format.1].map(str::to_owned);
-        let options = KeyspaceOptions::new()
-            .format(ByLevel::levels(formats))
-            .block_bytes(self.block)
-            .compression(ByLevel::levels([top, top, below]))
-            .filter_bits(ByLevel::all(self.filter))
-            .compaction(self.compaction)
-            .log(self.log);
-        let options = match self.live_seconds() {
-            Some(seconds) => options.ttl(Duration::from_secs(seconds)),
-            None => options.no_ttl(),
-        };
-        let options = if self.collector { options.collector(Arc::new(Everything)) } else { options };
+        let options = set!(
+            KeyspaceOptions,
+            self.hooks(),
+            format(ByLevel::levels(formats)),
+            block_bytes(self.block),
+            compression(ByLevel::levels([top, top, below])),
+            filter_bits(ByLevel::all(self.filter)),
+            compaction(self.compaction),
+            log(self.log)
+        );
+        match self.live_seconds() {
+            Some(seconds) => set!(KeyspaceOptions, options, ttl(Duration::from_secs(seconds))),
+            None => set!(KeyspaceOptions, options, no_ttl()),
+        }
+    }
+
+    /// The options that the store cannot record.
+    pub fn hooks(&self) -> KeyspaceOptions {
+        let mut options =
+            set!(KeyspaceOptions, KeyspaceOptions::new(), keep_unreadable(self.keep_unreadable));
+        if self.collector {
+            options = set!(KeyspaceOptions, options, collector(Arc::new(Everything)));
+        }
         match self.hook {
             Hook::None => options,
-            Hook::Filter => options.filter(Arc::new(Verdict)),
-            Hook::Fold => options.fold(Arc::new(Carry)),
+            Hook::Filter => set!(KeyspaceOptions, options, filter(Arc::new(Verdict))),
+            Hook::Fold => set!(KeyspaceOptions, options, fold(Arc::new(Carry))),
+            Hook::Operator => set!(KeyspaceOptions, options, merge_operator(Arc::new(Append))),
         }
     }
 
     /// These settings for an existing keyspace. What the store has recorded does not change.
     pub fn for_existing(&self, before: &KeyspaceChoice) -> KeyspaceChoice {
-        KeyspaceChoice { log: before.log, collector: before.collector, hook: before.hook, ..*self }
+        let KeyspaceChoice { log, collector, hook, kind, keep_unreadable, .. } = *before;
+        KeyspaceChoice { log, collector, hook, kind, keep_unreadable, ..*self }
     }
 
     /// How the store may change the entries.
@@ -162,12 +237,13 @@ impl KeyspaceChoice {
         Liberties {
             filter: self.hook == Hook::Filter,
             fold: self.hook == Hook::Fold,
-            drops: self.most_bytes().is_some(),
+            evicts: self.most_bytes().is_some(),
+            drops: false,
             ttl: self.live_seconds(),
         }
     }
 
-    fn live_seconds(&self) -> Option<u64> {
+    pub(crate) fn live_seconds(&self) -> Option<u64> {
         self.ttl.filter(|_| self.hook != Hook::Fold)
     }
 

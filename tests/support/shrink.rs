@@ -1,7 +1,8 @@
 //! Shrinks a failing case: removes operations as long as it still fails.
 
-use crate::op::Case;
-use crate::run::{Tally, run};
+use crate::op::{Case, Op};
+use crate::run::run;
+use crate::tally::Tally;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
@@ -55,5 +56,30 @@ pub fn shrink(case: &Case, limit: Duration) -> (Case, String) {
             chunk /= 2;
         }
     }
+    for at in 0..best.ops.len() {
+        while began.elapsed() < limit {
+            let mut cases = simpler(&best.ops[at]).into_iter().map(|op| {
+                let mut case = best.clone();
+                case.ops[at] = op;
+                case
+            });
+            let Some(found) = cases.find_map(|case| attempt(&case).err().map(|(_, why)| (case, why))) else {
+                break;
+            };
+            (best, why) = found;
+        }
+    }
     (best, why)
+}
+
+/// Operations that do a part of what `op` does.
+fn simpler(op: &Op) -> Vec<Op> {
+    match op {
+        Op::Failing(_, op) => vec![Op::clone(op)],
+        Op::Write(writes, how) => {
+            (0..writes.len()).map(|at| Op::Write([&writes[..at], &writes[at + 1..]].concat(), *how)).collect()
+        }
+        Op::Reopen(how, store, Some(_)) => vec![Op::Reopen(*how, *store, None)],
+        _ => Vec::new(),
+    }
 }

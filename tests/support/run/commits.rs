@@ -1,7 +1,10 @@
 //! The commit handles of submitted writes.
 
-use super::{Check, World, ok};
-use crate::op::Then;
+use super::World;
+use super::halt::{Check, ok, wrong};
+use crate::op::{Then, Waits};
+use crate::settings::Workers;
+use crate::tally::call;
 use esker::{Commit, Error};
 use std::sync::{Arc, OnceLock};
 
@@ -9,11 +12,9 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug)]
 pub(super) struct Submitted {
     handle: Handle,
-    /// The number of the state that is durable once this write is. States are counted since the store was opened. `None` if the
-    /// write is buffered or may be empty.
-    state: Option<usize>,
-    /// The number of the state that the operating system has once it has this write. `None` if the write may be empty.
-    handed_over: Option<usize>,
+    /// The order of the commit. 0 if it is unlogged, and so promises nothing.
+    order: u64,
+    synced: bool,
 }
 
 #[derive(Debug)]
@@ -34,67 +35,70 @@ impl Submitted {
 
 impl World {
     /// Handles a commit as the case has decided.
-    pub(super) fn submitted(&mut self, commit: Commit, then: Then, synced: bool, surely: bool) -> Check {
-        let handed_over = surely.then_some(self.durable_states + self.history.len() - 1);
-        let state = handed_over.filter(|_| synced);
+    pub(super) fn submitted(&mut self, commit: Commit, then: Then, waits: Waits, is_logged: bool) -> Check {
+        let (order, synced) = (if is_logged { self.history.last } else { 0 }, waits.synced);
         let handle = match then {
             Then::Wait => {
-                ok("wait", commit.wait())?;
+                ok("wait", call!(Commit::wait(&commit)))?;
+                self.acknowledged(order, synced);
                 return match commit.poll() {
                     Some(Ok(())) => Ok(()),
-                    other => Err(format!("a commit that was waited for polls as {other:?}")),
+                    other => wrong!("a commit that was waited for polls as {other:?}"),
                 };
             }
-            Then::Keep => Handle::Kept(commit),
+            Then::Keep => {
+                if waits.deferred {
+                    call!(Commit::begin(&commit));
+                }
+                Handle::Kept(commit)
+            }
             Then::Call => {
                 let result = Arc::new(OnceLock::new());
                 let called = result.clone();
-                commit.on_done(move |done| drop(called.set(done)));
+                call!(Commit::on_done(commit, move |done| drop(called.set(done))));
                 Handle::Called(result)
             }
         };
-        self.commits.push(Submitted { handle, state, handed_over });
+        self.held.commits.push(Submitted { handle, order, synced });
         self.poll_commits()
     }
 
     /// Polls all handles. If a write is durable, everything before it is durable too.
     pub(super) fn poll_commits(&mut self) -> Check {
-        let (mut durable, mut handed_over) = (None, None);
+        let mut is_later_durable = false;
         let mut waiting = Vec::new();
-        for submitted in std::mem::take(&mut self.commits).into_iter().rev() {
+        for submitted in std::mem::take(&mut self.held.commits).into_iter().rev() {
             match submitted.poll() {
                 Some(Ok(())) => {
-                    durable = durable.max(submitted.state);
-                    handed_over = handed_over.max(submitted.handed_over);
+                    is_later_durable |= submitted.synced;
+                    self.acknowledged(submitted.order, submitted.synced);
                 }
                 // A callback may be delayed until the next step.
-                None if durable.is_some()
-                    && submitted.state.is_some()
+                None if is_later_durable
+                    && submitted.synced
                     && matches!(submitted.handle, Handle::Kept(_)) =>
                 {
-                    return Err(format!("a write is durable, but not one before it: {submitted:?}"));
+                    return wrong!("a write is durable, but not one before it: {submitted:?}");
                 }
                 None => waiting.push(submitted),
-                Some(Err(error)) => return Err(format!("a commit failed: {error}")),
+                Some(Err(error)) => return ok("a submitted commit", Err(error)),
             }
         }
         waiting.reverse();
-        self.commits = waiting;
-        if let Some(state) = durable {
-            self.durable_up_to(state.saturating_sub(self.durable_states));
-        }
-        if let Some(state) = handed_over {
-            self.written = self.written.max(state.saturating_sub(self.durable_states));
-        }
+        self.held.commits = waiting;
         Ok(())
     }
 
     /// Checks that no submitted write is pending.
     pub(super) fn all_done(&mut self, what: &str) -> Check {
         self.poll_commits()?;
-        match self.commits.first() {
+        // Another thread may be about to call a callback.
+        let is_due = |submitted: &&Submitted| {
+            self.store.workers == Workers::Stepped || matches!(submitted.handle, Handle::Kept(_))
+        };
+        match self.held.commits.iter().find(is_due) {
             None => Ok(()),
-            Some(submitted) => Err(format!("{what}, but a write is not durable: {submitted:?}")),
+            Some(submitted) => wrong!("{what}, but a write is not durable: {submitted:?}"),
         }
     }
 }

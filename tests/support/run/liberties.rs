@@ -1,10 +1,14 @@
 //! Follows the store's background work: flushes, compactions, stalls, and how they changed the entries.
 
-use super::{Check, World, ok};
+use super::World;
+use super::bounds::{TABLE_OVERHEAD, table_bytes};
+use super::halt::{Check, ok};
+use super::keyspaces::Open;
+use crate::data::{KEYSPACES, Span};
 use crate::held::Liberties;
 use crate::model::{Gone, Map, became};
-use crate::op::KEYSPACES;
-use esker::{Event, EventListener, Range};
+use crate::tally::count;
+use esker::{Event, EventListener, Keyspace, Range};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -40,60 +44,80 @@ pub(super) fn entries(range: Range) -> Check<Entries> {
     ok("scan", range.map(|entry| entry.map(|(k, v)| (k.to_vec(), v.to_vec()))).collect())
 }
 
+impl Open {
+    /// How the store of `handle` may have changed the entries. A FIFO limit explains a loss only if three quarters of it are still in use.
+    pub(super) fn liberties_in(&self, handle: &Keyspace) -> Check<Liberties> {
+        let Some(limit) = self.least_limit else { return Ok(self.liberties) };
+        let is_used = table_bytes(handle)? + self.largest_entry + TABLE_OVERHEAD >= limit / 4 * 3;
+        Ok(Liberties { evicts: is_used || self.shrinks, ..self.liberties })
+    }
+}
+
 impl World {
     /// If background work or the clock may have changed entries since the last call, reads the affected keyspaces and updates the model.
     pub(super) fn look(&mut self) -> Check {
         let (jobs, _) = self.watch.counts();
-        if jobs == self.seen || self.db.is_none() {
+        if Some(jobs) == self.seen || self.db.is_none() {
             return Ok(());
         }
-        self.seen = jobs;
+        self.seen = Some(jobs);
         for number in 0..KEYSPACES {
-            self.look_at(number)?;
+            self.look_at(number, None)?;
         }
         Ok(())
     }
 
-    fn look_at(&mut self, number: usize) -> Check {
+    /// `dropped` is the range of a `drop_tables` that has just returned.
+    pub(super) fn look_at(&mut self, number: usize, dropped: Option<&Span>) -> Check {
         let now = self.state.now;
-        let (Some(open), Some(tree)) = (&self.open[number], &mut self.state.trees[number]) else {
+        let (Some(open @ Open { handle: Some(handle), .. }), Some(tree)) =
+            (&self.open[number], &mut self.state.trees[number])
+        else {
             return Ok(());
         };
-        let (liberties, Some(handle)) = (open.choice.liberties(), &open.handle) else { return Ok(()) };
-        if liberties.none() {
+        if open.liberties.none() && dropped.is_none() {
             return Ok(());
         }
-        let found = entries(handle.range(..))?;
-        let map = became(&tree.map, &found, liberties, &self.gone, now)
-            .map_err(|what| format!("keyspace {number} after background work: {what}"))?;
-        self.tally.changed += note(&mut self.gone, &tree.map, &map);
+        let (liberties, found) = (open.liberties_in(handle)?, entries(handle.range(..))?);
+        let what =
+            format!("keyspace {number} ({}, with {} bytes)", open.choice.compaction, table_bytes(handle)?);
+        let map =
+            ok(&what, became(&without(&tree.map, dropped, &found), &found, liberties, &self.gone, now))?;
+        count(
+            "values that expired, or that hooks, limits or drops took",
+            note(&mut self.gone, &tree.map, &map),
+        );
         tree.map = Rc::new(map);
-        if liberties.at_snapshot().none() {
-            return Ok(());
-        }
         let id = tree.id;
-        for (snapshot, state) in &mut self.snapshots {
+        for (snapshot, state) in &mut self.held.snapshots {
             let Some(tree) = state.trees[number].as_mut().filter(|tree| tree.id == id) else { continue };
             let found = entries(snapshot.range_in(handle, ..))?;
             // A snapshot may still see what has expired for later readers.
-            let map = became(&tree.map, &found, liberties.at_snapshot(), &Gone::new(), now)
-                .map_err(|what| format!("keyspace {number} at a snapshot after background work: {what}"))?;
-            note(&mut self.gone, &tree.map, &map);
-            tree.map = Rc::new(map);
+            let map = became(
+                &without(&tree.map, dropped, &found),
+                &found,
+                liberties.at_snapshot(),
+                &Gone::new(),
+                state.now,
+            );
+            tree.map = Rc::new(ok(format_args!("a snapshot of {what}"), map)?);
         }
         Ok(())
     }
-
-    /// How the store may have changed the entries of a keyspace since it was last opened.
-    pub(super) fn liberties(&self, keyspace: usize) -> Liberties {
-        self.open[keyspace].as_ref().map(|open| open.liberties).unwrap_or_default()
-    }
 }
 
-/// Records which values were removed or changed permanently. Returns how many.
+/// The map without the keys of a dropped range that were not found.
+fn without(map: &Rc<Map>, dropped: Option<&Span>, found: &Entries) -> Rc<Map> {
+    let mut map = map.clone();
+    if let Some(span) = dropped {
+        Rc::make_mut(&mut map)
+            .retain(|key, _| !span.contains(key) || found.binary_search_by(|(k, _)| k[..].cmp(key)).is_ok());
+    }
+    map
+}
+
+/// Records which values were removed for good. Returns how many.
 fn note(gone: &mut Gone, before: &Map, now: &Map) -> u64 {
-    let went = |held: Option<&crate::held::Held>| held.is_none_or(|held| !held.is_untouched());
-    let were = before.iter().filter(|(_, held)| held.is_untouched());
-    let numbers = were.filter(|(key, _)| went(now.get(*key))).map(|(_, held)| held.value.number);
-    numbers.filter(|number| gone.insert(*number)).count() as u64
+    let lost = before.iter().flat_map(|(key, held)| held.lost_in(now.get(key)));
+    lost.filter(|part| gone.insert(part.value.number)).count() as u64
 }

@@ -1,13 +1,29 @@
 //! The read operations.
 
-use super::{Check, HeldCursor, HeldRange, MAX_HELD, World, ok, short};
+use super::halt::{Check, ensure, ok, wrong};
+use super::{MAX_HELD, World};
+use crate::data::{Key, Span};
 use crate::held::Held;
-use crate::model::{Map, Place, entries_of};
-use crate::op::{At, Key, Move, Span};
+use crate::model::{Map, Place, entries_of, short};
+use crate::op::{At, Move};
+use crate::tally::set;
 use esker::Readable;
 use esker::{Cursor, Keyspace, ReadOptions, Slice, Snapshot};
 use std::collections::VecDeque;
 use std::rc::Rc;
+
+/// A cursor that is used in several operations.
+pub(super) struct HeldCursor {
+    cursor: Cursor,
+    map: Rc<Map>,
+    place: Place,
+}
+
+/// A range that is used in several operations.
+pub(super) struct HeldRange {
+    range: esker::Range,
+    left: VecDeque<(Rc<[u8]>, Held)>,
+}
 
 /// The keyspace, options and expected entries of a read.
 pub(super) struct Target<'w> {
@@ -22,13 +38,19 @@ impl World {
     fn target(&self, at: At) -> Option<Target<'_>> {
         let handle = self.handle(at.keyspace)?;
         let tree = self.state.trees[at.keyspace].as_ref()?;
-        let mut options = ReadOptions::new().verify(at.verify).fill_cache(at.fill_cache);
+        let mut options = set!(
+            ReadOptions,
+            ReadOptions::new(),
+            verify(at.verify),
+            fill_cache(at.fill_cache),
+            skip_damaged(at.skip_damaged)
+        );
         let (mut map, mut used) = (tree.map.clone(), None);
         if let Some(which) = at.snapshot
-            && !self.snapshots.is_empty()
+            && !self.held.snapshots.is_empty()
         {
-            let (snapshot, state) = &self.snapshots[which % self.snapshots.len()];
-            options = options.snapshot(snapshot);
+            let (snapshot, state) = &self.held.snapshots[which % self.held.snapshots.len()];
+            options = set!(ReadOptions, options, snapshot(snapshot));
             map = state.map_of(at.keyspace, tree.id);
             used = Some(snapshot);
         }
@@ -49,7 +71,7 @@ impl World {
         let Some(target) = self.target(at) else { return Ok(()) };
         let got = target.handle.with(target.options.clone()).multi_get(keys);
         if got.len() != keys.len() {
-            return Err(format!("multi_get gave {} answers to {} keys", got.len(), keys.len()));
+            return wrong!("multi_get gave {} answers to {} keys", got.len(), keys.len());
         }
         for (key, got) in keys.iter().zip(got) {
             same(key, ok("multi_get", got)?, target.map.get(key.0.as_slice()))?;
@@ -61,8 +83,10 @@ impl World {
         let Some(target) = self.target(At { snapshot: None, ..at }) else { return Ok(()) };
         let contains = ok("contains_key", target.handle.contains_key(key))?;
         if contains != target.map.contains_key(key.0.as_slice()) {
-            return Err(format!("contains_key({key:?}) says {contains}"));
+            return wrong!("contains_key({key:?}) says {contains}");
         }
+        let len = ok("len", target.handle.len())?;
+        ensure!(len == target.map.len() as u64, "len says {len}, not {}", target.map.len());
         let first = target.map.iter().next().map(|(k, v)| (k.clone(), v.clone()));
         let last = target.map.iter().next_back().map(|(k, v)| (k.clone(), v.clone()));
         same_entry("first", ok("first", target.handle.first())?, first)?;
@@ -78,7 +102,7 @@ impl World {
             }
             _ => target.handle.with(target.options.clone()).range(span.bounds()),
         };
-        draw(range, &mut left, ends, limit).map(drop).map_err(|what| format!("range {span:?}: {what}"))
+        ok("range", draw(range, &mut left, ends, limit)).map(drop)
     }
 
     pub(super) fn prefix(&self, at: At, prefix: &Key, ends: u64) -> Check {
@@ -86,9 +110,7 @@ impl World {
         let of_prefix = target.map.iter().filter(|(key, _)| key.starts_with(&prefix.0));
         let mut left: VecDeque<_> = of_prefix.map(|(k, v)| (k.clone(), v.clone())).collect();
         let range = target.handle.with(target.options.clone()).prefix(prefix);
-        draw(range, &mut left, ends, usize::MAX)
-            .map(drop)
-            .map_err(|what| format!("prefix {prefix:?}: {what}"))
+        ok("prefix", draw(range, &mut left, ends, usize::MAX)).map(drop)
     }
 
     pub(super) fn walk(&self, at: At, moves: &[Move]) -> Check {
@@ -106,46 +128,57 @@ impl World {
         let Some(target) = self.target(at) else { return Ok(()) };
         let cursor = ok("cursor", target.handle.with(target.options.clone()).cursor())?;
         let held = HeldCursor { cursor, map: target.map, place: Place::New };
-        self.cursors.insert(0, held);
-        self.cursors.truncate(MAX_HELD);
+        self.held.cursors.insert(0, held);
+        self.held.cursors.truncate(MAX_HELD);
         Ok(())
     }
 
     pub(super) fn move_held(&mut self, which: usize, moves: &[Move]) -> Check {
-        let count = self.cursors.len();
+        let count = self.held.cursors.len();
         if count == 0 {
             return Ok(());
         }
-        let held = &mut self.cursors[which % count];
-        walk(&mut held.cursor, &held.map, &mut held.place, moves)
-            .map_err(|what| format!("held cursor: {what}"))
+        let held = &mut self.held.cursors[which % count];
+        ok("held cursor", walk(&mut held.cursor, &held.map, &mut held.place, moves))
     }
 
     pub(super) fn hold_range(&mut self, at: At, span: &Span) -> Check {
         let Some(target) = self.target(at) else { return Ok(()) };
         let left = entries_of(&target.map, span);
         let range = target.handle.with(target.options.clone()).range(span.bounds());
-        self.ranges.insert(0, HeldRange { range, left });
-        self.ranges.truncate(MAX_HELD);
+        self.held.ranges.insert(0, HeldRange { range, left });
+        self.held.ranges.truncate(MAX_HELD);
         Ok(())
     }
 
     pub(super) fn draw_held(&mut self, which: usize, ends: u64, limit: usize) -> Check {
-        let count = self.ranges.len();
+        let count = self.held.ranges.len();
         if count == 0 {
             return Ok(());
         }
-        let mut held = self.ranges.remove(which % count);
-        held.range =
-            draw(held.range, &mut held.left, ends, limit).map_err(|what| format!("held range: {what}"))?;
-        self.ranges.push(held);
+        let mut held = self.held.ranges.remove(which % count);
+        held.range = ok("held range", draw(held.range, &mut held.left, ends, limit))?;
+        self.held.ranges.push(held);
+        Ok(())
+    }
+
+    pub(super) fn drop_held(&mut self) -> Check {
+        self.held.cursors.pop();
+        self.held.ranges.pop();
+        Ok(())
+    }
+
+    pub(super) fn drop_snapshot(&mut self, which: usize) -> Check {
+        if !self.held.snapshots.is_empty() {
+            self.held.snapshots.remove(which % self.held.snapshots.len());
+        }
         Ok(())
     }
 
     pub(super) fn snapshot(&mut self) -> Check {
-        if self.snapshots.len() < MAX_HELD {
+        if self.held.snapshots.len() < MAX_HELD {
             let snapshot = self.db()?.snapshot();
-            self.snapshots.push((snapshot, self.state.clone()));
+            self.held.snapshots.push((snapshot, self.state.clone()));
         }
         Ok(())
     }
@@ -157,7 +190,7 @@ fn same(key: &Key, got: Option<Slice>, expected: Option<&Held>) -> Check {
     if got.as_deref() == wanted.as_deref() {
         return Ok(());
     }
-    Err(format!("the value of {key:?} is {:?}, not {expected:?}", got.map(|v| short(&v))))
+    wrong!("the value of {key:?} is {:?}, not {expected:?}", got.map(|v| short(&v)))
 }
 
 fn same_entry(what: &str, got: Option<(Slice, Slice)>, expected: Option<(Rc<[u8]>, Held)>) -> Check {
@@ -170,7 +203,7 @@ fn same_entry(what: &str, got: Option<(Slice, Slice)>, expected: Option<(Rc<[u8]
         return Ok(());
     }
     let got = got.map(|(k, v)| (short(&k), short(&v)));
-    Err(format!("{what} is {got:?}, not {:?}", expected.map(|(k, v)| (short(&k), v))))
+    wrong!("{what} is {got:?}, not {:?}", expected.map(|(k, v)| (short(&k), v)))
 }
 
 /// Reads entries from both ends, and returns the range.
@@ -226,7 +259,7 @@ fn walk(cursor: &mut Cursor, map: &Map, place: &mut Place, moves: &[Move]) -> Ch
             _ => !valid && cursor.key().is_empty() && cursor.value().is_empty(),
         };
         if !right || valid != cursor.valid() {
-            return Err(stands());
+            return Err(stands().into());
         }
     }
     Ok(())

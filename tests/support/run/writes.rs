@@ -1,313 +1,224 @@
-//! The write operations, and what makes writes durable.
+//! Commits: what they do to the model, and what they promise.
 
-use super::{Check, NAMES, Open, World, ok};
-use crate::model::Tree;
-use crate::op::{How, Key, Span, Then, Value, Waits, Write};
-use crate::settings::{Hook, KeyspaceChoice};
-use esker::{Commit, Db, Durability, Error, Keyspace, MAX_KEY_LEN, Writable, WriteBatch};
-use std::ops::Bound::{Excluded, Included};
-use std::rc::Rc;
+use super::World;
+use super::halt::{Check, ensure, ok, refused};
+use crate::data::{Edit, Key, Write};
+use crate::held::Moment;
+use crate::history::{Entry, Path};
+use crate::op::{How, Load, Route, Waits};
+use crate::settings::{Hook, Workers};
+use crate::tally::count;
+use esker::{Durability, Error, MAX_KEY_LEN, WriteBatch, WriteOptions};
+use std::time::Duration;
+
+/// A table may repeat a key this often: in its index, its properties and its range deletes.
+const KEY_COPIES: usize = 6;
+
+/// The most bytes that a table needs for an entry, beside its key and its value.
+const ENTRY_OVERHEAD: usize = 100;
+
+/// The most bytes that an entry takes in a table.
+pub(super) fn stored_size(key: usize, value: usize) -> u64 {
+    (KEY_COPIES * key + value + value / 16 + ENTRY_OVERHEAD) as u64
+}
 
 impl World {
     pub(super) fn write(&mut self, writes: &[Write], how: How) -> Check {
-        let writes: Vec<&Write> = writes.iter().filter(|w| self.open[w.keyspace()].is_some()).collect();
-        if writes.is_empty() && how == How::Plain {
+        let writes: Vec<Write> = writes.iter().filter_map(|write| self.fitted(write, how)).collect();
+        match how.route {
+            Route::Single => writes.into_iter().try_for_each(|write| self.write_together(vec![write], how)),
+            Route::Ingest | Route::File => {
+                (0..self.open.len()).try_for_each(|keyspace| self.ingest(keyspace, &writes, how))
+            }
+            _ => self.write_together(writes, how),
+        }
+    }
+
+    /// The nearest write that the keyspace takes.
+    fn fitted(&self, Write(keyspace, edit): &Write, how: How) -> Option<Write> {
+        let choice = self.choice(*keyspace)?;
+        let is_logged = choice.log && !how.waits.is_some_and(|waits| waits.unlogged);
+        let edit = match (edit.clone(), choice.hook) {
+            // Empty values look alike, so nothing would tell which of them a crash has left.
+            (Edit::Put(_, value), hook)
+                if value.bytes.is_empty() && (!is_logged || hook == Hook::Operator) =>
+            {
+                return None;
+            }
+            (Edit::DeleteRange(_) | Edit::DeletePrefix(_), Hook::Fold) => return None,
+            (Edit::PutExpiring(key, value, _), Hook::Fold | Hook::Operator) => Edit::Put(key, value),
+            (Edit::Merge(key, value), hook) if hook != Hook::Operator => Edit::Put(key, value),
+            (edit, _) => edit,
+        };
+        Some(Write(*keyspace, edit))
+    }
+
+    fn has_log(&self, write: &Write) -> bool {
+        self.choice(write.0).is_some_and(|choice| choice.log)
+    }
+
+    fn write_together(&mut self, mut writes: Vec<Write>, how: How) -> Check {
+        let mut waits = how.waits.unwrap_or(Waits { synced: self.store.synced, ..Waits::default() });
+        // A commit is logged if any of its keyspaces is. An empty range adds nothing to it, so a range must not decide that.
+        if writes.iter().any(|write| !self.has_log(write)) {
+            writes.retain(|write| write.1.key().is_some() || !self.has_log(write));
+        }
+        let is_logged = !waits.unlogged && writes.iter().any(|write| self.has_log(write));
+        // Nothing shows a lost write below a later one, until a fold counts it. So a fold gets only writes of one sort.
+        writes.retain(|write| {
+            self.choice(write.0).is_some_and(|choice| choice.hook != Hook::Fold || choice.log == is_logged)
+        });
+        waits.synced &= is_logged;
+        let (path, before) = (if is_logged { Path::Log } else { Path::Unlogged }, self.watch.counts());
+        let Some(commit) = self.commit(&writes, path, |world| world.send_or_refuse(&writes, how, waits))?
+        else {
             return Ok(());
-        }
-        let before = self.watch.counts();
-        let mut result = self.write_once(&writes, how);
-        let no_stall = how.waits().is_some_and(|waits| waits.no_stall);
-        if no_stall && self.watch.counts() != before {
-            return Err(format!("a write that was not to stall did: {before:?}, {:?}", self.watch.counts()));
-        }
-        if no_stall && matches!(result, Err(Error::Busy { .. })) {
-            self.tally.busy += 1;
-            if self.tally.busy.is_multiple_of(2) {
-                return Ok(());
-            }
-            // Waits until the background work that caused the refusal is done.
-            self.settle()?;
-            result = self.write_once(&writes, how);
-        }
-        let commit = match result {
-            Ok(commit) => commit,
-            Err(error) if self.is_refused(&writes, how, &error) => return Ok(()),
-            Err(error) => return Err(format!("write: {error} ({error:?})")),
         };
-        self.written(&writes, how);
-        match (commit, how) {
-            (Some(commit), How::Submit(waits, then)) => {
-                self.submitted(commit, then, waits.synced, writes.iter().any(|w| surely(w)))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Updates the model after these writes. `how` decides which state is durable.
-    fn written(&mut self, writes: &[&Write], how: How) {
-        let Some(first) = writes.first() else { return };
-        for write in writes {
-            self.state.apply(write);
-            if surely(write) {
-                self.last_write[write.keyspace()] = self.history.len();
-            }
-        }
-        self.history.push(self.state.clone());
-        let synced_by_default = self.store.synced && self.is_logged(first.keyspace());
-        if !writes.iter().any(|w| surely(w)) {
-            return;
-        }
-        match how {
-            How::Batch(waits) | How::Submit(waits, Then::Wait) if waits.synced => self.durable_up_to_now(),
-            // The commit handle reports when the write is durable.
-            How::Submit(_, Then::Keep | Then::Call) => {}
-            How::Plain if synced_by_default => self.durable_up_to_now(),
-            _ => self.written = self.history.len() - 1,
-        }
-    }
-
-    /// Whether the store was right to refuse the writes with this error.
-    fn is_refused(&self, writes: &[&Write], how: How, error: &Error) -> bool {
-        let logged = writes.iter().filter(|w| surely(w)).any(|w| self.is_logged(w.keyspace()));
-        let unlogged = writes.iter().any(|w| !self.is_logged(w.keyspace()));
-        match error {
-            Error::BatchTooLarge { len, max } => len > max && max * 2 <= self.store.memory,
-            Error::Invalid { option: "durability", .. } => {
-                unlogged && !logged && how.waits().is_some_and(|waits| waits.synced)
-            }
-            Error::Invalid { option: "delete_range", .. } => {
-                writes.iter().any(|w| !surely(w) && self.folds(w.keyspace()))
-            }
-            _ => false,
-        }
-    }
-
-    fn folds(&self, keyspace: usize) -> bool {
-        self.state.trees[keyspace].as_ref().is_some_and(|tree| tree.fold)
-    }
-
-    fn is_logged(&self, keyspace: usize) -> bool {
-        self.open[keyspace].as_ref().is_some_and(|open| open.choice.log)
-    }
-
-    /// Records that the current state survives any crash.
-    pub(super) fn durable_up_to_now(&mut self) {
-        self.durable_up_to(self.history.len() - 1);
-    }
-
-    pub(super) fn durable_up_to(&mut self, state: usize) {
-        self.history.drain(..state);
-        self.durable_states += state;
-        self.written = self.written.saturating_sub(state);
-        self.last_write = self.last_write.map(|last| last.saturating_sub(state));
-    }
-
-    /// Returns the commit handle if the write was submitted.
-    fn write_once(&self, writes: &[&Write], how: How) -> esker::Result<Option<Commit>> {
-        let Some(db) = &self.db else { return Err(Error::Closed) };
-        let waits = match how {
-            How::Plain => return self.write_plain(writes).map(|()| None),
-            How::Batch(waits) | How::Submit(waits, _) => waits,
-        };
-        let mut batch = WriteBatch::new();
-        for (number, write) in writes.iter().enumerate() {
-            let Some(handle) = self.handle(write.keyspace()) else { continue };
-            add(&mut batch, handle, write, number % 2 == 0 && write.keyspace() == 0)?;
-        }
-        match how {
-            How::Submit(..) => db.submit(&batch, waits.options()).map(Some),
-            _ => db.write_with(&batch, waits.options()).map(|()| None),
-        }
-    }
-
-    fn write_plain(&self, writes: &[&Write]) -> esker::Result<()> {
-        for write in writes {
-            let Some(handle) = self.handle(write.keyspace()) else { continue };
-            match write {
-                Write::Put(_, key, value) => handle.put(key, value.bytes()),
-                Write::Delete(_, key) => handle.delete(key),
-                Write::DeleteRange(_, span) => handle.delete_range(span.bounds()),
-            }?;
+        ensure!(
+            !waits.no_stall || self.store.workers != Workers::Stepped || self.watch.counts() == before,
+            "a write that was not to stall did"
+        );
+        match (commit, how.route) {
+            (Some(commit), Route::Submit(then)) => self.submitted(commit, then, waits, is_logged)?,
+            _ if is_logged => self.acknowledged(self.history.last, waits.synced),
+            _ => {}
         }
         Ok(())
     }
 
-    pub(super) fn oversized(&self, keyspace: usize) -> Check {
-        let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-        let key = vec![b'x'; MAX_KEY_LEN + 1];
-        let mut batch = WriteBatch::new();
-        handle.put_to(&mut batch, "oversized", "must not be there");
-        handle.put_to(&mut batch, &key, "");
-        for result in
-            [handle.put(&key, ""), handle.delete(&key), self.db()?.write(batch, Durability::Buffered)]
-        {
-            if !matches!(result, Err(Error::KeyTooLong { len }) if len == key.len()) {
-                return Err(format!("an oversized key gives {result:?}"));
-            }
+    /// Sends the writes. Returns `None` if the store has refused them with good reason.
+    fn send_or_refuse(
+        &self,
+        writes: &[Write],
+        how: How,
+        waits: Waits,
+    ) -> Check<Option<Option<esker::Commit>>> {
+        match self.send(self.db()?, writes, how, waits) {
+            Err(Error::Busy { .. }) if waits.no_stall => count("writes refused as busy", 1),
+            Err(Error::BatchTooLarge { len, max })
+                if len > max
+                    && max == self.store.memory / 2
+                    && (waits.no_stall || matches!(how.route, Route::Submit(_))) => {}
+            Err(Error::Invalid { option: "delete_range", what })
+                if what.contains("greatest possible key") => {}
+            result => return ok("write", result).map(Some),
         }
-        match ok("get", handle.get(&key))? {
-            None => Ok(()),
-            Some(_) => Err("an oversized key has a value".to_owned()),
+        Ok(None)
+    }
+
+    pub(super) fn acknowledged(&mut self, order: u64, synced: bool) {
+        self.history.written_up_to(order);
+        if synced {
+            self.history.log_synced_up_to(order);
         }
     }
 
-    pub(super) fn burst(&mut self, keyspace: usize, entries: &[(Key, Value)], flushed: bool) -> Check {
-        for (key, value) in entries {
-            let put = Write::Put(keyspace, key.clone(), *value);
-            self.write(&[put], How::Batch(Waits { synced: false, no_stall: true }))?;
-            if flushed {
+    /// Runs a call that commits `writes`, and updates the model. Both return `None` if nothing was written.
+    pub(super) fn commit<T>(
+        &mut self,
+        writes: &[Write],
+        path: Path,
+        call: impl FnOnce(&World) -> Check<Option<T>>,
+    ) -> Check<Option<T>> {
+        let before = self.before_commit()?;
+        let at = Moment { order: self.next_number().into(), now: self.state.now };
+        let mut entry =
+            Entry { at, writes: writes.to_vec(), path, seqno: before.seqno + 1, has_failed: true };
+        writes.iter().for_each(|write| self.note_size(write));
+        let answer = match call(self) {
+            Ok(Some(answer)) => answer,
+            Ok(None) => return Ok(None),
+            Err(halt) => {
+                self.history.entries.push(entry);
+                return Err(halt);
+            }
+        };
+        let numbers = self.db()?.seqno() - before.seqno;
+        writes.iter().for_each(|write| self.state.apply(write, at, &self.gone));
+        // Empty ranges make no commit, and so promise nothing.
+        if numbers == 0 {
+            return Ok(None);
+        }
+        // A write takes two sequence numbers at most, but a large commit skips many.
+        if path != Path::Tables && numbers > 2 * writes.len() as u64 {
+            count("large commits", 1);
+            entry.path = Path::Tables;
+        }
+        count("writes", writes.len() as u64);
+        count("unlogged commits", (entry.path == Path::Unlogged).into());
+        self.history.last = at.order;
+        if entry.path == Path::Tables {
+            self.history.synced();
+            writes
+                .iter()
+                .filter(|write| write.1.key().is_some())
+                .for_each(|write| self.history.flushed(write.0));
+        }
+        self.record(before, entry.path)?;
+        self.history.entries.push(Entry { has_failed: false, ..entry });
+        Ok(Some(answer))
+    }
+
+    fn note_size(&mut self, Write(keyspace, edit): &Write) {
+        let (Some(open), Some(tree)) = (&mut self.open[*keyspace], &self.state.trees[*keyspace]) else {
+            return;
+        };
+        let key = edit.key().map_or(edit.size(), |key| key.0.len());
+        let below = match edit {
+            Edit::Merge(key, _) => tree.map.get(key.as_ref()).map_or(0, |held| held.written().len()),
+            _ => 0,
+        };
+        let size = stored_size(key, edit.size() - key + below);
+        open.largest_entry = open.largest_entry.max(size);
+        open.written_bytes += size;
+        open.longest_key = open.longest_key.max(key);
+        open.shrinks |= edit.key().is_none() || matches!(edit, Edit::PutExpiring(..));
+    }
+
+    pub(super) fn load(&mut self, keyspace: usize, load: Load, how: How) -> Check {
+        for first in (load.first..).step_by(load.puts).take(load.commits) {
+            let put = |index| Write(keyspace, Edit::Put(Key::scattered(index), self.fresh_value(load.len)));
+            let writes: Vec<Write> = (first..first + load.puts).map(put).collect();
+            self.write(&writes, how)?;
+            if load.flushed {
                 self.flush(Some(keyspace))?;
             }
+            self.check_bounds()?;
         }
         Ok(())
     }
 
-    pub(super) fn flush(&mut self, which: Option<usize>) -> Check {
-        match which {
-            None => {
-                ok("flush", self.db()?.flush())?;
-                self.durable_up_to_now();
-            }
-            Some(keyspace) => {
-                let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-                ok("flush", handle.flush())?;
-                self.durable_up_to(self.last_write[keyspace]);
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn compact(&mut self, keyspace: usize, span: &Span) -> Check {
-        let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-        ok("compact", handle.compact(span.bounds()))?;
-        self.durable_up_to(self.last_write[keyspace]);
-        self.look()?;
-        self.check_compacted(keyspace, span)
-    }
-
-    pub(super) fn sync(&mut self) -> Check {
-        ok("sync", self.db()?.sync())?;
-        self.all_done("the store was synced")?;
-        // Writes without a log are not durable. A case with such keyspaces flushes them before a crash.
-        self.durable_up_to_now();
-        Ok(())
-    }
-
-    pub(super) fn steps(&mut self, count: usize) -> Check {
-        for _ in 0..count {
-            if !ok("step_background", self.db()?.step_background())? {
-                break;
-            }
-        }
-        self.poll_commits()
-    }
-
-    pub(super) fn create(&mut self, keyspace: usize, choice: KeyspaceChoice) -> Check {
-        let created = self.db()?.create_keyspace(NAMES[keyspace], choice.options());
-        if self.open[keyspace].is_some() {
-            return match created {
-                Err(Error::KeyspaceExists { .. }) => Ok(()),
-                other => Err(format!("creating a keyspace that exists gives {other:?}")),
-            };
-        }
-        let handle = ok("create_keyspace", created)?;
-        self.open[keyspace] = Some(Open::new(Some(handle), choice));
-        self.state.trees[keyspace] =
-            Some(Tree { id: self.next_id, fold: choice.hook == Hook::Fold, map: Rc::default() });
-        self.next_id += 1;
-        self.history.push(self.state.clone());
-        Ok(())
-    }
-
-    pub(super) fn drop_keyspace(&mut self, keyspace: usize) -> Check {
-        let dropped = self.db()?.drop_keyspace(NAMES[keyspace]);
-        let Some(Open { handle: Some(handle), .. }) = self.open[keyspace].take_if(|_| keyspace != 0) else {
-            return match (dropped, keyspace) {
-                (Err(Error::Invalid { .. }), 0) | (Err(Error::NoSuchKeyspace { .. }), 1..) => Ok(()),
-                (other, _) => Err(format!("dropping keyspace {keyspace} gives {other:?}")),
-            };
+    pub(super) fn refusals(&self, keyspace: usize) -> Check {
+        let (Some(handle), Some(choice)) = (self.handle(keyspace), self.choice(keyspace)) else {
+            return Ok(());
         };
-        ok("drop_keyspace", dropped)?;
-        self.state.trees[keyspace] = None;
-        self.history.push(self.state.clone());
+        let (long, key) = (vec![b'x'; MAX_KEY_LEN + 1], "must not be there");
         let mut batch = WriteBatch::new();
-        handle.put_to(&mut batch, "k", "v");
-        let refused = [
-            handle.get("k").map(drop),
-            handle.put("k", "v"),
-            handle.cursor().map(drop),
-            handle.range(..).next().transpose().map(drop),
-            handle.flush(),
-            self.db()?.write(batch, Durability::Buffered),
-            self.db()?.keyspace(NAMES[keyspace]).map(drop),
-        ];
-        for (number, result) in refused.into_iter().enumerate() {
-            if !matches!(result, Err(Error::NoSuchKeyspace { .. })) {
-                return Err(format!("call {number} on a dropped keyspace gives {result:?}"));
+        handle.put_to(&mut batch, key, "");
+        handle.put_to(&mut batch, &long, "");
+        refused!(self.db()?.write(batch, Durability::Buffered), Error::KeyTooLong { .. })?;
+        refused!(handle.put(&long, ""), Error::KeyTooLong { .. })?;
+        refused!(handle.delete(&long), Error::KeyTooLong { .. })?;
+        refused!(
+            handle.put_with(key, "", WriteOptions::new(Durability::Synced).unlogged(choice.log)),
+            Error::Invalid { .. }
+        )?;
+        match choice.hook {
+            Hook::Operator => {
+                refused!(handle.put_expiring(key, "", Duration::from_secs(9)), Error::Invalid { .. })?
             }
+            _ => refused!(handle.merge(key, ""), Error::Invalid { .. })?,
         }
+        let given_up = handle.ingest(|writer| writer.put(key, "").and_then(|()| writer.put(key, "twice")));
+        refused!(given_up, Error::Invalid { .. })?;
+        if choice.hook == Hook::Fold {
+            refused!(handle.delete_range(..), Error::Invalid { .. })?;
+            refused!(handle.ingest(|writer| writer.put(key, "")), Error::Invalid { .. })?;
+        }
+        ensure!(
+            handle.get(&long)?.is_none() && handle.get(key)?.is_none(),
+            "a refused write has left a value"
+        );
         Ok(())
     }
-
-    pub(super) fn ingest(&mut self, keyspace: usize, entries: &[(Key, Value)]) -> Check {
-        let Some(handle) = self.handle(keyspace) else { return Ok(()) };
-        if self.folds(keyspace) {
-            return match handle.ingest(|writer| writer.put("must not be there", "")) {
-                Err(Error::Invalid { option: "ingest", .. }) => Ok(()),
-                other => Err(format!("ingesting past a fold gives {other:?}")),
-            };
-        }
-        let refused = handle.ingest(|writer| {
-            writer.put("must not be there", "")?;
-            Err(Error::Closed)
-        });
-        if !matches!(refused, Err(Error::Closed)) {
-            return Err(format!("an ingest that gives up answers {refused:?}"));
-        }
-        let mut twice = false;
-        let added = handle.ingest(|writer| {
-            for (key, value) in entries {
-                writer.put(key, value.bytes())?;
-                twice |= writer.put(key, "").is_ok();
-            }
-            Ok(())
-        });
-        let added = ok("ingest", added)?;
-        if twice || added != entries.len() as u64 {
-            return Err(format!("ingest took {added} of {} entries, or one of them twice", entries.len()));
-        }
-        for (key, value) in entries {
-            self.state.apply(&Write::Put(keyspace, key.clone(), *value));
-        }
-        self.history.push(self.state.clone());
-        if !entries.is_empty() {
-            self.durable_up_to_now();
-        }
-        Ok(())
-    }
-}
-
-/// Whether the write certainly adds an entry to a batch. The delete of an empty range adds none.
-fn surely(write: &Write) -> bool {
-    !matches!(write, Write::DeleteRange(..))
-}
-
-/// Adds a write to a batch: by the keyspace's handle, or by the batch's own methods for the default keyspace.
-fn add(batch: &mut WriteBatch, handle: &Keyspace, write: &Write, by_batch: bool) -> esker::Result<()> {
-    match write {
-        Write::Put(_, key, value) if by_batch => batch.put(key, value.bytes()),
-        Write::Delete(_, key) if by_batch => batch.delete(key),
-        Write::DeleteRange(_, Span { start: Included(start), end: Excluded(end) }) if by_batch => {
-            batch.delete_range(start, end)
-        }
-        Write::Put(_, key, value) => return batch.keyspace(handle).put(key, value.bytes()),
-        Write::Delete(_, key) => return batch.keyspace(handle).delete(key),
-        Write::DeleteRange(_, span) => return batch.keyspace(handle).delete_range(span.bounds()),
-    };
-    Ok(())
-}
-
-/// The keyspace with this number.
-pub(super) fn handle_of(db: &Db, keyspace: usize) -> esker::Result<Keyspace> {
-    db.keyspace(NAMES[keyspace])
 }

@@ -393,8 +393,8 @@ fn threads_see_whole_states_and_nothing_acknowledged_is_lost() {
     if let Some(seed) = super::number("ESKER_SEED") {
         return run(seed);
     }
-    let (began, seconds) = (Instant::now(), super::number("ESKER_MODEL_SECONDS").unwrap_or(0));
-    let mut seed = if seconds > 0 { super::number("ESKER_MODEL_FIRST").unwrap_or(1) } else { 0 };
+    let (began, seconds) = (Instant::now(), super::number("ESKER_STRESS_SECONDS").unwrap_or(0));
+    let mut seed = if seconds > 0 { super::number("ESKER_STRESS_FIRST").unwrap_or(1) } else { 0 };
     loop {
         run(seed);
         seed += 1;

@@ -1,0 +1,69 @@
+//! The stress test of the whole library: random options, operations and failures, compared with a model. `docs/testing.md` has its
+//! variables. The cases and the model are in `tests/support`, because the fuzz target `db_operations` runs them too.
+//!
+//! A case has one writer. `threads`, `transactions` and `serializable` test what several writers do to each other.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
+
+mod campaign;
+mod every_call;
+mod serializable;
+mod surface;
+mod threads;
+mod transactions;
+
+use campaign::Campaign;
+use esker_test_depth::by_depth;
+use esker_tests::op::Case;
+
+/// A run that never reaches one of these would prove little.
+const EVENTS: &[&str] = &[
+    "changes from feeds",
+    "commits that a crash undid",
+    "compactions",
+    "crowded disks",
+    "failed operations",
+    "filled disks",
+    "kills",
+    "large commits",
+    "lost MANIFESTs",
+    "power losses during a recovery",
+    "trees of five levels or more",
+    "unlogged commits",
+    "value tables",
+    "values that expired, or that hooks, limits or drops took",
+    "writes refused as busy",
+];
+
+/// Within this many seeds, every method must have been called and every event reached.
+const ENOUGH_SEEDS: u64 = 600;
+
+fn number(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} is not a number: {text}")))
+}
+
+#[test]
+fn whole_library() {
+    let campaign = Campaign { test: "whole_library", one: |seed| campaign::check(&Case::of_seed(seed)) };
+    if campaign.run_on_request() {
+        return;
+    }
+    let mut seeds = by_depth(60, ENOUGH_SEEDS);
+    let mut tally = campaign.run(0..seeds, None);
+    let mut missing = surface::required();
+    missing.extend(EVENTS.iter().map(ToString::to_string));
+    loop {
+        missing.retain(|name| tally.of(name) == 0);
+        if missing.is_empty() {
+            break;
+        }
+        assert!(
+            seeds < ENOUGH_SEEDS,
+            "no case reaches {missing:?}. Call each method by `call!` in tests/support/run, or list it in surface.rs if it changes no store"
+        );
+        tally.add(&campaign.run(seeds..seeds + 10, None));
+        seeds += 10;
+    }
+    println!("{seeds} seeds\n{tally}");
+}

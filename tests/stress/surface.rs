@@ -1,0 +1,91 @@
+//! The public methods and options of the engine, read from its source. The stress test must call each one that is not excused here. So
+//! a new feature fails the test until it meets all the others.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// What changes no store and is no option of one: a type, and its methods or `*` for all of them.
+const CHANGES_NOTHING: &[(&str, &str)] = &[];
+
+/// What needs something that no case has, and the suite that tests it instead.
+const TESTED_ELSEWHERE: &[(&str, &str)] = &[];
+
+/// The names, as `Type::method`, that the cases must call.
+pub(crate) fn required() -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src/engine"), "esker", &mut names);
+    for (owner, methods) in CHANGES_NOTHING.iter().chain(TESTED_ELSEWHERE) {
+        for method in methods.split_whitespace() {
+            let before = names.len();
+            names.retain(|name| {
+                !name
+                    .split_once("::")
+                    .is_some_and(|name| name.0 == *owner && (method == "*" || method == name.1))
+            });
+            assert!(names.len() < before, "the engine has no {owner}::{method}");
+        }
+    }
+    names
+}
+
+/// `module` is the owner of free functions: the uppermost module of their file.
+fn collect(dir: &Path, module: &str, names: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        let module = if module == "esker" { path.file_stem().unwrap().to_str().unwrap() } else { module };
+        if path.is_dir() {
+            collect(&path, module, names);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            names.extend(public_names(&std::fs::read_to_string(&path).unwrap(), module));
+        }
+    }
+}
+
+/// Relies on rustfmt's layout, and on the lint `unreachable_pub`: what says `pub` is public.
+fn public_names(source: &str, module: &str) -> Vec<String> {
+    let (mut names, mut owner, mut marks) = (Vec::new(), module, FUNCTIONS);
+    for line in source.lines() {
+        if let Some(rest) = line.strip_prefix("impl") {
+            owner = word(after_generics(rest));
+        } else if let Some(rest) = line.strip_prefix("pub trait ") {
+            (owner, marks) = (word(rest), &["fn "]);
+        } else if let Some(rest) =
+            line.strip_prefix("pub struct ").filter(|rest| word(rest).ends_with("Options"))
+        {
+            (owner, marks) = (word(rest), &["pub "]);
+        } else if let Some(rest) = marks.iter().find_map(|mark| line.trim_start().strip_prefix(mark))
+            && !word(rest).is_empty()
+        {
+            names.push(format!("{owner}::{}", word(rest)));
+        }
+        if !line.starts_with(' ') && line.ends_with(['}', ';']) {
+            (owner, marks) = (module, FUNCTIONS);
+        }
+    }
+    names
+}
+
+const FUNCTIONS: &[&str] = &["pub fn ", "pub const fn ", "pub async fn ", "pub unsafe fn "];
+
+fn word(text: &str) -> &str {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or("")
+}
+
+fn after_generics(text: &str) -> &str {
+    let mut depth = 0;
+    let ends = |c: char| {
+        depth += i32::from(c == '<') - i32::from(c == '>');
+        depth == 0 && c == ' '
+    };
+    text.split_once(ends).map_or("", |(_, rest)| rest)
+}
+
+#[test]
+fn methods_of_all_forms_are_found() {
+    let required = required();
+    for name in
+        ["Db::sync", "Typed::put", "Atomic::pop_first", "KeyspaceOptions::block_bytes", "tools::repair"]
+    {
+        assert!(required.contains(name), "{name} is not among {required:?}");
+    }
+}

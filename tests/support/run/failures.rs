@@ -1,0 +1,103 @@
+//! Makes the disk fail during an operation, and checks how the store gets over it.
+
+use super::World;
+use super::halt::{Check, ok};
+use crate::data::{Edit, Key, Write};
+use crate::op::{Failure, How, Op, Reopen, Trouble, Waits};
+use crate::tally::count;
+use esker::testing::Fault;
+
+impl World {
+    /// Runs an operation with its failure, and recovers if the store reports one.
+    pub(super) fn attempt(&mut self, op: &Op) -> Check {
+        let failure = if let Op::Failing(failure, _) = op { Some(*failure) } else { None };
+        let result = self.with_trouble(failure.map(|failure| failure.trouble), |world| world.step(op));
+        match result.and_then(|()| self.look()).and_then(|()| self.check_bounds()) {
+            Err(halt) if halt.blames_disk && self.has_failed() => {
+                ok(format!("after \"{}\"", halt.what), self.survive(failure))?
+            }
+            Ok(()) if self.env.is_stopped() => self.survive(failure)?,
+            result => result?,
+        }
+        if self.history.is_safe() {
+            self.history.restart(&self.state);
+        }
+        Ok(())
+    }
+
+    /// Whether a call to the file system has failed since the store was opened. It may then refuse writes, and leave files behind.
+    pub(super) fn has_failed(&self) -> bool {
+        self.env.faults_fired() > 0
+    }
+
+    fn with_trouble(&mut self, trouble: Option<Trouble>, work: impl FnOnce(&mut World) -> Check) -> Check {
+        if trouble.is_none() {
+            return work(self);
+        }
+        self.trouble = trouble;
+        self.arm();
+        let calls = self.env.calls();
+        let result = work(self);
+        // A crash within the work lets the calls count from 0 again.
+        count(
+            "file system calls under a threat",
+            self.env.calls().checked_sub(calls).unwrap_or(self.env.calls()),
+        );
+        self.trouble = None;
+        self.env.clear_faults();
+        self.env.set_capacity(None);
+        result
+    }
+
+    /// Plans the current trouble in the environment.
+    pub(super) fn arm(&self) {
+        match self.trouble {
+            Some(Trouble::At(call, fault)) => self.env.fail_at(self.env.calls() + call, fault),
+            Some(Trouble::From(call, fault)) => self.env.fail_from(self.env.calls() + call, fault),
+            Some(Trouble::Room(bytes)) => self.env.set_capacity(Some(self.env.used_space() + bytes)),
+            None => {}
+        }
+    }
+
+    fn survive(&mut self, failure: Option<Failure>) -> Check {
+        count("failed operations", 1);
+        if !self.env.is_stopped() && self.db.is_some() {
+            self.go_on()?;
+        }
+        tolerate(self.shut(failure.map_or(Reopen::Drop, |failure| failure.then)))?;
+        if let Some((call, mode)) = failure.and_then(|failure| failure.again) {
+            let opened = self.with_trouble(Some(Trouble::At(call, Fault::Stop)), World::open_again);
+            if !self.env.is_stopped() {
+                return opened;
+            }
+            count("power losses during a recovery", 1);
+            tolerate(opened)?;
+            self.shut(Reopen::PowerLoss(mode))?;
+        }
+        self.open_again()
+    }
+
+    /// After a failure, reads go on. A write is refused, or is as durable as ever.
+    fn go_on(&mut self) -> Check {
+        ok("the store that is still open", self.recognize(self.db()?, self.history.visible()))?;
+        let Some(keyspace) = self
+            .open
+            .iter()
+            .position(|open| open.as_ref().is_some_and(|open| open.choice.log && !open.is_in_doubt))
+        else {
+            return Ok(());
+        };
+        let put = Write(keyspace, Edit::Put(Key(b"after a failure".to_vec()), self.fresh_value(20)));
+        tolerate(
+            self.write(&[put], How { waits: Some(Waits { synced: true, ..Waits::default() }), ..How::PLAIN }),
+        )
+    }
+}
+
+/// Accepts an error that blames the disk.
+pub(super) fn tolerate(result: Check) -> Check {
+    match result {
+        Err(halt) if halt.blames_disk => Ok(()),
+        other => other,
+    }
+}

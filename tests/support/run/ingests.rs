@@ -1,0 +1,93 @@
+//! Ingests of entries and of table files.
+
+use super::World;
+use super::halt::{Check, ensure, ok};
+use crate::data::{Edit, Span, Write};
+use crate::history::Path;
+use crate::op::{How, Route};
+use crate::settings::Hook;
+use crate::tally::{call, count};
+use esker::{Env, IngestWriter, Keyspace};
+use esker_format_block::BlockFormat;
+use esker_table::{Kind, RangeTombstone, TableFormat, Trailer};
+use std::ops::Bound::{Excluded, Included};
+use std::time::Duration;
+
+const FILE: &str = "ingested.sst";
+
+impl World {
+    /// Ingests those of the writes that belong to the keyspace, as far as a table can hold them.
+    pub(super) fn ingest(&mut self, keyspace: usize, writes: &[Write], how: How) -> Check {
+        let Some(handle) = self.handle(keyspace).cloned() else { return Ok(()) };
+        let fits =
+            |edit: &Edit| edit.key().is_some() || (how.route == Route::File && tombstone(edit).is_some());
+        let mut writes: Vec<Write> =
+            writes.iter().filter(|write| write.0 == keyspace && fits(&write.1)).cloned().collect();
+        writes.sort_by(|a, b| a.1.key().cmp(&b.1.key()));
+        writes.dedup_by(|a, b| a.1.key() == b.1.key());
+        if writes.is_empty() || self.choice(keyspace).is_some_and(|choice| choice.hook == Hook::Fold) {
+            return Ok(());
+        }
+        count("ingests", 1);
+        if how.route == Route::File {
+            self.env.write_file(
+                FILE,
+                &table(&writes, self.env.now_millis()).map_err(|error| error.to_string())?,
+            )?;
+        }
+        let fill = |writer: &mut IngestWriter<'_>| writes.iter().try_for_each(|write| add(writer, &write.1));
+        let added = self.commit(&writes, Path::Tables, |_| {
+            let added = match (how.route, how.variant % 2) {
+                (Route::File, _) => call!(Keyspace::ingest_files(&handle, [FILE])),
+                (_, 0) => call!(Keyspace::ingest(&handle, fill)),
+                _ => call!(Keyspace::try_ingest(&handle, fill)),
+            };
+            ok("ingest", added).map(Some)
+        })?;
+        let entries = writes.iter().filter(|write| write.1.key().is_some()).count() as u64;
+        ensure!(added == Some(entries), "an ingest took {added:?} of {entries} entries");
+        Ok(())
+    }
+}
+
+fn add(writer: &mut IngestWriter<'_>, edit: &Edit) -> esker::Result<()> {
+    match edit {
+        Edit::Put(key, value) => call!(IngestWriter::put(writer, key, value)),
+        Edit::PutExpiring(key, value, seconds) => {
+            call!(IngestWriter::put_expiring(writer, key, value, Duration::from_secs(*seconds)))
+        }
+        Edit::Merge(key, value) => call!(IngestWriter::merge(writer, key, value)),
+        Edit::Delete(key) => call!(IngestWriter::delete(writer, key)),
+        Edit::DeleteRange(_) | Edit::DeletePrefix(_) => Ok(()),
+    }
+}
+
+fn tombstone(edit: &Edit) -> Option<RangeTombstone> {
+    let Edit::DeleteRange(Span { start: Included(start), end: Excluded(end) }) = edit else { return None };
+    (start < end).then(|| RangeTombstone { start: start.0.clone(), end: end.0.clone(), seqno: 1 })
+}
+
+/// The bytes of a table. Its entries are newer than its range delete.
+fn table(writes: &[Write], now_millis: u64) -> esker_table::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut writer = BlockFormat::new().writer(Box::new(&mut bytes), &Default::default())?;
+    for Write(_, edit) in writes {
+        let (key, kind, value) = match edit {
+            Edit::Put(key, value) => (key, Kind::Put, value.bytes.to_vec()),
+            Edit::PutExpiring(key, value, seconds) => (
+                key,
+                Kind::PutExpiry,
+                [value.as_ref(), &(now_millis + seconds * 1000).to_le_bytes()].concat(),
+            ),
+            Edit::Merge(key, value) => (key, Kind::Merge, value.bytes.to_vec()),
+            Edit::Delete(key) => (key, Kind::Delete, Vec::new()),
+            Edit::DeleteRange(_) | Edit::DeletePrefix(_) => continue,
+        };
+        writer.add(&key.0, Trailer::new(2, kind), &value)?;
+    }
+    for tombstone in writes.iter().filter_map(|write| tombstone(&write.1)) {
+        writer.add_range_tombstone(&tombstone)?;
+    }
+    writer.finish(Vec::new())?;
+    Ok(bytes)
+}

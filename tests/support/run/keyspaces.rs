@@ -1,0 +1,206 @@
+//! Creating and dropping keyspaces, and changing their options.
+
+use super::World;
+use super::halt::{Check, ensure, ok, refused};
+use crate::data::KEYSPACES;
+use crate::held::Liberties;
+use crate::model::Tree;
+use crate::op::Variant;
+use crate::settings::{Hook, KeyspaceChoice, TYPED};
+use crate::tally::{call, set};
+use esker::{CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, Typed, WriteBatch};
+use std::rc::Rc;
+
+/// The names with which the keyspaces are created.
+const NAMES: [&str; KEYSPACES] = ["default", "a", "b", "größe 3"];
+
+/// An existing keyspace.
+#[derive(Clone)]
+pub(super) struct Open {
+    /// `None` while the store is not open.
+    pub(super) handle: Option<Keyspace>,
+    /// The store's number for it.
+    pub(super) id: u32,
+    pub(super) choice: KeyspaceChoice,
+    /// How the store may have changed the entries since it was last opened.
+    pub(super) liberties: Liberties,
+    /// The smallest FIFO limit since then. 0 if tables may also have shrunk for another reason.
+    pub(super) least_limit: Option<u64>,
+    /// Whether it ever had entries that leave tables without a merge: those that expire, or lie under a range delete.
+    pub(super) shrinks: bool,
+    /// Whether it ever had a FIFO limit. Then values are missing that a fold would have carried.
+    pub(super) had_limit: bool,
+    /// The most bytes that one of its entries may take in a table.
+    pub(super) largest_entry: u64,
+    pub(super) longest_key: usize,
+    /// The bytes that were live at its last full compaction, and those that were written since.
+    pub(super) written_bytes: u64,
+    /// Whether the store must know its options without the builder.
+    pub(super) is_recorded: bool,
+    /// Whether a call has changed its options. They may then win over those of the builder.
+    is_tuned: bool,
+    /// Whether a repair may have written tables without the collector.
+    pub(super) is_repaired: bool,
+    /// Whether its creation or its drop has failed, so that it may not exist.
+    pub(super) is_in_doubt: bool,
+}
+
+impl Open {
+    pub(super) fn without_handle(&self) -> Open {
+        Open { handle: None, ..self.clone() }
+    }
+
+    /// Allows for what other options may do. Returns them as this keyspace can take them.
+    pub(super) fn prepare_for(&mut self, choice: KeyspaceChoice) -> KeyspaceChoice {
+        let choice = choice.for_existing(&self.choice);
+        self.liberties = self.liberties.or(choice.liberties());
+        self.least_limit = match self.least_limit {
+            Some(least) => Some(least.min(choice.most_bytes().unwrap_or(0))),
+            None => choice.most_bytes(),
+        };
+        self.had_limit |= self.liberties.evicts;
+        self.shrinks |= self.liberties.ttl.is_some() || self.liberties.filter;
+        self.is_recorded = false;
+        choice
+    }
+}
+
+impl World {
+    pub(super) fn keyspaces(&self) -> impl Iterator<Item = (usize, &Open, &Tree)> {
+        (0..KEYSPACES).filter_map(|number| {
+            Some((number, self.open[number].as_ref()?, self.state.trees[number].as_ref()?))
+        })
+    }
+
+    pub(super) fn choice(&self, keyspace: usize) -> Option<KeyspaceChoice> {
+        self.open[keyspace].as_ref().map(|open| open.choice)
+    }
+
+    /// Adds a keyspace to the model.
+    pub(super) fn define(&mut self, keyspace: usize, choice: KeyspaceChoice) -> &mut Open {
+        let tree = Tree {
+            id: self.next_number(),
+            name: NAMES[keyspace].into(),
+            fold: choice.hook == Hook::Fold,
+            map: Rc::default(),
+        };
+        self.history.define(keyspace, Some(tree.clone()), choice.log);
+        self.state.trees[keyspace] = Some(tree);
+        let mut open = Open {
+            handle: None,
+            id: 0,
+            choice,
+            liberties: Liberties::default(),
+            least_limit: None,
+            shrinks: false,
+            had_limit: false,
+            largest_entry: 0,
+            longest_key: 0,
+            written_bytes: 0,
+            is_recorded: false,
+            is_tuned: false,
+            is_repaired: false,
+            is_in_doubt: true,
+        };
+        open.prepare_for(choice);
+        self.open[keyspace].insert(open)
+    }
+
+    pub(super) fn undefine(&mut self, keyspace: usize) {
+        (self.open[keyspace], self.state.trees[keyspace]) = (None, None);
+        self.history.define(keyspace, None, false);
+    }
+
+    /// Opens the keyspaces of a store that was just opened, and checks their options.
+    pub(super) fn take_handles(&mut self, db: &Db, are_recorded: bool) -> Check {
+        for (open, tree) in self.open.iter_mut().flatten().zip(self.state.trees.iter().flatten()) {
+            let (handle, wanted) = (db.keyspace(&tree.name)?, open.choice.options());
+            if open.is_tuned && !open.is_recorded {
+                handle.set_options(wanted.clone())?;
+            }
+            let found = handle.options();
+            ensure!(
+                found.to_string() == wanted.to_string() && found.log == wanted.log,
+                "{} has the options {found}, not {wanted}",
+                tree.name
+            );
+            ensure!(
+                open.is_repaired || handle.kind() == open.choice.kind,
+                "{} has the kind {}",
+                tree.name,
+                handle.kind()
+            );
+            (open.liberties, open.least_limit) = (open.choice.liberties(), open.choice.most_bytes());
+            (open.id, open.is_recorded, open.handle) = (handle.id(), are_recorded, Some(handle));
+        }
+        Ok(())
+    }
+
+    pub(super) fn create(&mut self, keyspace: usize, choice: KeyspaceChoice, variant: Variant) -> Check {
+        let (db, name) = (&self.db()?.clone(), NAMES[keyspace]);
+        if let Some(handle) = self.handle(keyspace) {
+            return refused!(
+                db.create_keyspace(handle.name(), KeyspaceOptions::new()),
+                Error::KeyspaceExists { .. }
+            );
+        }
+        let open = self.define(keyspace, choice);
+        let options = set!(KeyspaceOptions, choice.options(), kind(choice.kind));
+        let created = match (choice.kind, variant % 2) {
+            (TYPED, _) => call!(Db::typed_keyspace(db, name, choice.options()))
+                .map(|typed: Typed<Vec<u8>, [u8]>| typed.raw().clone()),
+            (_, 0) => call!(Db::create_keyspace(db, name, options)),
+            _ => call!(Db::keyspace_or_create(db, name, options)),
+        };
+        let handle = ok("create_keyspace", created)?;
+        (open.id, open.is_recorded, open.is_in_doubt, open.handle) = (handle.id(), true, false, Some(handle));
+        Ok(())
+    }
+
+    pub(super) fn drop_keyspace(&mut self, keyspace: usize) -> Check {
+        let db = self.db()?.clone();
+        if keyspace == 0 {
+            return refused!(db.drop_keyspace(NAMES[0]), Error::Invalid { .. });
+        }
+        let Some(Open { handle: Some(handle), is_in_doubt, .. }) = &mut self.open[keyspace] else {
+            return refused!(db.drop_keyspace(NAMES[keyspace]), Error::NoSuchKeyspace { .. });
+        };
+        *is_in_doubt = true;
+        let (handle, before) = (handle.clone(), self.before_commit()?);
+        ok("drop_keyspace", call!(Db::drop_keyspace(&db, handle.name())))?;
+        self.undefine(keyspace);
+        self.history.log_synced_up_to(self.history.last);
+        self.record(before, crate::history::Path::Tables)?;
+        let mut batch = WriteBatch::new();
+        handle.put_to(&mut batch, "k", "v");
+        refused!(db.write(batch, Durability::Buffered), Error::NoSuchKeyspace { .. })?;
+        refused!(handle.get("k"), Error::NoSuchKeyspace { .. })?;
+        refused!(handle.put("k", "v"), Error::NoSuchKeyspace { .. })?;
+        refused!(handle.cursor(), Error::NoSuchKeyspace { .. })?;
+        refused!(handle.range(..).next().transpose(), Error::NoSuchKeyspace { .. })?;
+        refused!(handle.flush(), Error::NoSuchKeyspace { .. })?;
+        refused!(db.keyspace(handle.name()), Error::NoSuchKeyspace { .. })
+    }
+
+    pub(super) fn set_options(&mut self, keyspace: usize, choice: KeyspaceChoice) -> Check {
+        let (Some(handle), Some(open)) = (self.handle(keyspace).cloned(), &mut self.open[keyspace]) else {
+            return Ok(());
+        };
+        let choice = open.prepare_for(choice);
+        (open.is_tuned, self.seen) = (true, None);
+        ok("set_options", call!(Keyspace::set_options(&handle, choice.options())))?;
+        (open.choice, open.is_recorded) = (choice, true);
+        Ok(())
+    }
+
+    pub(super) fn limit(&mut self, keyspace: usize, percent: u64) -> Check {
+        let (Some(handle), Some(choice)) = (self.handle(keyspace), self.choice(keyspace)) else {
+            return Ok(());
+        };
+        let max_bytes = (handle.approximate_size(..)? * percent / 100).max(3000);
+        self.set_options(
+            keyspace,
+            KeyspaceChoice { compaction: CompactionStrategy::Fifo { max_bytes }, ..choice },
+        )
+    }
+}

@@ -1,0 +1,63 @@
+//! A reader beside the writer, as another process would open it.
+
+use super::feeds::Feed;
+use super::halt::{Check, ensure, ok};
+use super::liberties::{Entries, entries};
+use super::{DIR, World};
+use crate::model::{Gone, State, became};
+use crate::tally::{call, count};
+use esker::{Builder, Db};
+use std::collections::BTreeMap;
+
+pub(super) struct Reader {
+    pub(super) db: Db,
+    /// What it saw when it last caught up.
+    pub(super) state: State,
+    pub(super) feeds: Vec<Feed>,
+}
+
+impl World {
+    /// Opens the reader, or moves it to the present. It must see what a kill of the writer would leave.
+    pub(super) fn catch_up(&mut self) -> Check {
+        count("readers caught up", 1);
+        let mut reader = match self.reader.take() {
+            Some(reader) => ok("the reader", reader.advance(self.state.now)).map(|()| reader)?,
+            None => {
+                let db = ok("open_reader", call!(Builder::open_reader(self.store.builder(&self.env), DIR)))?;
+                Reader { db, state: State::default(), feeds: Vec::new() }
+            }
+        };
+        (reader.state, _) = ok("the reader", self.recognize(&reader.db, self.history.in_files()))?;
+        reader.feeds = ok("the reader", self.drain(reader.feeds, reader.db.seqno()))?;
+        self.reader = Some(reader);
+        Ok(())
+    }
+}
+
+impl Reader {
+    fn advance(&self, now: u64) -> Check {
+        let before = self.contents()?;
+        // Only the clock changes what a reader sees before it catches up.
+        for tree in self.state.trees.iter().flatten().filter(|_| self.state.now == now) {
+            let content = &before[&self.db.keyspace(&tree.name)?.id()];
+            ok("before catch_up", became(&tree.map, content, Default::default(), &Gone::new(), now))?;
+        }
+        if !ok("catch_up", call!(Db::catch_up(&self.db)))? {
+            for (id, content) in self.contents()? {
+                ensure!(
+                    before.get(&id).map_or(content.is_empty(), |old| *old == content),
+                    "catch_up returns false, but a keyspace has changed"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn contents(&self) -> Check<BTreeMap<u32, Entries>> {
+        let read = |name: &String| {
+            let handle = self.db.keyspace(name)?;
+            Ok((handle.id(), entries(handle.range(..))?))
+        };
+        self.db.keyspaces().iter().map(read).collect()
+    }
+}

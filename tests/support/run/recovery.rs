@@ -1,0 +1,127 @@
+//! Finds out in which state a crash, a failure or a repair has left the store.
+
+use super::halt::{Check, ensure, ok, refused, wrong};
+use super::liberties::entries;
+use super::life::Left;
+use super::{DIR, World};
+use crate::bare::Bare;
+use crate::data::KEYSPACES;
+use crate::held::Liberties;
+use crate::history::{Path, Promise, Search};
+use crate::model::{Map, State, became};
+use crate::op::Reopen;
+use crate::tally::{call, count, set};
+use esker::tools::{self, RepairOptions, RepairReport};
+use esker::{Db, Env, Error};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl World {
+    /// Finds the state that `db` shows among those that keep the promise. Also returns the order of its last commit.
+    pub(super) fn recognize(&self, db: &Db, promise: Promise) -> Check<(State, u64)> {
+        let mut contents = BTreeMap::new();
+        for (number, open, tree) in self.keyspaces() {
+            match db.keyspace(&tree.name) {
+                Ok(handle) => {
+                    _ = contents.insert(number, (entries(handle.range(..))?, open.liberties_in(&handle)?))
+                }
+                Err(Error::NoSuchKeyspace { .. }) if open.is_in_doubt => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        ensure!(db.keyspaces().len() == contents.len(), "there are too many keyspaces: {:?}", db.keyspaces());
+        let (gone, now) = (&self.gone, self.state.now);
+        let judge = |number, map: &Map, drops| match contents.get(&number) {
+            Some((content, liberties)) => became(map, content, Liberties { drops, ..*liberties }, gone, now),
+            None => Ok(Map::new()),
+        };
+        let (mut state, last) =
+            Search { history: &self.history, promise, seqno: db.seqno(), now, gone, judge: &judge }.run()?;
+        for number in (0..KEYSPACES).filter(|number| !contents.contains_key(number)) {
+            state.trees[number] = None;
+        }
+        Ok((state, last))
+    }
+
+    /// Makes the state of a store that was just opened the model's.
+    pub(super) fn adopt(&mut self, db: &Db) -> Check {
+        let (state, last) = self.recognize(db, self.history.in_files())?;
+        let undone =
+            self.history.entries.iter().filter(|entry| entry.path == Path::Log && entry.at.order > last);
+        count("commits that a crash undid", undone.count() as u64);
+        self.journal.cut(last, db.seqno());
+        self.state = state;
+        self.history.restart(&self.state);
+        for (open, tree) in self.open.iter_mut().zip(&self.state.trees) {
+            match (open, tree) {
+                (Some(open), Some(_)) => open.is_in_doubt = false,
+                (open, _) => *open = None,
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn repair(&mut self, loses_manifest: bool) -> Check {
+        self.reader = None;
+        self.shut(Reopen::Close)?;
+        // After a failure, only the MANIFEST knows which of the tables count.
+        if self.left != Left::Closed {
+            return self.open_again();
+        }
+        if !loses_manifest {
+            let report = self.run_repair()?;
+            ensure!(report.is_intact(), "the repair of an intact store says: {report}");
+            return self.open_again();
+        }
+        count("lost MANIFESTs", 1);
+        self.env = self.env.kill();
+        for (path, _) in
+            self.env.files().iter().filter(|(path, _)| path.starts_with(&format!("/{DIR}/MANIFEST")))
+        {
+            self.env.remove_file(path.as_ref())?;
+        }
+        self.env.sync_dir(DIR.as_ref())?;
+        self.left = Left::NoManifest;
+        refused!(self.builder(&self.env).open(DIR), Error::MissingFile { .. } | Error::Corruption { .. })?;
+        self.arm();
+        ok("after a repair", self.open_again())
+    }
+
+    fn run_repair(&self) -> Check<RepairReport> {
+        let options = set!(
+            RepairOptions,
+            RepairOptions::new(),
+            env(Arc::new(self.env.clone())),
+            table_format(Arc::new(Bare))
+        );
+        ok("repair", call!(tools::repair(DIR, options)))
+    }
+
+    /// Repairs a store without a MANIFEST. A keyspace without tables loses its definition, but no entry.
+    pub(super) fn rebuild(&mut self) -> Check {
+        self.run_repair()?;
+        let db = ok("open the repaired store", self.store.builder(&self.env).read_only(true).open(DIR))?;
+        for number in 0..KEYSPACES {
+            let (Some(open), Some(tree)) = (&mut self.open[number], &mut self.state.trees[number]) else {
+                continue;
+            };
+            match db.keyspace(&tree.name).or_else(|_| db.keyspace(&format!("recovered-{}", open.id))) {
+                Ok(handle) => {
+                    tree.name = handle.name().into();
+                    open.choice.log = handle.options().log;
+                    (open.is_recorded, open.is_repaired) = (false, true);
+                    self.history.define(number, Some(tree.clone()), open.choice.log);
+                }
+                Err(_) if tree.map.is_empty() => self.undefine(number),
+                Err(_) => return wrong!("the repair has lost keyspace {number}"),
+            }
+        }
+        self.history.restart(&self.state);
+        self.journal.repaired();
+        self.left = Left::Torn;
+        match self.env.remove_dir_all(format!("{DIR}/lost").as_ref()) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+}
