@@ -10,10 +10,10 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The most time that is spent on shrinking a finding.
-const SHRINK: Duration = Duration::from_secs(30);
+const SHRINK: Duration = Duration::from_secs(15);
 
 /// A seed that takes this long hangs.
-const HANG: Duration = Duration::from_secs(900);
+const HANG: Duration = Duration::from_secs(40);
 
 fn goes_on() -> bool {
     number("ESKER_STRESS_GO_ON").is_some_and(|yes| yes != 0)

@@ -4,23 +4,83 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// What changes no store and is no option of one: a type, and its methods or `*` for all of them.
-const CHANGES_NOTHING: &[(&str, &str)] = &[];
+/// What changes no store and is no option of one: types, and their methods or `*` for all of them.
+const CHANGES_NOTHING: &[(&str, &str)] = &[
+    (
+        "Db",
+        "builder is_stalled keyspace keyspaces max_batch_bytes memory_usage path recovery seqno snapshot stats subscriptions verify",
+    ),
+    (
+        "Keyspace",
+        "approximate_size compaction_due id keyspace_stats kind name operator_name options unreadable_tables view with",
+    ),
+    (
+        "Keyspace",
+        "get_with get_expiring_with multi_get_with range_with prefix_with cursor_with cursor_within",
+    ),
+    ("Keyspace Typed", "contains_key first last multi_get"),
+    ("Keyspace Typed Snapshot Transaction", "get prefix range"),
+    ("Keyspace Typed Snapshot", "cursor"),
+    ("Keyspace Typed Transaction", "get_expiring"),
+    ("Typed", "approximate_len assume decode raw with"),
+    ("Snapshot", "cursor_in has_changed multi_get_in readable_in seqno"),
+    ("Snapshot Transaction", "get_in keyspace prefix_in range_in"),
+    ("Transaction", "get_expiring_in get_for_update_in lock_in"),
+    ("Transaction Scoped Typed", "get_for_update lock"),
+    ("Typed IngestWriter WriteBatch", "is_empty len"),
+    ("WriteBatch", "byte_len keyspace"),
+    ("Builder KeyspaceOptions ReadOptions RepairOptions TransactionOptions WriteBatch", "new"),
+    ("Backups", "generation numbers open open_in open_node verify"),
+    ("Changes", "next_async next_timeout position"),
+    ("Commit", "poll seqno"),
+    ("Pool", "used_bytes"),
+    ("tools", "inspect"),
+    // Reads.
+    (
+        "Readable Cursor Pages Pairs Range TransactionCursor TransactionRange TypedCursor View InspectOptions",
+        "*",
+    ),
+    // Plain values.
+    (
+        "BackupCheck ByLevel ChangeKind CompactionStrategy Counter Error KeyWriter RepairReport Set VerifyReport",
+        "*",
+    ),
+    // Traits that the engine calls.
+    ("AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock SpareTime WritableFile", "*"),
+    ("Collector CollectorFactory CompactionFilter EventListener Fold MergeOperator", "*"),
+    // Tools for tests.
+    ("Fault HeldSyncs Op SimEnv fs metrics testing", "*"),
+];
+
+/// What the cases reach through another name: `WriteOptions::new`, `RepairOptions::table_format`, and all methods of `Atomic`.
+const REACHED_INDIRECTLY: &[(&str, &str)] =
+    &[("WriteOptions", "durability"), ("RepairOptions", "formats"), ("Atomic", "atomically")];
 
 /// What needs something that no case has, and the suite that tests it instead.
-const TESTED_ELSEWHERE: &[(&str, &str)] = &[];
+const TESTED_ELSEWHERE: &[(&str, &str)] = &[
+    // A damaged table: `corruption`.
+    ("Keyspace", "give_up_unreadable"),
+    // The files of another engine: `command_line`.
+    ("Builder", "open_assembled"),
+    ("KeyspaceParts TablePart", "*"),
+    // A cluster: `cluster`.
+    ("Backups", "restore_node"),
+    ("BackupSource ClusterBackup", "*"),
+];
 
 /// The names, as `Type::method`, that the cases must call.
 pub(crate) fn required() -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src/engine"), "esker", &mut names);
-    for (owner, methods) in CHANGES_NOTHING.iter().chain(TESTED_ELSEWHERE) {
-        for method in methods.split_whitespace() {
+    for (owners, methods) in [CHANGES_NOTHING, REACHED_INDIRECTLY, TESTED_ELSEWHERE].concat() {
+        for (owner, method) in
+            owners.split(' ').flat_map(|owner| methods.split(' ').map(move |method| (owner, method)))
+        {
             let before = names.len();
             names.retain(|name| {
                 !name
                     .split_once("::")
-                    .is_some_and(|name| name.0 == *owner && (method == "*" || method == name.1))
+                    .is_some_and(|name| name.0 == owner && (method == "*" || method == name.1))
             });
             assert!(names.len() < before, "the engine has no {owner}::{method}");
         }

@@ -186,10 +186,10 @@ impl Held {
 
     /// The new form of the entry if it reads as these bytes. `None` if that is impossible. Earlier changes cannot be undone.
     pub fn reads_as(&self, key: &[u8], bytes: &[u8], liberties: Liberties) -> Option<Held> {
-        let written = self.written();
-        if self.form == Form::Written && written == bytes {
+        if self.bytes() == bytes {
             return Some(self.clone());
         }
+        let written = self.written();
         if self.parts.len() > 1 {
             // The oldest parts may be gone.
             let len_from =
@@ -199,9 +199,7 @@ impl Held {
                 .ends_with(bytes)
                 .then(|| Held { parts: self.parts[first..].into(), ..self.clone() });
         }
-        if self.form == Form::Kept && hooks::kept(&written) == bytes {
-            return Some(self.clone());
-        }
+
         if liberties.filter
             && let FilterDecision::Replace(kept) = self.verdict(key)
             && kept == bytes

@@ -103,7 +103,7 @@ pub(crate) fn durability(synced: bool) -> Durability {
 }
 
 /// The table formats to choose from.
-const FORMATS: [&str; 4] = ["dict", "plain", "block", bare::NAME];
+const FORMATS: [&str; 7] = ["dict", "plain", "block", bare::NAME, "dict", "plain", "block"];
 
 /// The kind of a typed keyspace of bytes.
 pub const TYPED: &str = "typed bytes -> bytes";
@@ -245,6 +245,11 @@ impl KeyspaceChoice {
 
     pub(crate) fn live_seconds(&self) -> Option<u64> {
         self.ttl.filter(|_| self.hook != Hook::Fold)
+    }
+
+    /// Whether some tables have the format [`Bare`].
+    pub fn is_bare(&self) -> bool {
+        self.format.0 == bare::NAME || self.format.1 == bare::NAME
     }
 
     /// The size limit of the keyspace.

@@ -38,6 +38,8 @@ pub fn shrink(case: &Case, limit: Duration) -> (Case, String) {
     if attempt(&best).is_ok() {
         best = case.clone();
     }
+    let wanted = kind(&why);
+    let fails = |case: &Case| attempt(case).err().map(|(_, why)| why).filter(|why| kind(why) == wanted);
     let mut chunk = best.ops.len().div_ceil(2);
     while chunk > 0 && began.elapsed() < limit {
         let mut at = 0;
@@ -45,11 +47,11 @@ pub fn shrink(case: &Case, limit: Duration) -> (Case, String) {
         while at < best.ops.len() && began.elapsed() < limit {
             let mut smaller = best.clone();
             smaller.ops.drain(at..(at + chunk).min(best.ops.len()));
-            match attempt(&smaller) {
-                Err((_, reason)) => {
+            match fails(&smaller) {
+                Some(reason) => {
                     (best, why, removed) = (smaller, reason, true);
                 }
-                Ok(_) => at += chunk,
+                None => at += chunk,
             }
         }
         if !removed || chunk > 1 {
@@ -63,13 +65,18 @@ pub fn shrink(case: &Case, limit: Duration) -> (Case, String) {
                 case.ops[at] = op;
                 case
             });
-            let Some(found) = cases.find_map(|case| attempt(&case).err().map(|(_, why)| (case, why))) else {
+            let Some(found) = cases.find_map(|case| fails(&case).map(|why| (case, why))) else {
                 break;
             };
             (best, why) = found;
         }
     }
     (best, why)
+}
+
+/// The first words of a finding, without its numbers and keys. Shrinking keeps them, or it would drift to another fault.
+fn kind(why: &str) -> String {
+    why.chars().take_while(|&c| c != '"').filter(|c| c.is_alphabetic()).take(24).collect()
 }
 
 /// Operations that do a part of what `op` does.

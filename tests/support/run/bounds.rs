@@ -12,8 +12,11 @@ use esker::stats::KeyspaceStats;
 /// The most bytes that a table needs beside its entries.
 pub(super) const TABLE_OVERHEAD: u64 = 2048;
 
-/// The descriptors that a store may hold beside those of its tables and feeds.
+/// The descriptors that a store may hold beside those of its tables, feeds and log.
 const OWN_DESCRIPTORS: u64 = 4;
+
+/// The most segments of the log that wait open for their sync.
+const OPEN_SEGMENTS: u64 = 64;
 
 fn tables(stats: &KeyspaceStats) -> u64 {
     stats.levels.iter().map(|level| level.tables).sum::<u64>() + stats.value_tables
@@ -62,8 +65,13 @@ impl World {
             } else {
                 0
             };
-            let (open, most) =
-                (self.env.descriptors() as u64, of_tables + self.held.feeds.len() as u64 + OWN_DESCRIPTORS);
+            let (open, most) = (
+                self.env.descriptors() as u64,
+                of_tables
+                    + self.held.feeds.len() as u64
+                    + stats.wal_segments.min(OPEN_SEGMENTS)
+                    + OWN_DESCRIPTORS,
+            );
             ensure!(open <= most, "{open} descriptors are open, not {most} at most");
         }
         Ok(())

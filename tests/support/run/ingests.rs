@@ -19,8 +19,12 @@ impl World {
     /// Ingests those of the writes that belong to the keyspace, as far as a table can hold them.
     pub(super) fn ingest(&mut self, keyspace: usize, writes: &[Write], how: How) -> Check {
         let Some(handle) = self.handle(keyspace).cloned() else { return Ok(()) };
-        let fits =
-            |edit: &Edit| edit.key().is_some() || (how.route == Route::File && tombstone(edit).is_some());
+        let is_bare = self.choice(keyspace).is_some_and(|choice| choice.is_bare());
+        let fits = |edit: &Edit| match edit {
+            Edit::Put(..) | Edit::Delete(_) => true,
+            Edit::PutExpiring(..) | Edit::Merge(..) => !is_bare,
+            _ => how.route == Route::File && tombstone(edit).is_some(),
+        };
         let mut writes: Vec<Write> =
             writes.iter().filter(|write| write.0 == keyspace && fits(&write.1)).cloned().collect();
         writes.sort_by(|a, b| a.1.key().cmp(&b.1.key()));

@@ -30,6 +30,8 @@ pub(super) struct Open {
     pub(super) shrinks: bool,
     /// Whether it ever had a FIFO limit. Then values are missing that a fold would have carried.
     pub(super) had_limit: bool,
+    /// Whether it may have tables that do not name their keyspace.
+    pub(super) was_bare: bool,
     /// The most bytes that one of its entries may take in a table.
     pub(super) largest_entry: u64,
     pub(super) longest_key: usize,
@@ -58,6 +60,7 @@ impl Open {
             Some(least) => Some(least.min(choice.most_bytes().unwrap_or(0))),
             None => choice.most_bytes(),
         };
+        self.was_bare |= choice.is_bare();
         self.had_limit |= self.liberties.evicts;
         self.shrinks |= self.liberties.ttl.is_some() || self.liberties.filter;
         self.is_recorded = false;
@@ -94,6 +97,7 @@ impl World {
             least_limit: None,
             shrinks: false,
             had_limit: false,
+            was_bare: false,
             largest_entry: 0,
             longest_key: 0,
             written_bytes: 0,

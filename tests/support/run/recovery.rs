@@ -68,7 +68,7 @@ impl World {
         if self.left != Left::Closed {
             return self.open_again();
         }
-        if !loses_manifest {
+        if !loses_manifest || self.keyspaces().any(|(_, open, _)| open.was_bare) {
             let report = self.run_repair()?;
             ensure!(report.is_intact(), "the repair of an intact store says: {report}");
             return self.open_again();
