@@ -67,10 +67,10 @@ impl Campaign {
         };
         let work = || {
             while let Some(seed) = next() {
-                let seconds = began.elapsed().as_secs();
                 match self.watched(seed) {
                     Ok(tally) => total.lock().unwrap().add(&tally),
                     Err(why) => {
+                        let seconds = began.elapsed().as_secs();
                         println!(
                             "FAILED after {seconds} s: ESKER_SEED={seed} cargo test --test stress {}\n  {why}",
                             self.test

@@ -323,7 +323,7 @@ impl Draw<'_> {
     }
 
     fn small_disk(&mut self) -> Op {
-        let (keyspace, len) = (self.bytes.pick(&[0, 0, 1]), self.bytes.pick(&[6000, 20_000, 64_000]));
+        let (keyspace, len) = (self.bytes.pick(&[0, 0, 1]), self.bytes.pick(&[7000, 20_000, 64_000, 64_000]));
         match self.bytes.one_in(2) {
             true => Op::Crowd(keyspace, len, self.bytes.pick(&[35, 50, 58])),
             false => Op::Fill(keyspace, len, self.bytes.one_in(2).then(|| self.reopen()), self.bytes.u8()),

@@ -8,10 +8,13 @@ use crate::data::{Edit, Key, Span, Write};
 use crate::op::{How, Reopen, Variant};
 use crate::settings::StoreChoice;
 use crate::tally::count;
-use esker::MIN_MEMORY_BUDGET;
+use esker::{CompactionStrategy, MIN_MEMORY_BUDGET};
 
 /// The free space at the beginning, beside as much as the store takes already. Many times the memory budget.
 const ROOM: usize = 24 * MIN_MEMORY_BUDGET;
+
+/// Smaller tables and segments would fill the disk with thousands of files, which takes long.
+const LEAST_FILE: u64 = 256 << 10;
 
 const PREFIX: &str = "key/";
 
@@ -64,15 +67,22 @@ impl World {
 
     fn on_small_disk(&mut self, keyspace: usize, work: impl FnOnce(&mut World) -> Check) -> Check {
         // FIFO keeps overwritten and deleted values by design.
-        if !self.choice(keyspace).is_some_and(|choice| choice.merges()) {
-            return Ok(());
-        }
+        let Some(mut choice) = self.choice(keyspace).filter(|choice| choice.merges()) else { return Ok(()) };
         self.reader = None;
         self.reopen(
             Reopen::Close,
-            StoreChoice { memory: MIN_MEMORY_BUDGET, paused: false, ..self.store },
+            StoreChoice {
+                memory: MIN_MEMORY_BUDGET,
+                paused: false,
+                segment: self.store.segment.max(LEAST_FILE),
+                ..self.store
+            },
             None,
         )?;
+        if let CompactionStrategy::Leveled { table_bytes, .. } = &mut choice.compaction {
+            *table_bytes = LEAST_FILE.max(*table_bytes);
+        }
+        self.set_options(keyspace, choice)?;
         self.unsubscribe()?;
         self.remove_copies()?;
         self.env.set_capacity(Some(2 * self.env.used_space() + ROOM as u64));
