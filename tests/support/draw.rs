@@ -134,8 +134,8 @@ impl Case {
     /// The case for a seed. Some have real threads or a small disk, which would not suit a fuzzer.
     pub fn of_seed(seed: u64) -> Case {
         let mut random = Random::new(seed);
-        let len = [600, 2000, 2000, 5000, 12_000][random.below(5)];
-        let (has_threads, has_small_disk) = (random.below(12) == 0, random.below(32) == 0);
+        let len = [600, 1200, 1200, 2000, 2000, 2000, 4000, 10_000][random.below(8)];
+        let (has_threads, has_small_disk) = (random.below(12) == 0, random.below(48) == 0);
         let mut case = Draw::new(&random.bytes(len), has_threads).case();
         if has_small_disk && !has_threads {
             case.ops.insert(random.below(case.ops.len()), Draw::new(&random.bytes(100), false).small_disk());

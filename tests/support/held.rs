@@ -186,7 +186,9 @@ impl Held {
 
     /// The new form of the entry if it reads as these bytes. `None` if that is impossible. Earlier changes cannot be undone.
     pub fn reads_as(&self, key: &[u8], bytes: &[u8], liberties: Liberties) -> Option<Held> {
-        if self.bytes() == bytes {
+        let is_as_put =
+            matches!(&*self.parts, [part] if self.form == Form::Written && *part.value.bytes == *bytes);
+        if is_as_put || self.bytes() == bytes {
             return Some(self.clone());
         }
         let written = self.written();

@@ -7,6 +7,7 @@
 use crate::data::{Edit, KEYSPACES, Span, Write};
 use crate::held::{Held, Liberties, Moment};
 use crate::op::Move;
+use esker::Slice;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::ops::Bound;
 use std::rc::Rc;
@@ -99,7 +100,7 @@ pub type Gone = HashSet<u32>;
 /// If the entries cannot have become this.
 pub fn became(
     map: &Map,
-    content: &[(Vec<u8>, Vec<u8>)],
+    content: &[(Slice, Slice)],
     liberties: Liberties,
     gone: &Gone,
     now: u64,

@@ -27,7 +27,7 @@ impl World {
 
     /// Whether a call to the file system has failed since the store was opened. It may then refuse writes, and leave files behind.
     pub(super) fn has_failed(&self) -> bool {
-        self.env.faults_fired() > 0
+        self.env.faults_fired() > 0 || self.lacked_room
     }
 
     fn with_trouble(&mut self, trouble: Option<Trouble>, work: impl FnOnce(&mut World) -> Check) -> Check {
@@ -44,6 +44,7 @@ impl World {
             self.env.calls().checked_sub(calls).unwrap_or(self.env.calls()),
         );
         self.trouble = None;
+        self.lacked_room |= result.is_err() && matches!(trouble, Some(Trouble::Room(_)));
         self.env.clear_faults();
         self.env.set_capacity(None);
         result

@@ -32,6 +32,8 @@ pub(super) struct Open {
     pub(super) had_limit: bool,
     /// Whether it may have tables that do not name their keyspace.
     pub(super) was_bare: bool,
+    /// The shortest time to live that it ever had.
+    pub(super) least_ttl: u64,
     /// The most bytes that one of its entries may take in a table.
     pub(super) largest_entry: u64,
     pub(super) longest_key: usize,
@@ -61,6 +63,7 @@ impl Open {
             None => choice.most_bytes(),
         };
         self.was_bare |= choice.is_bare();
+        self.least_ttl = self.least_ttl.min(choice.live_seconds().unwrap_or(u64::MAX));
         self.had_limit |= self.liberties.evicts;
         self.shrinks |= self.liberties.ttl.is_some() || self.liberties.filter;
         self.is_recorded = false;
@@ -98,6 +101,7 @@ impl World {
             shrinks: false,
             had_limit: false,
             was_bare: false,
+            least_ttl: u64::MAX,
             largest_entry: 0,
             longest_key: 0,
             written_bytes: 0,

@@ -8,7 +8,7 @@ use crate::data::{KEYSPACES, Span};
 use crate::held::Liberties;
 use crate::model::{Gone, Map, became};
 use crate::tally::count;
-use esker::{Event, EventListener, Keyspace, Range};
+use esker::{Event, EventListener, Keyspace, Range, Slice};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -38,10 +38,10 @@ impl Watch {
 }
 
 /// The result of a scan.
-pub(super) type Entries = Vec<(Vec<u8>, Vec<u8>)>;
+pub(super) type Entries = Vec<(Slice, Slice)>;
 
 pub(super) fn entries(range: Range) -> Check<Entries> {
-    ok("scan", range.map(|entry| entry.map(|(k, v)| (k.to_vec(), v.to_vec()))).collect())
+    ok("scan", range.collect::<esker::Result<_>>())
 }
 
 impl Open {

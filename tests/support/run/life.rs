@@ -108,6 +108,7 @@ impl World {
         let old = std::mem::replace(&mut self.env, env);
         old.fail_from(0, esker::testing::Fault::Stop);
         self.reader = None;
+        self.lacked_room = false;
         self.let_go();
         self.arm();
     }

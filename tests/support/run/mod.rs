@@ -87,6 +87,8 @@ struct World {
     copies: copies::Copies,
     /// What goes wrong in the current operation.
     trouble: Option<Trouble>,
+    /// Whether an operation has failed on a disk with little room. The store may refuse it before any call fails.
+    lacked_room: bool,
     /// What is known of the files while the store is not open.
     left: life::Left,
     /// The last number that a commit, a keyspace or a fresh value got. Always odd.
@@ -128,6 +130,7 @@ impl World {
             journal: Default::default(),
             copies: Default::default(),
             trouble: None,
+            lacked_room: false,
             left: life::Left::Nothing,
             number: FIRST_FRESH,
             watch: Arc::default(),

@@ -2,6 +2,7 @@
 
 use super::feeds::Feed;
 use super::halt::{Check, ensure, ok};
+use super::keyspaces::Open;
 use super::liberties::{Entries, entries};
 use super::{DIR, World};
 use crate::model::{Gone, State, became};
@@ -21,7 +22,7 @@ impl World {
     pub(super) fn catch_up(&mut self) -> Check {
         count("readers caught up", 1);
         let mut reader = match self.reader.take() {
-            Some(reader) => ok("the reader", reader.advance(self.state.now)).map(|()| reader)?,
+            Some(reader) => ok("the reader", reader.advance(self)).map(|()| reader)?,
             None => {
                 let db = ok("open_reader", call!(Builder::open_reader(self.store.builder(&self.env), DIR)))?;
                 Reader { db, state: State::default(), feeds: Vec::new() }
@@ -35,7 +36,8 @@ impl World {
 }
 
 impl Reader {
-    fn advance(&self, now: u64) -> Check {
+    fn advance(&self, world: &World) -> Check {
+        let (now, seqno) = (world.state.now, self.db.seqno());
         let before = self.contents()?;
         // Only the clock changes what a reader sees before it catches up.
         for tree in self.state.trees.iter().flatten().filter(|_| self.state.now == now) {
@@ -43,7 +45,13 @@ impl Reader {
             ok("before catch_up", became(&tree.map, content, Default::default(), &Gone::new(), now))?;
         }
         if !ok("catch_up", call!(Db::catch_up(&self.db)))? {
-            for (id, content) in self.contents()? {
+            ensure!(self.db.seqno() == seqno, "catch_up returns false after new writes");
+            // What hooks, limits and a new time to live do is no write.
+            let is_plain =
+                |open: &Open| open.liberties.none() && !open.had_limit && open.least_ttl == u64::MAX;
+            let plain: Vec<u32> =
+                world.keyspaces().filter(|(_, open, _)| is_plain(open)).map(|(_, open, _)| open.id).collect();
+            for (id, content) in self.contents()?.into_iter().filter(|(id, _)| plain.contains(id)) {
                 ensure!(
                     before.get(&id).map_or(content.is_empty(), |old| *old == content),
                     "catch_up returns false, but a keyspace has changed"

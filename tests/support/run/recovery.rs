@@ -68,7 +68,10 @@ impl World {
         if self.left != Left::Closed {
             return self.open_again();
         }
-        if !loses_manifest || self.keyspaces().any(|(_, open, _)| open.was_bare) {
+        // Only the MANIFEST knows the ages of entries, and the keyspace of a bare table.
+        let needs_manifest =
+            self.keyspaces().any(|(_, open, _)| open.was_bare || open.least_ttl <= self.state.now);
+        if !loses_manifest || needs_manifest {
             let report = self.run_repair()?;
             ensure!(report.is_intact(), "the repair of an intact store says: {report}");
             return self.open_again();
