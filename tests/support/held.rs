@@ -16,6 +16,8 @@ pub struct Liberties {
     pub fold: bool,
     /// The oldest entries may have been dropped for a limit.
     pub evicts: bool,
+    /// A failure may have stopped that halfway, so that some older entries stay.
+    pub was_interrupted: bool,
     /// Any key may have been dropped, with all of its operands.
     pub drops: bool,
     /// Entries of this age in seconds may have been dropped.
@@ -28,6 +30,7 @@ impl Liberties {
         Liberties {
             filter: self.filter || other.filter,
             fold: self.fold || other.fold,
+            was_interrupted: self.was_interrupted || other.was_interrupted,
             evicts: self.evicts || other.evicts,
             drops: self.drops || other.drops,
             ttl: self.ttl.into_iter().chain(other.ttl).min(),

@@ -140,6 +140,7 @@ pub fn became(
         return Err(format!("there also is {} = {}", short(key), short(value)));
     }
     if let Some((order, evicted)) = newest_evicted
+        && !liberties.was_interrupted
         && let Some((key, held)) = kept.iter().find(|(_, held)| held.newest().at.order < order)
     {
         return Err(format!(

@@ -239,6 +239,7 @@ impl KeyspaceChoice {
             fold: self.hook == Hook::Fold,
             evicts: self.most_bytes().is_some(),
             drops: false,
+            was_interrupted: false,
             ttl: self.live_seconds(),
         }
     }

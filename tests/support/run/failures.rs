@@ -45,6 +45,12 @@ impl World {
         );
         self.trouble = None;
         self.lacked_room |= result.is_err() && matches!(trouble, Some(Trouble::Room(_)));
+        if self.has_failed() {
+            self.open
+                .iter_mut()
+                .flatten()
+                .for_each(|open| open.liberties.was_interrupted = open.liberties.evicts);
+        }
         self.env.clear_faults();
         self.env.set_capacity(None);
         result

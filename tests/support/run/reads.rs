@@ -43,7 +43,7 @@ impl World {
             ReadOptions::new(),
             verify(at.verify),
             fill_cache(at.fill_cache),
-            skip_damaged(at.skip_damaged)
+            skip_damaged(at.skip_damaged && self.trouble.is_none())
         );
         let (mut map, mut used) = (tree.map.clone(), None);
         if let Some(which) = at.snapshot

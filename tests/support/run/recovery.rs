@@ -9,8 +9,9 @@ use crate::data::KEYSPACES;
 use crate::held::Liberties;
 use crate::history::{Path, Promise, Search};
 use crate::model::{Map, State, became};
-use crate::op::Reopen;
+use crate::op::{Reopen, Trouble};
 use crate::tally::{call, count, set};
+use esker::testing::Fault;
 use esker::tools::{self, RepairOptions, RepairReport};
 use esker::{Db, Env, Error};
 use std::collections::BTreeMap;
@@ -66,6 +67,11 @@ impl World {
         self.shut(Reopen::Close)?;
         // After a failure, only the MANIFEST knows which of the tables count.
         if self.left != Left::Closed {
+            return self.open_again();
+        }
+
+        // A repair takes a failed read for a bad sector, and gives up what it held. The suite `repair` tests that.
+        if matches!(self.trouble, Some(Trouble::At(_, Fault::Io) | Trouble::From(_, Fault::Io))) {
             return self.open_again();
         }
         // Only the MANIFEST knows the ages of entries, and the keyspace of a bare table.
