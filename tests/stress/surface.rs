@@ -22,7 +22,7 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     ("Keyspace Typed Snapshot Transaction", "get prefix range"),
     ("Keyspace Typed Snapshot", "cursor"),
     ("Keyspace Typed Transaction", "get_expiring"),
-    ("Typed", "approximate_len assume decode raw with"),
+    ("Typed", "approximate_len assume decode exact_prefix iter keys raw raw_range with"),
     ("Snapshot", "cursor_in has_changed multi_get_in readable_in seqno"),
     ("Snapshot Transaction", "get_in keyspace prefix_in range_in"),
     ("Transaction", "get_expiring_in get_for_update_in lock_in"),

@@ -66,6 +66,8 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (2, |d| Op::Size(d.keyspace(), d.span())),
     (3, |d| Op::View(d.keyspace())),
     (2, |_| Op::Verify),
+    (2, |_| Op::CompactAll),
+    (2, |d| Op::Rename(d.keyspace())),
 ];
 
 const EDITS: &[(usize, Maker<Edit>)] = &[
@@ -74,7 +76,7 @@ const EDITS: &[(usize, Maker<Edit>)] = &[
     (4, |d| Edit::PutExpiring(d.key(), d.value(), d.bytes.pick(&[0, 30, 10_000, 1 << 30]))),
     (16, |d| Edit::Merge(d.key(), d.value())),
     (8, |d| Edit::Delete(d.key())),
-    (2, |d| if d.bytes.one_in(3) { Edit::DeletePrefix(d.prefix()) } else { Edit::DeleteRange(d.span()) }),
+    (3, |d| d.range_delete()),
 ];
 
 /// There are few different keys, so that operations affect each other.
@@ -233,6 +235,17 @@ impl Draw<'_> {
 
     fn wide_span(&mut self) -> Span {
         if self.bytes.one_in(2) { Span::ALL } else { self.span() }
+    }
+
+    fn range_delete(&mut self) -> Edit {
+        match self.bytes.below(8) {
+            0 | 1 => Edit::DeletePrefix(self.prefix()),
+            2 => {
+                let only = Bound::Included(self.key());
+                Edit::DeleteRange(Span { start: only.clone(), end: only })
+            }
+            _ => Edit::DeleteRange(self.span()),
+        }
     }
 
     fn write(&mut self) -> Write {

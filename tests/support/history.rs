@@ -86,6 +86,10 @@ impl History {
         self.entries.iter_mut().for_each(|entry| entry.writes.retain(|write| write.0 != keyspace));
     }
 
+    pub(crate) fn rename(&mut self, keyspace: usize, name: &Rc<str>) {
+        self.base.trees[keyspace].iter_mut().for_each(|tree| tree.name = name.clone());
+    }
+
     pub(crate) fn written_up_to(&mut self, order: u64) {
         self.written = self.written.max(order);
     }

@@ -224,6 +224,8 @@ pub enum Op {
     Flush(Option<usize>),
     /// `compact`
     Compact(usize, Span),
+    /// `compact_all`
+    CompactAll,
     /// `drop_tables`
     DropTables(usize, Span),
     /// Pauses or resumes compactions.
@@ -232,7 +234,7 @@ pub enum Op {
     Purge(usize),
     /// Begins or ends `keep_files`.
     KeepFiles,
-    /// `sync` or `barrier`
+    /// `sync`, `sync_log` or `barrier`
     Sync(Variant),
     /// Calls `step_background` this many times.
     Step(usize),
@@ -250,6 +252,8 @@ pub enum Op {
     Create(usize, KeyspaceChoice, Variant),
     /// `drop_keyspace`
     Drop(usize),
+    /// `rename_keyspace`
+    Rename(usize),
     /// `set_options`
     SetOptions(usize, KeyspaceChoice),
     /// Sets a FIFO limit of this percentage of the keyspace's size.

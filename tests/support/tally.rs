@@ -48,9 +48,9 @@ pub(crate) fn count(name: &'static str, times: u64) {
 
 /// Calls a method by its path, and counts that path. So no method counts unless it is called.
 macro_rules! call {
-    ($owner:ident::$method:ident($($argument:expr),* $(,)?)) => {{
+    ($owner:ident$(<$($types:ty),*>)?::$method:ident($($argument:expr),* $(,)?)) => {{
         $crate::tally::count(concat!(stringify!($owner), "::", stringify!($method)), 1);
-        $owner::$method($($argument),*)
+        $owner$(::<$($types),*>)?::$method($($argument),*)
     }};
 }
 

@@ -2,18 +2,22 @@
 
 use super::World;
 use super::halt::{Check, ensure, ok};
+use super::routes::typed;
 use crate::data::{Edit, Span, Write};
 use crate::history::Path;
-use crate::op::{How, Route};
+use crate::op::{Family, How, Route};
 use crate::settings::Hook;
 use crate::tally::{call, count};
-use esker::{Env, IngestWriter, Keyspace};
+use esker::typed::TypedIngestWriter;
+use esker::{Env, IngestWriter, Keyspace, Typed};
 use esker_format_block::BlockFormat;
 use esker_table::{Kind, RangeTombstone, TableFormat, Trailer};
 use std::ops::Bound::{Excluded, Included};
 use std::time::Duration;
 
 const FILE: &str = "ingested.sst";
+
+type TypedWriter<'w, 'k> = TypedIngestWriter<'w, 'k, Vec<u8>, [u8]>;
 
 impl World {
     /// Ingests those of the writes that belong to the keyspace, as far as a table can hold them.
@@ -40,9 +44,14 @@ impl World {
             )?;
         }
         let fill = |writer: &mut IngestWriter<'_>| writes.iter().try_for_each(|write| add(writer, &write.1));
+        let fill_typed = |writer: &mut TypedWriter<'_, '_>| {
+            writes.iter().try_for_each(|write| add_typed(writer, &write.1))
+        };
         let added = self.commit(&writes, Path::Tables, |_| {
             let added = match (how.route, how.variant % 2) {
                 (Route::File, _) => call!(Keyspace::ingest_files(&handle, [FILE])),
+                (_, 0) if how.family == Family::Typed => call!(Typed::ingest(&typed(handle), fill_typed)),
+                _ if how.family == Family::Typed => call!(Typed::try_ingest(&typed(handle), fill_typed)),
                 (_, 0) => call!(Keyspace::ingest(&handle, fill)),
                 _ => call!(Keyspace::try_ingest(&handle, fill)),
             };
@@ -62,6 +71,21 @@ fn add(writer: &mut IngestWriter<'_>, edit: &Edit) -> esker::Result<()> {
         }
         Edit::Merge(key, value) => call!(IngestWriter::merge(writer, key, value)),
         Edit::Delete(key) => call!(IngestWriter::delete(writer, key)),
+        Edit::DeleteRange(_) | Edit::DeletePrefix(_) => Ok(()),
+    }
+}
+
+fn add_typed(writer: &mut TypedWriter<'_, '_>, edit: &Edit) -> esker::Result<()> {
+    match edit {
+        Edit::Put(key, value) => call!(TypedIngestWriter::put(writer, &key.0, value.as_ref())),
+        Edit::PutExpiring(key, value, seconds) => call!(TypedIngestWriter::put_expiring(
+            writer,
+            &key.0,
+            value.as_ref(),
+            Duration::from_secs(*seconds)
+        )),
+        Edit::Merge(key, value) => call!(TypedIngestWriter::merge(writer, &key.0, value.as_ref())),
+        Edit::Delete(key) => call!(TypedIngestWriter::delete(writer, &key.0)),
         Edit::DeleteRange(_) | Edit::DeletePrefix(_) => Ok(()),
     }
 }

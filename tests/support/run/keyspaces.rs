@@ -47,6 +47,8 @@ pub(super) struct Open {
     pub(super) is_repaired: bool,
     /// Whether its creation or its drop has failed, so that it may not exist.
     pub(super) is_in_doubt: bool,
+    /// The name of its last renaming, which may have failed.
+    pub(super) new_name: Option<Rc<str>>,
 }
 
 impl Open {
@@ -109,6 +111,7 @@ impl World {
             is_tuned: false,
             is_repaired: false,
             is_in_doubt: true,
+            new_name: None,
         };
         open.prepare_for(choice);
         self.open[keyspace].insert(open)
@@ -188,6 +191,22 @@ impl World {
         refused!(handle.range(..).next().transpose(), Error::NoSuchKeyspace { .. })?;
         refused!(handle.flush(), Error::NoSuchKeyspace { .. })?;
         refused!(db.keyspace(handle.name()), Error::NoSuchKeyspace { .. })
+    }
+
+    pub(super) fn rename(&mut self, keyspace: usize) -> Check {
+        let to: Rc<str> = format!("renamed {}", self.next_number()).into();
+        let (db, Some(tree)) = (self.db()?.clone(), &self.state.trees[keyspace]) else { return Ok(()) };
+        let from = tree.name.clone();
+        if keyspace == 0 || !self.held.feeds.is_empty() || !db.subscriptions()?.is_empty() {
+            return refused!(db.rename_keyspace(&from, &to), Error::Invalid { .. });
+        }
+        self.reader.iter_mut().for_each(|reader| reader.feeds.clear());
+        self.open[keyspace].iter_mut().for_each(|open| open.new_name = Some(to.clone()));
+        ok("rename_keyspace", call!(Db::rename_keyspace(&db, &from, &to)))?;
+        self.history.synced();
+        self.history.rename(keyspace, &to);
+        self.state.trees[keyspace].iter_mut().for_each(|tree| tree.name = to.clone());
+        refused!(db.keyspace(&from), Error::NoSuchKeyspace { .. })
     }
 
     pub(super) fn set_options(&mut self, keyspace: usize, choice: KeyspaceChoice) -> Check {

@@ -30,9 +30,9 @@ impl World {
         let mut by_name = BTreeMap::new();
         for (_, open, tree) in self.keyspaces() {
             let is_known = open.is_recorded && !self.store.restates;
-            by_name.insert(
-                tree.name.to_string(),
-                if is_known { open.choice.hooks() } else { open.choice.options() },
+            let options = if is_known { open.choice.hooks() } else { open.choice.options() };
+            by_name.extend(
+                open.new_name.iter().chain([&tree.name]).map(|name| (name.to_string(), options.clone())),
             );
         }
         let options = by_name.remove(DEFAULT_KEYSPACE_NAME).unwrap_or_default();
@@ -161,6 +161,11 @@ impl World {
         builder = match self.store.workers {
             Workers::Stepped => builder,
             Workers::Threads(threads) => set!(Builder, builder, background_threads(threads)),
+            Workers::Pool if self.store.pread => set!(
+                Builder,
+                builder,
+                pool_with_budget(&Pool::new(2 * self.store.memory, 2)?, self.store.memory)
+            ),
             Workers::Pool => set!(Builder, builder, pool(&call!(Pool::new(self.store.memory, 2))?)),
         };
         let db = ok("open", call!(Builder::open(builder, DIR)))?;

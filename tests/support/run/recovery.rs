@@ -8,7 +8,7 @@ use crate::bare::Bare;
 use crate::data::KEYSPACES;
 use crate::held::Liberties;
 use crate::history::{Path, Promise, Search};
-use crate::model::{Map, State, became};
+use crate::model::{Map, State, Tree, became};
 use crate::op::{Reopen, Trouble};
 use crate::tally::{call, count, set};
 use esker::testing::Fault;
@@ -20,11 +20,13 @@ use std::sync::Arc;
 impl World {
     /// Finds the state that `db` shows among those that keep the promise. Also returns the order of its last commit.
     pub(super) fn recognize(&self, db: &Db, promise: Promise) -> Check<(State, u64)> {
-        let mut contents = BTreeMap::new();
+        let (mut contents, mut names) = (BTreeMap::new(), BTreeMap::new());
         for (number, open, tree) in self.keyspaces() {
-            match db.keyspace(&tree.name) {
+            let name = open.new_name.as_ref().filter(|name| db.keyspace(name).is_ok()).unwrap_or(&tree.name);
+            match db.keyspace(name) {
                 Ok(handle) => {
-                    _ = contents.insert(number, (entries(handle.range(..))?, open.liberties_in(&handle)?))
+                    contents.insert(number, (entries(handle.range(..))?, open.liberties_in(&handle)?));
+                    names.insert(number, name.clone());
                 }
                 Err(Error::NoSuchKeyspace { .. }) if open.is_in_doubt => {}
                 Err(error) => return Err(error.into()),
@@ -38,8 +40,8 @@ impl World {
         };
         let (mut state, last) =
             Search { history: &self.history, promise, seqno: db.seqno(), now, gone, judge: &judge }.run()?;
-        for number in (0..KEYSPACES).filter(|number| !contents.contains_key(number)) {
-            state.trees[number] = None;
+        for (number, tree) in state.trees.iter_mut().enumerate() {
+            *tree = tree.take().zip(names.remove(&number)).map(|(tree, name)| Tree { name, ..tree });
         }
         Ok((state, last))
     }
@@ -106,7 +108,7 @@ impl World {
         ok("repair", call!(tools::repair(DIR, options)))
     }
 
-    /// Repairs a store without a MANIFEST. A keyspace without tables loses its definition, but no entry.
+    /// Repairs a store without a MANIFEST. A keyspace without tables loses its definition, and a renamed one its new name.
     pub(super) fn rebuild(&mut self) -> Check {
         self.run_repair()?;
         let db = ok("open the repaired store", self.store.builder(&self.env).read_only(true).open(DIR))?;
@@ -114,15 +116,20 @@ impl World {
             let (Some(open), Some(tree)) = (&mut self.open[number], &mut self.state.trees[number]) else {
                 continue;
             };
-            match db.keyspace(&tree.name).or_else(|_| db.keyspace(&format!("recovered-{}", open.id))) {
-                Ok(handle) => {
+            match db
+                .keyspaces()
+                .iter()
+                .flat_map(|name| db.keyspace(name))
+                .find(|handle| handle.id() == open.id)
+            {
+                Some(handle) => {
                     tree.name = handle.name().into();
                     open.choice.log = handle.options().log;
                     (open.is_recorded, open.is_repaired) = (false, true);
                     self.history.define(number, Some(tree.clone()), open.choice.log);
                 }
-                Err(_) if tree.map.is_empty() => self.undefine(number),
-                Err(_) => return wrong!("the repair has lost keyspace {number}"),
+                None if tree.map.is_empty() => self.undefine(number),
+                None => return wrong!("the repair has lost keyspace {number}"),
             }
         }
         self.history.restart(&self.state);

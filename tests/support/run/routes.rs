@@ -29,7 +29,16 @@ impl World {
     pub(super) fn send(&self, db: &Db, writes: &[Write], how: How, waits: Waits) -> Result<Option<Commit>> {
         let edits: Vec<_> =
             writes.iter().filter_map(|write| Some((self.handle(write.0)?, &write.1))).collect();
-        let options = call!(WriteOptions::new(durability(waits.synced)));
+        // The default options take the store's durability.
+        let is_default = how.waits.is_some()
+            && how.route != Route::Transaction
+            && waits.synced == self.store.synced
+            && how.variant & 64 != 0;
+        let options = if is_default {
+            WriteOptions::default()
+        } else {
+            call!(WriteOptions::new(durability(waits.synced)))
+        };
         let options = set!(
             WriteOptions,
             options,
@@ -146,6 +155,11 @@ fn with_types(to: &Typed<Vec<u8>, [u8], impl Writable>, edit: &Edit) -> Result<(
             call!(Typed::put_expiring(to, &key.0, value.as_ref(), after(seconds)))
         }
         Edit::Merge(key, value) => call!(Typed::merge(to, &key.0, value.as_ref())),
+        // The exact prefix of a key of one part is that key.
+        Edit::DeleteRange(Span { start: Included(start), end: Included(end) }) if start == end => {
+            call!(Typed::delete_exact_prefix(to, &start.0))
+        }
+        Edit::DeleteRange(span) if *span == Span::ALL => call!(Typed::clear(to)),
         Edit::Delete(key) => call!(Typed::delete(to, &key.0)),
         Edit::DeleteRange(span) => call!(Typed::delete_range(to, span.bounds())),
         Edit::DeletePrefix(prefix) => call!(Typed::delete_prefix(to, &prefix.0)),

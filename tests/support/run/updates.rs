@@ -1,7 +1,7 @@
 //! Changes of one key that depend on its value.
 
 use super::World;
-use super::halt::{Check, ensure, ok};
+use super::halt::{Check, ensure, ok, refused};
 use super::routes::typed;
 use crate::data::{Edit, Key, Value, Write};
 use crate::held::Held;
@@ -10,8 +10,8 @@ use crate::op::{Family, Update};
 use crate::settings::Hook;
 use crate::tally::call;
 use esker::operator::Counter;
-use esker::{Atomic, Error, Expiry, Keyspace, Slice, Typed};
-use std::time::Duration;
+use esker::{Atomic, Error, Expiry, Keyspace, Slice, Typed, WriteOptions};
+use std::time::{Duration, UNIX_EPOCH};
 
 const COUNTER: &[u8] = b"counter";
 
@@ -41,7 +41,16 @@ impl World {
             Update::Increment => COUNTER,
             _ => key.as_ref(),
         };
-        let (held, key) = (tree.map.get(key).cloned(), Key(key.to_vec()));
+        let (mut held, key) = (tree.map.get(key).cloned(), Key(key.to_vec()));
+        if let (Some(held), Some(ttl)) = (&mut held, choice.live_seconds()) {
+            match update {
+                Update::Expire(None) => {
+                    return refused!(handle.set_expiry(&key, None), Error::Invalid { .. });
+                }
+                Update::Increment => held.expires = Some(self.end_of_life(&handle, held, ttl)?),
+                _ => {}
+            }
+        }
         let writes =
             Vec::from_iter(self.effect(&key, held.as_ref(), value, update).map(|edit| Write(keyspace, edit)));
         let old = held.as_ref().map(Held::bytes);
@@ -59,6 +68,19 @@ impl World {
             self.acknowledged(self.history.last, self.store.synced);
         }
         Ok(())
+    }
+
+    /// When the counter ends under a time to live. An increment must not put that off.
+    fn end_of_life(&self, handle: &Keyspace, held: &Held, ttl: u64) -> Check<u64> {
+        let at = handle.get_expiring(COUNTER)?.and_then(|(_, at)| at?.duration_since(UNIX_EPOCH).ok());
+        let end = at.map_or(0, |at| at.as_secs().saturating_sub(self.epoch_millis / 1000));
+        let [earliest, latest] = [held.newest().at.now, self.state.now]
+            .map(|from| (from + ttl).min(held.expires.unwrap_or(u64::MAX)));
+        ensure!(
+            (earliest..=latest).contains(&end),
+            "a counter ends at {end}, not within {earliest}..={latest}"
+        );
+        Ok(end)
     }
 
     /// What an update must write.
@@ -124,7 +146,9 @@ impl Asked<'_> {
                 call!(Atomic::set_expiry(to, key, expiry(seconds)))? == old.is_some()
             }
             (Update::PopFirst, _) => self.is_popped(call!(Atomic::pop_first(to))?),
-            (Update::PopLast, _) => self.is_popped(call!(Atomic::pop_last(to))?),
+            (Update::PopLast, _) => {
+                self.is_popped(call!(Atomic::pop_last(&to.with(WriteOptions::default())))?)
+            }
         })
     }
 
@@ -138,7 +162,10 @@ impl Asked<'_> {
             Update::Insert => call!(Typed::insert_if_absent(to, key, new))? == old.is_none(),
             Update::Replace => call!(Typed::update(to, key, replace))?.is_some(),
             Update::Remove => call!(Typed::try_update(to, key, remove))?.is_none(),
-            Update::Increment => call!(Typed::increment(&counters, key, 1, None))? == sum(old),
+            Update::Increment if sum(old) % 2 == 0 => {
+                Typed::<Vec<u8>, u64>::assume(self.to.clone()).increment(key, 1, None)? == sum(old) as u64
+            }
+            Update::Increment => call!(Typed < _, i64 > ::increment(&counters, key, 1, None))? == sum(old),
             Update::Expire(seconds) => call!(Typed::set_expiry(to, key, expiry(seconds)))? == old.is_some(),
             Update::PopFirst => self.is_popped(call!(Typed::pop_first(to))?),
             Update::PopLast => self.is_popped(call!(Typed::pop_last(to))?),

@@ -39,6 +39,13 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn compact_all(&mut self) -> Check {
+        ok("compact_all", call!(Db::compact_all(self.db()?)))?;
+        self.history.all_flushed();
+        self.look()?;
+        (0..self.open.len()).try_for_each(|keyspace| self.check_compacted(keyspace))
+    }
+
     pub(super) fn drop_tables(&mut self, keyspace: usize, span: &Span) -> Check {
         let (Some(handle), Some(open)) = (self.handle(keyspace).cloned(), &mut self.open[keyspace]) else {
             return Ok(());
@@ -97,12 +104,17 @@ impl World {
     }
 
     pub(super) fn sync(&mut self, variant: Variant) -> Check {
-        match variant % 3 {
+        match variant % 4 {
             0 => {
                 ok("sync", call!(Db::sync(self.db()?)))?;
                 self.all_done("the store was synced")?;
             }
             1 => ok("barrier", call!(Db::barrier(self.db()?, Durability::Synced))?.wait())?,
+            2 => {
+                ok("sync_log", call!(Db::sync_log(self.db()?)))?;
+                self.history.log_synced_up_to(self.history.last);
+                return Ok(());
+            }
             _ => {
                 ok("barrier", self.db()?.barrier(Durability::Buffered)?.wait())?;
                 self.history.written_up_to(self.history.last);
