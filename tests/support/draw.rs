@@ -67,6 +67,7 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (3, |d| Op::View(d.keyspace())),
     (2, |_| Op::Verify),
     (2, |_| Op::CompactAll),
+    (3, |d| d.tight_compaction()),
     (2, |d| Op::Rename(d.keyspace())),
 ];
 
@@ -173,7 +174,11 @@ impl Draw<'_> {
             let op = self.bytes.pick(&self.ops)(&mut self);
             let fails =
                 self.has_failures && self.bytes.one_in(if matches!(op, Op::Write(..)) { 12 } else { 4 });
-            ops.push(if fails { Op::Failing(self.failure(), Box::new(op)) } else { op });
+            ops.push(if fails && !matches!(op, Op::Failing(..)) {
+                Op::Failing(self.failure(), Box::new(op))
+            } else {
+                op
+            });
         }
         Case { store, keyspace, ops }
     }
@@ -341,6 +346,11 @@ impl Draw<'_> {
             true => Op::Crowd(keyspace, len, self.bytes.pick(&[35, 50, 58])),
             false => Op::Fill(keyspace, len, self.bytes.one_in(2).then(|| self.reopen()), self.bytes.u8()),
         }
+    }
+
+    fn tight_compaction(&mut self) -> Op {
+        let trouble = Trouble::Tight(self.bytes.pick(&[40, 80, 150]), self.bytes.below(800) as u64);
+        Op::Failing(Failure { trouble, ..self.failure() }, Box::new(Op::CompactAll))
     }
 
     fn crash_mode(&mut self) -> CrashMode {

@@ -187,17 +187,16 @@ impl Search<'_> {
         let mut state = State { now: self.now, ..self.history.base.clone() };
         for (keyspace, tree) in state.trees.iter_mut().enumerate() {
             if let Some(tree) = tree {
-                tree.map = Rc::new(
-                    self.keyspace(keyspace, tree, &entries)
-                        .map_err(|what| format!("keyspace {keyspace}: {what}"))?,
-                );
+                *tree = self
+                    .keyspace(keyspace, tree, &entries)
+                    .map_err(|what| format!("keyspace {keyspace}: {what}"))?;
             }
         }
         Ok(state)
     }
 
     /// Tries each point at which the keyspace may have been flushed last.
-    fn keyspace(&self, keyspace: usize, base: &Tree, entries: &[&Entry]) -> Result<Map, String> {
+    fn keyspace(&self, keyspace: usize, base: &Tree, entries: &[&Entry]) -> Result<Tree, String> {
         let barrier = entries.iter().rfind(|entry| entry.path.is_barrier() && self.history.has_log[keyspace]);
         let least = self.promise.unlogged[keyspace].max(barrier.map_or(0, |entry| entry.at.order));
         let has_drops = entries.iter().any(|entry| entry.path == Path::DropTables(keyspace));
@@ -211,7 +210,8 @@ impl Search<'_> {
                 }
             }
             tree.expire(self.now);
-            (self.judge)(keyspace, &tree.map, has_drops)
+            tree.shrink_to((self.judge)(keyspace, &tree.map, has_drops)?);
+            Ok(tree)
         };
         let later = entries.iter().filter(|entry| {
             entry.path == Path::Unlogged && entry.at.order > least && entry.touches(keyspace)

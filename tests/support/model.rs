@@ -26,6 +26,8 @@ pub struct Tree {
     pub fold: bool,
     /// Its entries.
     pub map: Rc<Map>,
+    /// The entries that the store has removed by itself, until their keys are written again. A repair may find them in the log.
+    pub removed: Rc<Map>,
 }
 
 /// A whole store at one moment. Cloning it makes a snapshot.
@@ -63,27 +65,50 @@ impl State {
 impl Tree {
     /// Applies a change.
     pub fn apply(&mut self, edit: &Edit, at: Moment, gone: &Gone) {
+        if !self.removed.is_empty() {
+            remove(Rc::make_mut(&mut self.removed), edit);
+        }
         let map = Rc::make_mut(&mut self.map);
-        let before = edit.key().and_then(|key| map.remove(key.as_ref()));
+        let before = remove(map, edit);
         let before = before.filter(|held| !gone.contains(&held.newest().value.number));
         let (key, held) = match (edit, before) {
             (Edit::Put(key, value), Some(before)) if self.fold => (key, Held::new(value, at).upon(&before)),
             (Edit::Merge(key, value), Some(before)) => (key, before.with_operand(value, at)),
             (Edit::Put(key, value) | Edit::Merge(key, value), _) => (key, Held::new(value, at)),
-            (Edit::Delete(_) | Edit::PutExpiring(_, _, 0), _) => return,
+            (
+                Edit::Delete(_) | Edit::DeleteRange(_) | Edit::DeletePrefix(_) | Edit::PutExpiring(_, _, 0),
+                _,
+            ) => return,
             (Edit::PutExpiring(key, value, seconds), _) => {
                 (key, Held::new(value, at).until(at.now + seconds))
             }
-            (Edit::DeleteRange(span), _) => return map.retain(|key, _| !span.contains(key)),
-            (Edit::DeletePrefix(prefix), _) => return map.retain(|key, _| !key.starts_with(&prefix.0)),
         };
         map.insert(key.as_ref().into(), held);
+    }
+
+    /// Takes the entries that the store has left.
+    pub fn shrink_to(&mut self, map: Map) {
+        if map.len() < self.map.len() {
+            let removed = self.map.iter().filter(|(key, _)| !map.contains_key(*key));
+            Rc::make_mut(&mut self.removed).extend(removed.map(|(key, held)| (key.clone(), held.clone())));
+        }
+        self.map = Rc::new(map);
     }
 
     /// Removes the entries that have expired by `now`.
     pub fn expire(&mut self, now: u64) {
         Rc::make_mut(&mut self.map).retain(|_, held| held.expires.is_none_or(|expires| expires > now));
     }
+}
+
+/// Removes the keys that a change concerns. Returns the entry if that is a single key.
+fn remove(map: &mut Map, edit: &Edit) -> Option<Held> {
+    match edit {
+        Edit::DeleteRange(span) => map.retain(|key, _| !span.contains(key)),
+        Edit::DeletePrefix(prefix) => map.retain(|key, _| !key.starts_with(&prefix.0)),
+        _ => return map.remove(edit.key()?.as_ref()),
+    }
+    None
 }
 
 /// The entries in a range.

@@ -91,7 +91,7 @@ impl World {
     }
 
     /// The number and the bytes of the store's files whose names contain `part`.
-    fn files_with(&self, part: &str) -> (u64, u64) {
+    pub(super) fn files_with(&self, part: &str) -> (u64, u64) {
         let (files, prefix) = (self.env.files(), format!("/{DIR}/"));
         let is_meant = |path: &str| {
             path.strip_prefix(&prefix).is_some_and(|name| name.contains(part) && !name.starts_with("lost/"))
@@ -106,8 +106,10 @@ impl World {
     pub(super) fn check_files(&self) -> Check {
         let live: u64 = self.db()?.stats().keyspaces.iter().map(tables).sum();
         let found = [".sst", ".tmp", ".spill", "MANIFEST"].map(|part| self.files_with(part).0);
+        // The next backup replaces these, if one that failed has left them.
+        let of_backups = self.files_with("STORE-ID.tmp").0 + self.files_with("CHECKSUMS.tmp").0;
         ensure!(
-            !self.is_undisturbed() || found == [live, 0, 0, 1],
+            !self.is_undisturbed() || found == [live, of_backups, 0, 1],
             "{live} tables are live, but the disk holds {:?}",
             self.env.files()
         );

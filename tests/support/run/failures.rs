@@ -44,7 +44,7 @@ impl World {
             self.env.calls().checked_sub(calls).unwrap_or(self.env.calls()),
         );
         self.trouble = None;
-        self.lacked_room |= result.is_err() && matches!(trouble, Some(Trouble::Room(_)));
+        self.lacked_room |= result.is_err() && matches!(trouble, Some(Trouble::Room(_) | Trouble::Tight(..)));
         if self.has_failed() {
             self.open
                 .iter_mut()
@@ -62,6 +62,11 @@ impl World {
             Some(Trouble::At(call, fault)) => self.env.fail_at(self.env.calls() + call, fault),
             Some(Trouble::From(call, fault)) => self.env.fail_from(self.env.calls() + call, fault),
             Some(Trouble::Room(bytes)) => self.env.set_capacity(Some(self.env.used_space() + bytes)),
+            Some(Trouble::Tight(percent, call)) => {
+                let (_, tables) = self.files_with(".sst");
+                self.env.set_capacity(Some(self.env.used_space() + tables * percent / 100));
+                self.env.fail_at(self.env.calls() + call, Fault::Stop);
+            }
             None => {}
         }
     }

@@ -91,6 +91,7 @@ impl World {
             name: NAMES[keyspace].into(),
             fold: choice.hook == Hook::Fold,
             map: Rc::default(),
+            removed: Rc::default(),
         };
         self.history.define(keyspace, Some(tree.clone()), choice.log);
         self.state.trees[keyspace] = Some(tree);

@@ -87,7 +87,8 @@ impl World {
             "values that expired, or that hooks, limits or drops took",
             note(&mut self.gone, &tree.map, &map),
         );
-        tree.map = Rc::new(map);
+        tree.map = without(&tree.map, dropped, &found);
+        tree.shrink_to(map);
         let id = tree.id;
         for (snapshot, state) in &mut self.held.snapshots {
             let Some(tree) = state.trees[number].as_mut().filter(|tree| tree.id == id) else { continue };

@@ -6,9 +6,12 @@ use super::keyspaces::Open;
 use super::liberties::{Entries, entries};
 use super::{DIR, World};
 use crate::model::{Gone, State, became};
-use crate::tally::{call, count};
+use crate::tally::{call, count, set};
 use esker::{Builder, Db};
 use std::collections::BTreeMap;
+
+/// Holds the log of any writer that a case draws.
+const BUDGET: usize = 64 << 20;
 
 pub(super) struct Reader {
     pub(super) db: Db,
@@ -24,7 +27,13 @@ impl World {
         let mut reader = match self.reader.take() {
             Some(reader) => ok("the reader", reader.advance(self)).map(|()| reader)?,
             None => {
-                let db = ok("open_reader", call!(Builder::open_reader(self.store.builder(&self.env), DIR)))?;
+                let builder = set!(
+                    Builder,
+                    self.store.builder(&self.env),
+                    memory_budget(BUDGET),
+                    strict_budget(self.store.absolute)
+                );
+                let db = ok("open_reader", call!(Builder::open_reader(builder, DIR)))?;
                 Reader { db, state: State::default(), feeds: Vec::new() }
             }
         };

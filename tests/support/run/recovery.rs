@@ -1,6 +1,7 @@
 //! Finds out in which state a crash, a failure or a repair has left the store.
 
 use super::halt::{Check, ensure, ok, refused, wrong};
+use super::keyspaces::Open;
 use super::liberties::entries;
 use super::life::Left;
 use super::{DIR, World};
@@ -8,13 +9,15 @@ use crate::bare::Bare;
 use crate::data::KEYSPACES;
 use crate::held::Liberties;
 use crate::history::{Path, Promise, Search};
-use crate::model::{Map, State, Tree, became};
+use crate::model::{Gone, Map, State, Tree, became};
 use crate::op::{Reopen, Trouble};
+use crate::settings::Hook;
 use crate::tally::{call, count, set};
 use esker::testing::Fault;
 use esker::tools::{self, RepairOptions, RepairReport};
-use esker::{Db, Env, Error};
+use esker::{Db, Env, Error, Keyspace};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 impl World {
@@ -76,9 +79,7 @@ impl World {
         if matches!(self.trouble, Some(Trouble::At(_, Fault::Io) | Trouble::From(_, Fault::Io))) {
             return self.open_again();
         }
-        // Only the MANIFEST knows the ages of entries, and the keyspace of a bare table.
-        let needs_manifest =
-            self.keyspaces().any(|(_, open, _)| open.was_bare || open.least_ttl <= self.state.now);
+        let needs_manifest = self.keyspaces().any(|(_, open, _)| open.needs_manifest(self.state.now));
         if !loses_manifest || needs_manifest {
             let report = self.run_repair()?;
             ensure!(report.is_intact(), "the repair of an intact store says: {report}");
@@ -124,6 +125,9 @@ impl World {
             {
                 Some(handle) => {
                     tree.name = handle.name().into();
+                    if open.had_limit || open.liberties.filter {
+                        revive(tree, &handle, &mut self.gone)?;
+                    }
                     open.choice.log = handle.options().log;
                     (open.is_recorded, open.is_repaired) = (false, true);
                     self.history.define(number, Some(tree.clone()), open.choice.log);
@@ -140,4 +144,24 @@ impl World {
             _ => Ok(()),
         }
     }
+}
+
+impl Open {
+    /// Only the MANIFEST knows the keyspace of a bare table, the ages of entries, and which parts of a value a limit has taken.
+    fn needs_manifest(&self, now: u64) -> bool {
+        self.was_bare
+            || self.least_ttl <= now
+            || (self.had_limit && matches!(self.choice.hook, Hook::Fold | Hook::Operator))
+    }
+}
+
+/// A repair may bring back the latest value of a key that a limit or a filter has removed, but no older one.
+fn revive(tree: &mut Tree, repaired: &Keyspace, gone: &mut Gone) -> Check {
+    for (key, held) in tree.removed.iter() {
+        if !tree.map.contains_key(key) && repaired.contains_key(key)? {
+            gone.remove(&held.newest().value.number);
+            Rc::make_mut(&mut tree.map).insert(key.clone(), held.as_written());
+        }
+    }
+    Ok(())
 }
