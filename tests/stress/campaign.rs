@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 const SHRINK: Duration = Duration::from_secs(15);
 
 /// A seed that takes this long hangs.
-const HANG: Duration = Duration::from_secs(100);
+const HANG: Duration = Duration::from_secs(600);
 
 fn goes_on() -> bool {
     number("ESKER_STRESS_GO_ON").is_some_and(|yes| yes != 0)

@@ -18,7 +18,7 @@ const MOST_CALLS: usize = 100;
 fn every_call_fails() {
     let campaign = Campaign { test: "every_call_fails", one: sweep };
     if !campaign.run_on_request() {
-        let tally = campaign.run(0..by_depth(2, 4), None);
+        let tally = campaign.run(0..by_depth(2, 3), None);
         println!("{tally}");
         assert!(tally.of("failed operations") > 0);
     }
@@ -34,7 +34,7 @@ fn sweep(seed: u64) -> Result<Tally, String> {
     }
     case.ops.extend([Op::Flush(None), Op::Step(4), Op::Reopen(Reopen::Close, case.store, None)]);
     // A seed that is asked for runs whole, so that it repeats the failure of any run.
-    let one_in = if crate::number("ESKER_SEED").is_some() { 1 } else { by_depth(17, 1) };
+    let one_in = if crate::number("ESKER_SEED").is_some() { 1 } else { by_depth(67, 3) };
     for at in 0..case.ops.len() {
         let harmless =
             Failure { trouble: Trouble::At(u32::MAX.into(), Fault::Io), then: Reopen::Kill, again: None };

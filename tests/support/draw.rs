@@ -37,7 +37,7 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (12, |d| if d.bytes.one_in(2) { Op::Snapshot } else { Op::DropSnapshot(d.bytes.below(8)) }),
     (12, |d| Op::Flush((!d.bytes.one_in(4)).then(|| d.keyspace()))),
     (10, |d| Op::Compact(d.keyspace(), d.wide_span())),
-    (5, |d| Op::DropTables(d.keyspace(), d.wide_span())),
+    (8, |d| Op::DropTables(d.keyspace(), d.wide_span())),
     (3, |d| Op::Pause(d.keyspace(), d.bytes.one_in(2), d.bytes.u8())),
     (1, |d| Op::Purge(d.keyspace())),
     (1, |_| Op::KeepFiles),
@@ -47,7 +47,7 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (4, |d| Op::Advance(d.bytes.u16() >> d.bytes.pick(&[0, 0, 10]))),
     (12, |d| Op::Reopen(d.reopen(), d.store(), d.bytes.one_in(4).then(|| d.options()))),
     (2, |d| Op::ReadOnly(d.reopen())),
-    (3, |d| Op::Repair(!d.bytes.one_in(8))),
+    (5, |d| Op::Repair(!d.bytes.one_in(8))),
     (6, |d| {
         if d.bytes.one_in(4) {
             Op::Drop(d.keyspace())
@@ -126,6 +126,7 @@ struct Draw<'a> {
     has_unlogged: bool,
     has_synced: bool,
     has_failures: bool,
+    has_crashes: bool,
 }
 
 impl Case {
@@ -162,6 +163,7 @@ impl Draw<'_> {
             has_unlogged: bytes.one_in(3),
             has_synced: bytes.one_in(2),
             has_failures: bytes.one_in(2),
+            has_crashes: bytes.one_in(2),
             bytes,
         }
     }
@@ -174,11 +176,17 @@ impl Draw<'_> {
             let op = self.bytes.pick(&self.ops)(&mut self);
             let fails =
                 self.has_failures && self.bytes.one_in(if matches!(op, Op::Write(..)) { 12 } else { 4 });
+            // A broken promise shows only if the store ends before later work has kept it by chance.
+            let promises =
+                matches!(op, Op::Sync(_) | Op::Flush(_) | Op::DropTables(..) | Op::Drop(_) | Op::Rename(_));
             ops.push(if fails && !matches!(op, Op::Failing(..)) {
                 Op::Failing(self.failure(), Box::new(op))
             } else {
                 op
             });
+            if promises && self.has_crashes && self.bytes.one_in(3) {
+                ops.push(Op::Reopen(self.reopen(), store, None));
+            }
         }
         Case { store, keyspace, ops }
     }

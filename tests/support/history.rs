@@ -101,6 +101,11 @@ impl History {
     /// Notes that all commits are durable, except in keyspaces without a log.
     pub(crate) fn synced(&mut self) {
         self.log_synced_up_to(self.last);
+        self.unlogged_flushed();
+    }
+
+    /// Notes that the unlogged commits to keyspaces with a log are durable.
+    pub(crate) fn unlogged_flushed(&mut self) {
         for keyspace in (0..KEYSPACES).filter(|&keyspace| self.has_log[keyspace]) {
             self.durable.unlogged[keyspace] = self.last;
         }

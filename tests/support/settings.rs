@@ -48,6 +48,8 @@ pub struct StoreChoice {
     pub restates: bool,
     /// Whether the default keyspace opens with its compactions paused.
     pub paused: bool,
+    /// Whether the store keeps a reserve of free space.
+    pub reserves: bool,
     /// One bit for each option that must change no answer.
     pub switches: u8,
 }
@@ -68,6 +70,7 @@ impl StoreChoice {
             },
             restates: byte & 1 != 0,
             paused: bytes.one_in(12),
+            reserves: !bytes.one_in(3),
             switches: bytes.u8() % 8,
         }
     }
@@ -86,6 +89,7 @@ impl StoreChoice {
             table_io(if self.pread { TableIo::Pread } else { TableIo::Mmap }),
             durability(durability(self.synced)),
             table_format(Arc::new(Bare)),
+            reserve_space(self.reserves),
             poll_reads(self.switches & 1 != 0),
             stop_if_removed(self.switches & 2 != 0),
             allow_other_files(self.switches & 4 != 0)

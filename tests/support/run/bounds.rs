@@ -18,6 +18,9 @@ const OWN_DESCRIPTORS: u64 = 4;
 /// The most segments of the log that wait open for their sync.
 const OPEN_SEGMENTS: u64 = 64;
 
+/// A failure may leave these small files. Their next writing replaces them.
+const SIDE_FILES: [&str; 4] = ["BYPASSED.tmp", "CHANGES.tmp", "CHECKSUMS.tmp", "STORE-ID.tmp"];
+
 fn tables(stats: &KeyspaceStats) -> u64 {
     stats.levels.iter().map(|level| level.tables).sum::<u64>() + stats.value_tables
 }
@@ -106,10 +109,9 @@ impl World {
     pub(super) fn check_files(&self) -> Check {
         let live: u64 = self.db()?.stats().keyspaces.iter().map(tables).sum();
         let found = [".sst", ".tmp", ".spill", "MANIFEST"].map(|part| self.files_with(part).0);
-        // The next backup replaces these, if one that failed has left them.
-        let of_backups = self.files_with("STORE-ID.tmp").0 + self.files_with("CHECKSUMS.tmp").0;
+        let of_side_files = SIDE_FILES.iter().map(|name| self.files_with(name).0).sum();
         ensure!(
-            !self.is_undisturbed() || found == [live, of_backups, 0, 1],
+            !self.is_undisturbed() || found == [live, of_side_files, 0, 1],
             "{live} tables are live, but the disk holds {:?}",
             self.env.files()
         );

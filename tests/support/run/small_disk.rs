@@ -74,6 +74,7 @@ impl World {
             StoreChoice {
                 memory: MIN_MEMORY_BUDGET,
                 paused: false,
+                reserves: true,
                 segment: self.store.segment.max(LEAST_FILE),
                 ..self.store
             },

@@ -118,6 +118,7 @@ impl World {
             _ => {
                 ok("barrier", self.db()?.barrier(Durability::Buffered)?.wait())?;
                 self.history.written_up_to(self.history.last);
+                self.history.unlogged_flushed();
                 return Ok(());
             }
         }
