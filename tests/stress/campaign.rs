@@ -10,7 +10,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The most time that is spent on shrinking a finding.
-const SHRINK: Duration = Duration::from_secs(15);
+const SHRINK: Duration = Duration::from_secs(40);
 
 /// A seed that takes this long hangs.
 const HANG: Duration = Duration::from_secs(600);

@@ -49,7 +49,7 @@ fn whole_library() {
     if campaign.run_on_request() {
         return;
     }
-    let mut seeds = by_depth(60, ENOUGH_SEEDS);
+    let mut seeds = by_depth(40, ENOUGH_SEEDS);
     let mut tally = campaign.run(0..seeds, None);
     let mut missing = surface::required();
     missing.extend(EVENTS.iter().map(ToString::to_string));
@@ -62,6 +62,7 @@ fn whole_library() {
             seeds < ENOUGH_SEEDS,
             "no case reaches {missing:?}. Call each method by `call!` in tests/support/run, or list it in surface.rs if it changes no store"
         );
+        println!("not reached yet: {missing:?}");
         tally.add(&campaign.run(seeds..seeds + 10, None));
         seeds += 10;
     }

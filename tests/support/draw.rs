@@ -139,10 +139,15 @@ impl Case {
     pub fn of_seed(seed: u64) -> Case {
         let mut random = Random::new(seed);
         let len = [600, 1200, 1200, 2000, 2000, 2000, 4000, 10_000][random.below(8)];
-        let (has_threads, has_small_disk) = (random.below(12) == 0, random.below(48) == 0);
+        // Small disks take long, so they come at fixed intervals. Then a short run has one of each kind, and no more.
+        let (crowds, fills) = (seed % 64 == 0, seed % 64 == 1);
+        let has_threads = random.below(12) == 0 && !crowds && !fills;
         let mut case = Draw::new(&random.bytes(len), has_threads).case();
-        if has_small_disk && !has_threads {
-            case.ops.insert(random.below(case.ops.len()), Draw::new(&random.bytes(100), false).small_disk());
+        if crowds || fills {
+            case.ops.insert(
+                random.below(case.ops.len()),
+                Draw::new(&random.bytes(100), false).small_disk(crowds),
+            );
         }
         case
     }
@@ -348,9 +353,10 @@ impl Draw<'_> {
         Op::Follow(self.bytes.one_in(2).then(|| (self.keyspace(), self.prefix())), on_reader, self.bytes.u8())
     }
 
-    fn small_disk(&mut self) -> Op {
-        let (keyspace, len) = (self.bytes.pick(&[0, 0, 1]), self.bytes.pick(&[7000, 20_000, 64_000, 64_000]));
-        match self.bytes.one_in(2) {
+    fn small_disk(&mut self, crowds: bool) -> Op {
+        let (keyspace, len) =
+            (self.bytes.pick(&[0, 0, 0, 1]), self.bytes.pick(&[7000, 20_000, 64_000, 64_000]));
+        match crowds {
             true => Op::Crowd(keyspace, len, self.bytes.pick(&[35, 50, 58])),
             false => Op::Fill(keyspace, len, self.bytes.one_in(2).then(|| self.reopen()), self.bytes.u8()),
         }
