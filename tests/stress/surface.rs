@@ -61,7 +61,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     // A damaged table: `corruption`.
     ("Keyspace", "give_up_unreadable"),
     // The files of another engine: `command_line`.
-    ("Builder", "open_assembled"),
+    ("Builder", "open_assembled open_assembled_in"),
     ("KeyspaceParts TablePart", "*"),
     // A cluster: `cluster`.
     ("Backups", "restore_node"),
