@@ -11,7 +11,8 @@
 //! process that took the lock does so.
 //!
 //! LevelDB, RocksDB and Pebble lock a file of the same name with record locks (fcntl(2)). Linux keeps these apart from flock(2), so
-//! there the file gets both kinds. On macOS and the BSDs, each kind excludes the other anyway.
+//! there the file gets both kinds. On macOS and the BSDs, each kind excludes the other anyway. A process loses its record locks
+//! on a file when it closes any descriptor of that file. So a file whose lock was refused stays open; see [`REFUSED`].
 
 #[cfg(target_os = "linux")]
 use super::system::lock_records;
@@ -24,6 +25,12 @@ use std::sync::{Arc, Mutex};
 
 /// How many times to try if the file is replaced while it is being locked.
 const ATTEMPTS: usize = 100;
+
+/// The open files whose lock was refused, each with its mode and the process that opened it. Closing one would unlock a RocksDB that
+/// runs in this process. The next attempt uses the file again, so retries take no further descriptors.
+///
+/// Nobody waits for the mutex, because a forked child may inherit it locked.
+static REFUSED: Mutex<Vec<(File, LockMode, u32)>> = Mutex::new(Vec::new());
 
 /// Identifies a file on this machine by its device and inode numbers. All zeros where the system has no such numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +85,7 @@ pub(super) fn take(parent: Arc<dyn LockDir>, path: &Path, mode: LockMode) -> io:
 /// it must also work in a directory that it cannot write to.
 fn lock_file(parent: &dyn LockDir, path: &Path, mode: LockMode) -> io::Result<Option<Locked>> {
     for _ in 0..ATTEMPTS {
-        let file = match parent.open(path, mode) {
+        let file = match refused_before(parent, path, mode).map_or_else(|| parent.open(path, mode), Ok) {
             Err(error) if mode == LockMode::Shared && error.kind() == io::ErrorKind::NotFound => {
                 return Ok(None);
             }
@@ -92,10 +99,32 @@ fn lock_file(parent: &dyn LockDir, path: &Path, mode: LockMode) -> io::Result<Op
     Err(io::ErrorKind::WouldBlock.into())
 }
 
+/// Takes the file at `path` out of [`REFUSED`].
+fn refused_before(parent: &dyn LockDir, path: &Path, mode: LockMode) -> Option<File> {
+    let wanted = (parent.identity(path).ok()?, mode, std::process::id());
+    let mut refused = REFUSED.try_lock().ok()?;
+    let at = refused.iter().position(|(file, mode, process)| {
+        file.metadata().is_ok_and(|found| (Identity::of(&found), *mode, *process) == wanted)
+    })?;
+    Some(refused.swap_remove(at).0)
+}
+
+/// Returns the error for a file that somebody else has locked, and keeps the file in [`REFUSED`].
+fn refuse_and_keep(file: File, mode: LockMode) -> io::Error {
+    let error = refusal(&file);
+    if cfg!(unix) {
+        match REFUSED.try_lock() {
+            Ok(mut refused) => refused.push((file, mode, std::process::id())),
+            Err(_) => std::mem::forget(file),
+        }
+    }
+    error
+}
+
 fn lock_both_ways(file: File, mode: LockMode) -> io::Result<Locked> {
     // Other errors mean that there are no record locks here, so no other engine has one.
     if lock_records(&file, Some(mode)).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
-        return Err(refusal(&file));
+        return Err(refuse_and_keep(file, mode));
     }
     if try_flock(&file, mode).is_ok() {
         return Ok(Locked { file, owner: std::process::id() });
@@ -113,6 +142,10 @@ fn lock_records(_file: &File, _mode: Option<LockMode>) -> io::Result<()> {
 fn lock(file: File, mode: LockMode) -> io::Result<Locked> {
     match try_flock(&file, mode) {
         Ok(()) => Ok(Locked { file, owner: std::process::id() }),
+        // On macOS and the BSDs, this may be another engine's record lock.
+        Err(TryLockError::WouldBlock) if file.metadata().is_ok_and(|found| found.is_file()) => {
+            Err(refuse_and_keep(file, mode))
+        }
         Err(TryLockError::WouldBlock) => Err(refusal(&file)),
         Err(TryLockError::Error(error)) => Err(error),
     }
@@ -274,7 +307,8 @@ mod tests {
         let (dir, theirs) = (dir.path(), File::create(dir.path().join("LOCK")).unwrap());
         for mode in [LockMode::Exclusive, LockMode::Shared] {
             rustix::fs::fcntl_lock(&theirs, NonBlockingLockExclusive).unwrap();
-            assert!(is_refused(dir, mode));
+            // A refusal leaves their lock in place.
+            assert!((0..3).all(|_| is_refused(dir, mode)));
             rustix::fs::fcntl_lock(&theirs, Unlock).unwrap();
             let _ours = take(dir, mode).unwrap();
             // A traditional record lock would end here.
