@@ -168,15 +168,13 @@ impl Handle {
         // Writers in progress finish first. Later ones find the store closed. Nobody writes to the log after the
         // directory is released.
         let pause = committer.pause();
-        if health.check_writable().is_ok() {
-            // Unlogged entries written since the first flush must be in tables too.
-            result = result.and(background::flush_unlogged(core));
-        }
-        if health.check_writable().is_ok() {
-            result = result.and(close_log(core));
-        }
-        if !core.read_only && health.check_writable().is_ok() {
-            core.remove_obsolete();
+        if !core.read_only {
+            // Background work may have failed since the first look. Unlogged entries written since then must be in tables too.
+            result = result.and(committer.resume().and_then(|()| background::flush_unlogged(core)));
+            result = result.and(health.check_writable().and_then(|()| close_log(core)));
+            if health.check_writable().is_ok() {
+                core.remove_obsolete();
+            }
         }
         {
             // Flushes and compactions on other threads also finish. Later ones find the store closed.

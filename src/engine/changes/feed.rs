@@ -336,7 +336,7 @@ impl Changes {
         if next <= self.next {
             return Ok(None);
         }
-        let changes = self.changes_of(first, &ops).ok_or_else(|| self.no_batch(record))?;
+        let changes = self.changes_of(first, &ops).ok_or_else(|| self.no_changes(record))?;
         if !std::mem::replace(&mut self.has_begun, true) {
             self.core.committer.leave_signpost(first, (self.log.segment(), record.offset));
         }
@@ -371,6 +371,15 @@ impl Changes {
             retention.ledger.marks.values().find(|mark| mark.keyspace == id).map(|mark| mark.name.clone())
         })?;
         Some(self.names.entry(id).or_insert(name).clone())
+    }
+
+    /// The error for a batch whose changes cannot be named. Only the writer knows the names of all dropped keyspaces.
+    fn no_changes(&self, record: &Record) -> Error {
+        if self.core.reader.is_none() {
+            return self.no_batch(record);
+        }
+        let what = "the writer has dropped a keyspace, and keeps its name only for a subscription".to_owned();
+        Error::ChangesGone { path: self.core.store.dir.clone(), since: self.position, what }
     }
 
     fn no_batch(&self, record: &Record) -> Error {

@@ -97,6 +97,8 @@ fn checkpoint(core: &Core, to: &Path) -> Result<()> {
     create_dir(env, &tmp)?;
     let mark = tmp.join(UNFINISHED_CHECKPOINT);
     env.create(&mark).map_err(|error| Error::io(&mark, "create", error))?;
+    // Files that outlast a power loss without the mark would block the next attempt.
+    env.sync_dir(&tmp).map_err(|error| Error::io(&tmp, "sync", error))?;
     let filled = if core.read_only { fill_from_resting(core, &tmp) } else { fill(core, &tmp) }
         .and_then(|()| put_in_place(env, &tmp, to));
     if filled.is_err() {
