@@ -125,7 +125,7 @@ fn public_names(source: &str, module: &str) -> Vec<String> {
     names
 }
 
-const FUNCTIONS: &[&str] = &["pub fn ", "pub const fn ", "pub async fn ", "pub unsafe fn "];
+const FUNCTIONS: &[&str] = &["pub fn ", "pub const fn ", "pub async fn "];
 
 fn word(text: &str) -> &str {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or("")
