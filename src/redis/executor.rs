@@ -7,7 +7,7 @@ use crate::execution::{
     Batch, Command, CommandContext, CommandResult, Completion, Flag, Host, Job, PipelineWrites, QueueId,
     Redis, Resume, Run, Session, Wait, WatchedKeys,
 };
-use crate::keyspace::{Keyspace, Reach};
+use crate::keyspace::{Keyspace, Reach, is_any_write_stalled};
 use crate::reply::Reply;
 use crate::scripts::Limits;
 use std::sync::Arc;
@@ -107,12 +107,30 @@ impl<H: Host> Executor<H> {
         (completion, has_failed)
     }
 
+    /// Whether `command` would probably block the thread: the store makes another writer wait, which holds locks meanwhile. A
+    /// server then runs the command, and [flushes](PipelineWrites::flush) its writes, within [`Redis::local_writes`].
+    #[inline]
+    pub fn would_stall(&self, command: &Command, args: Args<'_>) -> bool {
+        if !is_any_write_stalled() || matches!(self.keyspace.reach(), Reach::Remote(_)) {
+            return false;
+        }
+        // A read of several collections locks them, to check that they belong to one moment.
+        let compares_keys =
+            command.has(Flag::Collection) && command.takes(args) && command.keys_of(args).nth(1).is_some();
+        command.access.writes()
+            || command.has(Flag::Eval)
+            || matches!(command.name, "exec" | "watch")
+            || compares_keys
+    }
+
     /// Adds a request to `batch` instead of running it, if it can share a write with its neighbours. Call
     /// [`finish`](Executor::finish) before you run another request, change the keyspace, or send the output.
     pub fn defer(&self, batch: &mut Batch, command: &'static Command, args: Args<'_>) -> bool {
         let Executor { redis, host, keyspace, session } = self;
         command.has(Flag::Collection)
             && command.takes(args)
+            // Even a batch of reads takes locks, which a stalled writer may hold.
+            && !is_any_write_stalled()
             && !(session.multi.is_open()
                 || session.is_tracking
                 || redis.turns.is_any_taken()

@@ -79,7 +79,7 @@ const FLOORS: &[(&str, &str)] = &[
     ),
     ("src/redis/scripts/json", "settings < reader < library"),
     ("src/redis/value", "list stored < change kind"),
-    ("src/redis/keyspace", "cursors glob pages < locks scan transaction < reach"),
+    ("src/redis/keyspace", "cursors glob pages threads < locks scan transaction < reach"),
     ("src/redis/plain", "scan watch < keyspace"),
     (
         "src/redis/commands",

@@ -176,7 +176,10 @@ impl<'a> CommandContext<'a> {
         let (here, there) = (self.place(), Place { redis: self.redis, keyspace });
         let terms =
             Terms { watched: &WatchedKeys::new(), database: 0, turn: &Turn::default(), is_locked: true };
-        let _held = here.redis.headers.lock([source, destination].into_iter());
+        let _held = match here.redis.headers.lock([source, destination].into_iter()) {
+            Ok(held) => held,
+            Err(paused) => return conclude(self, start, Err(Unwritten::Paused(paused))),
+        };
         loop {
             let (mut from, mut to) = (Workspace::default(), Workspace::default());
             to.load(destination, &**keyspace)?;

@@ -69,7 +69,9 @@ impl Batch {
         };
         let terms =
             Terms { watched: &WatchedKeys::new(), database: 0, turn: &Turn::default(), is_locked: true };
-        let _held = place.redis.headers.lock(commands().flat_map(|(command, args)| command.keys_of(args)));
+        let keys = commands().flat_map(|(command, args)| command.keys_of(args));
+        // One by one, the commands can wait for the end of a pause.
+        let Ok(_held) = place.redis.headers.lock(keys) else { return false };
         for _ in 0..RUNS {
             let ran = commands().try_for_each(|(command, args)| {
                 let before = output.len();

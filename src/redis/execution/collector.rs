@@ -73,7 +73,13 @@ fn collect(place: Place<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> Resul
     pages.sort_unstable();
     let unused = match place.keyspace.reach() {
         Reach::Local(local) => {
-            let (held, mut header) = (place.redis.headers.lock([owner].into_iter()), Ok(None));
+            let held = loop {
+                match place.redis.headers.lock([owner].into_iter()) {
+                    Ok(held) => break held,
+                    Err(paused) => wait_for(paused.wait()),
+                }
+            };
+            let mut header = Ok(None);
             // Without the key's own lock, a key could look expired while a command extends its life.
             local.transact(&[owner], &mut |transaction| {
                 header = transaction.get(owner);

@@ -45,7 +45,8 @@ pub(super) fn write(
     let unlimited = workspace.only_removes().then(|| place.keyspace.without_limit()).flatten();
     let place = Place { keyspace: unlimited.as_ref().unwrap_or(place.keyspace), ..place };
     let needs_locks = !terms.is_locked && !workspace.homes.is_empty();
-    let _held = needs_locks.then(|| place.redis.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
+    let held = needs_locks.then(|| place.redis.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
+    let _held = held.transpose().map_err(Unwritten::Paused)?;
     let mut pages = PageChanges::default();
     let written = match workspace.save(place, &mut pages) {
         Ok(()) => compare_and_write(&**place.keyspace, workspace, terms),

@@ -7,33 +7,45 @@
 use crate::keyspace::{KeyLocks, StripeGuards, Stripes};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, RwLockWriteGuard};
-use std::time::Duration;
+use tokio::sync::Notify;
 
 /// The locks of all databases. Take them before those of a keyspace.
 #[derive(Debug, Default)]
 pub(crate) struct HeaderLocks {
     locks: KeyLocks,
     pauses: AtomicUsize,
+    pause_ended: Notify,
 }
 
 /// While it lives, nobody gets a header lock. Unlike a lock, it may be held across a wait.
 #[derive(Debug)]
 pub(crate) struct Pause(Arc<HeaderLocks>);
 
+/// A [`Pause`] has kept the caller from a lock. The pause may need the runtime to end, so clients must not block for it.
+#[derive(Debug)]
+pub(crate) struct Paused(Arc<HeaderLocks>);
+
+impl Paused {
+    /// Waits until there is no pause.
+    pub(super) async fn wait(self) {
+        loop {
+            // This gets every notification from now on, even before it is polled.
+            let ended = self.0.pause_ended.notified();
+            if self.0.pauses.load(Ordering::Acquire) == 0 {
+                return;
+            }
+            ended.await;
+        }
+    }
+}
+
 impl HeaderLocks {
     pub(super) fn lock<'k>(
-        &self,
+        self: &Arc<Self>,
         keys: impl Iterator<Item = &'k [u8]>,
-    ) -> StripeGuards<RwLockWriteGuard<'_, ()>> {
-        let stripes = Stripes::of(keys);
-        loop {
-            let held = self.locks.exclusive(stripes);
-            if self.pauses.load(Ordering::Acquire) == 0 {
-                return held;
-            }
-            drop(held);
-            tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(1)));
-        }
+    ) -> Result<StripeGuards<RwLockWriteGuard<'_, ()>>, Paused> {
+        let held = self.locks.exclusive(Stripes::of(keys));
+        if self.pauses.load(Ordering::Acquire) == 0 { Ok(held) } else { Err(Paused(self.clone())) }
     }
 
     /// Returns once all who hold a lock have released it.
@@ -46,6 +58,8 @@ impl HeaderLocks {
 
 impl Drop for Pause {
     fn drop(&mut self) {
-        self.0.pauses.fetch_sub(1, Ordering::AcqRel);
+        if self.0.pauses.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.pause_ended.notify_waiters();
+        }
     }
 }

@@ -29,11 +29,12 @@ use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace, Reach};
 use crate::reply::Reply;
 use crate::scripts::{Limits, MAX_MEMORY, QUICK_TIME, Stopped};
+use esker::Commit;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A transaction with more bytes of commands than this runs in `block_in_place`, so that it does not delay the thread's other
-/// tasks.
+/// tasks. If no thread is free for that, it runs like a small one.
 const BLOCKING_BYTES: usize = 64 << 10;
 
 /// How often a connection that waits for a long run looks for a reason to stop it.
@@ -118,11 +119,12 @@ impl Job {
             return Ok(wait);
         }
         let bytes: usize = self.commands.iter().map(|queued| queued.args.cost()).sum();
+        let permit = if bytes > BLOCKING_BYTES { context.redis.local_writes.try_take() } else { None };
         let mut run = || match self.has(Flag::Collection) {
             true => self.run_unlocked(context, watched),
             false => self.run_in_transaction(context, watched),
         };
-        if bytes > BLOCKING_BYTES { tokio::task::block_in_place(run) } else { run() }
+        if permit.is_some() { tokio::task::block_in_place(run) } else { run() }
     }
 
     /// Runs the job inside a transaction on the keys that it names.
@@ -161,7 +163,10 @@ impl Job {
             if is_locked && runs == MOST_RUNS {
                 break;
             }
-            let _held = is_locked.then(|| redis.headers.lock(self.keys(watched)));
+            let _held = match is_locked.then(|| redis.headers.lock(self.keys(watched))).transpose() {
+                Ok(held) => held,
+                Err(paused) => return conclude(context, start, Err(Unwritten::Paused(paused))),
+            };
             let Some(Ran { mut workspace, outcome }) =
                 self.run_quick(context, Workspace::default(), &limits)?
             else {
@@ -328,16 +333,33 @@ impl LongJob {
                 Some(turn) => turn,
                 None => self.redis.turns.clone().pass(used.clone()).await,
             };
-            check_all_watches(&*self.host, watched)?;
-            match tokio::task::block_in_place(|| {
-                let terms = Terms { watched, database: self.database, turn: &held, is_locked: false };
-                write(Place { redis: &self.redis, keyspace: &self.keyspace }, &mut workspace, terms)
-            }) {
+            let terms = Terms { watched, database: self.database, turn: &held, is_locked: false };
+            match self.commit(&mut workspace, terms).await {
                 Err(Unwritten::Changed) => (contended, turn) = (Some(used), Some(held)),
                 written => return Ok(Outcome { commit: written?, ..outcome }),
             }
         }
         Err(Unwritten::Changed)
+    }
+
+    /// Writes the result of a long run. It waits for the end of a pause, so that the run is not wasted.
+    async fn commit(
+        &mut self,
+        workspace: &mut Workspace,
+        terms: Terms<'_>,
+    ) -> Result<Option<Commit>, Unwritten> {
+        loop {
+            let permit = self.redis.local_writes.take().await;
+            let written = tokio::task::block_in_place(|| {
+                check_all_watches(&*self.host, terms.watched)?;
+                write(Place { redis: &self.redis, keyspace: &self.keyspace }, workspace, terms)
+            });
+            drop(permit);
+            match written {
+                Err(Unwritten::Paused(paused)) => paused.wait().await,
+                written => return written,
+            }
+        }
     }
 
     /// Runs the job once on a thread of its own. The run is stopped when the future ends or is dropped.

@@ -6,7 +6,7 @@ use super::turns::Turns;
 use super::waiters::{QueueId, Waiters};
 use crate::collection::PageCache;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::ScanPositions;
+use crate::keyspace::{LOCAL_WRITES, REMOTE_JOBS, ScanPositions, ThreadQuota};
 use crate::scripts::Scripts;
 use crate::value::refuse_collection;
 use std::sync::Arc;
@@ -84,6 +84,10 @@ pub struct Redis {
     pub options: Options,
     /// Whether commands record their changes as [events](crate::Event).
     pub records_changes: AtomicBool,
+    /// The threads for writes to local keyspaces that are large, or [would stall](crate::Executor::would_stall).
+    pub local_writes: ThreadQuota,
+    /// The threads for jobs that may wait for pages on other nodes.
+    pub(crate) remote_jobs: ThreadQuota,
     pub(crate) pages: Arc<PageCache>,
     /// Holds nothing. A keyspace that evicts must see each use of a page, or it would evict the hottest.
     pub(crate) no_pages: Arc<PageCache>,
@@ -101,6 +105,8 @@ impl Redis {
         let pages = Arc::new(PageCache::new((options.max_batch_bytes / 4).min(PAGE_CACHE_BYTES)));
         Arc::new(Redis {
             no_pages: Arc::new(PageCache::new(0)),
+            local_writes: ThreadQuota::new(LOCAL_WRITES),
+            remote_jobs: ThreadQuota::new(REMOTE_JOBS),
             table,
             options,
             records_changes,

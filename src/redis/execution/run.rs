@@ -114,6 +114,10 @@ impl<'a> Run<'a> {
             Ok(command) => command,
             Err(error) => return Ok(Err(error)),
         };
+        // `KEYS` blocks the thread until a scan has ended. Only a long run has a thread of its own.
+        if command.name == "keys" && self.limits.is_quick() {
+            return Err(Stopped::Time);
+        }
         for key in command.keys_of(args) {
             if self.session.is_tracking && !command.access.writes() {
                 self.host.will_read(self.session.database, key);

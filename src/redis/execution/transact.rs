@@ -3,21 +3,29 @@
 //! A local keyspace locks the keys, so the work runs once. A remote one gives an [`Attempt`] with the values that the keys
 //! probably hold. The work runs on these, and its reply and effects are set aside until the commit has succeeded. If a key holds
 //! something else, the command runs again in the next attempt. So a client gets only a reply that rests on confirmed values.
+//!
+//! A job blocks its thread while it reads or writes pages on other nodes. So it holds a [`ThreadPermit`] while it runs, but not
+//! while it waits for its attempt or its commit.
 
 use super::context::{CommandContext, CommandResult, Completion};
+use super::header_locks::Paused;
 use super::redis::Redis;
 use super::run::Ran;
 use super::session::{Effects, Outcome, Resume};
 use super::workspace::Place;
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
-use crate::keyspace::{Attempt, Keyspace, Later, Reach, Remote, Transaction};
+use crate::keyspace::{Attempt, Keyspace, Later, Reach, Remote, ThreadPermit, Transaction};
 use esker::Commit;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Work that takes longer than this gets more time, and keeps other nodes away for longer.
 const SLOW: Duration = Duration::from_millis(10);
+
+const NO_THREAD: ErrorReply = ErrorReply::fixed(
+    "OVERLOADED too many commands wait for other nodes, and nothing was done; try again later, or raise request-timeout",
+);
 
 /// What runs in a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +44,8 @@ pub(crate) enum Unwritten {
     WatchBroken,
     /// The keyspace needs this preparation first.
     Unprepared(Later<()>),
+    /// A database is being flushed.
+    Paused(Paused),
     /// The job needs this long run.
     Long(Later<Ran>),
     Failed(ErrorReply),
@@ -71,7 +81,9 @@ pub(crate) fn transact(
     let (keyspace, start) = (context.keyspace, context.reply.len());
     if let Reach::Remote(remote) = keyspace.reach() {
         return match std::mem::take(&mut context.session.resume) {
-            Resume::WithAttempt(trial) if Arc::ptr_eq(&trial.keyspace, keyspace) => trial.run(context, work),
+            Resume::WithAttempt(trial) if Arc::ptr_eq(&trial.keyspace, keyspace) => {
+                trial.run(context, purpose, work)
+            }
             _ => begin(context, remote, keys),
         };
     }
@@ -116,6 +128,12 @@ pub(super) fn conclude(
         Ok(commit) => context.writes.add_commit(commit, start..context.reply.len()),
         Err(Unwritten::Failed(error)) => return Err(error),
         Err(Unwritten::Unprepared(preparation)) => return Ok(context.after(preparation)),
+        Err(Unwritten::Paused(paused)) => {
+            return Ok(Completion::Pending(Box::pin(async {
+                paused.wait().await;
+                Ok(Resume::Again)
+            })));
+        }
         Err(Unwritten::WatchBroken | Unwritten::Changed | Unwritten::Long(_)) => context.reply.null_array(),
     }
     Ok(Completion::Done)
@@ -128,10 +146,11 @@ fn begin(context: &CommandContext<'_>, remote: &dyn Remote, keys: &[&[u8]]) -> C
     }
     let (attempt, keyspace) =
         (remote.begin(keys, context.access, context.command.name)?, context.keyspace.clone());
-    let redis = context.redis.clone();
-    let trial =
-        async { Ok(Resume::WithAttempt(Box::new(Trial { redis, keyspace, attempt: attempt.await? }))) };
-    Ok(Completion::Pending(Box::pin(trial)))
+    let (redis, patience) = (context.redis.clone(), remote.patience());
+    Ok(Completion::Pending(Box::pin(async move {
+        let trial = Trial { redis, keyspace, attempt: attempt.await?, patience, permit: None };
+        Ok(Resume::WithAttempt(Box::new(trial)))
+    })))
 }
 
 /// The current attempt of a command.
@@ -139,11 +158,27 @@ pub struct Trial {
     redis: Arc<Redis>,
     keyspace: Arc<dyn Keyspace>,
     attempt: Box<dyn Attempt>,
+    /// How long it may wait for a permit.
+    patience: Duration,
+    /// The permit for the next run, if it had to wait for one.
+    permit: Option<ThreadPermit>,
 }
 
 impl Trial {
     /// Runs `work` in the attempt. Unless that settles the command, it then waits for the commit.
-    fn run(mut self: Box<Trial>, context: &mut CommandContext<'_>, work: Work<'_>) -> CommandResult {
+    fn run(
+        mut self: Box<Trial>,
+        context: &mut CommandContext<'_>,
+        purpose: Purpose,
+        work: Work<'_>,
+    ) -> CommandResult {
+        let mut permit = self.permit.take();
+        if purpose == Purpose::Watching && permit.is_none() {
+            permit = self.redis.remote_jobs.try_take();
+            if permit.is_none() {
+                return Ok(Completion::Pending(Box::pin(self.run_later())));
+            }
+        }
         let (start, began) = (context.reply.len(), Instant::now());
         let failure = match work(context, self.attempt.transaction()) {
             Ok(()) => None,
@@ -157,10 +192,29 @@ impl Trial {
         if self.is_settled(failure.as_ref()) {
             return failure.map_or(Ok(Completion::Done), Err);
         }
-        Some(began.elapsed()).filter(|took| *took > SLOW).inspect(|took| self.attempt.allow_for(*took));
+        self.allow_for_time_since(began);
         let effects = std::mem::take(&mut context.session.effects);
         let outcome = Outcome { reply: context.reply.split_off(start), effects, commit: None };
         Ok(Completion::Pending(Box::pin(self.commit(failure.map_or(Ok(outcome), Err)))))
+    }
+
+    /// Waits for a permit, and runs the command again in the same attempt.
+    async fn run_later(mut self: Box<Trial>) -> Result<Resume, ErrorReply> {
+        let began = Instant::now();
+        self.permit = Some(self.wait_for_permit().await?);
+        self.allow_for_time_since(began);
+        Ok(Resume::WithAttempt(self))
+    }
+
+    async fn wait_for_permit(&self) -> Result<ThreadPermit, ErrorReply> {
+        tokio::time::timeout(self.patience, self.redis.remote_jobs.take()).await.map_err(|_| NO_THREAD)
+    }
+
+    fn allow_for_time_since(&mut self, began: Instant) {
+        let took = began.elapsed();
+        if took > SLOW {
+            self.attempt.allow_for(took);
+        }
     }
 
     /// Whether the outcome needs no commit. An error may come from a wrong guess, and a missing page from a later write.
@@ -171,15 +225,15 @@ impl Trial {
     }
 
     async fn run_long(mut self: Box<Trial>, run: Later<Ran>) -> Result<Resume, ErrorReply> {
-        let (began, ran) = (Instant::now(), run.await);
-        let outcome = ran.and_then(|Ran { mut workspace, outcome }| {
-            workspace
-                .write_with_pages(
-                    Place { redis: &self.redis, keyspace: &self.keyspace },
-                    self.attempt.transaction(),
-                )
-                .map(|()| outcome)
-        });
+        let began = Instant::now();
+        let outcome = match run.await {
+            Ok(Ran { mut workspace, outcome }) => {
+                let _permit = self.wait_for_permit().await?;
+                let place = Place { redis: &self.redis, keyspace: &self.keyspace };
+                workspace.write_with_pages(place, self.attempt.transaction()).map(|()| outcome)
+            }
+            Err(error) => Err(error),
+        };
         self.attempt.allow_for(began.elapsed());
         match outcome {
             // A script that has used up its time does not get it again.

@@ -12,6 +12,7 @@ mod locks;
 mod pages;
 mod reach;
 mod scan;
+mod threads;
 mod transaction;
 
 pub use cursors::{ScanPosition, cursor_bits, first_token};
@@ -24,5 +25,7 @@ pub use reach::{
     Answer, AnswerAll, Cleared, KeyAccess, Keyspace, Local, Outbox, Put, Reach, Remote, Sent, read,
 };
 pub use scan::{KeyCounts, Matches, Scan, ScanFilter, ScanPage};
+pub(crate) use threads::{LOCAL_WRITES, REMOTE_JOBS, is_any_write_stalled};
+pub use threads::{ThreadPermit, ThreadQuota, scan_on_thread, wait_for, wait_for_store};
 pub(crate) use transaction::wait_durable;
-pub use transaction::{Attempt, Later, Reader, Transaction, Watch, Work, wait_for};
+pub use transaction::{Attempt, Later, Reader, Transaction, Watch, Work};

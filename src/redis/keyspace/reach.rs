@@ -10,6 +10,7 @@ use crate::value::StoredValue;
 use esker::Commit;
 use std::any::Any;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How a command accesses keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,6 +203,11 @@ pub trait Remote {
     /// Whether a blind write of this key should run in a transaction too, because it can then share a commit with others.
     fn is_busy(&self, _key: &[u8]) -> bool {
         false
+    }
+
+    /// How long an attempt may wait for a thread. After that its command fails with `OVERLOADED`, and has done nothing.
+    fn patience(&self) -> Duration {
+        Duration::from_secs(5)
     }
 
     /// Begins a transaction of `command` on `keys`, which are sorted and distinct. Unless `access` writes, it is confirmed.

@@ -72,14 +72,6 @@ pub trait Attempt: Send + Sync {
     fn allow_for(&mut self, _long_run: Duration) {}
 }
 
-/// Blocks the thread until `future` is ready, but first moves the thread's other tasks to another.
-///
-/// # Panics
-/// Outside a runtime with several threads.
-pub fn wait_for<T>(future: impl Future<Output = T>) -> T {
-    tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(future))
-}
-
 /// Makes a write durable, and waits until it is.
 pub(crate) async fn wait_durable(commit: Commit) -> esker::Result<()> {
     commit.begin();

@@ -11,7 +11,7 @@ use crate::args::Args;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{
     Cleared, KeyCounts, KeyLocks, Keyspace, Later, Local, Matches, PageList, PageSource, Pages, Put, Reach,
-    Scan, ScanPage, Stripes, Transaction, Watch, Work,
+    Scan, ScanPage, Stripes, Transaction, Watch, Work, scan_on_thread, wait_for_store,
 };
 use crate::value::{StoredValue, millis_of, time_of};
 use esker::{Commit, Db, Durability, ReadOptions, Slice, WriteBatch, WriteOptions};
@@ -133,9 +133,7 @@ impl PlainKeyspace {
         }
         let options = self.options.deferred(is_deferred);
         match self.db.submit(batch, options.no_stall(true)) {
-            Err(esker::Error::Busy { .. }) => {
-                Ok(tokio::task::block_in_place(|| self.db.submit(batch, options))?)
-            }
+            Err(esker::Error::Busy { .. }) => Ok(wait_for_store(|| self.db.submit(batch, options))?),
             other => Ok(other?),
         }
     }
@@ -146,13 +144,7 @@ fn blocking<R: Send + 'static>(
     plain: Arc<PlainKeyspace>,
     work: impl FnOnce(&PlainKeyspace) -> esker::Result<R> + Send + 'static,
 ) -> Later<R> {
-    let (done, result) = tokio::sync::oneshot::channel();
-    // With one type of task, the runtime's code for it is generated only once.
-    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work(&plain))));
-    Box::pin(async {
-        tokio::task::spawn_blocking(work);
-        Ok(result.await.map_err(|_| ErrorReply::PANICKED)??)
-    })
+    Box::pin(async { Ok(scan_on_thread(move || work(&plain)).await??) })
 }
 
 impl PageSource for PlainKeyspace {

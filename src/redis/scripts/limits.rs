@@ -88,7 +88,8 @@ impl Limits {
         }
     }
 
-    fn is_quick(&self) -> bool {
+    /// Whether these are the limits of a quick run.
+    pub(crate) fn is_quick(&self) -> bool {
         matches!(self.end, End::At(_))
     }
 

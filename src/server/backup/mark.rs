@@ -11,6 +11,7 @@
 
 use super::protocol::Announcement;
 use crate::server::Server;
+use crate::tasks::HTTP_THREADS;
 use esker::{Env as _, LocalEnv};
 use std::fs;
 use std::io;
@@ -69,7 +70,7 @@ impl Mark {
     }
 
     /// Writes the mark durably. A crash leaves the old mark or the new one.
-    pub(super) fn set(&self, server: &Server) -> Result<(), String> {
+    pub(super) async fn set(&self, server: &Server) -> Result<(), String> {
         let mut text = format!("{}\n", self.restore);
         text.extend(self.description.iter().map(|description| format!("backup {description}\n")));
         text.extend(self.through.iter().map(|address| format!("through {address}\n")));
@@ -80,21 +81,27 @@ impl Mark {
             file.sync()?;
             LocalEnv.rename(&temporary, path)
         })
+        .await
     }
 
     /// Removes the mark durably, if there is one: the restore is complete or abandoned.
-    pub(crate) fn clear(server: &Server) -> Result<(), String> {
+    pub(crate) async fn clear(server: &Server) -> Result<(), String> {
         change(server, "remove", |path| match fs::remove_file(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         })
+        .await
     }
 }
 
-fn change(server: &Server, action: &str, work: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), String> {
+async fn change(
+    server: &Server,
+    action: &str,
+    work: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<(), String> {
     let data = &server.config.data;
     let path = data.join(FILE);
-    let changed = tokio::task::block_in_place(|| work(&path).and_then(|()| LocalEnv.sync_dir(data)));
+    let changed = HTTP_THREADS.run(|| work(&path).and_then(|()| LocalEnv.sync_dir(data))).await;
     server.is_restoring.store(path.exists(), Ordering::Relaxed);
     changed.map_err(|error| format!("the node cannot {action} {}: {error}", path.display()))
 }

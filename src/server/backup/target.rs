@@ -58,13 +58,13 @@ pub(crate) async fn begin(server: &Server, announced: &Announcement) -> Result<b
             ));
         }
     }
-    mark.set(server).map(|()| false)
+    mark.set(server).await.map(|()| false)
 }
 
 /// Records that the member at the HTTP address `through` has begun a restore.
-pub(crate) fn follow(server: &Server, announced: &Announcement, through: &str) -> Result<(), String> {
+pub(crate) async fn follow(server: &Server, announced: &Announcement, through: &str) -> Result<(), String> {
     let cluster = server.node.cluster_state().ok_or(NO_CLUSTER)?.cluster;
-    Mark::new(announced, cluster, Some(through)).set(server)
+    Mark::new(announced, cluster, Some(through)).set(server).await
 }
 
 async fn has_keys(server: &Server, name: &str) -> Result<bool, String> {

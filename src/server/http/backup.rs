@@ -10,9 +10,9 @@ use super::node_state::status;
 use super::port::Reply;
 use crate::backup::protocol::{Listing, PIECE_BYTES, checksum, state_to_text};
 use crate::backup::unfinished_restore;
+use crate::tasks::HTTP_THREADS;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
-use tokio::task::block_in_place;
 use tonic::codegen::http::StatusCode;
 
 pub(super) async fn begin(Call { server, checkpoints, query, .. }: Call) -> Result<Reply, Refused> {
@@ -28,12 +28,12 @@ pub(super) async fn begin(Call { server, checkpoints, query, .. }: Call) -> Resu
     if !status.ready && query.get("force") != "true" {
         return Err(conflict("it does not have all its data yet"));
     }
-    let (id, files) = block_in_place(|| checkpoints.create(&server.db)).map_err(conflict)?;
+    let (id, files) = HTTP_THREADS.run(|| checkpoints.create(&server.db)).await.map_err(conflict)?;
     // The cluster state determines which keys this node stores. If the state changed during the checkpoint, the listing might not
     // describe the checkpoint.
     let now = server.node.cluster_state();
     if now.is_none_or(|now| now.ring != state.ring || now.keyspaces != state.keyspaces) {
-        block_in_place(|| checkpoints.release(&id));
+        HTTP_THREADS.run(|| checkpoints.release(&id)).await;
         return Err(conflict("the cluster changed during its checkpoint"));
     }
     let listing = Listing {
@@ -47,19 +47,19 @@ pub(super) async fn begin(Call { server, checkpoints, query, .. }: Call) -> Resu
 }
 
 pub(super) async fn end(Call { checkpoints, query, .. }: Call) -> Result<Reply, Refused> {
-    block_in_place(|| checkpoints.release(&query.get("id")));
+    HTTP_THREADS.run(|| checkpoints.release(&query.get("id"))).await;
     Ok(Reply::default())
 }
 
 pub(super) async fn bytes(call: Call) -> Result<Reply, Refused> {
-    Ok(Reply::of("application/octet-stream", piece(call)?))
+    Ok(Reply::of("application/octet-stream", piece(call).await?))
 }
 
 pub(super) async fn checksum_of_piece(call: Call) -> Result<Reply, Refused> {
-    Ok(Reply::text(checksum(&piece(call)?)))
+    Ok(Reply::text(checksum(&piece(call).await?)))
 }
 
-fn piece(Call { checkpoints, query, .. }: Call) -> Result<Vec<u8>, Refused> {
+async fn piece(Call { checkpoints, query, .. }: Call) -> Result<Vec<u8>, Refused> {
     let (offset, length) = (query.get("offset").parse(), query.get("length").parse::<u64>());
     let (Ok(offset), Ok(length @ 0..=PIECE_BYTES)) = (offset, length) else {
         return Err(bad_request(format!("give an offset, and a length of at most {PIECE_BYTES}")));
@@ -68,13 +68,12 @@ fn piece(Call { checkpoints, query, .. }: Call) -> Result<Vec<u8>, Refused> {
         let why = "the node keeps no such file for a backup: it was restarted, or the backup paused for two minutes";
         (StatusCode::GONE, why.to_owned())
     })?;
-    let mut bytes = vec![0; length as usize];
     let read = || {
+        let mut bytes = vec![0; length as usize];
         let mut file = File::open(&path)?;
         file.seek(SeekFrom::Start(offset))?;
-        file.read_exact(&mut bytes)
+        file.read_exact(&mut bytes).map(|()| bytes)
     };
-    block_in_place(read)
-        .map_err(|error| conflict(format!("the node cannot read {}: {error}", path.display())))?;
-    Ok(bytes)
+    let bytes = HTTP_THREADS.run(read).await;
+    bytes.map_err(|error| conflict(format!("the node cannot read {}: {error}", path.display())))
 }

@@ -2,7 +2,7 @@
 //! runs. Tables are hard links, so this takes little time and space.
 
 use super::call::{Call, Refused, bad_request, conflict};
-use crate::tasks;
+use crate::tasks::HTTP_THREADS;
 use std::path::{Path, PathBuf};
 
 /// The directory for checkpoints, in the data directory.
@@ -14,8 +14,7 @@ pub(super) async fn checkpoint(Call { server, query, .. }: Call) -> Result<Strin
         let why = "name the checkpoint with letters, digits, `-`, `_` and `.`: /checkpoint?name=monday";
         return Err(bad_request(why));
     }
-    let (db, data) = (server.db.clone(), server.config.data.clone());
-    let path = tasks::blocking(move || write_checkpoint(&db, &data, &name)).await.map_err(conflict)??;
+    let path = HTTP_THREADS.run(|| write_checkpoint(&server.db, &server.config.data, &name)).await?;
     Ok(format!("the checkpoint is in {}", path.display()))
 }
 

@@ -5,6 +5,7 @@ use super::permission::check_reader;
 use crate::database::is_collection;
 use crate::keyspaces::{Choice, Levels, Replicated, found};
 use crate::server::Server;
+use crate::tasks::HTTP_THREADS;
 use esker_cluster::ring::Token;
 use esker_redis::keyspace::{Keyspace, read};
 use esker_redis::value::StoredValue;
@@ -63,7 +64,9 @@ async fn values(keyspace: &Arc<dyn Keyspace>, key: &[u8]) -> Result<Value, Error
     let mut failed = Vec::new();
     for _ in 0..TRIES {
         let siblings = siblings(keyspace, key).await?;
-        let result = siblings.iter().map(|stored| shown(keyspace, key, stored)).collect();
+        // The pages of a collection may be on other nodes.
+        let show = || siblings.iter().map(|stored| shown(keyspace, key, stored)).collect();
+        let result = HTTP_THREADS.run(show).await;
         let headers = Vec::from_iter(siblings.into_iter().map(|stored| stored.value));
         match result {
             Err(_) if headers != failed => failed = headers,

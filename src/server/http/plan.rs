@@ -9,7 +9,7 @@ use super::node_state::{cluster_state, member, status};
 use super::operator::is_needed;
 use crate::config::Config;
 use crate::server::Server;
-use crate::tasks;
+use crate::tasks::HTTP_THREADS;
 use esker_cluster::formation::{BYTES_PER_SECOND, NodePlan, Plan, Proposal, partition_sizes};
 use esker_cluster::membership::Liveness;
 use esker_cluster::{ClusterState, NodeStatus};
@@ -21,9 +21,8 @@ pub(super) async fn plan(Call { server, query, .. }: Call) -> Result<Value, Refu
     if let Some(reason) = obstacle(&server, &status, &state, &proposal, &query) {
         return Ok(json!({ "can_begin": false, "reason": reason }));
     }
-    let (store, of, me) = (server.node.store().clone(), state.clone(), status.id);
-    let sizes = tasks::blocking(move || partition_sizes(&of, me, &store)).await;
-    let sizes = sizes.map_err(unavailable)?.map_err(unavailable)?;
+    let sizes = HTTP_THREADS.run(|| partition_sizes(&state, status.id, server.node.store())).await;
+    let sizes = sizes.map_err(unavailable)?;
     let no_place = "the ring has no place for such a node: give it a shorter `zone` and `dc`";
     let down =
         status.members.iter().filter(|member| member.liveness == Liveness::Down).map(|member| member.id);

@@ -9,16 +9,20 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use serde_json::Value;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Notify, Semaphore, watch};
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use tonic::codegen::http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use tonic::transport::server::Connected as _;
 
 /// The most connections at once.
 pub(crate) const CONNECTIONS: usize = 128;
+
+/// How many of them may stay open after their first request. The others make room, so that a health check always gets its turn.
+const LASTING_CONNECTIONS: usize = 96;
 
 /// What every response tells browsers: load only from this port, make no markup or code of a string, and keep nothing.
 const FOR_BROWSERS: [(&str, &str); 5] = [
@@ -39,23 +43,43 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, silence:
     let listener = LimitedListener::new(listener, CONNECTIONS, IdleTimeout::Any(silence), Port::Http, tls);
     // Not the server of `tonic`: it obeys the header `grpc-timeout`, and answers an expired request with the status 200.
     let (_open, closed) = watch::channel(());
+    let lasting = Arc::new(Semaphore::new(LASTING_CONNECTIONS));
     loop {
-        tokio::spawn(converse(listener.next().await, handler.clone(), closed.clone()));
+        tokio::spawn(converse(listener.next().await, handler.clone(), lasting.clone(), closed.clone()));
     }
 }
 
-/// Answers the requests of one connection, until it ends or the sender of `closed` is dropped.
-async fn converse(stream: LimitedStream, Handler(handler): Handler, mut closed: watch::Receiver<()>) {
+/// Answers the requests of one connection, until it ends or the sender of `closed` is dropped. Without a permit of
+/// `lasting`, the connection ends after its first request.
+async fn converse(
+    stream: LimitedStream,
+    Handler(handler): Handler,
+    lasting: Arc<Semaphore>,
+    mut closed: watch::Receiver<()>,
+) {
     let caller = stream.connect_info();
-    let service = service_fn(move |mut request: Request<Incoming>| {
+    let (permit, requested) = (lasting.try_acquire().ok(), Notify::new());
+    let must_end = permit.is_none();
+    let service = service_fn(|mut request: Request<Incoming>| {
+        requested.notify_one();
         request.extensions_mut().insert(caller.clone());
-        handler(request.map(Body::new))
+        // A client of HTTP/1 learns of the end only from this header. HTTP/2 has a frame for it.
+        let says_close = must_end && request.version() < Version::HTTP_2;
+        let answering = handler(request.map(Body::new));
+        async move {
+            let mut response = answering.await?;
+            if says_close {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, Infallible>(response)
+        }
     });
     let builder = Builder::new(TokioExecutor::new());
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     // An error is the client's, and ends only this connection.
     tokio::select! {
         _ = connection.as_mut() => return,
+        () = requested.notified(), if must_end => connection.as_mut().graceful_shutdown(),
         _ = closed.changed() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;

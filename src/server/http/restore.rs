@@ -43,7 +43,7 @@ pub(super) async fn begin(Call { server, body, .. }: Call) -> Result<Reply, Refu
 }
 
 pub(super) async fn end(Call { server, .. }: Call) -> Result<Reply, Refused> {
-    Mark::clear(&server).map(|()| Reply::default()).map_err(conflict)
+    Mark::clear(&server).await.map(|()| Reply::default()).map_err(conflict)
 }
 
 /// The address that a member advertises may lead to another node, even to one of another cluster.
@@ -57,12 +57,15 @@ fn check_member(server: &Server, query: &Query) -> Result<(), Refused> {
 pub(super) async fn begin_on_member(Call { server, query, body, .. }: Call) -> Result<Reply, Refused> {
     check_member(&server, &query)?;
     let through = query.get("through");
-    target::follow(&server, &announcement(body).await?, &through).map(|()| Reply::default()).map_err(conflict)
+    target::follow(&server, &announcement(body).await?, &through)
+        .await
+        .map(|()| Reply::default())
+        .map_err(conflict)
 }
 
 pub(super) async fn end_on_member(Call { server, query, .. }: Call) -> Result<Reply, Refused> {
     check_member(&server, &query)?;
-    Mark::clear(&server).map(|()| Reply::default()).map_err(conflict)
+    Mark::clear(&server).await.map(|()| Reply::default()).map_err(conflict)
 }
 
 pub(super) async fn keyspace(Call { server, query, .. }: Call) -> Result<Reply, Refused> {

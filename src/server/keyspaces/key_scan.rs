@@ -4,13 +4,14 @@ use super::node_requests::NodeResponses;
 use super::requester::Requester;
 use super::responses::{failed, found, single_value, unexpected, written};
 use crate::config::Siblings;
-use crate::tasks::blocking;
 use esker::Slice;
 use esker_cluster::request::{Operation, Rejection, Response};
 use esker_cluster::ring::Token;
 use esker_cluster::store::{Change, Keys, KeyspaceId, Store, StoreFailure};
 use esker_redis::ErrorReply;
-use esker_redis::keyspace::{KeyCounts, ScanFilter, ScanPage, ScanPosition, cursor_bits, first_token};
+use esker_redis::keyspace::{
+    KeyCounts, ScanFilter, ScanPage, ScanPosition, cursor_bits, first_token, scan_on_thread,
+};
 use esker_redis::value::now_ms;
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -51,8 +52,7 @@ async fn here<R: Send + 'static>(
     work: impl FnOnce(&Store, KeyspaceId) -> Result<R, StoreFailure> + Send + 'static,
 ) -> Result<R, ErrorReply> {
     let (store, id) = (requester.keyspace.node.store().clone(), requester.id()?);
-    let done = blocking(move || work(&store, id)).await;
-    done.map_err(|_| ErrorReply::PANICKED)?.map_err(failed)
+    scan_on_thread(move || work(&store, id)).await?.map_err(failed)
 }
 
 /// Returns the matching keys of the `SCAN` page at `position`. A cursor holds only the high bits of a token. So keys that

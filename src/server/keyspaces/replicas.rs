@@ -16,6 +16,7 @@ use esker_redis::keyspace::{Answer, AnswerAll, Attempt, KeyAccess, Later, Outbox
 use esker_redis::{Args, ErrorReply, Reply};
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Which copies a replicated keyspace has, and how they agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +138,10 @@ impl Remote for Replicas {
 
     fn is_busy(&self, key: &[u8]) -> bool {
         self.copies == Copies::Linearizable && self.requester.keyspace.rounds.is_in_use(&Group::of(key))
+    }
+
+    fn patience(&self) -> Duration {
+        self.requester.keyspace.timeout
     }
 
     fn begin(

@@ -14,6 +14,7 @@
 //!   a command: an invalidation must not overtake the reply that it makes stale.
 //! - *Stopping*: the requests that were received are answered. The runtime limits how long that may take.
 //! - *Durability*: replies are sent once the last of their writes is durable. No thread blocks until then.
+//! - *Stalls*: while the store makes a writer wait, only a few more writers get a thread. The others wait without one.
 //! - *Many connections*: connections that are ready at the same time all run their requests before any of them waits for
 //!   durability or sends.
 
@@ -200,6 +201,7 @@ impl Connection {
     async fn serve_pipeline(&mut self) -> Option<End> {
         let mut pipeline = self.pipeline.take()?;
         let (mut began, mut recording) = (Instant::now(), self.server.events.recording());
+        let mut is_stalled = false;
         loop {
             // Wait for memory only if no replies are pending: sending them frees memory.
             if pipeline.output.is_empty() {
@@ -208,12 +210,12 @@ impl Connection {
                     return Some(End::Closed);
                 }
             }
-            let pause = pipeline.run(&mut self.executor);
-            if pipeline.output.len() >= LONG_REPLY {
-                // Record the memory now, so that other connections see it before they produce long replies too.
-                self.record_held_bytes(pipeline.held_bytes());
-            }
-            pipeline.writes.flush();
+            let pause = if is_stalled {
+                Box::pin(self.run_stalled(&mut pipeline)).await
+            } else {
+                self.run_requests(&mut pipeline, false)
+            };
+            is_stalled = matches!(pause, Pause::Stalled);
             if !pipeline.output.is_empty() {
                 // Lets the other connections run their requests first. Then the log is written once for all of them, and a client
                 // with many connections wakes up once.
@@ -252,7 +254,7 @@ impl Connection {
                 return Some(end);
             }
             match pause {
-                Pause::Send => {}
+                Pause::Send | Pause::Stalled => {}
                 Pause::Pending(later) => {
                     let result = tokio::select! {
                         result = later => result,
@@ -300,6 +302,26 @@ impl Connection {
             self.pipeline = Some(pipeline);
         }
         None
+    }
+
+    /// Runs requests until the pipeline pauses, and makes their writes visible.
+    fn run_requests(&mut self, pipeline: &mut Pipeline, may_block: bool) -> Pause {
+        let pause = pipeline.run(&mut self.executor, may_block);
+        if pipeline.output.len() >= LONG_REPLY {
+            // Record the memory now, so that other connections see it before they produce long replies too.
+            self.record_held_bytes(pipeline.held_bytes());
+        }
+        pipeline.writes.flush();
+        pause
+    }
+
+    /// Waits for a thread that may block, and runs requests on it.
+    async fn run_stalled(&mut self, pipeline: &mut Pipeline) -> Pause {
+        let _permit = self.server.redis.local_writes.take().await;
+        if self.client.is_killed() || self.has_left_blocked(pipeline) {
+            return Pause::Close;
+        }
+        tokio::task::block_in_place(|| self.run_requests(pipeline, true))
     }
 
     /// Delivers the events of the commands that have finished.

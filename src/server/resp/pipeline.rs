@@ -26,6 +26,8 @@ pub(crate) enum Pause {
     Pending(Later<Resume>),
     /// The last command is blocked. It must run again when its next attempt is due.
     Blocked,
+    /// The next command would block the thread. It needs a run that may do so.
+    Stalled,
     /// The connection ends after these replies.
     Close,
     /// The input is not a request. The connection ends.
@@ -96,8 +98,8 @@ impl Pipeline {
         }
     }
 
-    /// Runs the complete requests in order.
-    pub(crate) fn run(&mut self, executor: &mut Executor<Caller>) -> Pause {
+    /// Runs the complete requests in order. `may_block` says whether the thread may wait for the store.
+    pub(crate) fn run(&mut self, executor: &mut Executor<Caller>, may_block: bool) -> Pause {
         executor.host.node_requests = self.node_requests.take();
         let limits = Limits::of(executor.redis.options.max_request_bytes);
         let pause = loop {
@@ -126,6 +128,9 @@ impl Pipeline {
                 Ok(None) => break Pause::InputEmpty,
                 Err(error) => break Pause::ProtocolError(error),
             };
+            if !may_block && self.would_stall(executor, found) {
+                break Pause::Stalled;
+            }
             match self.run_one(executor, found) {
                 Completion::Done | Completion::Sent => self.start += self.request_len,
                 Completion::Pending(later) => break Pause::Pending(later),
@@ -159,6 +164,12 @@ impl Pipeline {
             }
         }
         executor.redis.table.find(self.parser.args(self.input.get(self.start..).unwrap_or_default()).get(0))
+    }
+
+    /// Whether the parsed request would block the thread.
+    fn would_stall(&self, executor: &Executor<Caller>, found: Option<Found>) -> bool {
+        let args = self.parser.args(self.input.get(self.start..).unwrap_or_default());
+        found.is_some_and(|(_, command)| executor.would_stall(command, args))
     }
 
     /// Adds the parsed request to the batch, if it can join.

@@ -24,6 +24,7 @@ use crate::tls::Tls;
 use crate::{events, health, http, log, node, resp, rpc, tasks};
 use esker_cluster::NodeConfig;
 use esker_cluster::store::{OpenError, StoreConfig};
+use esker_redis::keyspace::wait_for_store;
 use listener::ReservedAddress;
 pub(crate) use signals::Signals;
 use std::io;
@@ -41,6 +42,10 @@ use tonic::Status;
 
 /// The exit status after a second signal. It is the usual status of a process killed by SIGINT.
 const STATUS_FORCED: u8 = 130;
+
+/// The most threads for work that blocks, besides one for each worker that meets a stalled store. The
+/// [quotas](esker_redis::keyspace::ThreadQuota) of clients add up to 208, so a worker always finds a thread to move to.
+const BLOCKING_THREADS: usize = 512;
 
 /// Longer than any server runs.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -86,6 +91,7 @@ fn runtime(threads: usize) -> io::Result<Runtime> {
     let build = || {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(threads)
+            .max_blocking_threads(BLOCKING_THREADS + threads)
             .thread_name("esker-serve")
             .thread_keep_alive(FOR_EVER)
             // Nested calls in a script need a large stack.
@@ -93,7 +99,7 @@ fn runtime(threads: usize) -> io::Result<Runtime> {
             .enable_all()
             .build()?;
         // Start the first blocking thread now: a later blocking call would panic if there were no such thread and none could be
-        // spawned. Once one exists, a failure to spawn more is harmless.
+        // spawned. Once one exists, such a call waits for it instead.
         let entered = runtime.enter();
         drop((tasks::blocking(|| ()), entered));
         Ok(runtime)
@@ -239,7 +245,7 @@ fn open(
 fn open_store(config: &Config) -> Result<node::Opened, ServeError> {
     let memory_budget = usize::try_from(config.memory_budget).unwrap_or(usize::MAX);
     // If the store makes a thread wait, the other tasks of that thread move to another one first.
-    let wait: fn(&mut dyn FnMut()) = |work| tokio::task::block_in_place(work);
+    let wait: fn(&mut dyn FnMut()) = |work| wait_for_store(work);
     let joins = !config.join.is_empty();
     let store = StoreConfig { memory_budget, wait, joins, ..StoreConfig::default() };
     let opened = node::open(&config.data, store).map_err(ServeError::Store)?;
