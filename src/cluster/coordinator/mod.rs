@@ -39,7 +39,7 @@ use crate::message::{Message, QuestionId, Refusal};
 use crate::outbox::Outbox;
 use crate::replica::{DamagedRecord, Replica};
 use crate::request::{Operation, Rejection, Request, Response};
-use crate::store::{Page, StoreFailure, StoreOutcome};
+use crate::store::{Change, Page, StoreFailure, StoreOutcome, counted_pair_bytes};
 use clear::ClearTask;
 use heal::HealTask;
 use linearizable::EarlyPromises;
@@ -365,8 +365,12 @@ fn check(request: &Request, node_env: &NodeEnv<'_, '_>) -> Result<(), Rejection>
     let limit = node_env.config.max_pair_bytes;
     let bytes = match &request.operation {
         Operation::Get { key, .. } => key.len(),
-        Operation::Write { key, change, .. } => key.len() + change.value_len(),
-        Operation::Atomic { keys, .. } => keys.iter().map(linearizable::pair_len).max().unwrap_or(0),
+        Operation::Write { key, change, .. } => counted_pair_bytes(key, change.value_len()),
+        Operation::Atomic { keys, .. } => keys
+            .iter()
+            .map(|key| counted_pair_bytes(&key.key, key.change.as_ref().map_or(0, Change::value_len)))
+            .max()
+            .unwrap_or(0),
         Operation::Scan { .. } | Operation::Clear => 0,
     };
     if bytes > limit {

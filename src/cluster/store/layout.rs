@@ -124,6 +124,12 @@ pub fn is_collection_page(key: &[u8]) -> bool {
     key.starts_with(b"\xff\xffesker-page\x9c\x41\xe7\x0b\xd2\x58{\0")
 }
 
+/// How many bytes of a pair count towards [`max_pair_bytes`](crate::NodeConfig::max_pair_bytes). The key of a page is longer than
+/// the key that the client chose, and must not take room from an element. So a page's key and value each have the whole limit.
+pub fn counted_pair_bytes(key: &[u8], value_len: usize) -> usize {
+    if is_collection_page(key) { key.len().max(value_len) } else { key.len() + value_len }
+}
+
 /// Whether a storage key is that of a key which clients see.
 pub(crate) fn is_counted(storage_key: &[u8]) -> bool {
     let is_hidden = |key| is_collection_page(key) || crate::consensus::is_bookkeeping(key);

@@ -72,7 +72,10 @@ pub use failure::{OpenError, StoreFailure};
 pub use identity::{Continuity, Identity};
 pub use keyspace::{KeyspaceDefinition, KeyspaceId};
 pub(crate) use layout::first_key;
-pub use layout::{INTERNAL_KIND, LEAVES, MAX_USER_KEY_LEN, REPLICATED_KIND, is_collection_page, is_internal};
+pub use layout::{
+    INTERNAL_KIND, LEAVES, MAX_USER_KEY_LEN, REPLICATED_KIND, counted_pair_bytes, is_collection_page,
+    is_internal,
+};
 pub use offline::{DirectoryOptions, Offline};
 pub(crate) use operation::sibling_of;
 pub use operation::{

@@ -67,15 +67,10 @@ impl Collection {
         if !self.exists() {
             return Ok(None);
         }
-        let mut header = Vec::with_capacity(self.main.held_bytes().min(16 << 10) + 256);
         if self.kind == Kind::List && self.main.base.root.is_none() {
-            header.extend_from_slice(list::MARK);
-            self.main.visit(0..self.len(), false, &mut |_, element| {
-                list::append(&mut header, element);
-                Ok(true)
-            })?;
-            return Ok(Some(header));
+            return self.short_list(usize::MAX);
         }
+        let mut header = self.header_buffer();
         header.extend_from_slice(MARK);
         header.push(self.kind as u8);
         self.numbers.iter().filter(|_| self.is_created).for_each(|number| put_varint(&mut header, *number));
@@ -101,14 +96,19 @@ impl Collection {
         [&self.main.base, &self.side.base].iter().any(|base| base.id == id)
     }
 
-    /// The length of a list without pages, as it is stored.
-    pub(crate) fn short_list_bytes(&self) -> usize {
-        let mut bytes = list::MARK.len();
-        let counted = self.main.visit(0..self.len(), false, &mut |_, element| {
-            bytes += 4 + element.len();
-            Ok(true)
-        });
-        counted.map_or(usize::MAX / 2, |()| bytes)
+    fn header_buffer(&self) -> Vec<u8> {
+        Vec::with_capacity(self.main.held_bytes().min(16 << 10) + 256)
+    }
+
+    /// Encodes a list that is not empty as one value, without pages. Returns `None` if that takes more than `limit` bytes.
+    pub(crate) fn short_list(&self, limit: usize) -> Result<Option<Vec<u8>>, ErrorReply> {
+        let mut value = self.header_buffer();
+        value.extend_from_slice(list::MARK);
+        self.main.visit(0..self.len(), false, &mut |_, element| {
+            list::append(&mut value, element);
+            Ok(value.len() <= limit)
+        })?;
+        Ok((value.len() <= limit).then_some(value))
     }
 
     pub(crate) fn home(&self) -> &Arc<Home> {

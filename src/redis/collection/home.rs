@@ -80,7 +80,7 @@ impl std::fmt::Debug for Home {
 }
 
 impl Home {
-    /// How many bytes of entries a page gets. With its offsets and its key, it is within the limit for pairs.
+    /// How many bytes of entries a page gets. With its offsets, it is within the limit for pairs.
     pub(super) fn page_bytes(&self) -> usize {
         (self.max_pair_bytes / 4).clamp(256, PAGE_BYTES)
     }

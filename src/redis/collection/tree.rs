@@ -28,8 +28,9 @@ const OPEN_BYTES: usize = 1 << 20;
 /// Pages are rewritten once this many of their entries are removed, or half of them.
 const REMOVED: usize = 256;
 
-/// What a page and its key may need besides an entry and twice the key of the collection.
-const OVERHEAD: usize = 64;
+/// What a page with one entry needs besides that entry's key and value: 5 bytes for itself, and at most 5 for the key's length.
+/// It must not exceed the 31 bytes that a short list needs, or lists would refuse elements that 0.1.1 took.
+const OVERHEAD: usize = 10;
 
 /// The key and the value of an entry.
 pub(crate) type Pair = (Vec<u8>, Vec<u8>);
@@ -171,7 +172,7 @@ impl Tree {
 
     fn splice(&mut self, positions: Range<usize>, entry: Option<(&[u8], &[u8])>) -> Result<(), ErrorReply> {
         let Home { owner, max_pair_bytes: limit, layout, .. } = &*self.base.home;
-        let bytes = entry.map_or(0, |(key, value)| key.len() + value.len() + 2 * owner.len() + OVERHEAD);
+        let bytes = entry.map_or(0, |(key, value)| key.len() + value.len() + owner.len() + OVERHEAD);
         if bytes > *limit {
             return Err(ErrorReply::refusal(format!(
                 "ERR the element needs {bytes} bytes with its key and the limit is {limit}; the option max-pair-bytes sets it"

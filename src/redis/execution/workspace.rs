@@ -21,6 +21,10 @@ const ENTRY_BYTES: usize = 128;
 /// Pages are written whenever there are this many, or this many bytes.
 const PAGES_AT_ONCE: (usize, usize) = (500, 1 << 20);
 
+/// The fixed parts of a header, and of a page's key, are shorter than this. Besides, a header's pieces take up to half a pair, and
+/// a page's key has the key of the collection up to twice.
+const PAGING_BYTES: usize = 80;
+
 /// After a failure, at most this many written pages are removed at once. The collector finds the others.
 const REMEMBERED_PAGES: usize = 100_000;
 
@@ -135,6 +139,16 @@ impl Place<'_> {
         }
     }
 
+    /// Whether `collection` is a list that stays one value as long as it fits into a pair, as in 0.1.1. It does if nodes of that
+    /// release must read it, or if `key` is so long that a header or the key of a page could exceed a limit.
+    fn keeps_short(&self, key: &[u8], collection: &Collection) -> bool {
+        let options = &self.redis.options;
+        let is_key_long = key.len() + PAGING_BYTES > options.max_pair_bytes.min(options.max_key_bytes) / 2;
+        collection.kind == Kind::List
+            && collection.exists()
+            && (collection.home().layout.is_whole() || is_key_long)
+    }
+
     /// Writes the new pages of a collection, and returns its header.
     fn save(
         &self,
@@ -143,10 +157,13 @@ impl Place<'_> {
         changes: &mut PageChanges,
     ) -> Result<Option<Vec<u8>>, ErrorReply> {
         let (options, mut pages, mut bytes, mut written) = (&self.redis.options, Vec::new(), 0, Vec::new());
-        // A list stays readable for old nodes as long as they would have taken it.
-        let fits = || collection.short_list_bytes() + key.len() <= options.max_pair_bytes;
-        let layout =
-            if collection.home().layout.is_whole() && fits() { Layout::WHOLE } else { self.layout() };
+        if self.keeps_short(key, &collection)
+            && let Some(list) = collection.short_list(options.max_pair_bytes.saturating_sub(key.len()))?
+        {
+            // If the list had pages, the collector removes them.
+            options.check_pair(key, list.len())?;
+            return Ok(Some(list));
+        }
         let mut sink = |key: Vec<u8>, page: Slice| {
             options.check_pair(&key, 0)?;
             written.extend((written.len() < REMEMBERED_PAGES).then(|| key.clone()));
@@ -158,7 +175,7 @@ impl Place<'_> {
             bytes = 0;
             self.keyspace.write_pages(&std::mem::take(&mut pages))
         };
-        let header = collection.save(key, layout, &mut sink, changes);
+        let header = collection.save(key, self.layout(), &mut sink, changes);
         changes.written.append(&mut written);
         let header = header?;
         options.check_pair(key, header.as_ref().map_or(0, Vec::len))?;

@@ -19,7 +19,7 @@ use crate::tasks;
 use esker::{Db, Durability, Keyspace, KeyspaceOptions, Slice, WriteBatch, WriteOptions};
 use esker_cluster::causality::Context;
 use esker_cluster::request::{Level, Response};
-use esker_cluster::store::{Change, KeyspaceId, MAX_USER_KEY_LEN};
+use esker_cluster::store::{Change, KeyspaceId, MAX_USER_KEY_LEN, counted_pair_bytes};
 use esker_redis::value::millis_of;
 use esker_redis::{ErrorReply, PlainKeyspace};
 use std::ops::Bound;
@@ -211,7 +211,7 @@ fn close(plain: &PlainKeyspace, name: &str, max_pair_bytes: u64) -> Result<(), S
 fn check(plain: &PlainKeyspace, max_pair_bytes: u64) -> Result<(), String> {
     for pair in plain.data().range(..) {
         let (key, value) = pair.map_err(|error| error.to_string())?;
-        let bytes = (key.len() + value.len()) as u64;
+        let bytes = counted_pair_bytes(&key, value.len()) as u64;
         if bytes > max_pair_bytes {
             return Err(format!(
                 "the pair with the key `{}` has {bytes} bytes and the limit is {max_pair_bytes}; raise `max-pair-bytes` on \

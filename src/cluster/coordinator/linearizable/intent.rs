@@ -20,7 +20,7 @@ pub(super) struct Intent {
 }
 
 /// Returns the combined length of a key and its new value, in bytes.
-pub(in crate::coordinator) fn pair_len(key: &AtomicKey) -> usize {
+pub(super) fn pair_len(key: &AtomicKey) -> usize {
     key.key.len() + key.change.as_ref().map_or(0, Change::value_len)
 }
 

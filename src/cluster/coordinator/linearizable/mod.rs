@@ -17,7 +17,6 @@ mod round;
 mod tests;
 
 pub(super) use early::EarlyPromises;
-pub(super) use intent::pair_len;
 pub(super) use proposer::Proposer;
 
 use super::forward::ForwardTask;

@@ -105,7 +105,7 @@ fn limits_and_a_stop_end_with_a_reason() {
     let server = Server::start(&dir, &["--max-pair-bytes", "1KiB", "--max-request-bytes", "64KiB"]);
     let (mut client, half) = (server.client(), "x".repeat(500));
     client.play(&format!(
-        "RPUSH q {half} {half} {half} => :3\nRPUSH q a {half}{half} => -ERR the element needs 1066 bytes...\nLLEN q => :3"
+        "RPUSH q {half} {half} {half} => :3\nRPUSH q a {half}{half}{half} => -ERR the element needs 1511 bytes...\nLLEN q => :3"
     ));
 
     let mut flooding = blocked(&server, "BLPOP none 0", 1);
