@@ -7,6 +7,9 @@
 //! reports it through the inbox, once for all writes of a batch. Messages to other nodes and responses to callers are sent after
 //! each batch of events.
 //!
+//! New requests wait in a queue of their own, and all other items overtake them. Otherwise a crowd of clients would hold up the
+//! answers of replicas, and gossip, until this node took the others for dead.
+//!
 //! A store operation may take long if it syncs, reads much data, or waits in a write stall. Before such an operation, the driver
 //! moves its thread's other tasks to another thread.
 
@@ -41,9 +44,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 
-/// The most inbox items in a batch. Responses are sent at the end of the batch, so a longer batch would delay its first
+/// The most items of each queue in a batch. Responses are sent at the end of the batch, so a longer batch would delay its first
 /// responses.
 const BATCH: usize = 64;
+
+/// A batch begins no further requests once they have taken this long. Each scan reads a page of records.
+const REQUEST_TIME: Duration = Duration::from_millis(10);
 
 /// The driver checks for a write stall once in this many writes. So a few writes may escape the throttle of a few milliseconds
 /// when a stall begins, which does little harm.
@@ -207,27 +213,43 @@ impl Driver {
     /// Runs the node until it is stopped or cannot continue. Returns the reason if it could not continue.
     async fn run(mut self) -> Option<String> {
         let shared = self.shared.clone();
-        let mut items = Vec::new();
+        let (mut arrived, mut items, mut requests) = (Vec::new(), VecDeque::new(), VecDeque::new());
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         while !self.is_finished() {
             let now = self.update_clock();
             let wake = self.node.next_wake(now);
-            if items.is_empty() {
+            if items.is_empty() && requests.is_empty() {
                 let wait = self.limit_wait(wake.saturating_sub(now.monotonic));
                 arrival(&shared.inbox, wait, timer.as_mut()).await;
             }
             // Other ready tasks run first and may add to the inbox. Larger batches cost less per item.
             tokio::task::yield_now().await;
-            shared.inbox.take(&mut items);
+            shared.inbox.take(&mut arrived);
+            for item in arrived.drain(..) {
+                if item.waits_with_requests() { requests.push_back(item) } else { items.push_back(item) }
+            }
             self.update_clock();
             self.wake = wake;
             for item in items.drain(..items.len().min(BATCH)) {
                 self.handle_item(item);
             }
+            self.begin_requests(&mut requests);
             self.end_batch();
         }
-        items.into_iter().for_each(reject);
+        items.into_iter().chain(requests).for_each(reject);
         self.finish().await
+    }
+
+    /// Handles as many of the waiting requests as belong into one batch.
+    fn begin_requests(&mut self, requests: &mut VecDeque<InboxItem>) {
+        let end = self.now.monotonic + REQUEST_TIME;
+        for _ in 0..BATCH {
+            let Some(item) = requests.pop_front() else { return };
+            self.handle_item(item);
+            if self.now.monotonic >= end {
+                return;
+            }
+        }
     }
 
     /// Counts an event, and ends the batch if it has become too long.

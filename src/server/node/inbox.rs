@@ -35,6 +35,19 @@ pub(super) enum InboxItem {
     Stop(oneshot::Sender<Result<(), StoreFailure>>),
 }
 
+impl InboxItem {
+    /// Whether the item is a request, or must not overtake one: a node that stops first takes the requests that came earlier.
+    pub(super) fn waits_with_requests(&self) -> bool {
+        matches!(
+            self,
+            InboxItem::Request(..)
+                | InboxItem::Requests(_)
+                | InboxItem::Stop(_)
+                | InboxItem::Event(Event::Leave)
+        )
+    }
+}
+
 /// Rejects an item because the node is stopped.
 pub(super) fn reject(item: InboxItem) {
     let stopped = || Response::Rejected(Rejection::NotReady(STOPPED.to_owned()));
@@ -122,14 +135,10 @@ impl Inbox {
         Poll::Pending
     }
 
-    /// Appends all items to `into`.
+    /// Moves all items to `into`, which must be empty.
     pub(super) fn take(&self, into: &mut Vec<InboxItem>) {
-        let mut state = self.state();
-        if into.is_empty() {
-            std::mem::swap(&mut state.items, into);
-        } else {
-            into.append(&mut state.items);
-        }
+        debug_assert!(into.is_empty());
+        std::mem::swap(&mut self.state().items, into);
     }
 
     /// Closes the inbox, and returns the items that are left.
