@@ -1,7 +1,8 @@
 //! [`LimitedListener`]: a listener that limits the number of connections and closes idle ones.
 //!
 //! Each connection needs a file descriptor, and the store cannot write if the process runs out of descriptors. When the limit is
-//! reached, new clients wait in the listen backlog until a connection ends.
+//! reached, new clients wait in the listen backlog until a connection ends. So that one soon does, only some connections are
+//! *lasting*. The server asks the others to close. Otherwise clients could keep health checks and other nodes out for ever.
 
 use crate::tls::{Port, Proof, Stream, Tls};
 use std::future::Future;
@@ -19,6 +20,9 @@ use tokio::time::{Instant, Sleep, sleep};
 /// How long to wait after an error of `accept`, for example because the process has no file descriptor left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// One in this many connections is kept free of lasting ones.
+const BRIEF_SHARE: usize = 9;
+
 /// The rule for closing the connection of an idle client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum IdleTimeout {
@@ -34,6 +38,7 @@ pub(crate) enum IdleTimeout {
 pub(crate) struct LimitedListener {
     listener: TcpListener,
     permits: Arc<Semaphore>,
+    lasting: Arc<Semaphore>,
     timeout: IdleTimeout,
     port: Port,
     tls: Option<Arc<Tls>>,
@@ -47,7 +52,8 @@ impl LimitedListener {
         port: Port,
         tls: Option<Arc<Tls>>,
     ) -> LimitedListener {
-        LimitedListener { listener, permits: Arc::new(Semaphore::new(permits)), timeout, port, tls }
+        let lasting = Arc::new(Semaphore::new(permits - permits / BRIEF_SHARE));
+        LimitedListener { listener, permits: Arc::new(Semaphore::new(permits)), lasting, timeout, port, tls }
     }
 
     /// Accepts the next connection, once the limit allows it.
@@ -62,7 +68,16 @@ impl LimitedListener {
                     let timeout @ (IdleTimeout::Handshake(patience, _) | IdleTimeout::Any(patience)) =
                         self.timeout;
                     let end = Some(Box::pin(sleep(patience)));
-                    return LimitedStream { stream, from, _permit: permit, timeout, received: 0, end };
+                    let lasting = self.lasting.clone().try_acquire_owned().ok();
+                    return LimitedStream {
+                        stream,
+                        from,
+                        lasting,
+                        _permit: permit,
+                        timeout,
+                        received: 0,
+                        end,
+                    };
                 }
                 Err(error) => {
                     tracing::warn!("a connection could not be accepted: {error}");
@@ -78,6 +93,7 @@ impl LimitedListener {
 pub(crate) struct LimitedStream {
     stream: Stream,
     from: SocketAddr,
+    lasting: Option<OwnedSemaphorePermit>,
     _permit: OwnedSemaphorePermit,
     timeout: IdleTimeout,
     /// Bytes received so far, until the handshake is complete.
@@ -87,6 +103,11 @@ pub(crate) struct LimitedStream {
 }
 
 impl LimitedStream {
+    /// Whether the connection may stay open as long as its client wants.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.lasting.is_some()
+    }
+
     /// Updates the idle timeout after a read or a write. `bytes` is the number of bytes received, so it is 0 after a write.
     fn record_bytes(&mut self, bytes: usize) {
         let Some(end) = &mut self.end else { return };

@@ -1,15 +1,12 @@
-//! [`Handler`] answers the requests of the peer port or of the HTTP port. [`Incoming`] gives the gRPC server its connections.
+//! [`Handler`] answers the requests of the peer port or of the HTTP port.
 
-use crate::limited_listener::{LimitedListener, LimitedStream};
 use crate::tasks::Boxed;
 use std::convert::Infallible;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
-use tonic::codegen::tokio_stream::Stream;
 
 /// The future of a response.
 pub(crate) type Answering = Boxed<Result<Response<Body>, Infallible>>;
@@ -29,25 +26,5 @@ impl Service<Request<Body>> for Handler {
 
     fn call(&mut self, request: Request<Body>) -> Answering {
         self.0(request)
-    }
-}
-
-/// The accepted connections. The future owns the listener, and hands it back with each connection. Dropping it closes the listener.
-pub(crate) struct Incoming(Boxed<(LimitedStream, LimitedListener)>);
-
-impl Incoming {
-    pub(crate) fn of(listener: LimitedListener) -> Incoming {
-        Incoming(Box::pin(async move { (listener.next().await, listener) }))
-    }
-}
-
-impl Stream for Incoming {
-    type Item = Result<LimitedStream, Infallible>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.as_mut().poll(context).map(|(stream, listener)| {
-            *self = Incoming::of(listener);
-            Some(Ok(stream))
-        })
     }
 }

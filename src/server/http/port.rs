@@ -13,16 +13,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use tonic::transport::server::Connected as _;
 
-/// The most connections at once.
-pub(crate) const CONNECTIONS: usize = 128;
-
-/// How many of them may stay open after their first request. The others make room, so that a health check always gets its turn.
-const LASTING_CONNECTIONS: usize = 96;
+/// The most connections at once. 128 of them may be lasting.
+pub(crate) const CONNECTIONS: usize = 144;
 
 /// What every response tells browsers: load only from this port, make no markup or code of a string, and keep nothing.
 const FOR_BROWSERS: [(&str, &str); 5] = [
@@ -43,23 +40,16 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, silence:
     let listener = LimitedListener::new(listener, CONNECTIONS, IdleTimeout::Any(silence), Port::Http, tls);
     // Not the server of `tonic`: it obeys the header `grpc-timeout`, and answers an expired request with the status 200.
     let (_open, closed) = watch::channel(());
-    let lasting = Arc::new(Semaphore::new(LASTING_CONNECTIONS));
     loop {
-        tokio::spawn(converse(listener.next().await, handler.clone(), lasting.clone(), closed.clone()));
+        tokio::spawn(converse(listener.next().await, handler.clone(), closed.clone()));
     }
 }
 
-/// Answers the requests of one connection, until it ends or the sender of `closed` is dropped. Without a permit of
-/// `lasting`, the connection ends after its first request.
-async fn converse(
-    stream: LimitedStream,
-    Handler(handler): Handler,
-    lasting: Arc<Semaphore>,
-    mut closed: watch::Receiver<()>,
-) {
+/// Answers the requests of one connection, until it ends or the sender of `closed` is dropped. A connection that is not
+/// lasting ends after its first request.
+async fn converse(stream: LimitedStream, Handler(handler): Handler, mut closed: watch::Receiver<()>) {
     let caller = stream.connect_info();
-    let (permit, requested) = (lasting.try_acquire().ok(), Notify::new());
-    let must_end = permit.is_none();
+    let (must_end, requested) = (!stream.is_lasting(), Notify::new());
     let service = service_fn(|mut request: Request<Incoming>| {
         requested.notify_one();
         request.extensions_mut().insert(caller.clone());

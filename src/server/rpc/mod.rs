@@ -18,15 +18,18 @@ pub use limits::Memory;
 
 use crate::limited_listener::{IdleTimeout, LimitedListener};
 use crate::node::NodeHandle;
-use crate::serving::{Handler, Incoming};
+use crate::serving::Handler;
 use crate::tasks::Boxed;
 use crate::tls::Port;
 use proto::esker_server::EskerServer;
 use proto::peer_server::{self, PeerServer};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::sync::mpsc;
 use tonic::codegen::Service as _;
+use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 
 /// HTTP/2 flow control: how many bytes of a stream, and of a connection, may be in flight.
@@ -39,8 +42,12 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The longest message from a client: a pair and some overhead.
 const CLIENT_MESSAGE_MAX: usize = (64 << 20) + (1 << 20);
 
-/// The most connections of nodes and clients together.
-pub(crate) const CONNECTIONS: usize = 1024;
+/// The most connections of nodes and clients together. 1024 of them may be lasting.
+pub(crate) const CONNECTIONS: usize = 1152;
+
+/// A connection that is not lasting takes new calls for this long, and closes once they have ended. Its client then connects
+/// again. The messages of a node are one endless call, so that connection stays.
+const BRIEF_AGE: Duration = Duration::from_secs(1);
 
 /// A connection that has not completed its handshake after this time is closed. Later, pings detect a dead client.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -85,9 +92,28 @@ fn answer(
         Some(peer_server::SERVICE_NAME) => peers.clone().call(request),
         _ => limits::call(memory.as_ref(), request, |request| clients.clone().call(request)),
     }));
+    Box::pin(accept(listener, handler))
+}
+
+/// Serves the connections of `listener`. `tonic` has one age limit for each server, so brief connections get a server of their own.
+async fn accept(listener: LimitedListener, handler: Handler) -> Result<(), tonic::transport::Error> {
     let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keepalive_interval(Some(KEEP_ALIVE));
-    Box::pin(server.serve_with_incoming(handler, Incoming::of(listener)))
+    let brief_server = server.clone().max_connection_age(BRIEF_AGE);
+    let ((to_lasting, lasting), (to_brief, brief)) = (mpsc::channel(1), mpsc::channel(1));
+    let accepting = async {
+        loop {
+            let stream = listener.next().await;
+            let to = if stream.is_lasting() { &to_lasting } else { &to_brief };
+            // A receiver goes only when its server ends, which ends this loop too.
+            let _ = to.send(Ok::<_, Infallible>(stream)).await;
+        }
+    };
+    tokio::select! {
+        ended = server.serve_with_incoming(handler.clone(), ReceiverStream::new(lasting)) => ended,
+        ended = brief_server.serve_with_incoming(handler, ReceiverStream::new(brief)) => ended,
+        never = accepting => never,
+    }
 }

@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn some_descriptors_are_reserved_for_the_store() {
         assert_eq!(connections_within(100_000, 20_000), 20_000);
-        assert_eq!(connections_within(20_000, 20_000), 17_312);
+        assert_eq!(connections_within(20_000, 20_000), 17_168);
         assert_eq!(connections_within(1024, 20_000), 512);
         assert_eq!(connections_within(64, 20_000), 32);
         assert_eq!(connections_within(0, 20_000), 0);

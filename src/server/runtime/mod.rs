@@ -45,7 +45,7 @@ const STATUS_FORCED: u8 = 130;
 
 /// The most threads for work that blocks, besides one for each worker that meets a stalled store. The
 /// [quotas](esker_redis::keyspace::ThreadQuota) of clients add up to 208, so a worker always finds a thread to move to.
-const BLOCKING_THREADS: usize = 512;
+const BLOCKING_THREADS: usize = 256;
 
 /// Longer than any server runs.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
