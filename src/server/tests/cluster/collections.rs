@@ -18,7 +18,7 @@ fn say(node: &Process, line: &str) -> String {
     answer.text()
 }
 
-fn add(node: &Process, numbers: Range<usize>) {
+pub(crate) fn add(node: &Process, numbers: Range<usize>) {
     let pairs: String = numbers.clone().map(|n| format!(" {n} member-{n:020}")).collect();
     ["RPUSH list", "SADD {s}et", "HSET hash", "ZADD zset"]
         .iter()
@@ -30,7 +30,7 @@ fn add(node: &Process, numbers: Range<usize>) {
     assert_eq!(added.unwrap(), Answer::Nothing);
 }
 
-fn contents(node: &Process) -> [String; 6] {
+pub(crate) fn contents(node: &Process) -> [String; 6] {
     [
         "LRANGE list 0 -1",
         "SMEMBERS {s}et",

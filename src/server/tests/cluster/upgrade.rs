@@ -1,8 +1,9 @@
-//! Clusters of 0.1.0 and 0.1.1 are upgraded node by node. `tests/upgrade/run` builds the old binaries and runs these tests.
+//! Clusters of earlier releases are upgraded node by node. `tests/upgrade/run` builds the old binaries and runs these tests.
 //!
 //! Afterwards the cluster must change like a new one: it elects another leader, gains a node and drains its founder.
 
 use super::cluster::{Cluster, esker_cluster, http, info};
+use super::collections::{add, contents};
 use super::growing::{drain, joins, members, own_id, wait_until_grown};
 use super::process::{Addresses, Process, Settings};
 use super::repair::{own_keys, repair};
@@ -21,6 +22,34 @@ fn start_old(variable: &str, flags: &[&str]) -> Cluster {
         namespace: None,
         binary: Some(old.clone().into()),
     })
+}
+
+#[test]
+#[ignore = "needs a binary of 0.1.2, which tests/upgrade/run builds"]
+fn a_cluster_of_0_1_2_is_upgraded_while_its_collections_grow() {
+    let (mut cluster, model) =
+        (start_old("ESKER_THIRD_RELEASE", &["--conflicts=linearizable"]), Cluster::start(1));
+    let mut added = 0;
+    let mut use_collections = |nodes: &mut [Process]| {
+        for node in nodes {
+            node.until("know that none is old", |node| {
+                http(node, "/status").1.contains(r#""has_old_nodes":false"#)
+            });
+            add(node, added..added + KEYS);
+            add(&model.nodes[0], added..added + KEYS);
+            added += KEYS;
+            assert!(contents(node) == contents(&model.nodes[0]), "after {added} elements");
+        }
+    };
+    use_collections(&mut cluster.nodes);
+    for upgraded in 0..3 {
+        cluster.nodes[upgraded].signal("TERM");
+        assert_eq!(cluster.nodes[upgraded].ends(), Some(0));
+        cluster.nodes[upgraded].settings.binary = None;
+        cluster.restart(upgraded);
+        cluster.heal();
+        use_collections(&mut cluster.nodes);
+    }
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use crate::archive::{unpack, unpack_archive};
 use crate::node::Node;
 use crate::process::{Scratch, esker};
+use esker_cluster::store::Offline;
+use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -186,6 +188,148 @@ fn a_cluster_backup_of_the_second_release_is_restored_and_stays_beside_new_ones(
     let second = Node::start(&scratch.path("second"), &[]);
     esker(&["cluster", "restore", "--generation", "2", backups, "--at", &second.http]).text(0);
     has_keys_of_a_node(&second);
+}
+
+fn pairs_of(db: &esker::Db, keyspace: &str) -> Vec<(String, String)> {
+    let text = |bytes: esker::Slice| String::from_utf8(bytes.to_vec()).unwrap();
+    let keyspace = db.keyspace(keyspace).unwrap();
+    keyspace.range(..).map(Result::unwrap).map(|(key, value)| (text(key), text(value))).collect()
+}
+
+/// Checks a store as it was written, and again after it was compacted and reopened.
+fn check_twice(path: &str, check: impl Fn(&esker::Db)) {
+    for _ in 0..2 {
+        let db = esker::Db::open(path).unwrap();
+        assert!(db.verify().unwrap().is_intact());
+        check(&db);
+        db.keyspaces().iter().for_each(|name| db.keyspace(name).unwrap().compact(..).unwrap());
+    }
+}
+
+/// Checks a store that has the first `rounds` rounds of the third release's `library`.
+fn has_rows_and_long_values(db: &esker::Db, rounds: usize) {
+    let row = |round: usize, i: i64| {
+        let value = format!(
+            r#"{{"round":{round},"number":{i},"state":"shipped","currency":"EUR","square":{}}}"#,
+            i * i
+        );
+        ((format!("r{round}"), i), value)
+    };
+    let rows = db.typed_keyspace::<(String, i64), str>("rows", esker::KeyspaceOptions::new()).unwrap();
+    let found = rows.range(..).map(Result::unwrap).map(|(key, value)| (key, value.to_string()));
+    assert!(found.eq((0..rounds).flat_map(|round| (-1500..1500).map(move |i| row(round, i)))));
+
+    let long = |i: usize| {
+        let pattern = format!("{}/{i};", (i / 5).min(rounds - 1));
+        (format!("long/{i:02}"), pattern.chars().cycle().take(9000 + 1000 * i).collect())
+    };
+    assert!(pairs_of(db, "default").into_iter().eq((0..30).map(long)));
+    assert!(pairs_of(db, "large").into_iter().eq((0..10_000).map(|i| (format!("{i:05}"), "x".repeat(1000)))));
+    assert_eq!(
+        db.keyspace("century").unwrap().get("rounds").unwrap().unwrap(),
+        (rounds as i64).to_be_bytes()
+    );
+}
+
+#[test]
+fn the_store_and_the_backups_of_the_third_release_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v3.tar.zst", scratch.dir.path());
+    check_twice(&scratch.path("library"), |db| has_rows_and_long_values(db, 3));
+    for rounds in 1..=3 {
+        let (generation, backups) = (&rounds.to_string(), &scratch.path("library-backup"));
+        esker(&["restore", "--db", &scratch.path(generation), "--generation", generation, backups]).text(0);
+        check_twice(&scratch.path(generation), |db| has_rows_and_long_values(db, rounds));
+    }
+}
+
+#[test]
+fn the_attached_tables_of_the_third_release_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v3.tar.zst", scratch.dir.path());
+    let sha256 = TLS13_AES_128_GCM_SHA256.tls13().unwrap().common.hash_provider;
+    let mut expected = String::new();
+    for i in (0..10_000).filter(|i| i % 10 != 0) {
+        let key = format!("key{i:08}");
+        let digest: String =
+            sha256.hash(key.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let value =
+            if i % 20 == 1 { "v2".to_owned() } else { digest + &" the quick brown fox ".repeat(i % 7) };
+        expected += &format!("{key}\t{value}\n");
+    }
+    let db = &scratch.path("attached");
+    for command in ["verify", "compact", "verify"] {
+        esker(&[command, "--db", db]).text(0);
+        assert!(esker(&["scan", "--db", db]).text(0) == expected, "after {command}");
+    }
+}
+
+/// Checks that a node holds what Redis holds after the third release's `commands.txt`, and `more_keys` others.
+fn has_collections(node: &Node, more_keys: usize) {
+    node.until(|status| status["ready"] == true);
+    let ask = |line: &str| node.ask(&Vec::from_iter(line.split(' ')));
+    let each = |first: usize, text: fn(usize) -> String| Vec::from_iter((first..=1500).map(text));
+    let (mut fields, mut members) = (each(1, |i| format!("f{i} value-{i}")), each(1, |i| format!("m{i}")));
+    fields.retain(|field| field != "f7 value-7");
+    fields.sort_unstable();
+    members.sort_unstable();
+    let mut scored = Vec::from_iter((1..=1500).map(|i| (i % 97, format!("m{i}"))));
+    scored.sort_unstable();
+    let scored = &scored[3..];
+    let ranked = Vec::from_iter(scored.iter().map(|(_, member)| member.as_str())).join(" ");
+    for (command, expected) in [
+        ("HGETALL {q}h", fields),
+        ("SMEMBERS {q}s", members),
+        (
+            "ZRANGE {q}z 0 -1 WITHSCORES",
+            scored.iter().map(|(score, member)| format!("{member} {score}")).collect(),
+        ),
+        (&format!("ZMSCORE {{q}}z {ranked}"), scored.iter().map(|(score, _)| score.to_string()).collect()),
+        ("LRANGE {q}l 0 -1", each(11, |i| format!("item{i}"))),
+        ("XRANGE {q}x - +", each(1, |i| format!("{i}-0 n {i}"))),
+    ] {
+        assert!(ask(command) == expected.join(" "), "{command:.30}");
+    }
+    assert_eq!(ask("XPENDING {q}x g"), ":298 3-0 300-0 c 298");
+    assert_eq!(ask("XREADGROUP GROUP g c COUNT 1 STREAMS {q}x >"), "{q}x 301-0 n 301");
+    assert_eq!([ask("HGETALL small"), ask("EXPIRETIME {q}s")], ["a 1", ":4000000000"]);
+    assert_eq!(ask("GET long"), "x".repeat(9000));
+    assert_eq!(ask("DBSIZE"), format!(":{}", 7 + more_keys));
+}
+
+/// The commands that would make the keys of a store, sorted.
+fn sorted_commands(db: &str) -> Vec<String> {
+    let mut lines =
+        Vec::from_iter(esker(&["scan", "--db", db, "--format", "text"]).text(0).lines().map(str::to_owned));
+    lines.sort_unstable();
+    lines
+}
+
+#[test]
+fn the_nodes_and_the_cluster_backup_of_the_third_release_open_whole() {
+    let scratch = Scratch::new();
+    unpack_archive("esker-v3.tar.zst", scratch.dir.path());
+    has_collections(&Node::start(&scratch.path("node"), &[]), 0);
+    let plain = Node::start(&scratch.path("node-plain"), &[]);
+    has_collections(&plain, 1);
+    assert_eq!(plain.ask(&["GET", "first"]), "1");
+
+    let restored = Node::start(&scratch.db(), &[]);
+    esker(&["cluster", "restore", &scratch.path("cluster-backup"), "--at", &restored.http]).text(0);
+    restored.stop();
+    let commands = sorted_commands(&scratch.db());
+    has_collections(&Node::start(&scratch.db(), &[]), 0);
+    // These nodes are not started, because they would call each other's old ports.
+    for member in ["cluster/n1", "cluster/n2", "cluster/n3"].map(|name| scratch.path(name)) {
+        for command in ["verify", "compact"] {
+            esker(&[command, "--db", &member]).text(0);
+            assert!(sorted_commands(&member) == commands, "{member}, after {command}");
+            // A scan shows no expiry times.
+            let db = esker::Db::builder().read_only(true).open(&member).unwrap();
+            let set = Offline::of(&db).unwrap().get("default", b"{q}s").unwrap();
+            assert_eq!(set.newest().unwrap().expires_at, Some(4_000_000_000_000));
+        }
+    }
 }
 
 #[test]

@@ -76,23 +76,14 @@ impl Node {
         }
     }
 
-    /// Sends a RESP request. Returns the value if the reply is a bulk string, and otherwise the reply's first line.
+    /// Sends a RESP request. Returns the value of a bulk string, the elements of an array with spaces between them, and otherwise
+    /// the reply's line.
     pub(crate) fn ask(&self, words: &[&str]) -> String {
         let mut stream = TcpStream::connect(&self.resp).unwrap();
         let mut request = format!("*{}\r\n", words.len());
         words.iter().for_each(|word| request.push_str(&format!("${}\r\n{word}\r\n", word.len())));
         stream.write_all(request.as_bytes()).unwrap();
-        let mut line = String::new();
-        let mut reader = BufReader::new(stream);
-        reader.read_line(&mut line).unwrap();
-        match line.trim_end().strip_prefix('$') {
-            None | Some("-1") => line.trim_end().to_owned(),
-            Some(len) => {
-                let mut value = vec![0; len.parse().unwrap()];
-                reader.read_exact(&mut value).unwrap();
-                String::from_utf8(value).unwrap()
-            }
-        }
+        read_reply(&mut BufReader::new(stream))
     }
 
     /// Sends an HTTP request and returns the response with its headers.
@@ -106,6 +97,23 @@ impl Node {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         answer
+    }
+}
+
+fn read_reply(reader: &mut BufReader<TcpStream>) -> String {
+    let mut line = String::new();
+    reader.read_line(&mut line).unwrap();
+    let line = line.trim_end();
+    let length_after = |mark| line.strip_prefix(mark)?.parse::<usize>().ok();
+    if let Some(len) = length_after('$') {
+        let mut value = vec![0; len + 2];
+        reader.read_exact(&mut value).unwrap();
+        value.truncate(len);
+        String::from_utf8(value).unwrap()
+    } else if let Some(len) = length_after('*') {
+        Vec::from_iter((0..len).map(|_| read_reply(reader))).join(" ")
+    } else {
+        line.to_owned()
     }
 }
 
