@@ -23,7 +23,7 @@ use tonic::body::Body;
 use tonic::codegen::{Service as _, http::Request};
 use tonic::transport::{Channel, Endpoint};
 
-/// The longest wait for one kind of request.
+/// The longest wait of a client in a crowd.
 const CROWD_PATIENCE: Duration = Duration::from_secs(300);
 
 /// The runtime's pool of threads, with room for those of the store.
@@ -170,7 +170,8 @@ impl<'a> Crowd<'a> {
         let health = began.elapsed();
         for (tag, connection) in &mut self.clients[..count] {
             let mut reply = last_reply(connection, commands);
-            while is_turned_away(&reply) && began.elapsed() < CROWD_PATIENCE {
+            let end = Instant::now() + CROWD_PATIENCE;
+            while is_turned_away(&reply) && Instant::now() < end {
                 connection.send(&encode(commands, tag)).unwrap();
                 reply = last_reply(connection, commands);
                 repeated += 1;
