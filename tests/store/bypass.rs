@@ -43,6 +43,16 @@ fn store(env: &SimEnv) -> (Db, Keyspace) {
     (db, orders)
 }
 
+/// Closes the store, loses its MANIFEST, repairs it and opens it.
+fn repaired(env: &SimEnv, db: Db) -> Db {
+    db.close().unwrap();
+    for (path, _) in env.files().iter().filter(|(path, _)| path.contains("MANIFEST")) {
+        env.remove_file(path.as_ref()).unwrap();
+    }
+    repair("/db", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
+    builder(env).open("/db").unwrap()
+}
+
 fn has_key(db: &Db, key: &str) -> bool {
     db.keyspaces().iter().any(|name| db.keyspace(name).unwrap().contains_key(key).unwrap())
 }
@@ -75,15 +85,19 @@ fn repairs_bring_nothing_back() {
         delete(&db, &orders).unwrap();
         db.keyspace("orders").into_iter().for_each(|orders| orders.compact(..).unwrap());
         for _ in 0..2 {
-            db.close().unwrap();
-            for (path, _) in env.files().iter().filter(|(path, _)| path.contains("MANIFEST")) {
-                env.remove_file(path.as_ref()).unwrap();
-            }
-            repair("/db", RepairOptions::new().env(Arc::new(env.clone()))).unwrap();
-            db = builder(&env).open("/db").unwrap();
+            db = repaired(&env, db);
             assert!(has_key(&db, "first") && !has_key(&db, "k"), "{how}");
         }
     }
+}
+
+#[test]
+fn a_repair_does_not_take_a_shorter_range_delete_for_an_earlier_one() {
+    let env = SimEnv::new();
+    let (db, orders) = store(&env);
+    orders.delete_range("b".."z").and_then(|()| orders.compact(..)).unwrap();
+    orders.delete_range("a".."c").and_then(|()| orders.flush()).unwrap();
+    assert!(!has_key(&repaired(&env, db), "k"));
 }
 
 #[test]

@@ -237,7 +237,7 @@ impl Candidate {
         found.is_some_and(|found| is_pointer(found.trailer) && found.trailer.seqno() == seqno)
     }
 
-    /// Returns whether this table has a range delete that covers the start of `tombstone` and is at least as new.
+    /// Returns whether this table has a range delete over each part of `tombstone` that is at least as new.
     ///
     /// # Errors
     /// `Corruption` or `Io`.
@@ -245,8 +245,15 @@ impl Candidate {
         let Some(reader) = &self.reader else { return Ok(false) };
         let all = reader.range_tombstones().map_err(|e| Error::table(&self.path, e))?;
         // A flush omits the parts of a tombstone that a newer one hides from all readers.
-        let newest = all.covering(&tombstone.start, MAX_SEQNO);
-        Ok(newest.is_some_and(|own| self.seqno_override.unwrap_or(own) >= tombstone.seqno))
+        let mut reached = tombstone.start.as_slice();
+        while reached < tombstone.end.as_slice() {
+            let is_new_enough = |own| self.seqno_override.unwrap_or(own) >= tombstone.seqno;
+            match all.span_at(reached).fragment {
+                Some(part) if part.newest(MAX_SEQNO).is_some_and(is_new_enough) => reached = &part.end,
+                _ => return Ok(false),
+            }
+        }
+        Ok(true)
     }
 
     /// How many entries the table should have.

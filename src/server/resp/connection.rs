@@ -267,7 +267,7 @@ impl Connection {
                     {
                         self.server.events.announce_unrecorded();
                     }
-                    if matches!(result, Ok(Resume::WithAttempt(_) | Resume::WithTurn(_)))
+                    if matches!(result, Ok(Resume::WithAttempt(_) | Resume::WithTurn(_) | Resume::Again))
                         && self.has_left_blocked(&mut pipeline)
                     {
                         return Some(End::Closed);

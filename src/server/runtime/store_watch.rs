@@ -29,7 +29,10 @@ pub(super) async fn watch_store(server: &Server) {
         // store may have failed and recovered between two checks.
         // On a full disk, it must still take deletes.
         let node = if stats.read_only.is_none() { server.node.status().await } else { None };
-        if node.is_some_and(|node| node.read_only.is_some()) && server.node.recover().await.is_ok() {
+        if node.is_some_and(|node| node.read_only.is_some())
+            && server.node.recover().await.is_ok()
+            && reason.is_none()
+        {
             tracing::info!("the node accepts writes from other nodes again");
         }
     }
