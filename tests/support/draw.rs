@@ -37,7 +37,8 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (12, |d| if d.bytes.one_in(2) { Op::Snapshot } else { Op::DropSnapshot(d.bytes.below(8)) }),
     (12, |d| Op::Flush((!d.bytes.one_in(4)).then(|| d.keyspace()))),
     (10, |d| Op::Compact(d.keyspace(), d.wide_span())),
-    (8, |d| Op::DropTables(d.keyspace(), d.wide_span())),
+    // Only tables below L0 are dropped, so compactions come with it.
+    (12, |d| d.bytes.pick(&[Op::Compact, Op::DropTables])(d.keyspace(), d.wide_span())),
     (3, |d| Op::Pause(d.keyspace(), d.bytes.one_in(2), d.bytes.u8())),
     (1, |d| Op::Purge(d.keyspace())),
     (1, |_| Op::KeepFiles),
@@ -56,7 +57,7 @@ const OPS: &[(usize, Maker<Op>)] = &[
         }
     }),
     (3, |d| Op::SetOptions(d.keyspace(), d.options())),
-    (2, |d| if d.has_threads { Op::Rest } else { Op::Limit(d.keyspace(), d.bytes.pick(&[30, 70, 95, 150])) }),
+    (5, |d| if d.has_threads { Op::Rest } else { Op::Limit(d.keyspace(), d.bytes.pick(&[30, 70, 95, 150])) }),
     (2, |_| Op::Checkpoint),
     (3, |d| Op::Backup(d.bytes.u8())),
     (1, |d| Op::InMemory(d.keyspace(), d.bytes.u8())),

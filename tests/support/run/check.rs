@@ -20,6 +20,10 @@ impl World {
             self.attempt(&Op::CatchUp)?;
         }
         self.check_all()?;
+        // The other cases close a store that has work left.
+        if self.number % 4 == 1 {
+            self.attempt(&Op::Rest)?;
+        }
         self.reopen(Reopen::Close, StoreChoice { paused: false, ..self.store }, None)?;
         self.rest()?;
         // There are no snapshots, so a full compaction must remove all old entries.

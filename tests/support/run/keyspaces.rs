@@ -26,8 +26,10 @@ pub(super) struct Open {
     pub(super) liberties: Liberties,
     /// The smallest FIFO limit since then. 0 if tables may also have shrunk for another reason.
     pub(super) least_limit: Option<u64>,
-    /// Whether it ever had entries that leave tables without a merge: those that expire, or lie under a range delete.
+    /// Whether entries may leave its tables for another reason than a limit: an expiry, a range delete or `drop_tables`.
     pub(super) shrinks: bool,
+    /// Whether it ever had an entry with an expiry of its own.
+    pub(super) had_expiries: bool,
     /// Whether it ever had a FIFO limit. Then values are missing that a fold would have carried.
     pub(super) had_limit: bool,
     /// Whether it may have tables that do not name their keyspace.
@@ -56,6 +58,11 @@ impl Open {
         Open { handle: None, ..self.clone() }
     }
 
+    /// Allows for what may have expired by `now`.
+    pub(super) fn note_time(&mut self, now: u64) {
+        self.shrinks |= (self.had_expiries && now > 0) || self.least_ttl <= now;
+    }
+
     /// Allows for what other options may do. Returns them as this keyspace can take them.
     pub(super) fn prepare_for(&mut self, choice: KeyspaceChoice) -> KeyspaceChoice {
         let choice = choice.for_existing(&self.choice);
@@ -67,7 +74,7 @@ impl Open {
         self.was_bare |= choice.is_bare();
         self.least_ttl = self.least_ttl.min(choice.live_seconds().unwrap_or(u64::MAX));
         self.had_limit |= self.liberties.evicts;
-        self.shrinks |= self.liberties.ttl.is_some() || self.liberties.filter;
+
         self.is_recorded = false;
         choice
     }
@@ -102,6 +109,7 @@ impl World {
             liberties: Liberties::default(),
             least_limit: None,
             shrinks: false,
+            had_expiries: false,
             had_limit: false,
             was_bare: false,
             least_ttl: u64::MAX,
@@ -215,6 +223,7 @@ impl World {
             return Ok(());
         };
         let choice = open.prepare_for(choice);
+        open.note_time(self.state.now);
         (open.is_tuned, self.seen) = (true, None);
         ok("set_options", call!(Keyspace::set_options(&handle, choice.options())))?;
         (open.choice, open.is_recorded) = (choice, true);

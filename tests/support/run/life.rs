@@ -66,6 +66,7 @@ impl World {
                 // After a crash, a longer time to live may save entries that had expired. The model has forgotten them.
                 let ttl = if self.left == Left::Closed { choice.ttl } else { open.choice.ttl };
                 open.choice = open.prepare_for(KeyspaceChoice { ttl, ..choice });
+                open.note_time(self.state.now);
             }
         }
         self.open_again()

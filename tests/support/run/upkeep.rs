@@ -163,6 +163,7 @@ impl World {
     pub(super) fn advance(&mut self, seconds: u64) -> Check {
         self.env.advance(Duration::from_secs(seconds));
         self.state.advance_to(self.state.now + seconds);
+        self.open.iter_mut().flatten().for_each(|open| open.note_time(self.state.now));
         self.seen = None;
         self.look()
     }

@@ -173,7 +173,8 @@ impl World {
         open.largest_entry = open.largest_entry.max(size);
         open.written_bytes += size;
         open.longest_key = open.longest_key.max(key);
-        open.shrinks |= edit.key().is_none() || matches!(edit, Edit::PutExpiring(..));
+        open.shrinks |= edit.key().is_none() || matches!(edit, Edit::PutExpiring(_, _, 0));
+        open.had_expiries |= matches!(edit, Edit::PutExpiring(..));
     }
 
     pub(super) fn load(&mut self, keyspace: usize, load: Load, how: How) -> Check {
