@@ -147,15 +147,6 @@ impl Edit {
         }
     }
 
-    /// Whether it deletes a range without an end.
-    pub fn is_open_ended(&self) -> bool {
-        match self {
-            Edit::DeleteRange(span) => span.end == Bound::Unbounded,
-            Edit::DeletePrefix(prefix) => prefix.0.iter().all(|&byte| byte == 0xff),
-            _ => false,
-        }
-    }
-
     /// The bytes of its keys and its value.
     pub fn size(&self) -> usize {
         let of_bound = |bound: &Bound<Key>| match bound {

@@ -141,7 +141,7 @@ impl Case {
         let mut random = Random::new(seed);
         let len = [600, 1200, 1200, 2000, 2000, 2000, 4000, 10_000][random.below(8)];
         // Small disks take long, so they come at fixed intervals. Then a short run has one of each kind, and no more.
-        let (crowds, fills) = (seed % 64 == 0, seed % 64 == 1);
+        let (crowds, fills) = (seed.is_multiple_of(64), seed % 64 == 1);
         let has_threads = random.below(12) == 0 && !crowds && !fills;
         let mut case = Draw::new(&random.bytes(len), has_threads).case();
         if crowds || fills {
@@ -190,8 +190,8 @@ impl Draw<'_> {
             } else {
                 op
             });
-            if promises && self.has_crashes && self.bytes.one_in(3) {
-                ops.push(Op::Reopen(self.reopen(), store, None));
+            if promises && self.has_crashes && self.bytes.one_in(2) {
+                ops.push(Op::Reopen(Reopen::PowerLoss(self.crash_mode()), store, None));
             }
         }
         Case { store, keyspace, ops }

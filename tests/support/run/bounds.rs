@@ -50,7 +50,7 @@ impl World {
         let commit = self.keyspaces().map(|(_, open, _)| open.largest_entry).fold(budget / 2, u64::max);
         let (memtables, cache) = (stats.memtable_bytes + stats.sealed_bytes, stats.cache_bytes);
         ensure!(
-            memtables + cache <= budget + commit || self.has_failed(),
+            memtables + cache <= budget.max(self.replayed_bytes + budget / 2) + commit || self.has_failed(),
             "memtables take {memtables} bytes and the cache {cache}, with a budget of {budget}"
         );
         let most = if let Workers::Threads(threads) = self.store.workers { threads + 1 } else { 0 };

@@ -171,6 +171,8 @@ impl World {
         };
         let db = ok("open", call!(Builder::open(builder, DIR)))?;
         count("openings", 1);
+        let stats = db.stats();
+        self.replayed_bytes = stats.memtable_bytes + stats.sealed_bytes;
         let torn = &db.recovery().torn;
         ensure!(
             torn.is_empty() || !matches!(left, Left::Closed | Left::Killed),

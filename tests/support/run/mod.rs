@@ -91,6 +91,8 @@ struct World {
     lacked_room: bool,
     /// What is known of the files while the store is not open.
     left: life::Left,
+    /// The bytes that the opening has replayed into memtables, until the store rests. The last budget bounds them, not this one.
+    replayed_bytes: u64,
     /// The last number that a commit, a keyspace or a fresh value got. Always odd.
     number: u32,
     watch: Arc<liberties::Watch>,
@@ -131,6 +133,7 @@ impl World {
             copies: Default::default(),
             trouble: None,
             lacked_room: false,
+            replayed_bytes: 0,
             left: life::Left::Nothing,
             number: FIRST_FRESH,
             watch: Arc::default(),

@@ -157,6 +157,7 @@ impl World {
         if self.store.workers == Workers::Stepped {
             self.all_done("there is no background work left")?;
         }
+        self.replayed_bytes = 0;
         self.check_at_rest()
     }
 

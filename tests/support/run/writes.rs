@@ -93,9 +93,7 @@ impl World {
         how: How,
         waits: Waits,
     ) -> Check<Option<Option<esker::Commit>>> {
-        // The store gives such a range its end only after it has chosen the log.
-        let may_grow = writes.iter().any(|write| write.1.is_open_ended());
-        let needs_log = waits.no_stall || matches!(how.route, Route::Submit(_)) || may_grow;
+        let needs_log = waits.no_stall || matches!(how.route, Route::Submit(_));
         match self.send(self.db()?, writes, how, waits) {
             Err(Error::Busy { .. }) if waits.no_stall => count("writes refused as busy", 1),
             Err(Error::BatchTooLarge { len, max })
