@@ -30,6 +30,11 @@ impl World {
         self.env.faults_fired() > 0 || self.lacked_room
     }
 
+    /// Whether the current operation may fail.
+    pub(super) fn may_fail(&self) -> bool {
+        self.trouble.is_some() || self.has_failed()
+    }
+
     fn with_trouble(&mut self, trouble: Option<Trouble>, work: impl FnOnce(&mut World) -> Check) -> Check {
         if trouble.is_none() {
             return work(self);

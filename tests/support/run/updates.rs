@@ -29,9 +29,9 @@ impl World {
         else {
             return Ok(());
         };
-        // These write bytes that are not unique. The model could not follow them through hooks, or through a crash without a log.
+        // These write bytes that are not unique. The model could not follow them through hooks, a failure, or a crash without a log.
         if matches!(update, Update::Increment | Update::Expire(_))
-            && (choice.hook != Hook::None || !choice.log)
+            && (choice.hook != Hook::None || !choice.log || self.may_fail())
         {
             return Ok(());
         }

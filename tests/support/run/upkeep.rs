@@ -148,7 +148,7 @@ impl World {
     pub(super) fn rest(&mut self) -> Check {
         self.settle()?;
         // After a full disk, work waits for a clock that only the case moves.
-        if self.has_failed() || self.trouble.is_some() {
+        if self.may_fail() {
             return Ok(());
         }
         let has_ended = call!(Db::wait_for_compaction(self.db()?, Duration::from_secs(600)))?;

@@ -41,7 +41,7 @@ impl World {
         let edit = match (edit.clone(), choice.hook) {
             // Empty values look alike, so nothing would tell which of them a crash has left.
             (Edit::Put(_, value), hook)
-                if value.bytes.is_empty() && (!is_logged || hook == Hook::Operator) =>
+                if value.bytes.is_empty() && (!is_logged || self.may_fail() || hook == Hook::Operator) =>
             {
                 return None;
             }
