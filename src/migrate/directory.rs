@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// An encrypted file begins with a header of this length.
 const ENCRYPTION_HEADER: u64 = 4096;
 
-/// The file in which `esker-rocksdb` records the identity of a store of Esker, and the options of its program.
+/// The file in which an import or `esker-rocksdb` records the identity of a store of Esker, and the options of its program.
 pub(crate) const PROGRAM_OPTIONS: &str = "OPTIONS";
 
 #[derive(Debug)]
@@ -22,6 +22,11 @@ pub(crate) struct Directory {
 /// The number in a name such as `000012.log`.
 pub(crate) fn number_in(name: &str, prefix: &str, suffix: &str) -> Option<u64> {
     name.strip_prefix(prefix)?.strip_suffix(suffix)?.parse().ok()
+}
+
+/// The number of a log.
+pub(crate) fn log_number(path: &Path) -> Option<u64> {
+    number_in(path.file_name()?.to_str()?, "", ".log")
 }
 
 impl Directory {

@@ -7,7 +7,7 @@ use crate::failure::{in_file, io};
 use crate::files::{Edit, TableRecord, frame};
 use crate::import::STEP;
 use crate::logs;
-use crate::program::Program;
+use crate::program::{LEVELS, Program};
 use crate::staging::Staging;
 use crate::unapplied::Unapplied;
 use esker::env::Env;
@@ -20,9 +20,6 @@ use std::collections::BTreeMap;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// The number of levels that both engines have by default.
-const LEVELS: u8 = 7;
 
 /// The size at which a table ends.
 const TABLE_BYTES: u64 = 32 << 20;

@@ -1,5 +1,6 @@
 //! Makes a store of Esker from a [`Source`].
 
+use crate::directory::PROGRAM_OPTIONS;
 use crate::disk::Disk;
 use crate::failure::{in_file, io, refused};
 use crate::source::{Source, SourceKeyspace};
@@ -114,6 +115,10 @@ impl Source {
         if !rewritten.is_empty() {
             report.pairs = self.rewrite(&rewritten, &staging.store(), builder, progress)?;
             report.rewritten = rewritten.iter().map(|keyspace| keyspace.parts.name.clone()).collect();
+        }
+        let options = self.program_options();
+        if !options.is_empty() {
+            self.disk.write(&staging.store().join(PROGRAM_OPTIONS), options.as_bytes())?;
         }
         staging.finish().map(|()| report)
     }

@@ -26,6 +26,9 @@ pub const OLD_STORE: &str = "before-esker";
 /// The folder beside its logs in which RocksDB keeps older ones for `get_updates_since`.
 pub(crate) const ARCHIVE: &str = "archive";
 
+/// The file in [`OLD_STORE`] that records an accepted loss. Each line has the number of a log, and how many of its records were applied.
+pub(crate) const CUT_LOGS: &str = "CUT-LOGS";
+
 const KEEP: &[u8] = b"Esker is moving the old files away; open the store with the same program again\n";
 const REMOVE: &[u8] = b"Esker is removing the old files; open the store with the same program again\n";
 const MOVE_IN: &[u8] = b"Esker is moving the new files in; open the store with the same program again\n";
@@ -43,20 +46,22 @@ pub fn take_over(dir: impl AsRef<Path>, options: &SourceOptions, builder: Builde
     let report = source.import_by(Staging::begin(disk, &new, [])?, Mode::Attach, builder, &mut |_, _| ())?;
     if source.engine() == Engine::RocksDb {
         let identity = disk.read_if_there(&dir.join("IDENTITY"))?;
+        let rest =
+            format!("\ntaken_over\nlast_of_rocksdb={}\n{}", source.last_seqno, source.program_options());
         disk.write(
             &new.join(PROGRAM_OPTIONS),
-            &[b"identity=", identity.trim_ascii(), b"\ntaken_over\n"].concat(),
+            &[b"identity=", identity.trim_ascii(), rest.as_bytes()].concat(),
         )?;
     }
-    begin_old_store(dir, options)?;
+    begin_old_store(dir, options, &source)?;
     set_current(disk, dir, KEEP)?;
     exchange(disk, dir)?;
     remove_old_logs(dir, options)?;
     Ok(report)
 }
 
-/// Makes the folder [`OLD_STORE`], with copies of the files that cannot be moved there.
-fn begin_old_store(dir: &Path, options: &SourceOptions) -> Result<()> {
+/// Makes the folder [`OLD_STORE`], with copies of the files that cannot be moved there, and with [`CUT_LOGS`].
+fn begin_old_store(dir: &Path, options: &SourceOptions, source: &Source) -> Result<()> {
     let (disk, old) = (&options.disk, dir.join(OLD_STORE));
     // Without a MANIFEST, the folder has only the copies of an attempt that was interrupted.
     if disk.exists(&old)? && !Directory::list(disk, &old)?.numbered("MANIFEST-", "").is_empty() {
@@ -67,6 +72,13 @@ fn begin_old_store(dir: &Path, options: &SourceOptions) -> Result<()> {
     disk.create_dir(&old)?;
     for path in logs_apart(dir, options)?.into_iter().chain([dir.join("CURRENT")]) {
         disk.write(&old.join(path.file_name().unwrap_or_default()), &disk.read(&path)?)?;
+    }
+    let cuts = String::from_iter(source.cut_logs.iter().map(|(log, records)| format!("{log} {records}\n")));
+    if cuts.is_empty() {
+        // An interrupted attempt may have left one.
+        disk.remove(&old.join(CUT_LOGS))?;
+    } else {
+        disk.write(&old.join(CUT_LOGS), cuts.as_bytes())?;
     }
     disk.sync_dir(&old)
 }

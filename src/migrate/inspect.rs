@@ -1,10 +1,10 @@
 //! [`inspect`]: shows a file of Esker, LevelDB or RocksDB as text.
 
-use crate::directory::{Directory, number_in};
+use crate::directory::{Directory, log_number, number_in};
 use crate::disk::{Disk, parent};
 use crate::failure::in_file;
 use crate::files::{Batch, Edit, Log, Manifest, Op, TableRecord, Write};
-use crate::source::{Source, log_number};
+use crate::source::Source;
 use crate::tables::{Tables, rocksdb_in};
 use esker::tools::{InspectOptions, Inspected};
 use esker::{Error, Result};

@@ -2,21 +2,25 @@
 
 use crate::directory::Directory;
 use crate::disk::Disk;
-use crate::failure::in_file;
+use crate::failure::{damaged, in_file};
 use crate::files::{Batch, Log};
-use crate::in_place::{ARCHIVE, OLD_STORE};
+use crate::in_place::{ARCHIVE, CUT_LOGS, OLD_STORE};
 use crate::source::SourceOptions;
 use esker::Result;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 /// The batches in the logs that a [take-over](crate::take_over) has kept, oldest first. It holds one log in memory at a time.
+///
+/// It leaves out the batches that were dropped with an [accepted loss](SourceOptions::accept_loss).
 #[derive(Debug)]
 pub struct OldBatches {
     disk: Disk,
     from: u64,
     /// The logs that are not read yet, by number.
     logs: BTreeMap<u64, PathBuf>,
+    /// What [`CUT_LOGS`] says.
+    cuts: BTreeMap<u64, u64>,
     batches: VecDeque<(u64, Vec<u8>)>,
 }
 
@@ -36,6 +40,8 @@ impl OldBatches {
                 all.extend(Directory::list(&disk, &archive)?.numbered("", ".log"));
             }
         }
+        let cuts = read_cuts(&disk, &old.join(CUT_LOGS))?;
+        all.retain(|number, _| cuts.get(number) != Some(&0));
         let mut logs = BTreeMap::new();
         while let Some((number, path)) = all.pop_last() {
             let first = first_seqno(&disk.read(&path)?, number).map_err(in_file(&path))?;
@@ -44,7 +50,7 @@ impl OldBatches {
                 break;
             }
         }
-        Ok(OldBatches { disk, from, logs, batches: VecDeque::new() })
+        Ok(OldBatches { disk, from, logs, cuts, batches: VecDeque::new() })
     }
 
     /// The first sequence number and the bytes of the next `WriteBatch`. `None` after the last one.
@@ -56,11 +62,24 @@ impl OldBatches {
             && let Some(log) = self.logs.first_entry()
         {
             let (number, path) = (*log.key(), log.get());
-            self.batches = batches(&self.disk.read(path)?, number, self.from).map_err(in_file(path))?;
+            let records = self.cuts.get(&number).copied().unwrap_or(u64::MAX);
+            self.batches =
+                batches(&self.disk.read(path)?, number, records, self.from).map_err(in_file(path))?;
             log.remove();
         }
         Ok(self.batches.pop_front())
     }
+}
+
+fn read_cuts(disk: &Disk, path: &Path) -> Result<BTreeMap<u64, u64>> {
+    let cut = |line: &str| {
+        let (log, records) = line.split_once(' ')?;
+        log.parse().ok().zip(records.parse().ok())
+    };
+    let cuts: Option<_> = String::from_utf8_lossy(&disk.read_if_there(path)?).lines().map(cut).collect();
+    cuts.ok_or_else(|| {
+        damaged(path, 0, "a line is not two numbers; start the follower from a new checkpoint")
+    })
 }
 
 fn first_seqno(bytes: &[u8], number: u64) -> esker_table::Result<Option<u64>> {
@@ -68,10 +87,16 @@ fn first_seqno(bytes: &[u8], number: u64) -> esker_table::Result<Option<u64>> {
     Ok(Some(Batch::decode(&record, at)?.seqno))
 }
 
-/// The batches of a log that have a write from the sequence number `from` on.
-fn batches(bytes: &[u8], number: u64, from: u64) -> esker_table::Result<VecDeque<(u64, Vec<u8>)>> {
+/// The batches among the first `records` of a log that have a write from the sequence number `from` on.
+fn batches(
+    bytes: &[u8],
+    number: u64,
+    records: u64,
+    from: u64,
+) -> esker_table::Result<VecDeque<(u64, Vec<u8>)>> {
     let (mut log, mut batches) = (Log::new(bytes, Some(number)), VecDeque::new());
-    while let Some((at, record)) = log.next()? {
+    for _ in 0..records {
+        let Some((at, record)) = log.next()? else { break };
         let batch = Batch::decode(&record, at)?;
         if batch.seqno.saturating_add(batch.writes()) > from {
             batches.push_back((batch.seqno, record.to_vec()));

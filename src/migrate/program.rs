@@ -1,6 +1,6 @@
-//! [`Program`]: what a program for RocksDB needs of an export, by the options that `esker-rocksdb` has recorded for it.
+//! [`Program`]: what a program for RocksDB needs of an export, by the options that an import or `esker-rocksdb` has recorded for it.
 
-use crate::directory::{Options, PROGRAM_OPTIONS};
+use crate::directory::{Options, PROGRAM_OPTIONS, unescape};
 use crate::disk::Disk;
 use esker::Result;
 use std::path::{Path, PathBuf};
@@ -8,10 +8,13 @@ use std::path::{Path, PathBuf};
 /// The value of `compaction_style` for FIFO.
 const FIFO: &str = "2";
 
+/// The number of levels that both engines have by default.
+pub(crate) const LEVELS: u8 = 7;
+
 /// The default of `max_table_files_size`.
 const FIFO_BYTES: u64 = 1 << 30;
 
-/// The options of the stores that are exported. Only a store that such a program has opened has any.
+/// The options of the stores that are exported. Only a store that came from such a program, or was opened by one, has any.
 #[derive(Debug, Default)]
 pub(crate) struct Program(Vec<(PathBuf, Options)>);
 
@@ -63,6 +66,36 @@ impl Program {
             .find_map(|(_, options)| options.get("DBOptions", "wal_dir"))
             .filter(|dir| !dir.is_empty())
     }
+}
+
+/// The section with those of RocksDB's options that a [`Program`] reads for the whole store. Empty if they ask nothing of an export.
+pub(crate) fn store_options(theirs: &Options) -> String {
+    if !theirs.is_on("track_and_verify_wals") {
+        return String::new();
+    }
+    let mut lines = "[DBOptions]\ntrack_and_verify_wals=true\n".to_owned();
+    let log_dir = theirs.get("DBOptions", "wal_dir").map(unescape);
+    lines.extend(log_dir.filter(|dir| !dir.contains('\n')).map(|dir| format!("wal_dir={dir}\n")));
+    lines
+}
+
+/// The same for a family, but without a heading, because an import may rename the family.
+pub(crate) fn family_options(theirs: &Options, family: &str) -> String {
+    let option = |name| theirs.of_family(family, name);
+    let mut lines = String::new();
+    let levels = option("num_levels").and_then(|levels| levels.parse::<u8>().ok());
+    if let Some(levels) = levels.filter(|levels| *levels < LEVELS) {
+        lines += &format!("num_levels={levels}\n");
+    }
+    if option("compaction_style") == Some("kCompactionStyleFIFO") {
+        let mut group = option("compaction_options_fifo").unwrap_or_default().split(['{', ';', '}']);
+        let limit = group.find_map(|pair| size(pair.trim().strip_prefix("max_table_files_size=")?));
+        lines += &format!("compaction_style={FIFO}\nmax_table_files_size={}\n", limit.unwrap_or(FIFO_BYTES));
+    }
+    if let Some(factory @ ("PlainTable" | "CuckooTable")) = option("table_factory") {
+        lines += &format!("table_factory={factory}\n");
+    }
+    lines
 }
 
 /// A size such as `4096` or `64M`.

@@ -1,11 +1,13 @@
 //! [`Replay`]: applies the writes that are only in the logs.
 //!
 //! A *gap* is a place where logged writes are damaged or missing, other than the torn end of the last log. It fails the replay, unless
-//! the caller accepts the loss. Then the writes after it are dropped too, as in RocksDB's point-in-time recovery.
+//! the caller accepts the loss. Then the logged writes after it are dropped too. That gives one point in time, unless a family
+//! [is ahead](Replay::is_ahead).
 
+use crate::directory::log_number;
 use crate::disk::Disk;
 use crate::failure::{damaged, in_file, refused};
-use crate::files::{Batch, Log, Manifest, Op, Write};
+use crate::files::{Batch, Family, Log, Manifest, Op, Write};
 use crate::logs::NeededLog;
 use esker::tools::KeyspaceParts;
 use esker::{Error, Result};
@@ -37,6 +39,10 @@ pub(crate) struct Replay<'a> {
     /// The gaps that were accepted.
     pub(crate) gaps: Vec<Error>,
     is_after_gap: bool,
+    /// The number of the log with the last of them.
+    log_of_gap: Option<u64>,
+    /// For each log whose rest was dropped, by its number: how many of its records were applied.
+    pub(crate) cut_logs: BTreeMap<u64, u64>,
     /// The sequence number that follows the last applied record.
     continues_at: Option<u64>,
     /// The log and the writes of each prepared transaction, by its name.
@@ -60,7 +66,11 @@ impl<'a> Replay<'a> {
             );
         }
         let bytes = disk.read(path)?;
+        let earlier = self.records;
         self.records(Log::new(&bytes, Some(number)), path, number)?;
+        if self.is_after_gap {
+            self.cut_logs.insert(number, self.records - earlier);
+        }
         let len = bytes.len() as u64;
         if len < recorded_len {
             return self.gap(
@@ -113,6 +123,7 @@ impl<'a> Replay<'a> {
         }
         if !self.is_after_gap {
             self.gaps.push(damaged(path, at, what));
+            self.log_of_gap = log_number(path);
         }
         self.is_after_gap = true;
         Ok(())
@@ -182,6 +193,11 @@ impl<'a> Replay<'a> {
             Write::DeleteRange => keyspace.delete_range(key, value),
         };
         written.map_err(|error| refused(path, error.to_string()))
+    }
+
+    /// Whether a family's tables may have writes from after the gap at which the replay has ended. RocksDB refuses such a store.
+    pub(crate) fn is_ahead(&self, family: &Family) -> bool {
+        self.is_after_gap && Some(family.log) > self.log_of_gap && !family.tables.is_empty()
     }
 
     /// Refuses a transaction that is neither committed nor rolled back. Only its program can decide that.

@@ -1,12 +1,13 @@
 //! [`Source`]: a store of LevelDB or RocksDB as its own engine would recover it. Nothing here writes a file.
 
-use crate::directory::{Directory, Options, number_in};
+use crate::directory::{Directory, Options, escape, log_number};
 use crate::disk::{Disk, parent};
 use crate::engine::Engine;
 use crate::failure::{damaged, in_file, refused};
 use crate::files::{Family, Manifest};
 use crate::logs::{self, NeededLog};
 use crate::operators::Operator;
+use crate::program;
 use crate::replay::Replay;
 use crate::tables::{Tables, rocksdb_in};
 use esker::env::{DirLock, Env, LocalEnv, LockMode};
@@ -27,7 +28,8 @@ pub struct SourceOptions {
     /// The directory of the logs, if RocksDB's option `wal_dir` has put them elsewhere.
     pub log_dir: Option<PathBuf>,
     /// Whether a log that is damaged, shortened or missing is accepted. All logged writes from there on are then dropped, and a
-    /// [note](Source::notes) says so. A power loss can leave such logs. Default false.
+    /// [note](Source::notes) says so. A family that has flushed later writes keeps them, and another note names it.
+    /// A power loss can leave such logs. Default false.
     pub accept_loss: bool,
     pub(crate) disk: Disk,
 }
@@ -51,6 +53,11 @@ pub struct Source {
     pub(crate) keyspaces: Vec<SourceKeyspace>,
     notes: Vec<String>,
     log_records: u64,
+    pub(crate) last_seqno: u64,
+    /// See [`Replay::cut_logs`].
+    pub(crate) cut_logs: BTreeMap<u64, u64>,
+    /// See [`program::store_options`].
+    store_options: String,
     lock: Option<SharedLock>,
 }
 
@@ -60,6 +67,8 @@ pub(crate) struct SourceKeyspace {
     /// Set if there are operands.
     pub(crate) operator: Option<Arc<Operator>>,
     pub(crate) has_blobs: bool,
+    /// See [`program::family_options`].
+    options: String,
 }
 
 #[derive(Clone, Debug)]
@@ -195,7 +204,11 @@ impl Source {
             check_torn_manifest(dir, manifest, &replay).map_err(|what| damaged(manifest_path, at, what))?;
             replay.torn.push((manifest_path.to_owned(), at));
         }
+        let ahead = Vec::from_iter(manifest.families.values().filter(|family| replay.is_ahead(family)));
         let mut source = Source::of_parts(&dir.disk, path, engine, tables, replay, &theirs)?;
+        source.notes.extend(ahead.into_iter().map(keyspace_name).map(|name| {
+            format!("the column family `{name}` was flushed after that loss and keeps its later writes, so the families may not show one point in time")
+        }));
         source.notes.extend(logs.is_empty().then(|| {
             format!(
                 "{} has no log, so only tables are read",
@@ -222,7 +235,8 @@ impl Source {
             let operator = (has_operands || replay.with_operands.contains(&id))
                 .then(|| Arc::new(Operator::of(option, operator)));
             (parts.runs, parts.merge_operator) = (runs, operator.clone().map(|operator| operator as _));
-            SourceKeyspace { parts, operator, has_blobs }
+            let options = program::family_options(theirs, &parts.name);
+            SourceKeyspace { parts, operator, has_blobs, options }
         };
         let keyspaces = replay.keyspaces.into_iter().map(keyspace).collect();
         let note = |(path, at): &(PathBuf, u64)| {
@@ -241,8 +255,20 @@ impl Source {
             keyspaces,
             notes,
             log_records: replay.records,
+            last_seqno,
+            cut_logs: replay.cut_logs,
+            store_options: program::store_options(theirs),
             lock: None,
         })
+    }
+
+    /// The options that an export must follow, as the new store records them. Empty for most stores.
+    pub(crate) fn program_options(&self) -> String {
+        let mut text = self.store_options.clone();
+        for keyspace in self.keyspaces.iter().filter(|keyspace| !keyspace.options.is_empty()) {
+            text += &format!("[CFOptions \"{}\"]\n{}", escape(&keyspace.parts.name), keyspace.options);
+        }
+        text
     }
 
     /// The engine that has written it. A single log counts as RocksDB's.
@@ -295,11 +321,6 @@ impl Source {
             other => other,
         })
     }
-}
-
-/// The number of a log.
-pub(crate) fn log_number(path: &Path) -> Option<u64> {
-    number_in(path.file_name()?.to_str()?, "", ".log")
 }
 
 /// A crash can tear the last edit, but then the logs still have its writes. If they do not, and there are tables that no edit names,

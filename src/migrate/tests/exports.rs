@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::files::Manifest;
+use crate::{Mode, take_over};
 
 #[test]
 fn an_export_needs_no_codec_unless_it_says_so() {
@@ -31,4 +32,33 @@ fn an_export_has_the_levels_and_the_log_that_its_program_expects() {
     let tables = manifest.families.values().flat_map(|family| family.tables.values());
     assert_eq!(Vec::from_iter(tables.map(|table| table.level)), [6, 1, 0]);
     assert_eq!(env.read_file("new/000002.log").unwrap(), b"");
+}
+
+#[test]
+fn an_export_follows_the_options_from_before_an_import_or_a_take_over() {
+    let theirs = "[DBOptions]\n  track_and_verify_wals=true\n[CFOptions \"default\"]\n  num_levels=3\n\
+        [CFOptions \"other\"]\n  num_levels=7\n  compaction_style=kCompactionStyleFIFO\n\
+        compaction_options_fifo={allow_compaction=false;max_table_files_size=1;}\n";
+    let env = with_rocksdb();
+    env.write_file("db/OPTIONS-000020", theirs.as_bytes()).unwrap();
+    env.write_file("db/000009.log", b"").unwrap();
+    for (mode, dir) in [(Mode::Attach, "attached"), (Mode::Rewrite, "rewritten")] {
+        let mut source = Source::open_with("db", &options(&env)).unwrap();
+        *source.names_mut()[1] = "re:named".to_owned();
+        source.import(dir, mode, builder(&env), &mut |_, _| ()).unwrap();
+    }
+    take_over("db", &options(&env), builder(&env)).unwrap();
+    for dir in ["attached", "rewritten", "db"] {
+        let env = env.power_loss(esker::testing::CrashMode::LoseAll);
+        let db = builder(&env).open(dir).unwrap();
+        let mut export = Export::new(Engine::RocksDb).env(Arc::new(env.clone()));
+        export.add(&db, &db.keyspaces()).unwrap();
+        assert!(export.losses().unwrap()[0].ends_with("`max_table_files_size` from 1"));
+        export.write("new", &mut |_, _| ()).unwrap();
+        let manifest =
+            Manifest::read(&env.read_file("new/MANIFEST-000001").unwrap(), &mut |_, _| ()).unwrap();
+        let tables = manifest.families.values().flat_map(|family| family.tables.values());
+        assert_eq!(Vec::from_iter(tables.map(|table| table.level)), [2, 0]);
+        assert_eq!(env.read_file("new/000002.log").unwrap(), b"");
+    }
 }

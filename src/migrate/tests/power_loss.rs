@@ -10,6 +10,7 @@ use esker_test_depth::by_depth;
 use std::path::Path;
 
 const ALL: &str = "a b c z";
+const LEVELS: &[u8] = b"[CFOptions \"default\"]\nnum_levels=3\n";
 
 /// Runs `work` on copies of a disk, with a power loss at each call. Quick runs try the other faults only at some calls.
 /// `check` gets what is left, and whether the work had succeeded.
@@ -53,6 +54,7 @@ fn with_logs_in(log_dir: &str) -> SimEnv {
     disk(&env).create_dir(&Path::new(log_dir).join("archive")).unwrap();
     env.write_file(format!("{log_dir}/archive/000008.log"), &log(1, &["a", "z"])).unwrap();
     env.write_file(format!("{log_dir}/000009.log"), &log(3, &["b", "c"])).unwrap();
+    env.write_file("db/OPTIONS-000020", LEVELS).unwrap();
     env.write_file("db/IDENTITY", b"itself").unwrap();
     env.write_file("db/notes.txt", b"the program's own").unwrap();
     env
@@ -71,6 +73,7 @@ fn an_import_is_whole_or_absent_and_can_be_repeated() {
                 import(env).unwrap();
             }
             assert_eq!(keys(&builder(env).open("new/store").unwrap()), ALL);
+            assert_eq!(env.read_file("new/store/OPTIONS").unwrap(), LEVELS);
             assert_eq!(their_keys("db", &options(env)).unwrap(), ALL);
         });
     }
@@ -143,6 +146,7 @@ fn check_take_over(env: &SimEnv, log_dir: &str, has_succeeded: bool) {
     assert!(
         exists(env, "db/notes.txt") && env.read_file("db/OPTIONS").unwrap().starts_with(b"identity=itself\n")
     );
+    assert!(env.read_file("db/OPTIONS").unwrap().ends_with(LEVELS));
     let mut old = OldBatches::since("db", &logs_in(env, log_dir), 2).unwrap();
     let seqnos = std::iter::from_fn(|| old.try_next().unwrap()).map(|(seqno, _)| seqno);
     assert_eq!(Vec::from_iter(seqnos), [2, 3, 4]);

@@ -1,7 +1,7 @@
 //! Stores that an import or a take-over must refuse before it changes anything.
 
 use super::*;
-use crate::take_over;
+use crate::{OldBatches, take_over};
 use esker_format_leveldb::family::masked_crc;
 
 fn refusal(env: &SimEnv) -> String {
@@ -12,7 +12,7 @@ fn refusal(env: &SimEnv) -> String {
     error.to_string()
 }
 
-/// Checks that a take-over names the log 8 and the way out, and that this way keeps exactly these keys.
+/// Checks that a take-over names the log 8 and the way out, and that this way keeps exactly these keys, for followers too.
 fn check_gap(env: &SimEnv, kept: &str) {
     let said = refusal(env);
     assert!(said.contains("000008.log") && said.contains("--accept-loss"), "{said}");
@@ -22,6 +22,11 @@ fn check_gap(env: &SimEnv, kept: &str) {
         "{report:?}"
     );
     assert_eq!(keys(&builder(env).open("db").unwrap()), kept);
+    assert!(report.notes.iter().all(|note| !note.contains("point in time")), "{report:?}");
+    let mut old = OldBatches::since("db", &options(env), 0).unwrap();
+    let logged =
+        std::iter::from_fn(|| old.try_next().unwrap()).map(|(_, batch)| char::from(*batch.last().unwrap()));
+    assert_eq!(String::from_iter(logged), kept.replace(['a', 'z', ' '], ""));
 }
 
 /// Appends an edit of these varints to the MANIFEST.
@@ -77,6 +82,20 @@ fn a_hole_in_a_log_ends_it_only_if_the_loss_is_accepted() {
         env.write_file("db/000009.log", &log(next_seqno, &["e"])).unwrap();
         check_gap(&env, kept);
     }
+}
+
+#[test]
+fn a_family_that_was_flushed_after_an_accepted_loss_is_named() {
+    let (env, mut holed) = (with_rocksdb(), log(3, &["b", "c"]));
+    holed[0] ^= 1;
+    env.write_file("db/000008.log", &holed).unwrap();
+    // The family 1 needs only the logs from 9 on.
+    edit(&env, &[200, 1, 2, 9]);
+    let options = SourceOptions { accept_loss: true, ..options(&env) };
+    let mut notes = take_over("db", &options, builder(&env)).unwrap().notes;
+    notes.retain(|note| note.contains("point in time"));
+    assert!(notes.len() == 1 && notes[0].contains("`other`"), "{notes:?}");
+    assert_eq!(OldBatches::since("db", &options, 0).unwrap().try_next().unwrap(), None);
 }
 
 #[test]

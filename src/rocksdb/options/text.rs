@@ -174,8 +174,10 @@ pub(crate) struct OptionsFile {
     pub(crate) identity: String,
     /// Whether the store is as a take-over has left it. The first opening replaces this by `taken_over_at`.
     pub(crate) is_just_taken_over: bool,
-    /// The last sequence number from before the take-over.
+    /// The sequence number at the end of the take-over, which may use some numbers itself.
     pub(crate) taken_over_at: Option<u64>,
+    /// The sequence number of RocksDB's last write.
+    pub(crate) last_of_rocksdb: Option<u64>,
     pub(crate) store: Options,
     pub(crate) families: Vec<(String, Options)>,
 }
@@ -194,6 +196,8 @@ impl OptionsFile {
                 file.is_just_taken_over = true;
             } else if let Some(seqno) = line.strip_prefix("taken_over_at=") {
                 file.taken_over_at = seqno.parse().ok();
+            } else if let Some(seqno) = line.strip_prefix("last_of_rocksdb=") {
+                file.last_of_rocksdb = seqno.parse().ok();
             } else if let Some((name, value)) = line.split_once('=') {
                 let options = file.families.last_mut().map_or(&mut file.store, |(_, options)| options);
                 let _ = options.set_checked(name, value);
@@ -205,6 +209,7 @@ impl OptionsFile {
     pub(crate) fn text(&self) -> String {
         let mut text = format!("identity={}\n", self.identity);
         text.extend(self.taken_over_at.map(|seqno| format!("taken_over_at={seqno}\n")));
+        text.extend(self.last_of_rocksdb.map(|seqno| format!("last_of_rocksdb={seqno}\n")));
         let families = self
             .families
             .iter()

@@ -45,8 +45,10 @@ pub struct Store {
     /// Whether writes that ask for no log get one all the same.
     logs_all: bool,
     identity: String,
-    /// The last sequence number from before the take-over, if there was one.
+    /// The sequence number at the end of the take-over, if there was one.
     taken_over_at: Option<u64>,
+    /// The sequence number of RocksDB's last write. No batch lies between this and `taken_over_at`.
+    last_of_rocksdb: Option<u64>,
     default: Arc<Family>,
     /// By id.
     families: RwLock<BTreeMap<u32, Arc<Family>>>,

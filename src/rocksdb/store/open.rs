@@ -110,6 +110,7 @@ impl Store {
             } else {
                 recorded.taken_over_at
             },
+            last_of_rocksdb: recorded.last_of_rocksdb,
             has_unlogged: Default::default(),
             is_closed: Default::default(),
             definitions: Default::default(),

@@ -90,6 +90,7 @@ impl Store {
             identity: self.identity.clone(),
             is_just_taken_over: false,
             taken_over_at: self.taken_over_at,
+            last_of_rocksdb: self.last_of_rocksdb,
             store: self.options.clone(),
             families,
         }

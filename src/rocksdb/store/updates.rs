@@ -24,7 +24,8 @@ pub struct Updates {
 impl Store {
     /// The batches up to now, from the one with this sequence number on. If the log no longer has that one, they begin with its oldest.
     ///
-    /// If the options keep the log, the batches from before a take-over come from the folder `before-esker`. `NotFound` if it is gone.
+    /// If the options keep the log, the batches from before a take-over come from the folder `before-esker`. `NotFound` if one of them
+    /// is asked for and the folder is gone.
     pub fn updates_since(&self, seqno: u64) -> Result<Updates> {
         let last = self.seqno();
         if seqno > last {
@@ -43,9 +44,9 @@ impl Store {
         let feed = feed.map_or_else(|| self.db.changes(last + 1), Ok)?.durability(Durability::Buffered);
         let ids = self.families().values().map(|family| (family.name().to_owned(), family.id())).collect();
         // Once the engine's own log has lost its start, RocksDB's logs have outlived their time too.
-        let old = match self.taken_over_at {
-            Some(at) if self.keeps_log && seqno <= at && low <= at.saturating_add(1) => {
-                Some((self.old_batches(seqno, at)?, at))
+        let old = match self.taken_over_at.map(|at| (at, self.last_of_rocksdb.unwrap_or(at))) {
+            Some((at, last_old)) if self.keeps_log && seqno <= last_old && low <= at.saturating_add(1) => {
+                Some((self.old_batches(seqno, last_old)?, last_old))
             }
             _ => None,
         };
@@ -54,11 +55,11 @@ impl Store {
         updates.status().map(|()| updates)
     }
 
-    fn old_batches(&self, seqno: u64, taken_over_at: u64) -> Result<OldBatches> {
+    fn old_batches(&self, seqno: u64, last_old: u64) -> Result<OldBatches> {
         let old = self.path.join(OLD_STORE);
         if !old.exists() {
             return Err(Code::NotFound.with(format!(
-                "the updates up to {taken_over_at} were in {}, which is gone; start the follower from a new checkpoint",
+                "the updates up to {last_old} were in {}, which is gone; start the follower from a new checkpoint",
                 old.display()
             )));
         }

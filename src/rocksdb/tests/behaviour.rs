@@ -376,10 +376,10 @@ fn a_scan_shows_the_keys_that_were_ingested_with_a_range_delete_over_them() {
     assert_eq!(pairs(&store), "50=new");
 }
 
-/// A log of RocksDB with one put. The checksum covers the kind of the record and the batch.
-fn log_with_put(seqno: u64, key: &str) -> Vec<u8> {
+/// A log of RocksDB with one write. The checksum covers the kind of the record and the batch.
+fn log_with(write: Write, seqno: u64, key: &str) -> Vec<u8> {
     let mut batch = Batch::default();
-    batch.add(Put, 0, key.as_bytes(), b"");
+    batch.add(write, 0, key.as_bytes(), b"");
     let checked = [&[1][..], &seqno.to_le_bytes(), &batch.data()[8..]].concat();
     let sum = esker_table::codec::checksum::crc32c(&checked).rotate_right(15).wrapping_add(0xa282_ead8);
     [&sum.to_le_bytes()[..], &(batch.data().len() as u16).to_le_bytes(), &checked].concat()
@@ -399,8 +399,8 @@ fn a_follower_gets_the_updates_from_before_a_take_over_or_an_error() {
     let dir = root.path().join("store");
     store_of_rocksdb(&dir);
     std::fs::create_dir(dir.join("archive")).unwrap();
-    std::fs::write(dir.join("archive/000008.log"), log_with_put(1, "a")).unwrap();
-    std::fs::write(dir.join("000009.log"), log_with_put(2, "b")).unwrap();
+    std::fs::write(dir.join("archive/000008.log"), log_with(Put, 1, "a")).unwrap();
+    std::fs::write(dir.join("000009.log"), log_with(Put, 2, "b")).unwrap();
     write(&open(&dir, "esker_take_over=true; WAL_ttl_seconds=3600"), Put, "c", "");
 
     let store = open(&dir, "WAL_ttl_seconds=3600");
@@ -421,13 +421,31 @@ fn a_follower_gets_the_updates_from_before_a_take_over_or_an_error() {
 }
 
 #[test]
+fn a_follower_with_all_writes_of_rocksdb_does_not_need_the_old_store() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("store");
+    store_of_rocksdb(&dir);
+    // A family with operands is rewritten if the take-over has no operator for it. That takes a sequence number.
+    std::fs::write(dir.join("OPTIONS-000020"), "[CFOptions \"default\"]\nmerge_operator=PutOperator\n")
+        .unwrap();
+    std::fs::write(dir.join("000009.log"), log_with(Merge, 2, "b")).unwrap();
+    write(&open(&dir, "esker_take_over=true; WAL_ttl_seconds=3600"), Put, "c", "");
+    std::fs::remove_dir_all(dir.join("before-esker")).unwrap();
+
+    let store = open(&dir, "WAL_ttl_seconds=3600");
+    assert!(store.seqno() > 3);
+    assert_eq!(store.updates_since(3).unwrap().current().unwrap().0, store.seqno());
+    assert_eq!(code(store.updates_since(2)), Some(Code::NotFound));
+}
+
+#[test]
 fn a_hole_in_a_log_of_rocksdb_has_a_way_out() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("store");
     store_of_rocksdb(&dir);
     std::fs::write(
         dir.join("000009.log"),
-        [log_with_put(2, "b"), vec![0; 23], log_with_put(4, "d")].concat(),
+        [log_with(Put, 2, "b"), vec![0; 23], log_with(Put, 4, "d")].concat(),
     )
     .unwrap();
     assert!(try_open(&dir, "esker_take_over=true").unwrap_err().message.contains("ESKER_ACCEPT_LOSS=1"));
