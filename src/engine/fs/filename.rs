@@ -43,6 +43,9 @@ pub(crate) fn is_side_file(name: &str) -> bool {
         || [BYPASSED, CHANGES, CHECKSUMS, STORE_ID].contains(&name.strip_suffix(".tmp").unwrap_or(name))
 }
 
+/// The file in which `esker-migrate` and `esker-rocksdb` keep the options of a program for RocksDB. The engine does not read it.
+pub(crate) const PROGRAM_OPTIONS: &str = "OPTIONS";
+
 /// The folder in which `esker-migrate` builds a store that will replace the one around it.
 pub const NEW_STORE: &str = "esker-new";
 

@@ -140,7 +140,7 @@ pub(crate) fn destroy(env: &Arc<dyn Env>, dir: &Path) -> Result<()> {
     foreign::refuse(env.as_ref(), dir, &names)?;
     let ours = |name: &String| {
         let is_mark = [UNFINISHED_CHECKPOINT, UNFINISHED_RESTORE].contains(&name.as_str());
-        filename::is_store_file(name) || is_mark
+        filename::is_store_file(name) || is_mark || name == filename::PROGRAM_OPTIONS
     };
     if !names.iter().any(|name| FileName::parse(name).is_some()) {
         return Err(Error::NoStore { path: dir.to_owned() });
