@@ -189,3 +189,25 @@ fn a_reader_notices_another_store_in_its_place() {
     drop(Db::open(&path).unwrap());
     assert!(reader.catch_up().unwrap_err().to_string().contains("open it again"));
 }
+
+#[test]
+fn an_open_range_delete_covers_keys_that_are_only_in_the_log() {
+    const KEY: [u8; 3] = [0xff; 3];
+    for reopens in [false, true] {
+        let env = SimEnv::new();
+        let (mut db, orders) = store(&env);
+        orders.put(KEY, "").and_then(|()| orders.compact(..)).and_then(|()| orders.drop_tables(..)).unwrap();
+        drop(orders);
+        if reopens {
+            db.close().unwrap();
+            db = builder(&env).open("/db").unwrap();
+        }
+        let mut feed = db.changes(db.seqno() + 1).unwrap();
+        db.keyspace("orders").unwrap().delete_range(..).and_then(|()| db.sync()).unwrap();
+        let kinds = kinds(&mut feed);
+        assert!(
+            matches!(&kinds[..], [ChangeKind::DeleteRange { end, .. }] if end[..] > KEY[..]),
+            "{kinds:?}"
+        );
+    }
+}

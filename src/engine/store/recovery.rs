@@ -221,6 +221,7 @@ impl Recovered {
             }
             let Some(keyspace) = self.keyspaces.get_mut(&op.keyspace) else { continue };
             if seqno <= keyspace.flushed_seqno {
+                keyspace.state.least_end.note_key(op.key);
                 continue;
             }
             self.needs_mark |= op.needs_mark();

@@ -5,6 +5,7 @@ use super::backpressure::Backlog;
 use super::droppable::DroppableEntries;
 use super::group_commit::Lsn;
 use super::old_tables::OldTables;
+use super::open_ends::LeastEnd;
 use super::unreadable_tables::UnreadableTables;
 use crate::error::Error;
 use crate::fork;
@@ -112,6 +113,7 @@ pub(crate) struct KeyspaceState {
     pub(crate) purge_at: std::sync::Mutex<Option<Duration>>,
     /// The bytes above its FIFO limit that the last trim has had to leave.
     pub(crate) kept_excess: AtomicU64,
+    pub(crate) least_end: LeastEnd,
     pub(crate) backlog: Backlog,
     pub(crate) droppable: DroppableEntries,
     pub(crate) old_tables: OldTables,
@@ -183,6 +185,7 @@ impl KeyspaceState {
             next_expiry: AtomicU64::new(u64::MAX),
             purge_at: std::sync::Mutex::default(),
             kept_excess: AtomicU64::new(0),
+            least_end: LeastEnd::default(),
             read: Pinned::new(read),
             gaps,
             flushing: std::sync::Mutex::new(()),
@@ -432,6 +435,7 @@ impl KeyspaceState {
     /// version's tables.
     pub(crate) fn install(&self, version: Arc<Version>, flushed: usize) {
         let mut layers = lock(&self.layers);
+        self.least_end.note_stored(&self.read_state());
         let newest = layers.sealed.drain(..flushed).map(|sealed| sealed.seqno).max();
         self.kept_excess.store(0, Ordering::Relaxed);
         layers.context.flushed = newest.unwrap_or(layers.context.flushed);

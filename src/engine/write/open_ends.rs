@@ -10,6 +10,31 @@ use crate::entry::Entry;
 use crate::manifest::KeyspaceId;
 use crate::read::ReadState;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The length of an end that lies after the keys that a keyspace once had. A filter or a limit may have removed such a key while the
+/// log still holds it. A feed or a repair would keep that key, if a later range delete ended before it.
+#[derive(Debug, Default)]
+pub(crate) struct LeastEnd(AtomicUsize);
+
+impl LeastEnd {
+    pub(crate) fn note_key(&self, key: &[u8]) {
+        self.raise(len_after(key));
+    }
+
+    /// Must be called before tables or memtables leave `state`. Returns the length.
+    pub(crate) fn note_stored(&self, state: &ReadState) -> usize {
+        self.raise(end_len(state))
+    }
+
+    fn raise(&self, len: usize) -> usize {
+        let before = self.0.load(Ordering::Relaxed);
+        if len > before {
+            self.0.fetch_max(len, Ordering::Relaxed);
+        }
+        len.max(before)
+    }
+}
 
 impl Committer {
     /// Returns the operations with ends. The caller must hold the commit lock until they are appended, and writers must not be
@@ -20,8 +45,12 @@ impl Committer {
         let mut lens: BTreeMap<KeyspaceId, usize> = BTreeMap::new();
         let mut closed = WriteBatch::new();
         for op in ops.iter() {
-            let stored =
-                || state.active.get(&op.keyspace).map_or(0, |one| end_len(&one.keyspace.read_state()));
+            let stored = || {
+                state
+                    .active
+                    .get(&op.keyspace)
+                    .map_or(0, |one| one.keyspace.least_end.note_stored(&one.keyspace.read_state()))
+            };
             let len = lens.entry(op.keyspace).or_insert_with(stored);
             *len = len_after(op.key).max(*len);
             if !op.has_open_end() {
