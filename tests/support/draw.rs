@@ -37,8 +37,7 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (12, |d| if d.bytes.one_in(2) { Op::Snapshot } else { Op::DropSnapshot(d.bytes.below(8)) }),
     (12, |d| Op::Flush((!d.bytes.one_in(4)).then(|| d.keyspace()))),
     (10, |d| Op::Compact(d.keyspace(), d.wide_span())),
-    // Only tables below L0 are dropped, so compactions come with it.
-    (12, |d| d.bytes.pick(&[Op::Compact, Op::DropTables])(d.keyspace(), d.wide_span())),
+    (10, |d| Op::DropTables(d.keyspace(), d.wide_span())),
     (3, |d| Op::Pause(d.keyspace(), d.bytes.one_in(2), d.bytes.u8())),
     (1, |d| Op::Purge(d.keyspace())),
     (1, |_| Op::KeepFiles),
@@ -180,6 +179,13 @@ impl Draw<'_> {
             (1..self.keyspaces).map(|number| Op::Create(number, self.options(), self.bytes.u8())).collect();
         while !self.bytes.is_empty() && ops.len() < MAX_OPS {
             let op = self.bytes.pick(&self.ops)(&mut self);
+            if let Op::DropTables(keyspace, span) = &op
+                && !self.bytes.one_in(3)
+            {
+                // Only tables below L0 are dropped. The drop must not overtake the write, nor take the values below its operands.
+                ops.push(Op::Compact(*keyspace, span.clone()));
+                ops.push(Op::Write(self.several(6, Draw::write), self.how()));
+            }
             let fails =
                 self.has_failures && self.bytes.one_in(if matches!(op, Op::Write(..)) { 12 } else { 4 });
             // A broken promise shows only if the store ends before later work has kept it by chance.
