@@ -28,6 +28,7 @@ const EVENTS: &[&str] = &[
     "large commits",
     "lost MANIFESTs",
     "power losses during a recovery",
+    "refused tables",
     "trees of five levels or more",
     "unlogged commits",
     "value tables",

@@ -1,18 +1,20 @@
 //! Ingests of entries and of table files.
 
 use super::World;
-use super::halt::{Check, ensure, ok};
+use super::halt::{Check, ensure, ok, refused};
 use super::routes::typed;
 use crate::data::{Edit, Span, Write};
 use crate::history::Path;
 use crate::op::{Family, How, Route};
 use crate::settings::Hook;
 use crate::tally::{call, count};
+use esker::testing::SimEnv;
 use esker::typed::TypedIngestWriter;
-use esker::{Env, IngestWriter, Keyspace, Typed};
+use esker::{Db, Env, Error, IngestWriter, Keyspace, KeyspaceOptions, Typed};
 use esker_format_block::BlockFormat;
 use esker_table::{Kind, RangeTombstone, TableFormat, Trailer};
 use std::ops::Bound::{Excluded, Included};
+use std::sync::Arc;
 use std::time::Duration;
 
 const FILE: &str = "ingested.sst";
@@ -59,6 +61,22 @@ impl World {
         })?;
         let entries = writes.iter().filter(|write| write.1.key().is_some()).count() as u64;
         ensure!(added == Some(entries), "an ingest took {added:?} of {entries} entries");
+        Ok(())
+    }
+
+    /// Offers tables that only their own store understands: those of a long value, and of a keyspace with a time to live.
+    pub(super) fn refuse_tables(&self, handle: &Keyspace, key: &str) -> Check {
+        let env = SimEnv::new();
+        let other = Db::builder().env(Arc::new(env.clone())).open("other")?;
+        other.put(key, [1; 10_000])?;
+        other.create_keyspace("brief", KeyspaceOptions::new().ttl(Duration::from_secs(9)))?.put(key, "")?;
+        other.flush()?;
+        other.close()?;
+        for (path, _) in env.files().iter().filter(|(path, _)| path.ends_with(".sst")) {
+            self.env.write_file(FILE, &env.read_file(path)?)?;
+            refused!(handle.ingest_files([FILE]), Error::Unsupported { .. })?;
+            count("refused tables", 1);
+        }
         Ok(())
     }
 }

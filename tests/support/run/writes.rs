@@ -214,6 +214,8 @@ impl World {
         if choice.hook == Hook::Fold {
             refused!(handle.delete_range(..), Error::Invalid { .. })?;
             refused!(handle.ingest(|writer| writer.put(key, "")), Error::Invalid { .. })?;
+        } else {
+            self.refuse_tables(handle, key)?;
         }
         ensure!(
             handle.get(&long)?.is_none() && handle.get(key)?.is_none(),
