@@ -1,5 +1,5 @@
 //! More clients than a node has threads send the same kind of request at once. Each must get the right answer, and the node must
-//! go on answering `/healthz` and obey SIGTERM. With `THOROUGH=1`, each kind has 5,000 clients.
+//! go on answering `/healthz` and obey SIGTERM. `ESKER_CLIENTS` sets the number of clients for each kind.
 
 use super::cluster::{Cluster, esker, http};
 use super::connection::{Answer, Connection, request};
@@ -76,13 +76,17 @@ const PAIRS: &[[Kind; 2]] = &[
 ];
 
 fn clients(quick: usize) -> usize {
-    by_depth(quick, 5000)
+    match std::env::var("ESKER_CLIENTS") {
+        Ok(count) => count.parse().expect("ESKER_CLIENTS is not a number"),
+        Err(_) => by_depth(quick, quick.max(MANY)),
+    }
 }
 
 /// Gets the file descriptors for two crowds, and keeps other tests from using them.
 fn reserve_descriptors() -> MutexGuard<'static, ()> {
     static RESERVED: Mutex<()> = Mutex::new(());
-    let needed = by_depth(4096, 12_000);
+    const SPARE: u64 = 3000;
+    let needed = 2 * clients(MANY) as u64 + SPARE;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current.is_some_and(|current| current < needed) {
         setrlimit(Resource::Nofile, Rlimit { current: Some(needed), maximum }).expect("raise `ulimit -Hn`");
