@@ -58,3 +58,24 @@ fn a_name_that_would_mislead_a_feed_or_bring_other_options_is_refused() {
     assert!(matches!(db.rename_keyspace("old", "new"), Err(Error::Invalid { .. })));
     assert_eq!(db.keyspaces(), ["default", "old"]);
 }
+
+#[test]
+fn a_feed_knows_a_keyspace_only_by_its_last_name() {
+    for drops in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let db = Db::open(dir.path()).unwrap();
+        let keyspace = db.create_keyspace("draft", KeyspaceOptions::new()).unwrap();
+        db.put("keeps the log", "").unwrap();
+        let since = db.seqno() + 1;
+        keyspace.ingest(|to| to.put("a", "")).unwrap();
+        db.rename_keyspace("draft", "live").unwrap();
+        let mut feed = db.changes(since).unwrap();
+        keyspace.put("b", "").and_then(|()| db.sync()).unwrap();
+        if drops {
+            db.drop_keyspace("live").unwrap();
+        }
+        let changes = std::iter::from_fn(|| feed.try_next().unwrap()).flat_map(|batch| batch.changes);
+        let names: Vec<String> = changes.map(|change| change.keyspace.to_string()).collect();
+        assert_eq!(names, vec!["live"; 2 + usize::from(drops)]);
+    }
+}

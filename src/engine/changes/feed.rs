@@ -361,6 +361,7 @@ impl Changes {
             return Some(name.clone());
         }
         // The ledger records a drop before the keyspace is removed. So the MANIFEST or the ledger has the name.
+        // Marks from before a renaming have the old one.
         let live = self
             .core
             .store
@@ -368,7 +369,7 @@ impl Changes {
             .with_state(|state| Some(state.keyspaces.get(&id)?.record.name.as_str().into()));
         let name = live.or_else(|| {
             let retention = std_lock(&self.core.retention);
-            retention.ledger.marks.values().find(|mark| mark.keyspace == id).map(|mark| mark.name.clone())
+            retention.ledger.marks.values().rfind(|mark| mark.keyspace == id).map(|mark| mark.name.clone())
         })?;
         Some(self.names.entry(id).or_insert(name).clone())
     }
@@ -403,7 +404,8 @@ impl Changes {
                 if counts {
                     self.reported = if mark.kind == Marked::Drop { SeqNo::MAX } else { seqno };
                 }
-                (counts.then_some(Change { seqno, keyspace: mark.name, kind }), seqno + 1)
+                let keyspace = self.name_of(mark.keyspace).unwrap_or(mark.name);
+                (counts.then_some(Change { seqno, keyspace, kind }), seqno + 1)
             }
             later => {
                 let next = later.map_or(last + 1, |(at, _)| at);
