@@ -10,6 +10,7 @@ use crate::settings::{Hook, KeyspaceChoice, TYPED};
 use crate::tally::{call, set};
 use esker::{CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, Typed, WriteBatch};
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 /// The names with which the keyspaces are created.
 const NAMES: [&str; KEYSPACES] = ["default", "a", "b", "größe 3"];
@@ -164,6 +165,7 @@ impl World {
                 Error::KeyspaceExists { .. }
             );
         }
+        self.has_created.store(true, Ordering::Relaxed);
         let open = self.define(keyspace, choice);
         let options = set!(KeyspaceOptions, choice.options(), kind(choice.kind));
         let created = match (choice.kind, variant % 2) {

@@ -11,6 +11,7 @@ use esker::testing::SimEnv;
 use esker::{Builder, DEFAULT_KEYSPACE_NAME, Db, Error, KeyspaceOptions, Recovery};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 
 /// What the last process has left in the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +41,13 @@ impl World {
             true => set!(Builder, self.store.builder(env), keyspace_defaults(options)),
             false => set!(Builder, self.store.builder(env), keyspace_options(DEFAULT_KEYSPACE_NAME, options)),
         };
-        // Each is used once, at the opening. A keyspace that is created later gets nothing from the builder.
-        let by_name = Mutex::new(by_name);
+        // Each is used at most once, at the opening. A keyspace that is created later gets nothing from the builder, even if a crash
+        // has taken an earlier one of its name.
+        let (by_name, has_created) = (Mutex::new(by_name), self.has_created.clone());
+        has_created.store(false, Ordering::Relaxed);
         let choose = move |name: &str| {
-            by_name.lock().ok()?.remove(name).or((name != DEFAULT_KEYSPACE_NAME).then(KeyspaceOptions::new))
+            let own = by_name.lock().ok()?.remove(name).filter(|_| !has_created.load(Ordering::Relaxed));
+            own.or((name != DEFAULT_KEYSPACE_NAME).then(KeyspaceOptions::new))
         };
         set!(Builder, builder, keyspace_options_by(choose))
     }

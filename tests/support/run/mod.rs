@@ -34,6 +34,7 @@ use halt::Check;
 use keyspaces::Open;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// The directory of the store.
 const DIR: &str = "store";
@@ -89,6 +90,8 @@ struct World {
     trouble: Option<Trouble>,
     /// Whether an operation has failed on a disk with little room. The store may refuse it before any call fails.
     lacked_room: bool,
+    /// Whether a keyspace was created since the last builder was made.
+    has_created: Arc<AtomicBool>,
     /// What is known of the files while the store is not open.
     left: life::Left,
     /// The bytes that the opening has replayed into memtables, until the store rests. The last budget bounds them, not this one.
@@ -133,6 +136,7 @@ impl World {
             copies: Default::default(),
             trouble: None,
             lacked_room: false,
+            has_created: Arc::default(),
             replayed_bytes: 0,
             left: life::Left::Nothing,
             number: FIRST_FRESH,
