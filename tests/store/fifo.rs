@@ -78,3 +78,21 @@ fn a_value_above_the_limit_stays_until_enough_is_newer() {
     db.put(key(3), noise(3, LIMIT / 5 * 4)).unwrap();
     check(&db, (0..4).map(key));
 }
+
+#[test]
+fn long_values_count_with_the_size_that_they_have_in_the_end() {
+    // One table needs a trim, and ten allow drops.
+    for per_table in [100, 10] {
+        let db = open(KeyspaceOptions::new().compression(ByLevel::all(Compression::None)));
+        db.pause_compaction().unwrap();
+        for i in 1..=100 {
+            db.put(key(i), [noise(i, 5000), vec![0; 15_000]].concat()).unwrap();
+            if i % per_table == 0 {
+                db.flush().unwrap();
+            }
+        }
+        db.set_options(limited().compression(ByLevel::all(Compression::Lz4))).unwrap();
+        db.resume_compaction().unwrap();
+        check(&db, (1..=100).map(key));
+    }
+}

@@ -73,9 +73,8 @@ pub(super) fn keep_limit(core: &Core, keyspace: &Arc<KeyspaceState>) -> Result<b
     if keyspace.is_dropped() || fifo::excess(keyspace).is_none() {
         return Ok(false);
     }
-    // What is deleted or expired goes first, then whole tables.
     match with_pick_context(core, keyspace, |context| {
-        compaction::picker::pick_for_levels(&keyspace.version(), context)
+        compaction::picker::fifo::towards_limit(&keyspace.version(), context)
     }) {
         Some(pick) => run_within_space(core, keyspace, pick)?,
         None => fifo::trim(core, keyspace)?,

@@ -4,6 +4,7 @@
 //! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit needs a
 //! [trim](crate::compaction::Trim), which removes single entries.
 
+use super::garbage::Garbage;
 use super::{InputRun, Pick, PickContext, Reason, by_age, lapsed};
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
@@ -21,6 +22,21 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     Some(Pick { score: drop.map_or(rewrite.score, |drop| drop.score), ..rewrite })
 }
 
+/// Picks the next step towards the limit, unless that is a trim. What is deleted or expired goes first, then whole tables.
+pub(crate) fn towards_limit(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    super::pick_for_levels(version, context).or_else(|| inline_values(version, context))
+}
+
+/// Picks a rewrite that takes values out of the value tables of an earlier strategy. Their size may shrink on the way, so the limit
+/// removes nothing before they are all out. A full disk cannot wait for that.
+fn inline_values(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+    if version.values.is_empty() || context.is_disk_full {
+        return None;
+    }
+    let choice = Garbage::of(version, context).empty(|_| true)?;
+    Some(Pick { choice, reason: Reason::Garbage, score: 1.0 })
+}
+
 /// The bytes that count against the limit.
 pub(crate) fn counted_bytes(version: &Version) -> u64 {
     version.tables().map(|table| table.size_with_values()).sum()
@@ -35,7 +51,7 @@ pub(crate) fn least_bytes(max_bytes: u64) -> u64 {
 fn oldest(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let CompactionStrategy::Fifo { max_bytes } = context.options.compaction else { return None };
     let total = counted_bytes(version);
-    if total <= max_bytes {
+    if total <= max_bytes || inline_values(version, context).is_some() {
         return None;
     }
     // The sort is stable, so among tables of one age the older run comes first.

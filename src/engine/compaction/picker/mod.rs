@@ -327,7 +327,7 @@ pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
 }
 
 /// Like [`pick`], but leaves the values in value tables where they are.
-pub(crate) fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
+fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if let Some(drop) = obsolete::pick(version, context).or_else(|| outlived::pick(version, context)) {
         return Some(drop);
     }
