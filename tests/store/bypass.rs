@@ -191,14 +191,16 @@ fn a_reader_notices_another_store_in_its_place() {
 }
 
 #[test]
-fn an_open_range_delete_covers_keys_that_are_only_in_the_log() {
+fn an_open_range_delete_covers_keys_that_have_left_the_tables() {
     const KEY: [u8; 3] = [0xff; 3];
-    for reopens in [false, true] {
+    // After the first reopening, the log no longer has the key, but a subscriber may.
+    for reopenings in 0..4 {
         let env = SimEnv::new();
         let (mut db, orders) = store(&env);
         orders.put(KEY, "").and_then(|()| orders.compact(..)).and_then(|()| orders.drop_tables(..)).unwrap();
         drop(orders);
-        if reopens {
+        for _ in 0..reopenings {
+            db.put("k", "v").and_then(|()| db.flush()).unwrap();
             db.close().unwrap();
             db = builder(&env).open("/db").unwrap();
         }

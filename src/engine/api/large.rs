@@ -20,7 +20,7 @@ use crate::store::Core;
 use crate::sync::std_lock;
 use crate::write::batch::BatchPosition;
 use crate::write::committer::Committed;
-use crate::write::open_ends::{end_len, len_after};
+use crate::write::open_ends::len_after;
 use crate::write::range_map::RangeMap;
 use crate::write::read_set::ReadSet;
 use esker_table::SeqNo;
@@ -75,7 +75,8 @@ impl SpilledKeyspace {
         let open = self.range_deletes.iter().filter(|(_, end, _)| end.is_empty());
         let Some(starts) = open.map(|(start, ..)| len_after(start)).max() else { return Ok(Vec::new()) };
         let own = self.spills.iter().map(|spill| len_after(&spill.meta().largest));
-        let len = own.fold(starts.max(end_len(&self.run.keyspace.read_state())), usize::max);
+        let stored = self.run.keyspace.least_end.note_stored(&self.run.keyspace.read_state());
+        let len = own.fold(starts.max(stored), usize::max);
         if len > MAX_KEY_LEN {
             return Err(Error::invalid(
                 "delete_range",

@@ -20,6 +20,7 @@ use crate::store::{Core, Space};
 use crate::sync::{std_lock, std_try_lock};
 use crate::write::batch::Op;
 use crate::write::keyspace_state::KeyspaceState;
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -180,12 +181,7 @@ enum Effort {
 /// Frees space, the cheapest first. Returns whether that `is_enough`.
 fn free_until(core: &Core, is_enough: impl Fn() -> Result<bool>) -> Result<bool> {
     let keyspaces = core.all_keyspaces();
-    let compact = |effort| {
-        for keyspace in &keyspaces {
-            while !is_enough()? && tolerate(keyspace, || compact_for_space(core, keyspace, effort))? {}
-        }
-        is_enough()
-    };
+    let compact = |effort| compact_until(core, &keyspaces, effort, &is_enough);
     core.committer.trim_closed_segments();
     if compact(Effort::Drops)? {
         return Ok(true);
@@ -199,13 +195,31 @@ fn free_until(core: &Core, is_enough: impl Fn() -> Result<bool>) -> Result<bool>
     Ok(compact(Effort::AtRest)? || compact(Effort::Any)?)
 }
 
-/// Runs one compaction that may free space, or waits a moment for one that is running. Returns whether there was one.
+/// Runs compactions of this effort until none is left. Returns whether that `is_enough`.
+fn compact_until(
+    core: &Core,
+    keyspaces: &[Arc<KeyspaceState>],
+    effort: Effort,
+    is_enough: impl Fn() -> Result<bool>,
+) -> Result<bool> {
+    let mut waiting: VecDeque<_> = keyspaces.iter().collect();
+    while !is_enough()? {
+        let Some(keyspace) = waiting.pop_front() else { return Ok(false) };
+        if let Some(_one) = std_try_lock(&keyspace.compacting) {
+            if tolerate(keyspace, || compact_for_space(core, keyspace, effort))? {
+                waiting.push_front(keyspace);
+            }
+        } else if effort != Effort::Drops {
+            // Its running compaction may free enough long before it ends, and so may the other keyspaces.
+            waiting.push_back(keyspace);
+            std::thread::sleep(LOOK_EVERY);
+        }
+    }
+    Ok(true)
+}
+
+/// Runs one compaction that may free space. Returns whether there was one. The caller must hold the lock `compacting`.
 fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort) -> Result<bool> {
-    let Some(_one) = std_try_lock(&keyspace.compacting) else {
-        // It may free enough long before it ends.
-        std::thread::sleep(LOOK_EVERY);
-        return Ok(effort != Effort::Drops);
-    };
     core.store.health.check_writable()?;
     if effort != Effort::Drops && keep_limit(core, keyspace)? {
         return Ok(true);

@@ -25,6 +25,8 @@ pub(crate) struct KeyspaceState {
     pub(crate) flushed_seqno: SeqNo,
     /// The sequence number of the last change that has reached the tables without a record in the log, or 0.
     pub(crate) bypassed_seqno: SeqNo,
+    /// See [`KeyspaceEdit::least_end`].
+    pub(crate) least_end: Option<u64>,
     /// The ages of its entries.
     pub(crate) ages: Ages,
 }
@@ -146,7 +148,8 @@ impl StoreState {
             _ => edit.ages.clone(),
         };
         let bypassed_seqno = edit.bypassed_seqno.unwrap_or(0).max(existing.map_or(0, |k| k.bypassed_seqno));
-        Ok(Some(KeyspaceState { record, version, flushed_seqno, bypassed_seqno, ages }))
+        let least_end = edit.least_end.max(existing.and_then(|k| k.least_end));
+        Ok(Some(KeyspaceState { record, version, flushed_seqno, bypassed_seqno, least_end, ages }))
     }
 
     /// Checks that no two keyspaces have the same name. Looks only at names in the edit.
@@ -257,6 +260,7 @@ impl StoreState {
                 .chain(keyspace.version.values.values().map(add_values))
                 .collect(),
             ages: keyspace.ages.clone(),
+            least_end: keyspace.least_end,
             ..KeyspaceEdit::default()
         });
         VersionEdit {

@@ -123,6 +123,7 @@ impl Recovered {
             let (version, ages) = (keyspace.version.clone(), keyspace.ages.clone());
             let state = Arc::new(KeyspaceState::new(id, record, options, tables.clone(), mem, version, ages));
             state.note_unlogged(keyspace.bypassed_seqno);
+            state.least_end.note_recorded(keyspace.least_end);
             let flushed_seqno = keyspace.flushed_seqno;
             keyspaces.insert(id, RecoveredKeyspace { state, flushed_seqno, first_segment: None, gets_ttl });
         }

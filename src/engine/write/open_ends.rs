@@ -27,6 +27,16 @@ impl LeastEnd {
         self.raise(end_len(state))
     }
 
+    /// The length for the MANIFEST, if it is above the usual one.
+    pub(crate) fn to_record(&self, state: &ReadState) -> Option<u64> {
+        let len = self.note_stored(state);
+        (len > 1).then_some(len as u64)
+    }
+
+    pub(crate) fn note_recorded(&self, len: Option<u64>) {
+        self.raise(len.unwrap_or(0) as usize);
+    }
+
     fn raise(&self, len: usize) -> usize {
         let before = self.0.load(Ordering::Relaxed);
         if len > before {
@@ -74,7 +84,7 @@ pub(crate) fn len_after(key: &[u8]) -> usize {
 }
 
 /// The length of an end that lies after all stored keys. Reads no table.
-pub(crate) fn end_len(state: &ReadState) -> usize {
+fn end_len(state: &ReadState) -> usize {
     let in_memtables = state.memtables().map(|memtable| {
         let mut cursor = memtable.cursor();
         if cursor.last() { len_after(cursor.key()) } else { 0 }
