@@ -149,3 +149,23 @@ fn methods_of_all_forms_are_found() {
         assert!(required.contains(name), "{name} is not among {required:?}");
     }
 }
+
+/// The files whose enums are values of options.
+const FILES_OF_OPTIONS: [&str; 2] = ["../src/engine/options.rs", "../src/engine/in_memory/mod.rs"];
+
+#[test]
+fn the_cases_know_every_variant_of_an_option() {
+    let read = |path| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
+    let cases = read("support/settings.rs") + &read("support/run/in_memory.rs");
+    for source in FILES_OF_OPTIONS.map(read) {
+        assert!(source.contains("\npub enum "));
+        for rest in source.split("\npub enum ").skip(1) {
+            let body = rest.lines().take_while(|line| *line != "}");
+            let variants = body.filter_map(|line| line.strip_prefix("    ")).map(word);
+            for variant in variants.filter(|variant| !variant.is_empty()) {
+                let name = format!("{}::{variant}", word(rest));
+                assert!(cases.contains(&name), "no case draws {name}");
+            }
+        }
+    }
+}

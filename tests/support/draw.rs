@@ -47,7 +47,8 @@ const OPS: &[(usize, Maker<Op>)] = &[
     (4, |d| Op::Advance(d.bytes.u16() >> d.bytes.pick(&[0, 0, 10]))),
     (12, |d| Op::Reopen(d.reopen(), d.store(), d.bytes.one_in(4).then(|| d.options()))),
     (2, |d| Op::ReadOnly(d.reopen())),
-    (5, |d| Op::Repair(!d.bytes.one_in(8))),
+    (4, |d| Op::Repair(!d.bytes.one_in(8), Reopen::Close)),
+    (3, |d| Op::Repair(true, d.reopen())),
     (6, |d| {
         if d.bytes.one_in(4) {
             Op::Drop(d.keyspace())

@@ -18,8 +18,6 @@ pub struct Liberties {
     pub evicts: bool,
     /// A failure may have stopped that halfway, so that some older entries stay.
     pub was_interrupted: bool,
-    /// Any key may have been dropped, with all of its operands.
-    pub drops: bool,
     /// Entries of this age in seconds may have been dropped.
     pub ttl: Option<u64>,
 }
@@ -32,7 +30,6 @@ impl Liberties {
             fold: self.fold || other.fold,
             was_interrupted: self.was_interrupted || other.was_interrupted,
             evicts: self.evicts || other.evicts,
-            drops: self.drops || other.drops,
             ttl: self.ttl.into_iter().chain(other.ttl).min(),
         }
     }

@@ -3,8 +3,8 @@
 //! A store must have all commits up to some point, and none after it. The one exception are unlogged commits: each keyspace has those
 //! up to a point of its own, its last flush.
 
-use crate::data::{KEYSPACES, Write};
-use crate::held::Moment;
+use crate::data::{Edit, KEYSPACES, Write};
+use crate::held::{Held, Moment};
 use crate::model::{Gone, Map, State, Tree};
 use std::rc::Rc;
 
@@ -16,8 +16,8 @@ pub(crate) enum Path {
     Unlogged,
     /// By new tables: an ingest or a large commit.
     Tables,
-    /// By dropping tables of this keyspace.
-    DropTables(usize),
+    /// By dropping tables. Its one write is a range delete, which may spare any key.
+    DropTables,
 }
 
 impl Path {
@@ -40,6 +40,12 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Whether this drop of tables may have removed the key.
+    pub(crate) fn may_drop(&self, key: &[u8], held: &Held) -> bool {
+        let covers = |write: &Write| matches!(&write.1, Edit::DeleteRange(span) if span.contains(key));
+        held.newest().at.order < self.at.order && self.writes.iter().any(covers)
+    }
+
     fn touches(&self, keyspace: usize) -> bool {
         self.writes.iter().any(|write| write.0 == keyspace)
     }
@@ -54,9 +60,9 @@ pub(crate) struct Promise {
     pub(crate) unlogged: [u64; KEYSPACES],
 }
 
-/// Returns what the entries of a keyspace have become in the store, or why they cannot be its contents. The flag says whether tables
-/// of the keyspace were dropped.
-pub(crate) type Judge<'a> = &'a dyn Fn(usize, &Map, bool) -> Result<Map, String>;
+/// Returns what the entries of a keyspace have become in the store, or why they cannot be its contents. The entries are the
+/// drops of its tables.
+pub(crate) type Judge<'a> = &'a dyn Fn(usize, &Map, &[&Entry]) -> Result<Map, String>;
 
 /// The commits since a state that no crash undoes.
 #[derive(Debug, Default)]
@@ -204,7 +210,10 @@ impl Search<'_> {
     fn keyspace(&self, keyspace: usize, base: &Tree, entries: &[&Entry]) -> Result<Tree, String> {
         let barrier = entries.iter().rfind(|entry| entry.path.is_barrier() && self.history.has_log[keyspace]);
         let least = self.promise.unlogged[keyspace].max(barrier.map_or(0, |entry| entry.at.order));
-        let has_drops = entries.iter().any(|entry| entry.path == Path::DropTables(keyspace));
+        let (drops, entries): (Vec<&Entry>, Vec<&Entry>) = entries
+            .iter()
+            .filter(|entry| entry.touches(keyspace))
+            .partition(|entry| entry.path == Path::DropTables);
         let flushed_at = |flush: u64| {
             let mut tree = base.clone();
             for entry in
@@ -215,12 +224,10 @@ impl Search<'_> {
                 }
             }
             tree.expire(self.now);
-            tree.shrink_to((self.judge)(keyspace, &tree.map, has_drops)?);
+            tree.shrink_to((self.judge)(keyspace, &tree.map, &drops)?);
             Ok(tree)
         };
-        let later = entries.iter().filter(|entry| {
-            entry.path == Path::Unlogged && entry.at.order > least && entry.touches(keyspace)
-        });
+        let later = entries.iter().filter(|entry| entry.path == Path::Unlogged && entry.at.order > least);
         flushed_at(least)
             .or_else(|what| later.rev().find_map(|entry| flushed_at(entry.at.order).ok()).ok_or(what))
     }

@@ -141,7 +141,7 @@ pub fn became(
         let differs = || format!("{} is {:?}, not {held:?}", short(key), found.map(|value| short(value)));
         let held_now =
             found.map(|value| held.reads_as(key, value, liberties).ok_or_else(differs)).transpose()?;
-        if held_now.is_none() && (liberties.drops || liberties.filter && held.is_filtered(key)) {
+        if held_now.is_none() && liberties.filter && held.is_filtered(key) {
             continue;
         }
         for part in held.lost_in(held_now.as_ref()) {

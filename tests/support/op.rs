@@ -249,7 +249,7 @@ pub enum Op {
     /// Ends the store, opens it read-only, and then opens it for writing again.
     ReadOnly(Reopen),
     /// Closes the store, removes its MANIFEST if the flag is set, and repairs it.
-    Repair(bool),
+    Repair(bool, Reopen),
     /// Creates a keyspace.
     Create(usize, KeyspaceChoice, Variant),
     /// `drop_keyspace`

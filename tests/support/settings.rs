@@ -242,7 +242,6 @@ impl KeyspaceChoice {
             filter: self.hook == Hook::Filter,
             fold: self.hook == Hook::Fold,
             evicts: self.most_bytes().is_some(),
-            drops: false,
             was_interrupted: false,
             ttl: self.live_seconds(),
         }

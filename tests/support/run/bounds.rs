@@ -32,7 +32,7 @@ pub(super) fn table_bytes(handle: &Keyspace) -> Check<u64> {
 
 impl World {
     /// Whether nothing but the store itself has a reason to keep a file.
-    fn is_undisturbed(&self) -> bool {
+    pub(super) fn is_undisturbed(&self) -> bool {
         let is_held =
             !self.held.cursors.is_empty() || !self.held.ranges.is_empty() || self.held.files.is_some();
         !is_held && !self.has_failed() && self.store.workers == Workers::Stepped
@@ -129,8 +129,15 @@ impl World {
                 bytes <= limit.max(limit / 4 * 3 + open.largest_entry + TABLE_OVERHEAD),
                 "keyspace {number} has {bytes} bytes of tables, and a limit of {limit}"
             );
-            most += open.written_bytes
-                + tables(&handle.keyspace_stats()?) * (TABLE_OVERHEAD + stored_size(open.longest_key, 0));
+            let overhead =
+                tables(&handle.keyspace_stats()?) * (TABLE_OVERHEAD + stored_size(open.longest_key, 0));
+            // Only a paused keyspace still has work at rest.
+            let dead = handle.keyspace_stats()?.dead_value_bytes;
+            ensure!(
+                dead <= bytes + overhead || handle.compaction_due().is_some(),
+                "keyspace {number} keeps {dead} bytes of dead values beside {bytes} others"
+            );
+            most += open.written_bytes + overhead;
         }
         if !self.is_undisturbed() {
             return Ok(());

@@ -4,8 +4,12 @@ use super::World;
 use super::halt::{Check, ok};
 use crate::data::{Edit, Key, Write};
 use crate::op::{Failure, How, Op, Reopen, Trouble, Waits};
+use crate::settings::Workers;
 use crate::tally::count;
 use esker::testing::Fault;
+
+/// By then, a store has looked for space again.
+const RETRY_SECONDS: u64 = 60;
 
 impl World {
     /// Runs an operation with its failure, and recovers if the store reports one.
@@ -105,9 +109,14 @@ impl World {
             return Ok(());
         };
         let put = Write(keyspace, Edit::Put(Key(b"after a failure".to_vec()), self.fresh_value(20)));
-        tolerate(
-            self.write(&[put], How { waits: Some(Waits { synced: true, ..Waits::default() }), ..How::PLAIN }),
-        )
+        let how = How { waits: Some(Waits { synced: true, ..Waits::default() }), ..How::PLAIN };
+        if self.env.faults_fired() > 0 || self.store.workers != Workers::Stepped {
+            return tolerate(self.write(&[put], how));
+        }
+        // Only space was lacking, and it is back.
+        self.move_clock(RETRY_SECONDS);
+        let written = self.settle().and_then(|()| self.write(&[put], how));
+        ok("with space again", written.map_err(|halt| halt.what))
     }
 }
 

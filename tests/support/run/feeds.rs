@@ -170,6 +170,13 @@ impl World {
                 changes.iter().all(|change| change.seqno >= feed.next || change.kind.key().is_none()),
                 "a feed repeats a change"
             );
+            // A commit that has failed has no record. A subscription or a reader may meet it after the next opening.
+            if !feed.is_synced && !feed.is_on_reader && !self.has_failed() {
+                let is_known =
+                    |change: &&Change| self.journal.records.iter().any(|record| record.covers(change));
+                let invented = changes.iter().find(|change| change.kind.key().is_some() && !is_known(change));
+                ensure!(invented.is_none(), "a feed delivers {invented:?}, which nobody wrote");
+            }
             let last_notice =
                 changes.iter().rfind(|change| edit(&change.kind, 0).is_none()).map(|change| change.seqno);
             feed.owed = feed.owed.filter(|_| last_notice.is_none());

@@ -3,12 +3,40 @@
 use super::World;
 use super::check::content;
 use super::halt::{Check, ensure, ok, refused};
+use super::writes::stored_size;
+use crate::model::Map;
 use crate::op::Variant;
 use crate::tally::{call, set};
 use esker::memory::Eviction;
 use esker::{Builder, Db, Error, WriteOptions};
+use std::time::Duration;
+
+const EVICTIONS: [Eviction; 3] =
+    [Eviction::LeastRecentlyUsed, Eviction::LeastFrequentlyUsed, Eviction::ByExpiry];
 
 impl World {
+    /// A store that evicts keeps its limit, and counts each entry that it no longer has.
+    fn cache(&self, map: &Map, variant: Variant) -> Check {
+        let sizes = || map.iter().map(|(key, held)| stored_size(key.len(), held.bytes().len()));
+        let limit = (sizes().sum::<u64>() / 4).max(4 * sizes().max().unwrap_or(1));
+        let eviction = EVICTIONS[usize::from(variant) % EVICTIONS.len()];
+        let db = Builder::new().memory_budget(self.store.memory).in_memory_limited(limit, eviction)?;
+        for (key, held) in map {
+            db.put_expiring(key, held.bytes(), Duration::from_secs(1 << 20))?;
+        }
+        let mut missing = 0;
+        for (key, held) in map {
+            match db.get(key)? {
+                Some(value) => ensure!(value[..] == held.bytes()[..], "{eviction:?} changes {held:?}"),
+                None => missing += 1,
+            }
+        }
+        let usage = db.memory_usage();
+        let is_right = usage.is_some_and(|usage| usage.evicted == missing && usage.used_bytes <= limit);
+        ensure!(is_right, "{missing} keys are missing under {eviction:?}, with {usage:?}");
+        Ok(())
+    }
+
     pub(super) fn in_memory(&self, keyspace: usize, variant: Variant) -> Check {
         let Some(tree) = &self.state.trees[keyspace] else { return Ok(()) };
         let builder = Builder::new().memory_budget(self.store.memory);
@@ -29,6 +57,7 @@ impl World {
             refused!(db.put("must not be there", ""), Error::Full { .. })?;
         }
         ok("in memory", content(&db, &tree.map))?;
+        ok("in a cache", self.cache(&tree.map, variant))?;
         // Real syncs are slow.
         if variant.is_multiple_of(4) {
             let dir = tempfile::tempdir()?;

@@ -191,7 +191,7 @@ impl World {
         let (handle, before) = (handle.clone(), self.before_commit()?);
         ok("drop_keyspace", call!(Db::drop_keyspace(&db, handle.name())))?;
         self.undefine(keyspace);
-        self.history.log_synced_up_to(self.history.last);
+        self.history.synced();
         self.record(before, crate::history::Path::Tables)?;
         let mut batch = WriteBatch::new();
         handle.put_to(&mut batch, "k", "v");

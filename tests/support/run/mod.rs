@@ -204,7 +204,7 @@ impl World {
             Op::Advance(seconds) => self.advance(u64::from(*seconds)),
             Op::Reopen(how, store, keyspace) => self.reopen(*how, *store, *keyspace),
             Op::ReadOnly(how) => self.open_read_only(*how),
-            Op::Repair(loses_manifest) => self.repair(*loses_manifest),
+            Op::Repair(loses_manifest, how) => self.repair(*loses_manifest, *how),
             Op::Create(keyspace, choice, variant) => self.create(*keyspace, *choice, *variant),
             Op::Drop(keyspace) => self.drop_keyspace(*keyspace),
             Op::Rename(keyspace) => self.rename(*keyspace),

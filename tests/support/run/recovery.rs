@@ -7,8 +7,7 @@ use super::life::Left;
 use super::{DIR, World};
 use crate::bare::Bare;
 use crate::data::KEYSPACES;
-use crate::held::Liberties;
-use crate::history::{Path, Promise, Search};
+use crate::history::{Entry, Path, Promise, Search};
 use crate::model::{Gone, Map, State, Tree, became};
 use crate::op::{Reopen, Trouble};
 use crate::settings::Hook;
@@ -16,6 +15,7 @@ use crate::tally::{call, count, set};
 use esker::testing::Fault;
 use esker::tools::{self, RepairOptions, RepairReport};
 use esker::{Db, Env, Error, Keyspace};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -37,8 +37,15 @@ impl World {
         }
         ensure!(db.keyspaces().len() == contents.len(), "there are too many keyspaces: {:?}", db.keyspaces());
         let (gone, now) = (&self.gone, self.state.now);
-        let judge = |number, map: &Map, drops| match contents.get(&number) {
-            Some((content, liberties)) => became(map, content, Liberties { drops, ..*liberties }, gone, now),
+        let judge = |number, map: &Map, drops: &[&Entry]| match contents.get(&number) {
+            Some((content, liberties)) => {
+                let is_found = |key: &[u8]| content.binary_search_by(|(found, _)| found[..].cmp(key)).is_ok();
+                let mut map = Cow::Borrowed(map);
+                for drop in drops {
+                    map.to_mut().retain(|key, held| !drop.may_drop(key, held) || is_found(key));
+                }
+                became(&map, content, *liberties, gone, now)
+            }
             None => Ok(Map::new()),
         };
         let (mut state, last) =
@@ -67,22 +74,23 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn repair(&mut self, loses_manifest: bool) -> Check {
+    pub(super) fn repair(&mut self, loses_manifest: bool, how: Reopen) -> Check {
         self.reader = None;
-        self.shut(Reopen::Close)?;
-        // After a failure, only the MANIFEST knows which of the tables count.
-        if self.left != Left::Closed {
-            return self.open_again();
-        }
-
+        let is_settled = self.history.is_safe() && self.is_undisturbed();
+        self.shut(how)?;
         // A repair takes a failed read for a bad sector, and gives up what it held. The suite `repair` tests that.
         if matches!(self.trouble, Some(Trouble::At(_, Fault::Io) | Trouble::From(_, Fault::Io))) {
             return self.open_again();
         }
         let needs_manifest = self.keyspaces().any(|(_, open, _)| open.needs_manifest(self.state.now));
-        if !loses_manifest || needs_manifest {
+        // After a failure, only the MANIFEST knows which of the tables count.
+        let are_tables_live = self.left == Left::Closed || (self.left == Left::Killed && is_settled);
+        if !loses_manifest || needs_manifest || !are_tables_live {
             let report = self.run_repair()?;
-            ensure!(report.is_intact(), "the repair of an intact store says: {report}");
+            ensure!(
+                report.is_intact() || self.left == Left::Torn,
+                "the repair of an intact store says: {report}"
+            );
             return self.open_again();
         }
         count("lost MANIFESTs", 1);

@@ -2,7 +2,7 @@
 
 use super::World;
 use super::failures::tolerate;
-use super::halt::{Check, ok};
+use super::halt::{Check, ensure, ok};
 use crate::bytes::Random;
 use crate::data::{Edit, Key, Span, Write};
 use crate::op::{How, Reopen, Variant};
@@ -54,6 +54,7 @@ impl World {
                     break halt;
                 }
             };
+            ensure!(keys * len >= ROOM / 2, "only {keys} values of {len} bytes fit: {}", refusal.what);
             tolerate(Err(refusal))?;
             if let Some(how) = how {
                 ok("on a full disk", world.reopen(how, world.store, None))?;

@@ -3,7 +3,7 @@
 use super::World;
 use super::bounds::table_bytes;
 use super::halt::{Check, ensure, ok, refused, wrong};
-use crate::data::Span;
+use crate::data::{Edit, Span, Write};
 use crate::held::Moment;
 use crate::history::{Entry, Path};
 use crate::op::Variant;
@@ -53,14 +53,14 @@ impl World {
         if open.choice.hook == Hook::Fold {
             return refused!(handle.drop_tables(span.bounds()), Error::Invalid { .. });
         }
-        open.shrinks = true;
-        let (before, path) = (self.before_commit()?, Path::DropTables(keyspace));
+        let shrank = std::mem::replace(&mut open.shrinks, true);
+        let (before, path) = (self.before_commit()?, Path::DropTables);
         let at = Moment { order: self.next_number().into(), now: self.state.now };
         let bytes = table_bytes(&handle)?;
         let dropped = call!(Keyspace::drop_tables(&handle, span.bounds()));
         self.history.entries.push(Entry {
             at,
-            writes: Vec::new(),
+            writes: vec![Write(keyspace, Edit::DeleteRange(span.clone()))],
             path,
             seqno: before.seqno,
             has_failed: dropped.is_err(),
@@ -70,6 +70,7 @@ impl World {
         if !has_shrunk && self.db()?.seqno() == before.seqno {
             // A call that drops nothing promises nothing.
             self.history.entries.pop();
+            self.open[keyspace].iter_mut().for_each(|open| open.shrinks = shrank);
             return Ok(());
         }
         self.history.last = at.order;
@@ -162,10 +163,14 @@ impl World {
     }
 
     pub(super) fn advance(&mut self, seconds: u64) -> Check {
+        self.move_clock(seconds);
+        self.look()
+    }
+
+    pub(super) fn move_clock(&mut self, seconds: u64) {
         self.env.advance(Duration::from_secs(seconds));
         self.state.advance_to(self.state.now + seconds);
         self.open.iter_mut().flatten().for_each(|open| open.note_time(self.state.now));
         self.seen = None;
-        self.look()
     }
 }
