@@ -1,4 +1,4 @@
-# Lets Kubernetes choose the number of nodes by their use of processors. Needs the metrics server. docs/kubernetes.md names other metrics.
+# Lets Kubernetes choose the number of nodes by their use of processors. Needs the metrics server. docs/server/kubernetes.md names other metrics.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

@@ -1,6 +1,6 @@
 # An Esker cluster. Start its nodes after `kubectl apply`: kubectl scale statefulset esker --replicas=3
 #
-# The number of replicas is not in this file, so that it stays as it is when you apply the file again. docs/kubernetes.md says more.
+# The number of replicas is not in this file, so that it stays as it is when you apply the file again. docs/server/kubernetes.md says more.
 # Replace each `esker:latest` by an image that is built with the Dockerfile next to this file.
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,4 +1,4 @@
-# A patch that gives the nodes of esker.yaml the certificate in the Secret `esker-tls`. docs/kubernetes.md has the commands.
+# A patch that gives the nodes of esker.yaml the certificate in the Secret `esker-tls`. docs/server/kubernetes.md has the commands.
 spec:
   template:
     spec:

@@ -1,5 +1,5 @@
 //! RocksDB's C interface on Esker. The names and signatures are those of RocksDB 11, and the behaviour is that of [`esker_rocksdb`].
-//! `docs/from-rocksdb.md` in Esker's repository says how to use it.
+//! `docs/library/from-rocksdb.md` in Esker's repository says how to use it.
 //!
 //! It has the functions that the crate `rocksdb` 0.22 to 0.25 calls, and the plain forms that C programs use in their place.
 //!

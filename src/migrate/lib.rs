@@ -19,7 +19,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! `docs/formats.md` in Esker's repository says what is refused, and why.
+//! `docs/library/formats.md` in Esker's repository says what is refused, and why.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! RocksDB's behaviour on Esker. Programs reach it through the C interface in `esker-librocksdb`; `docs/from-rocksdb.md` in Esker's
+//! RocksDB's behaviour on Esker. Programs reach it through the C interface in `esker-librocksdb`; `docs/library/from-rocksdb.md` in Esker's
 //! repository says how, and what differs.
 //!
 //! ```

@@ -205,7 +205,9 @@ fn no_two_names_in_a_folder_differ_only_by_an_ending() {
 #[test]
 fn links_of_the_manual_lead_to_files() {
     let mut dead = Vec::new();
-    let pages = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let folders =
+        ["docs", "docs/library", "docs/server"].map(|name| fs::read_dir(root().join(name)).unwrap());
+    let pages = folders.into_iter().flatten().map(|entry| entry.unwrap().path());
     for page in pages
         .chain([root().join("README.md")])
         .filter(|path| path.extension().is_some_and(|kind| kind == "md"))

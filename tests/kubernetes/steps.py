@@ -1,4 +1,4 @@
-"""What an operator does with examples/kubernetes, by the commands of docs/kubernetes.md, while a client reads and writes."""
+"""What an operator does with examples/kubernetes, by the commands of docs/server/kubernetes.md, while a client reads and writes."""
 
 import contextlib
 import json

@@ -7,7 +7,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 /// The advice that is appended to the error for a locked store.
-const IF_A_NODE_RUNS: &str = "; if a node runs there, write to it over the network, as docs/loading.md shows";
+const IF_A_NODE_RUNS: &str =
+    "; if a node runs there, write to it over the network, as docs/server/loading.md shows";
 
 /// The result of a command that ran to its end.
 #[derive(Clone, Copy, Debug)]

@@ -26,7 +26,7 @@ use std::time::Instant;
 ///
 /// The format of each file is detected: the output of `scan`, text with tabs, CSV, JSON, and dumps of PostgreSQL and MySQL. Files
 /// may be compressed with gzip or zstd, and may be in UTF-16. If a file can be read in two ways, `load` asks which one is
-/// meant. docs/loading.md shows each format.
+/// meant. docs/server/loading.md shows each format.
 ///
 /// tsv: one pair per line. The first tab separates key and value. The value may be empty. `\t \n \r \\ \xNN` are escapes.
 /// jsonl: one object per line with `key` and `value`, or `key_b64` and `value_b64` for bytes that are not UTF-8.

@@ -49,7 +49,7 @@ impl Args for Serve {
             .about("Serve a store to Redis clients")
             .long_about(
                 "Serve a store to Redis clients, until SIGTERM or SIGINT.\n\nEach option can also be set in the file of \
-                 --config, or in the environment. docs/configuration.md is the reference.",
+                 --config, or in the environment. docs/server/configuration.md is the reference.",
             )
             .arg(file.help("A file of options, in TOML"));
         for option in OPTIONS {

@@ -147,7 +147,7 @@ fn refuse_replicated(db: &Db, name: &str) -> Result<(), Failure> {
     if offline.has_records(name)? {
         return Err(Failure::new(format!(
             "the keyspace `{name}` is replicated, and the cluster would not know of pairs that are written directly to the \
-             files of a node; start the node and write to it, as docs/loading.md shows, or choose another keyspace"
+             files of a node; start the node and write to it, as docs/server/loading.md shows, or choose another keyspace"
         )));
     }
     if offline.is_node() && is_internal(name) {

@@ -10,7 +10,7 @@ pub(crate) type ByName = BTreeMap<String, KeyspaceOptions>;
 /// The formats that a server can write.
 const FORMATS: [&str; 3] = ["dict", "block", "plain"];
 
-/// The section of `docs/configuration.md` about these options.
+/// The section of `docs/server/configuration.md` about these options.
 #[cfg(test)]
 pub(super) const REFERENCE: &str = "\n\
     ## Keyspaces\n\n\

@@ -2,7 +2,7 @@
 //! ones.
 //!
 //! Each option is defined once, in the table in [`options`]. Its default is in [`Config::default`]. The flag, the environment
-//! variable, the key in the file, `CONFIG GET` and `docs/configuration.md` are derived from the table.
+//! variable, the key in the file, `CONFIG GET` and `docs/server/configuration.md` are derived from the table.
 
 mod keyspaces;
 mod maxmemory;

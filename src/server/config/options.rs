@@ -40,7 +40,7 @@ pub(crate) struct OptionInfo {
     pub(crate) name: &'static str,
     /// The kind of value that the option takes, such as "size" or "address".
     pub(crate) kind: &'static str,
-    /// The option's description, for the help text and `docs/configuration.md`.
+    /// The option's description, for the help text and `docs/server/configuration.md`.
     pub(crate) what: &'static str,
     pub(crate) set: fn(&mut Config, &OptionValue) -> Result<(), InvalidValue>,
     pub(crate) show: fn(&Config) -> String,
@@ -58,7 +58,7 @@ impl OptionInfo {
     }
 }
 
-/// All options, in the order in which `docs/configuration.md` lists them.
+/// All options, in the order in which `docs/server/configuration.md` lists them.
 pub(crate) const OPTIONS: &[OptionInfo] = &[
     OptionInfo {
         name: "data",

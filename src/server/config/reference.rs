@@ -1,4 +1,4 @@
-//! Generates `docs/configuration.md` from the table of options.
+//! Generates `docs/server/configuration.md` from the table of options.
 
 use crate::config::{Config, OPTIONS, keyspaces};
 
@@ -66,13 +66,13 @@ fn reference() -> String {
 
 #[test]
 fn the_reference_matches_the_options() {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/server/configuration.md");
     if std::env::var_os("ESKER_WRITE_REFERENCE").is_some() {
         std::fs::write(&path, reference()).unwrap();
     }
     let written = std::fs::read_to_string(&path).unwrap();
     assert!(
         written == reference(),
-        "docs/configuration.md is not what the table says; write it anew as it describes"
+        "docs/server/configuration.md is not what the table says; write it anew as it describes"
     );
 }

@@ -20,7 +20,7 @@ pub(crate) struct Keyspace {
     /// On how many nodes each key is stored, if there are as many.
     #[arg(long, value_name = "N")]
     replicas: Option<String>,
-    /// What happens to concurrent writes: causal, last_write_wins or linearizable. See docs/consistency.md.
+    /// What happens to concurrent writes: causal, last_write_wins or linearizable. See docs/server/consistency.md.
     #[arg(long, value_name = "MODE")]
     conflicts: Option<String>,
     #[command(flatten)]

@@ -80,7 +80,7 @@ fn under_load(nodes: &[Settings], work: impl FnOnce(&AtomicU64)) -> u64 {
 /// The hosts of the nodes that have their own certificates. Every certificate is valid for 127.0.0.1, so no node uses that.
 const HOSTS: [&str; 3] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
 
-/// Follows the section "TLS" of `docs/operating.md`: one command makes a certificate for each node in `tls`, and each node starts
+/// Follows the section "TLS" of `docs/server/operating.md`: one command makes a certificate for each node in `tls`, and each node starts
 /// with the options that the command prints.
 fn secured_as_documented(tls: &Path) -> Cluster {
     let made = esker(&["certificates", tls.to_str().unwrap(), HOSTS[0], HOSTS[1], HOSTS[2]]);

@@ -310,7 +310,11 @@ fn a_node_takes_an_export() {
     let commands = esker(&["scan", "--db", &db, "--format", "resp"]).out;
     let node = Node::start(&scratch.path("node"), &[]);
     let used = esker(&["load", "--db", &node.dir, &file]);
-    assert!(used.sentence(2).contains("in use") && used.err.contains("docs/loading.md"), "{}", used.err);
+    assert!(
+        used.sentence(2).contains("in use") && used.err.contains("docs/server/loading.md"),
+        "{}",
+        used.err
+    );
     let mut stream = std::net::TcpStream::connect(&node.resp).unwrap();
     stream.write_all(&commands).unwrap();
     let mut answers = [0; 10];

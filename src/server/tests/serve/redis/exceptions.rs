@@ -1,4 +1,4 @@
-//! The differences between Redis and Esker, and their reasons. The tables of `docs/redis.md` and `docs/streams.md` have the same rows.
+//! The differences between Redis and Esker, and their reasons. The tables of `docs/server/redis.md` and `docs/server/streams.md` have the same rows.
 
 use super::answers::{PATIENCE, is_error, name};
 use super::forms::{content, same, without};

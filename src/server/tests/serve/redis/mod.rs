@@ -280,11 +280,12 @@ fn every_command_is_among_the_requests() {
 
 #[test]
 fn the_documentation_lists_every_exception() {
-    let read = |name| std::fs::read_to_string(format!("{}/../../docs/{name}.md", env!("CARGO_MANIFEST_DIR")));
+    let read =
+        |name| std::fs::read_to_string(format!("{}/../../docs/server/{name}.md", env!("CARGO_MANIFEST_DIR")));
     let page = ["redis", "streams"].map(|name| read(name).unwrap()).concat();
     let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
     for exception in exceptions::EXCEPTIONS {
         let row = format!("| {} | {} |", exception.what, exception.why);
-        assert!(page.contains(&row), "docs/redis.md lacks the row\n{row}");
+        assert!(page.contains(&row), "docs/server/redis.md lacks the row\n{row}");
     }
 }
