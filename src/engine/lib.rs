@@ -106,6 +106,12 @@ pub mod stats {
     pub use crate::wal::TornLog;
 }
 
+/// The table of key locks, for `esker-rocksdb`. Programs use [`Transaction::lock`].
+#[doc(hidden)]
+pub mod locks {
+    pub use crate::write::locks::{KeyLocks, LockFailure, LockOwner, LockRequest};
+}
+
 // Released programs find these names here.
 #[doc(hidden)]
 pub use {

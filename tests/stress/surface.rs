@@ -48,6 +48,8 @@ const CHANGES_NOTHING: &[(&str, &str)] = &[
     // Traits that the engine calls.
     ("AnyKeyspace AsKey Key Prefix PrefixRange Sealed Value Env DirLock SpareTime WritableFile", "*"),
     ("Collector CollectorFactory CompactionFilter EventListener Fold MergeOperator", "*"),
+    // The lock table that `esker-rocksdb` keeps beside a store.
+    ("KeyLocks LockOwner", "*"),
     // Tools for tests.
     ("Fault HeldSyncs Op SimEnv fs metrics testing", "*"),
 ];

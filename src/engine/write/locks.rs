@@ -1,62 +1,207 @@
-//! [`KeyLocks`]: exclusive locks on keys, for transactions that would rather wait than be run again.
+//! [`KeyLocks`]: locks on keys, for transactions that would rather wait than be run again.
 //!
-//! Waiters get a lock in the order of their arrival. Each owner (a transaction) waits for at most one lock, and each lock
-//! has one holder. So the waits form chains: an owner waits for a holder, which may wait for another holder. A deadlock is
-//! a cycle in such a chain. The owner that would close the cycle gets an error instead of waiting.
+//! The engine's transactions take exclusive locks. Those of `esker-rocksdb` also share locks, and let them expire.
+//!
+//! An owner (a transaction) waits only while a *holder* is in its way. So a shared request passes a waiting exclusive one, as
+//! in RocksDB. A release hands the lock to the waiters in the order of their arrival.
+//!
+//! Each owner waits for at most one lock, and so for the holders of that lock. A deadlock is a cycle of such waits. Only an
+//! owner that begins to wait can close a cycle, and it gets an error instead.
 
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
-use crate::sync::{Condvar, Mutex, lock};
-use std::collections::{HashMap, VecDeque};
+use crate::sync::{Condvar, Mutex, MutexGuard, lock};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 pub(crate) type LockedKey = (KeyspaceId, Arc<[u8]>);
 
 /// The locks of one store.
-#[derive(Default)]
-pub(crate) struct KeyLocks {
+#[derive(Debug, Default)]
+pub struct KeyLocks {
     table: Mutex<LockTable>,
 }
 
-#[derive(Default)]
-struct LockTable {
-    /// A queue of owner ids for each locked key: first the holder, then the waiters.
-    queues: HashMap<LockedKey, VecDeque<u64>>,
-    /// The key that each waiter wants. Each has its own condition variable, so that a release wakes only the next holder.
-    waiting_for: HashMap<u64, (LockedKey, Arc<Condvar>)>,
-    last_owner: u64,
+/// How an owner asks for a lock.
+#[derive(Clone, Copy, Debug)]
+pub struct LockRequest {
+    /// Whether nobody else may hold the lock.
+    pub is_exclusive: bool,
+    /// How long the owner waits.
+    pub timeout: Duration,
+    /// Whether a deadlock ends the wait.
+    pub detects_deadlocks: bool,
+}
+
+/// Why an owner did not get a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockFailure {
+    /// A holder waits for the owner, directly or through others.
+    Deadlock,
+    /// The request's timeout has passed.
+    Timeout,
+    /// The keyspace has reached its [limit](KeyLocks::with_limit).
+    Limit,
 }
 
 /// The locks that one transaction holds. The caller must release them with [`KeyLocks::release`].
 #[derive(Debug, Default)]
-pub(crate) struct LockOwner {
-    /// The owner's id, or 0 until the owner first tries to take a lock.
-    id: u64,
+pub struct LockOwner {
+    /// `None` until the owner first tries to take a lock.
+    id: Option<OwnerId>,
+    expires: Option<Instant>,
     held: Vec<LockedKey>,
 }
 
 impl LockOwner {
+    /// An owner whose locks others may take from `expires` on. It must [pin](KeyLocks::pin) them before it relies on them.
+    pub fn expiring_at(expires: Instant) -> LockOwner {
+        LockOwner { expires: Some(expires), ..LockOwner::default() }
+    }
+
     /// Its keys, in the order in which it got them.
     pub(crate) fn held(&self) -> &[LockedKey] {
         &self.held
     }
 }
 
-impl LockTable {
-    fn holder(&self, key: &LockedKey) -> Option<u64> {
-        self.queues.get(key)?.front().copied()
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct OwnerId(u64);
+
+/// How one owner holds a lock, or wants to hold it.
+#[derive(Clone, Copy, Debug)]
+struct Hold {
+    owner: OwnerId,
+    is_exclusive: bool,
+    expires: Option<Instant>,
+}
+
+/// The lock on one key. It is in the table only while it has a holder.
+#[derive(Debug)]
+struct Lock {
+    /// One exclusive hold, or any number of shared ones.
+    holders: Vec<Hold>,
+    queue: VecDeque<Hold>,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    key: LockedKey,
+    detects_deadlocks: bool,
+    /// Each waiter has its own, so that a release does not wake them all.
+    signal: Arc<Condvar>,
+}
+
+#[derive(Debug, Default)]
+struct LockTable {
+    locks: HashMap<LockedKey, Lock>,
+    /// The owners that are in a queue. One that finds itself removed has got its lock.
+    waiters: HashMap<OwnerId, Waiter>,
+    last_owner: u64,
+    limit: Option<usize>,
+    /// The number of locked keys of each keyspace, if there is a limit.
+    counts: HashMap<KeyspaceId, usize>,
+}
+
+impl Lock {
+    /// Grants `wanted` unless another holder is in its way. An exclusive hold stays exclusive.
+    fn try_grant(&mut self, wanted: Hold) -> bool {
+        let is_in_way =
+            |hold: &Hold| hold.owner != wanted.owner && (hold.is_exclusive || wanted.is_exclusive);
+        if self.holders.iter().any(is_in_way) {
+            return false;
+        }
+        match self.holders.iter_mut().find(|hold| hold.owner == wanted.owner) {
+            Some(own) => own.is_exclusive |= wanted.is_exclusive,
+            None => self.holders.push(wanted),
+        }
+        true
     }
 
-    /// Whether `holder` waits for `owner`, directly or through others.
-    fn leads_to(&self, holder: u64, owner: u64) -> bool {
-        std::iter::successors(Some(holder), |at| self.holder(&self.waiting_for.get(at)?.0))
-            .any(|at| at == owner)
+    /// Grants the lock to all waiters that can have it now. Must follow each removal of a holder or a waiter. The caller must
+    /// notify the signals that this passes to `wake`.
+    fn hand_over(&mut self, waiters: &mut HashMap<OwnerId, Waiter>, mut wake: impl FnMut(Arc<Condvar>)) {
+        let mut at = 0;
+        while at < self.queue.len() && !self.holders.iter().any(|hold| hold.is_exclusive) {
+            let wanted = self.queue[at];
+            if !self.try_grant(wanted) {
+                at += 1;
+                continue;
+            }
+            self.queue.remove(at);
+            if let Some(waiter) = waiters.remove(&wanted.owner) {
+                wake(waiter.signal);
+            }
+        }
+        // Nobody announces an expiry. The first waiter watches for it, and so must learn of new holders that expire.
+        if let Some(first) = self.queue.front()
+            && self.first_to_expire(first.owner).is_some()
+        {
+            wake(waiters[&first.owner].signal.clone());
+        }
+    }
+
+    /// The earliest expiry among the holders other than `waiter`, and whose it is.
+    fn first_to_expire(&self, waiter: OwnerId) -> Option<(Instant, OwnerId)> {
+        let others = self.holders.iter().filter(|hold| hold.owner != waiter);
+        others.filter_map(|hold| Some((hold.expires?, hold.owner))).min_by_key(|(expires, _)| *expires)
+    }
+}
+
+impl LockTable {
+    /// Takes a lock from `owner`, if it still holds it. See [`Lock::hand_over`] about `wake`.
+    fn remove_holder(&mut self, key: LockedKey, owner: OwnerId, wake: impl FnMut(Arc<Condvar>)) {
+        let Entry::Occupied(mut entry) = self.locks.entry(key) else { return };
+        let lock = entry.get_mut();
+        lock.holders.retain(|hold| hold.owner != owner);
+        lock.hand_over(&mut self.waiters, wake);
+        if lock.holders.is_empty() {
+            let ((keyspace, _), _) = entry.remove_entry();
+            if let Some(count) = self.counts.get_mut(&keyspace) {
+                *count -= 1;
+            }
+        }
+    }
+
+    fn remove_waiter(&mut self, key: &LockedKey, owner: OwnerId) {
+        self.waiters.remove(&owner);
+        if let Some(lock) = self.locks.get_mut(key) {
+            lock.queue.retain(|wanted| wanted.owner != owner);
+            lock.hand_over(&mut self.waiters, |signal| signal.notify_one());
+        }
+    }
+
+    /// Whether another holder of `wanted` waits for `owner`, directly or through others.
+    fn leads_to(&self, wanted: &Lock, owner: OwnerId) -> bool {
+        // Owners that do not detect deadlocks may form a cycle of their own, so each is followed only once.
+        let (mut open, mut seen) = (Vec::new(), HashSet::new());
+        let mut next = Some((owner, wanted));
+        while let Some((waiter, lock)) = next {
+            for hold in lock.holders.iter().filter(|hold| hold.owner != waiter) {
+                if hold.owner == owner {
+                    return true;
+                }
+                if let Some(Waiter { key, .. }) = self.waiters.get(&hold.owner)
+                    && seen.insert(hold.owner)
+                {
+                    open.push((hold.owner, &self.locks[key]));
+                }
+            }
+            next = open.pop();
+        }
+        false
     }
 }
 
 impl KeyLocks {
-    /// Locks a key. Does nothing if the owner holds it already.
+    /// Locks for at most `limit` keys of each keyspace at a time.
+    pub fn with_limit(limit: usize) -> KeyLocks {
+        KeyLocks { table: Mutex::new(LockTable { limit: Some(limit), ..LockTable::default() }) }
+    }
+
+    /// Locks a key exclusively. Does nothing if the owner holds it already.
     ///
     /// # Errors
     /// `Deadlock`, `LockTimeout`.
@@ -67,55 +212,249 @@ impl KeyLocks {
         key: &[u8],
         timeout: Duration,
     ) -> Result<()> {
-        let locked: LockedKey = (keyspace, key.into());
-        let mut table = lock(&self.table);
-        if owner.id == 0 {
+        let request = LockRequest { is_exclusive: true, timeout, detects_deadlocks: true };
+        self.acquire_with(owner, keyspace, key, request).map_err(|failure| match failure {
+            LockFailure::Deadlock => Error::Deadlock { key: key.to_vec() },
+            // The engine sets no limit.
+            LockFailure::Timeout | LockFailure::Limit => Error::LockTimeout { key: key.to_vec() },
+        })
+    }
+
+    /// Locks a key, or makes the owner's shared lock on it exclusive. After a failure, the owner keeps the locks that it had.
+    pub fn acquire_with(
+        &self,
+        owner: &mut LockOwner,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        request: LockRequest,
+    ) -> Result<(), LockFailure> {
+        let key: LockedKey = (keyspace, key.into());
+        let mut guard = lock(&self.table);
+        let table = &mut *guard;
+        let id = *owner.id.get_or_insert_with(|| {
             table.last_owner += 1;
-            owner.id = table.last_owner;
-        }
-        match table.holder(&locked) {
-            Some(holder) if holder == owner.id => return Ok(()),
-            Some(holder) if table.leads_to(holder, owner.id) => {
-                return Err(Error::Deadlock { key: key.to_vec() });
+            OwnerId(table.last_owner)
+        });
+        let wanted = Hold { owner: id, is_exclusive: request.is_exclusive, expires: owner.expires };
+        if let Some(lock) = table.locks.get_mut(&key) {
+            let was_held = lock.holders.iter().any(|hold| hold.owner == id);
+            if !lock.try_grant(wanted) {
+                lock.queue.push_back(wanted);
+                wait_in_queue(guard, &key, id, request)?;
             }
-            Some(_) => drop(table.waiting_for.insert(owner.id, (locked.clone(), Arc::default()))),
-            None => {}
-        }
-        table.queues.entry(locked.clone()).or_default().push_back(owner.id);
-        let mut began = None;
-        while let Some(passed) = table.waiting_for.get(&owner.id).map(|(_, passed)| passed.clone()) {
-            crate::metrics::step();
-            let left = timeout.saturating_sub(began.get_or_insert_with(Instant::now).elapsed());
-            if left.is_zero() {
-                table.waiting_for.remove(&owner.id);
-                table.queues.entry(locked).or_default().retain(|&id| id != owner.id);
-                return Err(Error::LockTimeout { key: key.to_vec() });
+            if was_held {
+                return Ok(());
             }
-            table = passed.wait_timeout(table, left).unwrap_or_else(PoisonError::into_inner).0;
+        } else {
+            if let Some(limit) = table.limit {
+                let count = table.counts.entry(keyspace).or_default();
+                if *count >= limit {
+                    return Err(LockFailure::Limit);
+                }
+                *count += 1;
+            }
+            table.locks.insert(key.clone(), Lock { holders: vec![wanted], queue: VecDeque::new() });
         }
-        owner.held.push(locked);
+        owner.held.push(key);
         Ok(())
     }
 
-    /// Releases all locks of the owner.
-    pub(crate) fn release(&self, owner: &mut LockOwner) {
-        if owner.held.is_empty() {
-            return;
+    /// Keeps the locks that the owner holds now from expiring. Returns false if it is too late for that.
+    #[must_use]
+    pub fn pin(&self, owner: &LockOwner) -> bool {
+        let Some(expires) = owner.expires else { return true };
+        // Waiters read the clock under this mutex too. So if the time has not come, none has taken a lock away.
+        let mut table = lock(&self.table);
+        if Instant::now() >= expires {
+            return false;
         }
-        let mut guard = lock(&self.table);
-        let (table, mut holders) = (&mut *guard, Vec::new());
-        for key in owner.held.drain(..) {
-            let next = table.queues.get_mut(&key).and_then(|queue| {
-                queue.pop_front();
-                queue.front()
-            });
-            match next {
-                Some(next) => holders.extend(table.waiting_for.remove(next)),
-                None => drop(table.queues.remove(&key)),
+        for key in &owner.held {
+            if let Some(lock) = table.locks.get_mut(key)
+                && let Some(own) = lock.holders.iter_mut().find(|hold| Some(hold.owner) == owner.id)
+            {
+                own.expires = None;
             }
         }
-        drop(guard);
-        holders.iter().for_each(|(_, passed)| passed.notify_one());
+        true
+    }
+
+    /// Releases all locks of the owner.
+    pub fn release(&self, owner: &mut LockOwner) {
+        self.release_after(owner, 0);
+    }
+
+    /// Releases all locks of the owner but the first `kept` that it got. Expired ones among those may go too.
+    pub fn release_after(&self, owner: &mut LockOwner, kept: usize) {
+        let Some(id) = owner.id else { return };
+        if owner.held.len() <= kept {
+            return;
+        }
+        let mut signals = Vec::new();
+        let mut table = lock(&self.table);
+        for key in owner.held.drain(kept..) {
+            table.remove_holder(key, id, |signal| signals.push(signal));
+        }
+        // A thread that woke earlier would only wait for the mutex.
+        drop(table);
+        signals.iter().for_each(|signal| signal.notify_one());
+    }
+}
+
+/// Waits until `owner`, which has just joined the queue of `key`, has the lock. After a failure, it has left the queue.
+fn wait_in_queue(
+    mut table: MutexGuard<'_, LockTable>,
+    key: &LockedKey,
+    owner: OwnerId,
+    LockRequest { timeout, detects_deadlocks, .. }: LockRequest,
+) -> Result<(), LockFailure> {
+    let signal = Arc::<Condvar>::default();
+    table.waiters.insert(owner, Waiter { key: key.clone(), detects_deadlocks, signal: signal.clone() });
+    let mut began = None;
+    while table.waiters.contains_key(&owner) {
+        crate::metrics::step();
+        let (lock, now) = (&table.locks[key], Instant::now());
+        let mut until_expiry = Duration::MAX;
+        if let Some((expires, holder)) = lock.first_to_expire(owner) {
+            if now >= expires {
+                table.remove_holder(key.clone(), holder, |signal| signal.notify_one());
+                continue;
+            }
+            until_expiry = expires - now;
+        }
+        if table.leads_to(lock, owner) {
+            if detects_deadlocks {
+                table.remove_waiter(key, owner);
+                return Err(LockFailure::Deadlock);
+            }
+            // Another owner in the cycle may give way.
+            for waiter in table.waiters.values().filter(|waiter| waiter.detects_deadlocks) {
+                waiter.signal.notify_one();
+            }
+        }
+        let left = timeout.saturating_sub(now - *began.get_or_insert(now));
+        if left.is_zero() {
+            table.remove_waiter(key, owner);
+            return Err(LockFailure::Timeout);
+        }
+        table = signal.wait_timeout(table, left.min(until_expiry)).unwrap_or_else(PoisonError::into_inner).0;
+    }
+    Ok(())
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::LockFailure::{Deadlock, Limit, Timeout};
+    use super::*;
+    use std::thread::JoinHandle;
+
+    const EXCLUSIVE: LockRequest =
+        LockRequest { is_exclusive: true, timeout: Duration::ZERO, detects_deadlocks: true };
+    const SHARED: LockRequest = LockRequest { is_exclusive: false, ..EXCLUSIVE };
+    const UNDETECTING: LockRequest = LockRequest { detects_deadlocks: false, ..EXCLUSIVE };
+
+    fn holder(locks: &KeyLocks, key: &[u8], request: LockRequest) -> LockOwner {
+        let mut owner = LockOwner::default();
+        locks.acquire_with(&mut owner, 0, key, request).unwrap();
+        owner
+    }
+
+    fn waiters(locks: &KeyLocks) -> usize {
+        lock(&locks.table).waiters.len()
+    }
+
+    /// Lets a thread wait for `key` without a timeout, and returns when it waits. After a failure, it releases its locks.
+    fn enqueue(
+        locks: &Arc<KeyLocks>,
+        mut owner: LockOwner,
+        key: &'static [u8],
+        request: LockRequest,
+    ) -> JoinHandle<Result<LockOwner, LockFailure>> {
+        let (before, shared) = (waiters(locks), locks.clone());
+        let thread = std::thread::spawn(move || {
+            let request = LockRequest { timeout: Duration::MAX, ..request };
+            shared.acquire_with(&mut owner, 0, key, request).inspect_err(|_| shared.release(&mut owner))?;
+            Ok(owner)
+        });
+        while waiters(locks) == before && !thread.is_finished() {
+            std::thread::yield_now();
+        }
+        thread
+    }
+
+    #[test]
+    fn readers_get_a_lock_together_and_pass_a_waiting_writer() {
+        let locks = Arc::<KeyLocks>::default();
+        let mut first = holder(&locks, b"k", EXCLUSIVE);
+        locks.acquire_with(&mut first, 0, b"k", SHARED).unwrap();
+        let [a, writer, b] =
+            [SHARED, EXCLUSIVE, SHARED].map(|how| enqueue(&locks, LockOwner::default(), b"k", how));
+        assert_eq!(waiters(&locks), 3);
+        locks.release(&mut first);
+        for mut reader in
+            [holder(&locks, b"k", SHARED), a.join().unwrap().unwrap(), b.join().unwrap().unwrap()]
+        {
+            assert_eq!(waiters(&locks), 1);
+            locks.release(&mut reader);
+        }
+        locks.release(&mut writer.join().unwrap().unwrap());
+        assert!(lock(&locks.table).locks.is_empty());
+    }
+
+    #[test]
+    fn one_of_two_readers_upgrades_ahead_of_a_waiting_writer() {
+        let locks = Arc::<KeyLocks>::default();
+        let (a, mut b) = (holder(&locks, b"k", SHARED), holder(&locks, b"k", SHARED));
+        let [writer, a] = [LockOwner::default(), a].map(|owner| enqueue(&locks, owner, b"k", EXCLUSIVE));
+        assert_eq!(locks.acquire_with(&mut b, 0, b"k", EXCLUSIVE), Err(Deadlock));
+        assert_eq!(locks.acquire_with(&mut b, 0, b"k", UNDETECTING), Err(Timeout));
+        locks.release(&mut b);
+        let mut a = a.join().unwrap().unwrap();
+        assert_eq!((a.held.len(), locks.acquire_with(&mut b, 0, b"k", SHARED)), (1, Err(Timeout)));
+        locks.release(&mut a);
+        writer.join().unwrap().unwrap();
+    }
+
+    #[test]
+    fn the_owner_that_detects_deadlocks_gives_way_even_if_it_waited_first() {
+        let locks = Arc::<KeyLocks>::default();
+        let (a, b) = (holder(&locks, b"a", EXCLUSIVE), holder(&locks, b"b", EXCLUSIVE));
+        let (a, b) = (enqueue(&locks, a, b"b", EXCLUSIVE), enqueue(&locks, b, b"a", UNDETECTING));
+        assert_eq!([a, b].map(|thread| thread.join().unwrap().err()), [Some(Deadlock), None]);
+    }
+
+    #[test]
+    fn a_waiter_takes_an_expired_lock_from_a_holder_that_got_it_during_the_wait() {
+        let locks = Arc::<KeyLocks>::default();
+        let mut first = holder(&locks, b"k", EXCLUSIVE);
+        let owners = [LockOwner::expiring_at(Instant::now()), LockOwner::default()];
+        let threads = owners.map(|owner| enqueue(&locks, owner, b"k", EXCLUSIVE));
+        locks.release(&mut first);
+        let [mut expired, last] = threads.map(|thread| thread.join().unwrap().unwrap());
+        assert!(!locks.pin(&expired) && locks.pin(&last));
+        locks.release(&mut expired);
+        assert_eq!(locks.acquire_with(&mut first, 0, b"k", SHARED), Err(Timeout));
+    }
+
+    #[test]
+    fn a_pinned_lock_outlives_its_expiry() {
+        let (locks, mut owner) = (KeyLocks::default(), LockOwner::expiring_at(Instant::now()));
+        locks.acquire_with(&mut owner, 0, b"k", EXCLUSIVE).unwrap();
+        // So the pin is in time, and the lock's own expiry has passed, without any sleep.
+        owner.expires = Some(Instant::now() + Duration::from_secs(1 << 20));
+        assert!(locks.pin(&owner));
+        assert_eq!(locks.acquire_with(&mut LockOwner::default(), 0, b"k", SHARED), Err(Timeout));
+    }
+
+    #[test]
+    fn the_limit_counts_the_keys_that_are_locked_in_one_keyspace() {
+        let locks = KeyLocks::with_limit(2);
+        let mut owner = holder(&locks, b"a", EXCLUSIVE);
+        let ask = |owner: &mut _, (keyspace, key)| locks.acquire_with(owner, keyspace, &[key], SHARED).err();
+        let keys = [(0, b'b'), (0, b'c'), (1, b'c'), (0, b'a')];
+        assert_eq!(keys.map(|key| ask(&mut owner, key)), [None, Some(Limit), None, None]);
+        locks.release_after(&mut owner, 1);
+        let keys = [(0, b'c'), (0, b'b'), (0, b'a')];
+        assert_eq!(keys.map(|key| ask(&mut LockOwner::default(), key)), [None, Some(Limit), Some(Timeout)]);
     }
 }
 
@@ -150,7 +489,7 @@ mod loom_tests {
                 threads.into_iter().map(|thread| usize::from(thread.join().unwrap())).sum::<usize>() <= 1
             );
             let table = lock(&shared.0.table);
-            assert!(table.queues.is_empty() && table.waiting_for.is_empty());
+            assert!(table.locks.is_empty() && table.waiters.is_empty());
         });
     }
 

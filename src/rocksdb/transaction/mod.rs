@@ -5,7 +5,6 @@
 //! against its snapshot at once. Plain reads see the newest data, unless their options have a snapshot.
 
 mod locking_store;
-mod locks;
 
 pub use locking_store::{LockOptions, LockingStore};
 
@@ -17,11 +16,15 @@ use crate::options::{ReadOptions, WriteOptions};
 use crate::own_writes::OwnWrites;
 use crate::status::{Code, Result, Status};
 use crate::store::Store;
+use esker::locks::{LockOwner, LockRequest};
 use esker::{Slice, Snapshot};
-use locks::{Key, Owner};
+use locking_store::FamilyId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+/// The bytes of a short write in a batch, beside its key and its value: a tag and two lengths.
+const RECORD_OVERHEAD: usize = 3;
 
 /// The options of a transaction. An optimistic one has only the first.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,7 +47,7 @@ pub struct TransactionOptions {
 #[derive(Debug)]
 pub struct Transaction {
     store: Arc<Store>,
-    locking: Option<(Arc<LockingStore>, Owner)>,
+    locking: Option<(Arc<LockingStore>, LockOwner)>,
     options: TransactionOptions,
     write_options: WriteOptions,
     /// The one that the options ask for. Without it, an optimistic transaction takes one with its first tracked key, so that
@@ -52,10 +55,10 @@ pub struct Transaction {
     snapshot: Option<Snapshot>,
     /// Its iterators share them.
     writes: Arc<Mutex<OwnWrites>>,
-    /// In the order in which they were first tracked.
+    /// In the order in which they were first tracked, which is the order of their locks.
     tracked: Vec<Tracked>,
     /// Whether the lock on each tracked key is exclusive, by family.
-    is_exclusive: BTreeMap<u32, BTreeMap<Slice, bool>>,
+    is_exclusive: BTreeMap<FamilyId, BTreeMap<Slice, bool>>,
     /// The number of tracked keys at each savepoint.
     savepoints: Vec<usize>,
     name: Vec<u8>,
@@ -64,9 +67,10 @@ pub struct Transaction {
 
 #[derive(Debug)]
 struct Tracked {
-    key: Key,
-    /// Changes after this sequence number are conflicts.
-    since: u64,
+    family: FamilyId,
+    key: Slice,
+    /// Changes after this sequence number fail the commit. `None` for a locked key, which nobody else changes.
+    since: Option<u64>,
 }
 
 impl Transaction {
@@ -98,10 +102,9 @@ impl Transaction {
         options: TransactionOptions,
     ) -> Transaction {
         let expires = options.expiration.and_then(|expiration| Instant::now().checked_add(expiration));
-        let owner = store.owner(options.lock_timeout.or(store.options.transaction_lock_timeout));
+        let owner = expires.map_or_else(LockOwner::default, LockOwner::expiring_at);
         let mut transaction = Transaction::optimistic(&store.store, write_options, options);
-        transaction.locking =
-            Some((store.clone(), Owner { expires, detects_deadlocks: options.deadlock_detect, ..owner }));
+        transaction.locking = Some((store.clone(), owner));
         transaction
     }
 
@@ -112,7 +115,7 @@ impl Transaction {
 
     /// The snapshot that its options have asked for.
     pub fn snapshot(&self) -> Option<&Snapshot> {
-        self.snapshot.as_ref().filter(|_| self.options.set_snapshot)
+        if self.options.set_snapshot { self.snapshot.as_ref() } else { None }
     }
 
     /// The value of a key, with the transaction's own writes.
@@ -144,7 +147,7 @@ impl Transaction {
         family.stored(write, key, value)?;
         self.track(family, key, true)?;
         let (mut writes, limit) = (lock(&self.writes), self.options.max_write_batch_size);
-        if limit > 0 && writes.batch.data().len() + key.len() + value.len() + 3 > limit {
+        if limit > 0 && writes.batch.data().len() + key.len() + value.len() + RECORD_OVERHEAD > limit {
             return Err(
                 Code::Aborted.with(format!("Memory limit reached: `max_write_batch_size` is {limit}"))
             );
@@ -168,47 +171,65 @@ impl Transaction {
     }
 
     fn track(&mut self, family: &Family, key: &[u8], exclusive: bool) -> Result<()> {
-        let was_exclusive = self.is_exclusive.get(&family.id()).and_then(|keys| keys.get(key)).copied();
-        if was_exclusive >= Some(exclusive && self.locking.is_some()) {
+        let id = FamilyId(family.id());
+        if let Some(&was_exclusive) = self.is_exclusive.get(&id).and_then(|keys| keys.get(key)) {
+            if exclusive && !was_exclusive {
+                self.lock_key(id, key, true)?;
+                self.is_exclusive.entry(id).or_default().insert(key.into(), true);
+            }
             return Ok(());
         }
-        let key: Key = (family.id(), key.into());
-        let since = match &self.locking {
-            None => {
-                let first = self.snapshot.get_or_insert_with(|| self.store.snapshot()).seqno();
-                if self.options.set_snapshot { first } else { self.store.seqno() }
+        let since = if self.locking.is_some() {
+            self.lock_key(id, key, exclusive)?;
+            if let Err(status) = self.check_unchanged(family, key) {
+                self.untrack(self.tracked.len());
+                return Err(status);
             }
-            Some((store, owner)) => {
-                store.locks.acquire(owner, &key, exclusive)?;
-                let unchecked = self.snapshot.as_ref().filter(|_| was_exclusive.is_none());
-                let has_changed =
-                    unchecked.map_or(Ok(false), |snapshot| snapshot.has_changed(&family.keyspace, &key.1));
-                if !matches!(has_changed, Ok(false)) {
-                    store.locks.release(owner, [&key].into_iter());
-                    has_changed?;
-                    return Err(Code::Busy.with(format!(
-                        "the key `{}` has changed since the transaction's snapshot",
-                        key.1.escape_ascii()
-                    )));
-                }
-                0
-            }
+            None
+        } else {
+            let first = self.snapshot.get_or_insert_with(|| self.store.snapshot()).seqno();
+            Some(if self.options.set_snapshot { first } else { self.store.seqno() })
         };
-        self.tracked.extend(was_exclusive.is_none().then(|| Tracked { key: key.clone(), since }));
-        self.is_exclusive.entry(key.0).or_default().insert(key.1, exclusive);
+        let key = Slice::from(key);
+        self.tracked.push(Tracked { family: id, key: key.clone(), since });
+        self.is_exclusive.entry(id).or_default().insert(key, exclusive);
         Ok(())
     }
 
-    /// Stops tracking all keys but the first `count`.
+    /// Does nothing in an optimistic transaction.
+    fn lock_key(&mut self, family: FamilyId, key: &[u8], is_exclusive: bool) -> Result<()> {
+        let Some((store, owner)) = &mut self.locking else { return Ok(()) };
+        let timeout =
+            self.options.lock_timeout.or(store.options.transaction_lock_timeout).unwrap_or(Duration::MAX);
+        // A transaction that never waits is in no deadlock: it times out.
+        let detects_deadlocks = self.options.deadlock_detect && !timeout.is_zero();
+        store.acquire(owner, family, key, LockRequest { is_exclusive, timeout, detects_deadlocks })
+    }
+
+    fn check_unchanged(&self, family: &Family, key: &[u8]) -> Result<()> {
+        if let Some(snapshot) = &self.snapshot
+            && snapshot.has_changed(&family.keyspace, key)?
+        {
+            let key = key.escape_ascii();
+            return Err(
+                Code::Busy.with(format!("the key `{key}` has changed since the transaction's snapshot"))
+            );
+        }
+        Ok(())
+    }
+
+    /// Unlocks and stops tracking all keys but the first `count`.
     fn untrack(&mut self, count: usize) {
-        if let Some((store, owner)) = self.locking.as_ref().filter(|_| count < self.tracked.len()) {
-            store.locks.release(owner, self.tracked[count..].iter().map(|tracked| &tracked.key));
+        if let Some((store, owner)) = &mut self.locking {
+            store.locks.release_after(owner, count);
         }
         if count == 0 {
             self.is_exclusive.clear();
         }
-        for Tracked { key: (family, key), .. } in self.tracked.drain(count..) {
-            self.is_exclusive.get_mut(&family).map(|keys| keys.remove(&key));
+        for Tracked { family, key, .. } in self.tracked.drain(count..) {
+            if let Some(keys) = self.is_exclusive.get_mut(&family) {
+                keys.remove(&key);
+            }
         }
     }
 
@@ -235,7 +256,9 @@ impl Transaction {
         lock(&self.writes).clear();
         self.savepoints.clear();
         self.untrack(0);
-        self.snapshot.take_if(|_| !self.options.set_snapshot);
+        if !self.options.set_snapshot {
+            self.snapshot = None;
+        }
     }
 
     fn check_open(&self) -> Result<()> {
@@ -255,7 +278,11 @@ impl Transaction {
         let (writes, options) = (lock(&self.writes), &self.write_options);
         match (&self.locking, &self.snapshot) {
             (Some((store, owner)), _) => {
-                store.locks.pin(owner, self.tracked.iter().map(|tracked| &tracked.key))?;
+                if !store.locks.pin(owner) {
+                    return Err(
+                        Code::Expired.with("the transaction has outlived its expiration; run it again")
+                    );
+                }
                 self.store.write(options, &writes.batch)?;
                 self.is_committed = true;
             }
@@ -263,7 +290,7 @@ impl Transaction {
             (None, Some(snapshot)) => {
                 // The lock on the families must not be held while the write waits.
                 let families = self.families_of_tracked()?;
-                let keyspace = |id: u32| {
+                let keyspace = |FamilyId(id)| {
                     families
                         .binary_search_by_key(&id, |family| family.id())
                         .map(|at| &families[at].keyspace)
@@ -272,7 +299,7 @@ impl Transaction {
                 let keys = self
                     .tracked
                     .iter()
-                    .filter_map(|Tracked { key, since }| Some((keyspace(key.0)?, &*key.1, *since)));
+                    .filter_map(|tracked| Some((keyspace(tracked.family)?, &*tracked.key, tracked.since?)));
                 let keys = Vec::from_iter(keys);
                 self.store.write_by(options, &writes.batch, |batch, engine| {
                     snapshot.write_if_unchanged(&keys, batch, engine)
@@ -287,11 +314,11 @@ impl Transaction {
 
     fn families_of_tracked(&self) -> Result<Vec<Arc<Family>>> {
         let (all, mut ids) =
-            (self.store.families(), Vec::from_iter(self.tracked.iter().map(|tracked| tracked.key.0)));
+            (self.store.families(), Vec::from_iter(self.tracked.iter().map(|tracked| tracked.family)));
         ids.sort_unstable();
         ids.dedup();
         let dropped = || Code::InvalidArgument.with("a column family of the transaction was dropped");
-        ids.iter().map(|id| all.get(id).cloned().ok_or_else(dropped)).collect()
+        ids.iter().map(|id| all.get(&id.0).cloned().ok_or_else(dropped)).collect()
     }
 
     /// Its name. Empty if it has none.
@@ -311,7 +338,9 @@ impl Transaction {
     }
 
     fn give_up_name(&self) {
-        if let Some((store, _)) = self.locking.as_ref().filter(|_| !self.name.is_empty()) {
+        if let Some((store, _)) = &self.locking
+            && !self.name.is_empty()
+        {
             lock(&store.names).remove(&self.name);
         }
     }
