@@ -166,7 +166,7 @@ macro_rules! setters {
     )*};
 }
 
-/// Declares functions for options that `docs/rocksdb-options.md` lists as ignored, and that nothing reads back.
+/// Declares functions for options that `docs/library/rocksdb-options.md` lists as ignored, and that nothing reads back.
 macro_rules! ignored {
     ($handle:ty: $($name:ident($($kind:ty),*))*) => {$(
         #[cfg_attr(feature = "symbols", unsafe(no_mangle))]

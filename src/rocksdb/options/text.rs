@@ -106,8 +106,9 @@ impl Options {
         let name =
             name.split_once('.').filter(|(group, _)| GROUPS.contains(group)).map_or(name, |(_, name)| name);
         let unknown = || {
-            Code::InvalidArgument
-                .with(format!("there is no option `{name}`; docs/rocksdb-options.md of Esker lists all"))
+            Code::InvalidArgument.with(format!(
+                "there is no option `{name}`; docs/library/rocksdb-options.md of Esker lists all"
+            ))
         };
         let checked = match Treatment::of(name).ok_or_else(unknown)? {
             Treatment::Ignored => Some(value.to_owned()),
