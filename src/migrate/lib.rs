@@ -45,7 +45,7 @@ mod unapplied;
 pub use engine::Engine;
 pub use export::{Export, ExportReport, export};
 #[doc(hidden)]
-pub use files::fuzz;
+pub use files::{batch_record, fuzz};
 pub use import::{ImportReport, Mode, import};
 pub use in_place::{
     OLD_STORE, finish_replacement, finish_replacement_in, holds_other_store, remove_old_logs, remove_store,

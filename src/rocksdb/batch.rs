@@ -1,9 +1,9 @@
 //! [`Batch`]: writes in RocksDB's encoding, because programs store and send those bytes.
 //!
-//! A sequence number of 8 bytes and a count of 4 come first. Each record is a tag, the id of its family unless that is 0, and one or
-//! two strings. Ids and the lengths of strings are varints.
+//! A sequence number of 8 bytes and a count of 4 come first. Each operation is a [`Record`].
 
 use crate::status::{Code, Result, Status};
+use esker_migrate::batch_record::{Record, tag};
 use esker_table::codec::varint::{self, Reader};
 
 const HEADER: usize = 12;
@@ -25,20 +25,19 @@ pub enum Write {
     LogData,
 }
 
-/// The tag of each write in the default family, and in any other.
-const TAGS: [(Write, u8, u8); 6] = [
-    (Write::Put, 1, 5),
-    (Write::Delete, 0, 4),
-    (Write::SingleDelete, 7, 8),
-    (Write::Merge, 2, 6),
-    (Write::DeleteRange, 0xf, 0xe),
-    (Write::LogData, 3, 3),
-];
-
-/// A tag without a meaning, which begins the batches of RocksDB's transactions.
-const NOTHING: u8 = 0xd;
-
 impl Write {
+    /// Its tag in the default family, and in any other.
+    fn tags(self) -> (u8, u8) {
+        match self {
+            Write::Put => (tag::PUT, tag::FAMILY_PUT),
+            Write::Delete => (tag::DELETE, tag::FAMILY_DELETE),
+            Write::SingleDelete => (tag::SINGLE_DELETE, tag::FAMILY_SINGLE_DELETE),
+            Write::Merge => (tag::MERGE, tag::FAMILY_MERGE),
+            Write::DeleteRange => (tag::DELETE_RANGE, tag::FAMILY_DELETE_RANGE),
+            Write::LogData => (tag::LOG_DATA, tag::LOG_DATA),
+        }
+    }
+
     fn has_value(self) -> bool {
         matches!(self, Write::Put | Write::Merge | Write::DeleteRange)
     }
@@ -111,7 +110,7 @@ impl Batch {
     /// Adds an operation. Those without a value ignore `value`.
     #[inline]
     pub fn add(&mut self, write: Write, family: u32, key: &[u8], value: &[u8]) {
-        let (_, plain, with_family) = TAGS[write as usize];
+        let (plain, with_family) = write.tags();
         self.bytes.push(if family == 0 { plain } else { with_family });
         if family != 0 && write != Write::LogData {
             varint::put(&mut self.bytes, family.into());
@@ -152,12 +151,15 @@ impl Batch {
         let malformed = |at: usize| Code::Corruption.with(format!("the batch is malformed at offset {at}"));
         while let Some(&tag) = rest.rest().first() {
             let at = self.bytes.len() - rest.rest().len();
-            if tag == NOTHING {
+            if tag == tag::NOOP {
                 rest.u8();
                 continue;
             }
             let op = decode(&mut rest).ok_or_else(|| match tag {
-                9..=0xc | 0x12..=0x17 => Status::refused("two-phase commit, user timestamps or wide columns"),
+                tag::BEGIN_PREPARE..=tag::ROLLBACK
+                | tag::BEGIN_PERSISTED_PREPARE..=tag::FAMILY_WIDE_COLUMNS => {
+                    Status::refused("two-phase commit, user timestamps or wide columns")
+                }
                 _ => malformed(at),
             })?;
             count += u64::from(op.write != Write::LogData);
@@ -188,10 +190,15 @@ impl Batch {
 
 #[inline]
 fn decode<'a>(rest: &mut Reader<'a>) -> Option<Op<'a>> {
-    let tag = rest.u8()?;
-    let (write, plain, _) =
-        TAGS.into_iter().find(|&(_, plain, with_family)| tag == plain || tag == with_family)?;
-    let family = if tag == plain { 0 } else { rest.varint()?.try_into().ok()? };
-    let key = rest.bytes()?;
-    Some(Op { write, family, key, value: if write.has_value() { rest.bytes()? } else { &[] } })
+    let Record { tag, family, key, value } = Record::decode(rest)?;
+    let write = match tag {
+        tag::PUT => Write::Put,
+        tag::DELETE => Write::Delete,
+        tag::SINGLE_DELETE => Write::SingleDelete,
+        tag::MERGE => Write::Merge,
+        tag::DELETE_RANGE => Write::DeleteRange,
+        tag::LOG_DATA => Write::LogData,
+        _ => return None,
+    };
+    Some(Op { write, family: family.try_into().ok()?, key, value })
 }

@@ -104,7 +104,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/rocksdb/options", "calls treatment < text < mapping"),
     ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < open"),
     ("src/rocksdb/transaction", "locking_store"),
-    ("src/migrate/files", "batch edit log < manifest"),
+    ("src/migrate/files", "batch_record edit log < batch manifest"),
     ("src/tools", "pairs size < bench"),
     (
         "src/tools/bench",

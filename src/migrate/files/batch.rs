@@ -2,9 +2,11 @@
 //!
 //! ```text
 //!   u64 first sequence number │ u32 number of writes │ operation ...
-//!   operation:  u8 kind │ varint column family, in some kinds │ up to two strings, each after its length
 //! ```
+//!
+//! Each operation is a [`Record`].
 
+use super::batch_record::{Record, tag};
 use esker_table::codec::varint::Reader;
 use esker_table::{Result, TableError};
 
@@ -46,11 +48,24 @@ impl<'a> Batch<'a> {
         let mut rest = Reader::new(record);
         let (seqno, count) = rest.u64().zip(rest.u32()).ok_or_else(malformed)?;
         let mut batch = Batch { seqno, ops: Vec::new() };
-        while let Some(kind) = rest.u8() {
-            if let Some(what) = refusal(kind) {
+        while let Some(&stored) = rest.rest().first() {
+            if let Some(what) = refusal(stored) {
                 return Err(TableError::unsupported(format!("it has {what}")));
             }
-            batch.ops.extend(decode_op(kind, &mut rest).ok_or_else(malformed)?);
+            let Record { tag, family, key, value } = Record::decode(&mut rest).ok_or_else(malformed)?;
+            let write = |write| Op::Write { family, write, key, value };
+            batch.ops.push(match tag {
+                tag::PUT | tag::TIMED_PUT => write(Write::Put),
+                tag::DELETE | tag::SINGLE_DELETE => write(Write::Delete),
+                tag::MERGE => write(Write::Merge),
+                tag::DELETE_RANGE => write(Write::DeleteRange),
+                tag::BEGIN_PREPARE => Op::Begin,
+                tag::END_PREPARE => Op::Prepare(key),
+                tag::COMMIT => Op::Commit(key),
+                tag::ROLLBACK => Op::RollBack(key),
+                tag::LOG_DATA | tag::NOOP => continue,
+                _ => return Err(malformed()),
+            });
         }
         if batch.writes() == u64::from(count) { Ok(batch) } else { Err(malformed()) }
     }
@@ -60,44 +75,20 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn refusal(kind: u8) -> Option<&'static str> {
-    Some(match kind {
-        0x10 | 0x11 => {
+fn refusal(tag: u8) -> Option<&'static str> {
+    Some(match tag {
+        tag::FAMILY_BLOB_INDEX | tag::BLOB_INDEX => {
             "pointers into blob files, which Esker reads only in tables; flush the store with RocksDB first"
         }
-        0x12 | 0x13 => {
+        tag::BEGIN_PERSISTED_PREPARE | tag::BEGIN_UNPREPARE => {
             "prepared transactions that write before their commit; end them, and flush the store with RocksDB first"
         }
-        0x14 | 0x15 => "user timestamps, which Esker does not have",
-        0x16 | 0x17 => "wide columns, which Esker does not have; store them as plain values first",
+        tag::DELETE_WITH_TIMESTAMP | tag::COMMIT_WITH_TIMESTAMP => {
+            "user timestamps, which Esker does not have"
+        }
+        tag::WIDE_COLUMNS | tag::FAMILY_WIDE_COLUMNS => {
+            "wide columns, which Esker does not have; store them as plain values first"
+        }
         _ => return None,
     })
-}
-
-/// The inner `None` is for a mark that means nothing to a reader.
-fn decode_op<'a>(kind: u8, rest: &mut Reader<'a>) -> Option<Option<Op<'a>>> {
-    let (write, has_family) = match kind {
-        // Single deletes are 7 and 8.
-        0 | 4 | 7 | 8 => (Write::Delete, matches!(kind, 4 | 8)),
-        1 | 5 | 0x18 | 0x19 => (Write::Put, matches!(kind, 5 | 0x19)),
-        2 | 6 => (Write::Merge, kind == 6),
-        0xf | 0xe => (Write::DeleteRange, kind == 0xe),
-        // Text for readers of the log.
-        3 => return rest.bytes().map(|_| None),
-        9 => return Some(Some(Op::Begin)),
-        // Keeps the place for a `Begin`.
-        0xd => return Some(None),
-        0xa => return rest.bytes().map(Op::Prepare).map(Some),
-        0xb => return rest.bytes().map(Op::Commit).map(Some),
-        0xc => return rest.bytes().map(Op::RollBack).map(Some),
-        _ => return None,
-    };
-    let (family, key) = (if has_family { rest.varint()? } else { 0 }, rest.bytes()?);
-    let value = match kind {
-        _ if write == Write::Delete => &[],
-        // The value ends with the time of the write.
-        0x18 | 0x19 => rest.bytes()?.split_last_chunk::<8>()?.0,
-        _ => rest.bytes()?,
-    };
-    Some(Some(Op::Write { family, write, key, value }))
 }

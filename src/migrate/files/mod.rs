@@ -1,6 +1,8 @@
 //! The bytes of the logs and the MANIFEST of LevelDB and RocksDB. Nothing here opens a file.
 
 mod batch;
+#[doc(hidden)]
+pub mod batch_record;
 mod edit;
 mod log;
 mod manifest;
