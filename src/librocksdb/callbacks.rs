@@ -19,6 +19,11 @@ use std::ffi::{c_char, c_int, c_uint, c_void};
 use std::ptr::{null, null_mut};
 use std::sync::{Arc, Mutex};
 
+handles! {
+    rocksdb_comparator_t => Comparator,
+    rocksdb_compactionfilter_t => Arc<Filter>,
+}
+
 type State = *mut c_void;
 type Bytes = *const c_char;
 pub(crate) type Destroy = Option<unsafe extern "C" fn(State)>;

@@ -1,7 +1,6 @@
-//! The types and constants of the C interface, each type with what it is here.
+//! The types and constants of the C interface, each type with what it is here. Two more types are in `callbacks`.
 
 use crate::boundary::Lent;
-use crate::callbacks::Filter;
 use esker::hooks::CompactionInfo;
 use esker::operator::MergeOperator;
 use esker::{Slice, Snapshot};
@@ -55,10 +54,8 @@ handles! {
     rocksdb_ratelimiter_t => i64,
     rocksdb_dbpath_t => PathBuf,
     rocksdb_filterpolicy_t => f64,
-    rocksdb_comparator_t => crate::callbacks::Comparator,
     rocksdb_mergeoperator_t => Arc<dyn MergeOperator>,
     rocksdb_slicetransform_t => Prefix,
-    rocksdb_compactionfilter_t => Arc<Filter>,
     rocksdb_compactionfilterfactory_t => Arc<dyn esker::hooks::CompactionFilter>,
     rocksdb_compactionfiltercontext_t => CompactionInfo,
 

@@ -1,6 +1,7 @@
 //! The functions for the options of stores and families that take objects, or set several options at once.
 
 use crate::boundary::give;
+use crate::callbacks::{rocksdb_compactionfilter_t, rocksdb_comparator_t};
 use crate::handles::*;
 use esker_rocksdb::Options;
 use std::ffi::{c_char, c_int};

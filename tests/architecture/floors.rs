@@ -101,6 +101,12 @@ const FLOORS: &[(&str, &str)] = &[
         "src/rocksdb",
         "statistics status < batch quota ttl < hooks < options < family table_file < own_writes < iterator < store < backup transaction",
     ),
+    (
+        "src/librocksdb",
+        "boundary < handles < callbacks < backups batches call_options iterators named_options opening \
+         options reads reports resources upkeep writes < older table_files transactions < library sys",
+    ),
+    ("src/rocksdb/backup", "info < of_rocksdb"),
     ("src/rocksdb/options", "calls treatment < text < mapping"),
     ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < open"),
     ("src/rocksdb/transaction", "locking_store"),

@@ -1,7 +1,10 @@
 //! [`Backups`]: RocksDB's backup engine. New backups are the engine's generations, in a folder of their own. Those that
 //! [RocksDB made](of_rocksdb) in the same directory keep their ids, and can still be restored and purged.
 
+mod info;
 mod of_rocksdb;
+
+pub use info::BackupInfo;
 
 use crate::options::Options;
 use crate::status::{Code, Result, Status};
@@ -13,19 +16,6 @@ use std::path::{Path, PathBuf};
 
 /// The start of the folder's name. The rest is RocksDB's last id, after which the ids of the generations go on.
 const FOLDER: &str = "esker-after-";
-
-/// A backup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BackupInfo {
-    /// Its id. Later backups have higher ones.
-    pub id: u32,
-    /// When it was made, in seconds since 1970.
-    pub seconds: u64,
-    /// The size of its files, with those that it shares.
-    pub bytes: u64,
-    /// The number of its files.
-    pub files: u32,
-}
 
 /// A directory of backups.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 //! The text file `meta/ID` has its time and a line for each file, such as `private/1/CURRENT crc32 123`. Backups share their tables,
 //! whose names have an addition after an underscore.
 
-use super::BackupInfo;
+use super::info::BackupInfo;
 use esker::env::{Env, LocalEnv};
 use esker::{Error, Result};
 use esker_table::codec::checksum::crc32c_append;
