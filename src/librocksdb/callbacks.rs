@@ -242,11 +242,11 @@ pub(crate) fn prefix(
     let state = Owned(state, destroy);
     // SAFETY: As above.
     give(Prefix::Custom(Arc::new(move |key| unsafe {
-        let (transform, mut len) = (
-            transform
-                .filter(|_| has_prefix.is_none_or(|has| has(state.get(), start(key), key.len()) != 0))?,
-            0,
-        );
+        let transform = transform?;
+        if has_prefix.is_some_and(|has| has(state.get(), start(key), key.len()) == 0) {
+            return None;
+        }
+        let mut len = 0;
         let prefix = transform(state.get(), start(key), key.len(), &raw mut len);
         Some(array(prefix.cast::<u8>(), len).to_vec())
     })))
@@ -254,11 +254,13 @@ pub(crate) fn prefix(
 
 fn logger(least: c_int, log: Log, state: Owned) -> Logger {
     Arc::new(move |level, line| {
-        let mut bytes = [line.as_bytes(), &[0]].concat();
-        // SAFETY: As above.
-        log.filter(|_| i64::from(level) >= least.into())
-            .into_iter()
-            .for_each(|log| unsafe { log(state.get(), level, bytes.as_mut_ptr().cast(), line.len()) });
+        if let Some(log) = log
+            && i64::from(level) >= least.into()
+        {
+            let mut bytes = [line.as_bytes(), &[0]].concat();
+            // SAFETY: As above.
+            unsafe { log(state.get(), level, bytes.as_mut_ptr().cast(), line.len()) };
+        }
     })
 }
 

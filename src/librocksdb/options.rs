@@ -146,7 +146,8 @@ functions! {
     }
     fn rocksdb_options_set_min_level_to_compress(options: &mut rocksdb_options_t, first: c_int) {
         let kind = options.number("compression").unwrap_or(rocksdb_lz4_compression.into());
-        options.set("compression_per_level", joined((0..7).filter(|_| first >= 0).map(|level| if level < first { 0 } else { kind })))
+        let levels = if first >= 0 { 7 } else { 0 };
+        options.set("compression_per_level", joined((0..levels).map(|level| if level < first { 0 } else { kind })))
     }
     fn rocksdb_options_set_compression_options(
         options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int
@@ -156,7 +157,8 @@ functions! {
     fn rocksdb_options_set_bottommost_compression_options(
         options: &mut rocksdb_options_t, window: c_int, level: c_int, strategy: c_int, dictionary: c_int, is_on: u8
     ) {
-        options.set("bottommost_compression_opts", joined([window, level, strategy, dictionary].into_iter().filter(|_| is_on != 0)))
+        let text = if is_on != 0 { joined([window, level, strategy, dictionary]) } else { String::new() };
+        options.set("bottommost_compression_opts", text)
     }
     fn rocksdb_options_set_wal_dir(options: &mut rocksdb_options_t, dir: text) { options.set("wal_dir", dir) }
 

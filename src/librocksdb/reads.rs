@@ -43,8 +43,10 @@ fn get_all(db: &Store, options: &ReadOptions, families: &[&Arc<Family>], keys: V
 
 /// The answer is exact, unless the lookup fails.
 fn may_exist(found: Found, value: Out<'_, *mut c_char>, len: Out<'_, usize>, is_given: Out<'_, u8>) -> u8 {
-    let given =
-        found.as_ref().ok().and_then(Option::as_deref).filter(|_| is_given.is_wanted() && value.is_wanted());
+    let given = match &found {
+        Ok(Some(bytes)) if is_given.is_wanted() && value.is_wanted() => Some(&**bytes),
+        _ => None,
+    };
     is_given.set(given.is_some().into());
     if given.is_some() {
         value.set(len.copy(given));

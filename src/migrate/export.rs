@@ -148,14 +148,15 @@ impl Export {
     /// # Errors
     /// `Invalid` if the store accepts writes. `Closed`.
     pub fn keep_operands(&mut self, db: &Db) -> Result<()> {
-        for keyspace in
-            db.keyspaces().iter().filter(|_| self.engine == Engine::RocksDb).map(|name| db.keyspace(name))
-        {
-            let keyspace = keyspace?;
-            let Some(name) = keyspace.operator_name().filter(|_| keyspace.options().merge_operator.is_none())
-            else {
+        if self.engine != Engine::RocksDb {
+            return Ok(());
+        }
+        for name in db.keyspaces() {
+            let keyspace = db.keyspace(&name)?;
+            let Some(name) = keyspace.operator_name() else { continue };
+            if keyspace.options().merge_operator.is_some() {
                 continue;
-            };
+            }
             if db.stats().read_only.is_none() {
                 return Err(Error::Invalid {
                     option: "keep_operands",
@@ -206,9 +207,11 @@ impl Export {
                 bytes += (cursor.key().len() + cursor.value().len()) as u64 + PAIR_OVERHEAD;
                 expiring += u64::from(cursor.expires_at().is_some());
             }
-            losses.extend((expiring > 0).then(|| {
-                format!("{engine} has no expiry times, so {expiring} pairs of `{name}` will never expire")
-            }));
+            if expiring > 0 {
+                losses.push(format!(
+                    "{engine} has no expiry times, so {expiring} pairs of `{name}` will never expire"
+                ));
+            }
             bytes += bytes / INDEX_SHARE;
             losses.extend(self.program.fifo_limit(name).filter(|&limit| bytes > limit).map(|limit| {
                 format!("`{name}` takes about {bytes} bytes uncompressed, so FIFO compaction may delete pairs of any age unless the program raises `max_table_files_size` from {limit}")
@@ -227,11 +230,10 @@ impl Export {
     pub fn notes(&self) -> Vec<String> {
         let note = |(keyspace, _): &(Keyspace, _)| {
             let (name, operator) = (keyspace.name(), keyspace.options().merge_operator.as_ref()?.name());
-            Some(match self.unapplied.contains_key(name) {
-                true => format!("`{name}` keeps its operands, so open it with its merge operator"),
-                false => format!(
-                    "`{name}` gets the results of its operands, and not its merge operator ({operator})"
-                ),
+            Some(if self.unapplied.contains_key(name) {
+                format!("`{name}` keeps its operands, so open it with its merge operator")
+            } else {
+                format!("`{name}` gets the results of its operands, and not its merge operator ({operator})")
             })
         };
         let mut notes = Vec::from_iter(self.keyspaces.iter().filter_map(note));

@@ -130,9 +130,11 @@ impl Source {
         let db = self.assemble(&empty, builder.clone())?;
         let has_operator = |SourceKeyspace { parts, operator, .. }: &SourceKeyspace| {
             let is_given = db.keyspace(&parts.name)?.options().merge_operator.is_some();
-            match operator.as_ref().and_then(|operator| operator.lack()).filter(|_| !is_given) {
-                Some(lack) => Err(refused(&self.path, format!("column family `{}`: {lack}", parts.name))),
-                None => Ok(is_given),
+            match operator.as_ref().and_then(|operator| operator.lack()) {
+                Some(lack) if !is_given => {
+                    Err(refused(&self.path, format!("column family `{}`: {lack}", parts.name)))
+                }
+                _ => Ok(is_given),
             }
         };
         self.keyspaces.iter().map(has_operator).collect()

@@ -68,19 +68,21 @@ fn log(path: &Path, entries: bool, out: Out<'_>) -> Result<()> {
             ops.len()
         )));
         batches += 1;
-        for op in ops.into_iter().filter(|_| entries) {
+        if !entries {
+            continue;
+        }
+        for op in ops {
             let mark = |what: &str, name: &[u8]| {
                 Inspected::Line(format!("            {what} {}", name.escape_ascii()))
             };
             out(match op {
                 Op::Write { family, write, key, value } => {
-                    let kinds = [
-                        (Write::Delete, "delete"),
-                        (Write::Merge, "merge"),
-                        (Write::DeleteRange, "delete-range"),
-                    ];
-                    let kind =
-                        kinds.iter().find(|(other, _)| *other == write).map_or("put", |(_, name)| name);
+                    let kind = match write {
+                        Write::Put => "put",
+                        Write::Delete => "delete",
+                        Write::Merge => "merge",
+                        Write::DeleteRange => "delete-range",
+                    };
                     seqno = seqno.wrapping_add(1);
                     Inspected::Entry {
                         keyspace: family.try_into().ok(),
@@ -130,9 +132,10 @@ fn manifest(path: &Path, entries: bool, out: Out<'_>) -> Result<()> {
     let mut line = |line: String| out(Inspected::Line(line));
     line(format!("{} of LevelDB or RocksDB", path.file_name().unwrap_or_default().display()));
     let mut each = |at: u64, edit: &Edit| {
-        edit_lines(edit)
-            .filter(|_| entries)
-            .for_each(|said| line(format!("{at:>10}  column family {}: {said}", edit.family)));
+        if entries {
+            edit_lines(edit)
+                .for_each(|said| line(format!("{at:>10}  column family {}: {said}", edit.family)));
+        }
     };
     let manifest = Manifest::read(&Disk::LOCAL.read(path)?, &mut each).map_err(in_file(path))?;
     manifest.torn.iter().for_each(|at| line(format!("{at:>10}  an incomplete edit")));

@@ -42,7 +42,10 @@ pub(crate) fn needed(
     let mut logs = BTreeMap::from_iter(Directory::list(disk, place)?.numbered("", ".log"));
     // That path is not followed by itself: in a copy of a store, it leads to the logs of the original.
     let elsewhere = theirs.get("DBOptions", "wal_dir").map(unescape).filter(|logs| !logs.is_empty());
-    if let Some(elsewhere) = elsewhere.filter(|_| logs.is_empty() && log_dir.is_none()) {
+    if let Some(elsewhere) = elsewhere
+        && logs.is_empty()
+        && log_dir.is_none()
+    {
         let what = format!(
             "it has no log, and was last opened with its logs in {elsewhere}; name their directory with `esker import --wal-dir`, or its own if it needs none"
         );

@@ -185,7 +185,9 @@ impl<'a> Replay<'a> {
             }
         }
         let keyspace = self.keyspaces.entry(id).or_insert_with(|| KeyspaceParts::new(id.to_string()));
-        self.with_operands.extend((write == Write::Merge).then_some(id));
+        if write == Write::Merge {
+            self.with_operands.insert(id);
+        }
         let written = match write {
             Write::Put => keyspace.put(key, value),
             Write::Delete => keyspace.delete(key),

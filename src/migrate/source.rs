@@ -209,12 +209,10 @@ impl Source {
         source.notes.extend(ahead.into_iter().map(keyspace_name).map(|name| {
             format!("the column family `{name}` was flushed after that loss and keeps its later writes, so the families may not show one point in time")
         }));
-        source.notes.extend(logs.is_empty().then(|| {
-            format!(
-                "{} has no log, so only tables are read",
-                options.log_dir.as_deref().unwrap_or(path).display()
-            )
-        }));
+        if logs.is_empty() {
+            let place = options.log_dir.as_deref().unwrap_or(path);
+            source.notes.push(format!("{} has no log, so only tables are read", place.display()));
+        }
         Ok(source)
     }
 
@@ -332,7 +330,10 @@ fn check_torn_manifest(dir: &Directory, manifest: &Manifest, replay: &Replay<'_>
         .into_iter()
         .flat_map(|ending| dir.numbered("", ending))
         .filter(|(number, _)| Some(*number) > named);
-    match newer.next().filter(|_| replay.first_seqno.is_none_or(|first| first > manifest.last_seqno + 1)) {
+    if replay.first_seqno.is_some_and(|first| first <= manifest.last_seqno + 1) {
+        return Ok(());
+    }
+    match newer.next() {
         Some((_, table)) => {
             Err(format!("its end is cut off or not intact, and it does not know {}", table.display()))
         }

@@ -119,7 +119,9 @@ impl Drop for Staging {
         // The mark goes last. Whatever stays is removed by the next attempt.
         if self.clear().is_ok() {
             // Windows does not remove a file that is locked.
-            self.lock.take_if(|_| cfg!(windows));
+            if cfg!(windows) {
+                self.lock = None;
+            }
             let _ = self.disk.remove(&self.dir);
         }
     }

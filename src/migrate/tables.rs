@@ -113,7 +113,7 @@ impl Tables {
         records.sort_by(|a, b| {
             let age = |record: &TableRecord| {
                 Reverse((
-                    record.epoch.filter(|_| has_epochs),
+                    if has_epochs { record.epoch } else { None },
                     record.seqnos.map(|(low, high)| (high, low)),
                     record.number,
                 ))

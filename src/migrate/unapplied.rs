@@ -35,7 +35,7 @@ impl MergeOperator for Unapplied {
     fn merge(&self, _key: &[u8], value: Option<&[u8]>, operands: &[&[u8]]) -> Result<Vec<u8>, String> {
         let begun = value.filter(|value| value.starts_with(&self.mark));
         let mut all = begun.unwrap_or(&self.mark).to_vec();
-        let plain = value.filter(|_| begun.is_none()).map(|value| (Kind::Put, value));
+        let plain = if begun.is_none() { value.map(|value| (Kind::Put, value)) } else { None };
         for (kind, bytes) in plain.into_iter().chain(operands.iter().map(|operand| (Kind::Merge, *operand))) {
             all.push(kind as u8);
             varint::put_bytes(&mut all, bytes);

@@ -171,9 +171,12 @@ impl Iter {
         };
         self.place(from, forward)?;
         let is_valid = self.settle()?;
-        let extractor = self.family.prefix.as_ref().filter(|_| self.options.prefix_same_as_start && is_valid);
-        let prefix =
-            extractor.and_then(|by| Some(by.of(target.or(bound).unwrap_or(self.key()))?.into_owned()));
+        let prefix = match &self.family.prefix {
+            Some(extractor) if self.options.prefix_same_as_start && is_valid => {
+                extractor.of(target.or(bound).unwrap_or(self.key())).map(|prefix| prefix.into_owned())
+            }
+            _ => None,
+        };
         self.rules.iter_mut().for_each(|rules| rules.prefix.clone_from(&prefix));
         Ok(is_valid && self.has_prefix())
     }

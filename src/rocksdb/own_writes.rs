@@ -32,7 +32,10 @@ impl OwnWrites {
     pub(crate) fn roll_back(&mut self) -> Result<()> {
         let end = self.batch.savepoint().unwrap_or(usize::MAX);
         while let Some(offset) = self.offsets.pop_if(|offset| *offset >= end) {
-            let Some(op) = self.batch.op_at(offset).filter(|_| self.offsets.len() < self.indexed) else {
+            if self.offsets.len() >= self.indexed {
+                continue;
+            }
+            let Some(op) = self.batch.op_at(offset) else {
                 continue;
             };
             let keys = self.index.entry(op.family).or_default();
@@ -83,8 +86,11 @@ impl OwnWrites {
             Some(op) => (op.write == Write::Put).then(|| op.value.into()),
             None => before()?,
         };
+        if operands.is_empty() {
+            return Ok(value);
+        }
         operands.reverse();
-        let Some(operator) = family.operator.as_ref().filter(|_| !operands.is_empty()) else {
+        let Some(operator) = &family.operator else {
             return Ok(value);
         };
         let merged = operator.merge(key, value.as_deref(), &operands);

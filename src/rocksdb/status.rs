@@ -71,15 +71,10 @@ impl From<Error> for Status {
         match error {
             Error::Locked { path } => {
                 let (lock, is_own) = (path.join("LOCK"), text.contains("this process"));
-                Code::Io.with(match is_own {
-                    true => format!(
-                        "lock hold by current process: {}: No locks available: {text}",
-                        lock.display()
-                    ),
-                    false => format!(
-                        "While lock file: {}: Resource temporarily unavailable: {text}",
-                        lock.display()
-                    ),
+                Code::Io.with(if is_own {
+                    format!("lock hold by current process: {}: No locks available: {text}", lock.display())
+                } else {
+                    format!("While lock file: {}: Resource temporarily unavailable: {text}", lock.display())
                 })
             }
             Error::Unmergeable { .. } => Code::Corruption.with(format!("Merge operator failed: {text}")),

@@ -74,7 +74,9 @@ impl TableFile {
             Write::Delete | Write::SingleDelete => Kind::Delete,
             Write::DeleteRange if key <= value => {
                 let range = RangeTombstone { start: key.to_vec(), end: value.to_vec(), seqno: SEQNO_SHIFT };
-                open.ranges.extend((key < value).then_some(range));
+                if key < value {
+                    open.ranges.push(range);
+                }
                 return Ok(());
             }
             _ => return Err(Code::InvalidArgument.with("the end of a range delete comes before its start")),

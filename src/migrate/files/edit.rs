@@ -36,6 +36,18 @@ const LOG_REMOVED: u64 = OPTIONAL + 8;
 const END_OF_LOG: u64 = 1;
 const SYNCED_LEN: u64 = 2;
 
+/// The tags within `ADDED_WITH_FIELDS`.
+const END_OF_TABLE: u64 = 1;
+const TABLE_OLDEST_LOG: u64 = 3;
+const TABLE_OLDEST_BLOB_FILE: u64 = 4;
+const TABLE_EPOCH: u64 = 13;
+/// Names one of several data paths. The table is simply looked for in the store's directory.
+const TABLE_PATH: u64 = 65;
+/// The last tag within `BLOB_FILE` and `BLOB_GARBAGE`.
+const END_OF_BLOB: u64 = 0;
+/// Within those three, a tag with this bit must be understood.
+const REQUIRED: u64 = 1 << 6;
+
 /// A table as the MANIFEST records it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TableRecord {
@@ -126,11 +138,11 @@ impl Edit {
             BLOB_FILE | OLD_BLOB_FILE => {
                 self.blob_files.push([rest.varint()?, rest.varint()?, rest.varint()?]);
                 let _checksum = (rest.bytes()?, rest.bytes()?);
-                self.decode_nested(rest, 0, |_, _| Some(()))?;
+                self.decode_nested(rest, END_OF_BLOB, |_, _| Some(()))?;
             }
             BLOB_GARBAGE | OLD_BLOB_GARBAGE => {
                 self.blob_garbage.push([rest.varint()?, rest.varint()?, rest.varint()?]);
-                self.decode_nested(rest, 0, |_, _| Some(()))?;
+                self.decode_nested(rest, END_OF_BLOB, |_, _| Some(()))?;
             }
             OLD_LOG_ADDED => self.decode_log(rest)?,
             LOG_ADDED => self.decode_log(&mut Reader::new(rest.bytes()?))?,
@@ -148,12 +160,15 @@ impl Edit {
             match rest.varint()? {
                 END_OF_LOG => return Some(()),
                 SYNCED_LEN => self.synced_logs.push((number, rest.varint()?)),
-                tag => return self.unknown.replace(tag).and(None),
+                tag => {
+                    self.unknown = Some(tag);
+                    return None;
+                }
             }
         }
     }
 
-    /// Passes tags with their bytes to `field`, up to the tag `end`. A tag with the bit 64 must be understood.
+    /// Passes tags with their bytes to `field`, up to the tag `end`.
     fn decode_nested(
         &mut self,
         rest: &mut Reader<'_>,
@@ -163,8 +178,10 @@ impl Edit {
         loop {
             match rest.varint()? {
                 tag if tag == end => return Some(()),
-                // 65 names one of several data paths. The table is simply looked for in the store's directory.
-                tag if tag & 64 != 0 && (tag, end) != (65, 1) => return self.unknown.replace(tag).and(None),
+                tag if tag & REQUIRED != 0 && (tag, end) != (TABLE_PATH, END_OF_TABLE) => {
+                    self.unknown = Some(tag);
+                    return None;
+                }
                 tag => field(tag, Reader::new(rest.bytes()?))?,
             }
         }
@@ -186,11 +203,13 @@ impl Edit {
         }
         let mut oldest_log = self.oldest_log;
         if tag == ADDED_WITH_FIELDS {
-            self.decode_nested(rest, 1, |tag, mut bytes| {
+            self.decode_nested(rest, END_OF_TABLE, |tag, mut bytes| {
                 match tag {
-                    3 => oldest_log = Some(bytes.u64()?),
-                    4 => table.oldest_blob_file = Some(bytes.varint()?).filter(|&number| number > 0),
-                    13 => table.epoch = Some(bytes.varint()?),
+                    TABLE_OLDEST_LOG => oldest_log = Some(bytes.u64()?),
+                    TABLE_OLDEST_BLOB_FILE => {
+                        table.oldest_blob_file = Some(bytes.varint()?).filter(|&number| number > 0)
+                    }
+                    TABLE_EPOCH => table.epoch = Some(bytes.varint()?),
                     _ => {}
                 }
                 Some(())

@@ -19,17 +19,24 @@ const BLOCK: usize = 32 << 10;
 const HEADER: usize = 7;
 const RECYCLED_HEADER: usize = 11;
 
+/// Space that was reserved ahead.
+const UNWRITTEN: u8 = 0;
 const WHOLE: u8 = 1;
 const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
+/// A recycled log has those four kinds in the same order.
+const RECYCLED_WHOLE: u8 = 5;
+const RECYCLED_LAST: u8 = 8;
 /// Says that each later record is a frame of Zstandard.
 const COMPRESSION: u8 = 9;
 const TIMESTAMP_SIZES: u8 = 10;
+const RECYCLED_TIMESTAMP_SIZES: u8 = 11;
 /// A reader may skip kinds from this one on.
 const OPTIONAL: u8 = 128;
 /// With `track_and_verify_wals`: has the number and the length of the log before this one, and its last sequence number.
 const PREDECESSOR: u8 = 130;
+const RECYCLED_PREDECESSOR: u8 = 131;
 
 /// The fragment `PREDECESSOR` lies within this many bytes from the start. Only `COMPRESSION` comes before it.
 pub(crate) const HEAD: u64 = 64;
@@ -48,9 +55,10 @@ fn fragment(bytes: &[u8], at: usize) -> Option<Fragment<'_>> {
     let rest = bytes.get(at..bytes.len().min(at / BLOCK * BLOCK + BLOCK))?;
     let &[a, b, c, d, low, high, stored] = rest.first_chunk()?;
     let (kind, header) = match stored {
-        5..=8 => (stored - 4, RECYCLED_HEADER),
-        11 | 131 => (stored - 1, RECYCLED_HEADER),
-        0 => return None,
+        RECYCLED_WHOLE..=RECYCLED_LAST => (stored - RECYCLED_WHOLE + WHOLE, RECYCLED_HEADER),
+        RECYCLED_TIMESTAMP_SIZES => (TIMESTAMP_SIZES, RECYCLED_HEADER),
+        RECYCLED_PREDECESSOR => (PREDECESSOR, RECYCLED_HEADER),
+        UNWRITTEN => return None,
         _ => (stored, HEADER),
     };
     let whole = rest.get(..header + usize::from(u16::from_le_bytes([low, high])))?;
@@ -109,7 +117,8 @@ impl<'a> Log<'a> {
     pub(crate) fn next(&mut self) -> Result<Option<(u64, Cow<'a, [u8]>)>> {
         let mut begun: Option<(usize, Vec<u8>)> = None;
         let (start, record) = loop {
-            if BLOCK - self.at % BLOCK < if self.is_recycled { RECYCLED_HEADER } else { HEADER } {
+            let header = if self.is_recycled { RECYCLED_HEADER } else { HEADER };
+            if BLOCK - self.at % BLOCK < header {
                 self.at = self.at.next_multiple_of(BLOCK);
             }
             let (at, found) = (self.at, fragment(self.bytes, self.at));
@@ -120,7 +129,9 @@ impl<'a> Log<'a> {
             };
             (self.at, self.number) = (end, number.or(self.number));
             // Early versions wrote an empty first fragment at the end of a block, and then began again.
-            begun.take_if(|(_, record)| record.is_empty() && matches!(kind, WHOLE | FIRST));
+            if matches!(kind, WHOLE | FIRST) && begun.as_ref().is_some_and(|(_, record)| record.is_empty()) {
+                begun = None;
+            }
             match (kind, &mut begun) {
                 (WHOLE, None) => break (at, Cow::Borrowed(payload)),
                 (FIRST, None) => begun = Some((at, payload.to_vec())),
@@ -141,9 +152,10 @@ impl<'a> Log<'a> {
                 }
             }
         };
-        let record = match self.is_compressed {
-            true => codecs::zstd(&record).map_err(|error| error.at(start as u64))?.to_vec().into(),
-            false => record,
+        let record = if self.is_compressed {
+            codecs::zstd(&record).map_err(|error| error.at(start as u64))?.to_vec().into()
+        } else {
+            record
         };
         Ok(Some((start as u64, record)))
     }
@@ -177,7 +189,12 @@ pub(crate) fn frame(records: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<
             }
             let payload;
             (payload, rest) = rest.split_at(rest.len().min(BLOCK - file.len() % BLOCK - HEADER));
-            let kind = [[MIDDLE, LAST], [FIRST, WHOLE]][usize::from(is_first)][usize::from(rest.is_empty())];
+            let kind = match (is_first, rest.is_empty()) {
+                (true, true) => WHOLE,
+                (true, false) => FIRST,
+                (false, false) => MIDDLE,
+                (false, true) => LAST,
+            };
             let checked = [&[kind], payload].concat();
             file.extend(
                 [&masked_crc(&checked).to_le_bytes()[..], &(payload.len() as u16).to_le_bytes(), &checked]

@@ -35,7 +35,9 @@ pub(crate) fn builder(
 ) -> Result<(Builder, Vec<Quota>)> {
     let mut quotas: Vec<Quota> = Vec::new();
     for cache in families.iter().filter_map(|(_, family)| family.block_cache.as_ref()) {
-        quotas.extend(quotas.iter().all(|other| !other.is(cache)).then(|| cache.clone()));
+        if !quotas.iter().any(|other| other.is(cache)) {
+            quotas.push(cache.clone());
+        }
     }
     let has_cache = families.iter().any(|(_, family)| !family.flag("no_block_cache"));
     let caches = quotas.iter().map(|cache| cache.bytes() as u64).reduce(u64::saturating_add);
@@ -65,10 +67,13 @@ pub(crate) fn builder(
         .recovery(recovery)
         .allow_other_files(true);
     quotas.splice(..0, options.write_buffer_manager.clone());
-    match quotas.first().filter(|_| writes).map(|quota| quota.pool(budget, threads)).transpose()?.flatten() {
-        Some(pool) => Ok((builder.pool(&pool), quotas)),
-        None => Ok((builder, quotas)),
+    if writes
+        && let Some(quota) = quotas.first()
+        && let Some(pool) = quota.pool(budget, threads)?
+    {
+        return Ok((builder.pool(&pool), quotas));
     }
+    Ok((builder, quotas))
 }
 
 impl Options {

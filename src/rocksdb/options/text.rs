@@ -51,14 +51,10 @@ fn pairs(text: &str) -> Result<Vec<(&str, &str)>> {
         letter == ';' && depth == 0
     };
     let parts = Vec::from_iter(text.split(is_end).map(str::trim).filter(|part| !part.is_empty()));
-    let pair = |part| {
-        let pair = str::split_once(part, '=')
-            .filter(|_| depth == 0)
-            .map(|(name, value)| (name.trim(), value.trim()));
-        pair.ok_or_else(|| {
-            Code::InvalidArgument
-                .with(format!("`{part}` is no option; write `name=value`, and close all braces"))
-        })
+    let pair = |part| match str::split_once(part, '=') {
+        Some((name, value)) if depth == 0 => Ok((name.trim(), value.trim())),
+        _ => Err(Code::InvalidArgument
+            .with(format!("`{part}` is no option; write `name=value`, and close all braces"))),
     };
     parts.into_iter().map(pair).collect()
 }

@@ -143,10 +143,10 @@ impl Opening<'_> {
     fn on_disk(&self, builder: Builder, notes: &mut Vec<String>) -> Result<Db> {
         let (path, options) = (self.path, self.options);
         if !self.writes {
-            return Ok(match Source::recognizes(path) {
-                true => Source::open_with(path, &options.source())?.db(builder),
-                false => builder.open_reader(path),
-            }?);
+            if Source::recognizes(path) {
+                return Ok(Source::open_with(path, &options.source())?.db(builder)?);
+            }
+            return Ok(builder.open_reader(path)?);
         }
         esker_migrate::finish_replacement(path)?;
         if Source::recognizes(path) {

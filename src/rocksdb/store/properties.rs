@@ -89,7 +89,7 @@ impl Store {
                 let is_running = |one: &&std::sync::Arc<Family>| {
                     !lock(&one.options).pauses_compaction() && one.keyspace.compaction_due().is_some()
                 };
-                families.iter().filter(|_| self.is_writable).filter(is_running).count() as u64
+                if self.is_writable { families.iter().filter(is_running).count() as u64 } else { 0 }
             }
             "compaction-pending" => family.keyspace.compaction_due().is_some().into(),
             "estimate-pending-compaction-bytes" => family.keyspace.compaction_due().unwrap_or(0),

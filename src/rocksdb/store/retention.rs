@@ -44,8 +44,10 @@ impl Retention {
             }
             kept => kept,
         }?;
-        let file =
-            std::path::absolute(dir).ok().filter(|_| options.env.is_none()).map(|dir| dir.join("LOG-TIMES"));
+        let file = match std::path::absolute(dir) {
+            Ok(dir) if options.env.is_none() => Some(dir.join("LOG-TIMES")),
+            _ => None,
+        };
         let text = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
         let mark = |line: &str| {
             line.split_once(' ').and_then(|(second, seqno)| second.parse().ok().zip(seqno.parse().ok()))

@@ -132,7 +132,9 @@ impl Store {
             for (treatment, word) in [(Treatment::Mapped, "mapped"), (Treatment::Ignored, "ignored")] {
                 let treated = all.iter().filter(|(name, _)| Treatment::of(name) == Some(treatment));
                 let lines = String::from_iter(treated.map(|(name, value)| format!("\n    {name}={value}")));
-                text.extend((!lines.is_empty()).then(|| format!("\n  {word} for {owner}:{lines}")));
+                if !lines.is_empty() {
+                    text += &format!("\n  {word} for {owner}:{lines}");
+                }
             }
         }
         log(INFO, &text);

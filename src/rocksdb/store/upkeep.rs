@@ -111,7 +111,11 @@ impl Store {
             ingested => ingested.map(drop),
         }?;
         // The entries are in the store, so the call has succeeded even if a file stays.
-        files.iter().filter(|_| moves).for_each(|file| _ = std::fs::remove_file(file));
+        if moves {
+            for file in files {
+                let _ = std::fs::remove_file(file);
+            }
+        }
         Ok(())
     }
 
