@@ -2,7 +2,7 @@
 
 use crate::data_block::DataBlock;
 use crate::handle::Handle;
-use crate::index::IndexWalk;
+use crate::index_walk::IndexWalk;
 use crate::loader::Access;
 use crate::reader::BlockTable;
 use esker_table::layout::position::Position;

@@ -9,11 +9,13 @@ mod dict;
 mod filter;
 mod handle;
 mod index;
+mod index_walk;
 mod loader;
 mod packing;
 mod reader;
 mod salvage;
 mod sections;
+mod table_reader;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod verify;

@@ -1,7 +1,7 @@
 //! Verification and description of a whole table.
 
 use crate::data_block::DataBlock;
-use crate::index::IndexWalk;
+use crate::index_walk::IndexWalk;
 use crate::loader::Access;
 use crate::reader::BlockTable;
 use crate::sections;

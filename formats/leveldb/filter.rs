@@ -5,7 +5,7 @@
 //!   filter:      bits │ u8 number of probes
 //! ```
 
-use crate::family::{BlockFile, Filter, Handle, Lazy, u32_at};
+use crate::block_based::{BlockFile, Filter, Handle, Lazy, u32_at};
 use esker_table::{Result, Slice};
 
 const SPAN_LOG2: u8 = 11;

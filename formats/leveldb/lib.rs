@@ -1,19 +1,21 @@
 #![doc = include_str!("README.md")]
 #![forbid(unsafe_code)]
 
-pub mod family;
+pub mod block_based;
 mod filter;
 mod writer;
 
+/// The earlier name of [`block_based`].
+pub use block_based as family;
 pub use filter::{BlockFilters, Tail, bloom_hash};
 
+use block_based::{BlockFile, Dialect, Filter, Handle, Parts, Table, codecs, masked_crc};
 use esker_table::codec::compression::DecompressError;
 use esker_table::codec::varint::Reader;
 use esker_table::{
     BlockSource, Capabilities, FormatId, Result, Slice, TableError, TableFormat, TableReader, TableWriter,
     WriteOptions,
 };
-use family::{BlockFile, Dialect, Filter, Handle, Parts, Table, codecs, masked_crc};
 use std::io::Write;
 use std::sync::Arc;
 
@@ -82,7 +84,7 @@ impl TableFormat for LevelDbFormat {
     }
 
     fn open(&self, source: BlockSource) -> Result<Arc<dyn TableReader>> {
-        let (footer, at) = family::footer(&source, FOOTER_LEN)?;
+        let (footer, at) = block_based::footer(&source, FOOTER_LEN)?;
         let mut fields = Reader::new(&footer);
         let handles = Handle::decode(&mut fields).zip(Handle::decode(&mut fields));
         let Some((metaindex, index)) = handles.filter(|_| self.recognizes(&footer)) else {

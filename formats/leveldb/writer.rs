@@ -1,6 +1,6 @@
 //! [`Writer`]: writes a table that LevelDB reads.
 
-use crate::family::{Builder, Packing, codecs};
+use crate::block_based::{Builder, Packing, codecs};
 use crate::filter::FiltersBuilder;
 use crate::{FILTER, FOOTER_LEN, MAGIC, SNAPPY, ZSTD_OR_ZLIB};
 use esker_table::codec::Compression;

@@ -9,6 +9,7 @@ mod index;
 mod reader;
 mod salvage;
 mod sections;
+mod table_reader;
 mod verify;
 mod window;
 mod writer;

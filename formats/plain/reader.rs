@@ -4,7 +4,6 @@
 //! read, and for a mapped file a bit for each page. A lookup through the hash index usually reads one cache line of the index,
 //! and the entry. A lookup through the ordered index reads one cache line per level, and a group of consecutive entries.
 
-use crate::cursor::PlainCursor;
 use crate::data::{Data, LINE_SUMS, Reads, no_entry, pages_of};
 use crate::entry::{EntryLayout, MAX_HEADER, UNIT};
 use crate::hash::{self, Places};
@@ -13,7 +12,6 @@ use crate::window::Window;
 use crate::{expected, sections};
 use esker_table::footer::Footer;
 use esker_table::key;
-use esker_table::layout::cuts::Cuts;
 use esker_table::layout::lines::{LINE, Lines};
 use esker_table::layout::sections::{Section, Sections};
 use esker_table::layout::tail::Tail;
@@ -21,11 +19,9 @@ use esker_table::layout::tombstones::Loaded;
 use esker_table::layout::verified::Verified;
 use esker_table::slice::prefetch;
 use esker_table::{
-    Advice, BlockSource, Found, Fragments, LookupKey, Properties, ReadOptions, Result, Slice, TableCursor,
-    TableError, TableReader, Trailer,
+    Advice, BlockSource, Found, LookupKey, Properties, ReadOptions, Result, Slice, TableError, Trailer,
 };
 use std::cmp::Ordering;
-use std::sync::Arc;
 
 /// A hash lookup skips at most this many versions that are too new for its snapshot. Then it switches to the ordered index.
 const PATIENCE: usize = 8;
@@ -39,7 +35,7 @@ pub struct PlainTable {
     pub(crate) verified: Verified,
     /// The entries and their indexes, if there are entries.
     pub(crate) body: Option<Body>,
-    tombstones: Loaded,
+    pub(crate) tombstones: Loaded,
 }
 
 /// The entries of a table and their indexes.
@@ -100,7 +96,13 @@ impl PlainTable {
     }
 
     /// The last group that begins at or before `(user_key, trailer)`, or the first group if there is none.
-    fn floor(&self, body: &Body, user_key: &[u8], trailer: Trailer, reads: &Reads<'_>) -> Result<u32> {
+    pub(crate) fn floor(
+        &self,
+        body: &Body,
+        user_key: &[u8],
+        trailer: Trailer,
+        reads: &Reads<'_>,
+    ) -> Result<u32> {
         let shared = user_key.len().min(body.prefix.len());
         let (front, rest) = user_key.split_at(shared);
         match front.cmp(&body.prefix[..shared]) {
@@ -262,7 +264,7 @@ impl PlainTable {
         Ok(At::Found(Found { trailer: entry.trailer, value }))
     }
 
-    fn get_by_hash(
+    pub(crate) fn get_by_hash(
         &self,
         body: &Body,
         lines: &Lines,
@@ -289,7 +291,12 @@ impl PlainTable {
         Ok(None)
     }
 
-    fn get_by_order(&self, body: &Body, key: &LookupKey<'_>, reads: &Reads<'_>) -> Result<Option<Found>> {
+    pub(crate) fn get_by_order(
+        &self,
+        body: &Body,
+        key: &LookupKey<'_>,
+        reads: &Reads<'_>,
+    ) -> Result<Option<Found>> {
         let mut window = Window::new(Some(&body.data), false);
         let (at, _) = self.lower_bound(body, &mut window, key.user_key, key.trailer(), reads)?;
         if at >= body.data.len() {
@@ -369,97 +376,5 @@ impl Body {
     fn pages(&self) -> usize {
         let lines = self.data.sums().pages() + self.hash.map_or(0, |hash| hash.pages()) + self.index.pages();
         pages_of(self.data.len()) as usize + lines as usize
-    }
-}
-
-impl TableReader for PlainTable {
-    fn properties(&self) -> &Properties {
-        &self.properties
-    }
-
-    #[inline]
-    fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Found>> {
-        let Some(body) = &self.body else { return Ok(None) };
-        let reads = self.reads(options);
-        match &body.hash {
-            Some(lines) => self.get_by_hash(body, lines, key, &reads),
-            None => self.get_by_order(body, key, &reads),
-        }
-    }
-
-    #[inline]
-    fn may_contain(&self, hash: u64) -> Result<bool> {
-        let Some(body) = &self.body else { return Ok(false) };
-        let Some(lines) = &body.hash else { return Ok(true) };
-        let mut line = hash::first_line(hash, lines.count());
-        for _ in 0..lines.count() {
-            let places = lines.with(line, &self.source, &self.verified, |line| Places::of(line, hash))?;
-            if places.any() {
-                return Ok(true);
-            }
-            if !places.goes_on {
-                return Ok(false);
-            }
-            line = if line + 1 == lines.count() { 0 } else { line + 1 };
-        }
-        Ok(false)
-    }
-
-    fn cursor(self: Arc<Self>, options: &ReadOptions) -> Box<dyn TableCursor> {
-        Box::new(PlainCursor::new(self, options))
-    }
-
-    fn range_tombstones(&self) -> Result<Arc<Fragments>> {
-        self.tombstones.get(&self.source, self.sections.get(sections::TOMBSTONES))
-    }
-
-    fn estimated_offset(&self, user_key: &[u8]) -> u64 {
-        let Some(body) = &self.body else { return 0 };
-        if !self.properties.largest_exclusive && user_key > &self.properties.largest[..] {
-            return body.data.len();
-        }
-        let options = ReadOptions::default();
-        let reads = self.reads(&options);
-        let at = self.floor(body, user_key, Trailer::FIRST, &reads).and_then(|group| self.group(body, group));
-        // An estimate may be wrong, so an error is ignored here. The read that needs the data will report it.
-        at.map_or(body.data.len(), |(_, at)| at.min(body.data.len()))
-    }
-
-    fn split_points(&self, parts: usize) -> Result<Vec<Vec<u8>>> {
-        let Some(body) = &self.body else { return Ok(Vec::new()) };
-        let options = ReadOptions::default();
-        let reads = self.reads(&options);
-        let mut window = Window::new(Some(&body.data), false);
-        let mut key_at = |at: u64| -> Result<Vec<u8>> {
-            let entry = window.entry(&body.data, at, &reads)?;
-            Ok(window.key(&entry).to_vec())
-        };
-        let first = key_at(0)?;
-        let mut cuts = Cuts::new(parts, body.data.len());
-        for group in 1..body.groups {
-            if cuts.is_full() {
-                break;
-            }
-            let (_, at) = self.group(body, group)?;
-            cuts.offer(at, || key_at(at))?;
-        }
-        Ok(cuts.above(&first))
-    }
-
-    fn verify(&self) -> Result<()> {
-        crate::verify::verify(self)
-    }
-
-    fn heap_bytes(&self) -> usize {
-        size_of::<PlainTable>()
-            + self.verified.heap_bytes()
-            + self.body.as_ref().map_or(0, |body| body.prefix.len() + body.levels.heap_bytes())
-            + self.properties.heap_bytes()
-            + self.tombstones.heap_bytes()
-    }
-
-    fn describe(&self, line: &mut dyn FnMut(String)) -> Result<()> {
-        crate::verify::describe(self, line);
-        Ok(())
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 
 use crate::codecs::Codecs;
-use esker_format_leveldb::family::masked_crc;
+use esker_format_leveldb::block_based::masked_crc;
 use esker_table::codec::varint::Reader;
 use esker_table::{BlockSource, ByteSource, Result, Slice, TableError};
 use std::io;

@@ -3,7 +3,7 @@
 //! A payload begins with its plain length as a varint. Snappy has such a length anyway. Before version 2 of the format, zlib and bzip2
 //! had none, and LZ4 had eight bytes.
 
-use esker_format_leveldb::family::codecs::{self, damaged, plausible};
+use esker_format_leveldb::block_based::codecs::{self, damaged, plausible};
 use esker_table::Slice;
 use esker_table::codec::Compression;
 use esker_table::codec::compression::{DecompressError, TAG_LZ4};
@@ -94,7 +94,7 @@ impl Codecs {
     }
 }
 
-/// See [`Packing::compress`](esker_format_leveldb::family::Packing::compress).
+/// See [`Packing::compress`](esker_format_leveldb::block_based::Packing::compress).
 pub(crate) fn compress(compression: Compression, plain: &[u8], out: &mut Vec<u8>) -> Option<u8> {
     codecs::pack(compression, plain, out).then(|| {
         let packed = out.len();

@@ -3,7 +3,7 @@
 use crate::blob::{self, BlobFiles};
 use crate::codecs::Codecs;
 use crate::footer::Footer;
-use esker_format_leveldb::family::Dialect;
+use esker_format_leveldb::block_based::Dialect;
 use esker_table::codec::compression::DecompressError;
 use esker_table::{Kind, Result, SeqNo, Slice, TableError};
 

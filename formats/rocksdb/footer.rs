@@ -9,7 +9,7 @@
 //! From version 6 on, the metaindex lies directly before the footer and names the index. Each checksum also depends on the salt and
 //! on its block's offset.
 
-use esker_format_leveldb::family::{self, Handle, masked_crc};
+use esker_format_leveldb::block_based::{self, Handle, masked_crc};
 use esker_format_leveldb::{FOOTER_LEN as OLD_LEN, MAGIC as OLD_MAGIC};
 use esker_table::codec::varint::Reader;
 use esker_table::layout::stored::FRAME;
@@ -57,7 +57,7 @@ pub(crate) fn encode(handles: Vec<u8>) -> Vec<u8> {
 
 impl Footer {
     pub(crate) fn read(source: &BlockSource) -> Result<Footer> {
-        let (bytes, at) = family::footer(source, LEN)?;
+        let (bytes, at) = block_based::footer(source, LEN)?;
         let ends_with = |magic: u64| bytes.ends_with(&magic.to_le_bytes());
         let damaged = |what: &str| TableError::corruption(at, what);
         if let Some((_, name)) = OTHERS.iter().find(|(magic, _)| ends_with(*magic)) {

@@ -4,16 +4,18 @@
 mod blob;
 mod codecs;
 mod dialect;
-mod facts;
 mod filter;
 mod footer;
+mod properties;
 mod writer;
 
 pub use blob::{BlobFiles, blob_file_len};
-pub use facts::{BYTEWISE, Facts, check_comparator};
+/// The earlier name of [`TableProperties`].
+pub use properties::TableProperties as Facts;
+pub use properties::{BYTEWISE, TableProperties, check_comparator};
 
 use dialect::RocksDb;
-use esker_format_leveldb::family::{BlockFile, Parts, Table};
+use esker_format_leveldb::block_based::{BlockFile, Parts, Table};
 use esker_table::{
     BlockSource, Capabilities, FormatId, Result, SeqNo, TableError, TableFormat, TableReader, TableWriter,
     WriteOptions,
@@ -79,7 +81,7 @@ impl RocksDbFormat {
     ///
     /// # Errors
     /// Those of [`TableFormat::open`].
-    pub fn open_with_facts(&self, source: BlockSource) -> Result<(Arc<dyn TableReader>, Facts)> {
+    pub fn open_with_facts(&self, source: BlockSource) -> Result<(Arc<dyn TableReader>, TableProperties)> {
         let footer = Footer::read(&source)?;
         let file = BlockFile::new(source.clone(), Box::new(RocksDb::new(footer, &[], None)));
         let mut parts = Parts::read(&file, footer.metaindex, footer.index.unwrap_or_default())?;
@@ -87,7 +89,7 @@ impl RocksDbFormat {
             || TableError::corruption(footer.metaindex.offset, "the metaindex does not name the index");
         parts.index = footer.index.or(parts.find("rocksdb.index")).ok_or_else(lacks_index)?;
         parts.tombstones = parts.find(TOMBSTONES);
-        let facts = Facts::read(&file, &parts)?;
+        let facts = TableProperties::read(&file, &parts)?;
         facts.check()?;
         (parts.shape, parts.is_partitioned) = facts.index()?;
         parts.remark = format!(

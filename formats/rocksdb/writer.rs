@@ -1,7 +1,7 @@
 //! [`Writer`]: writes a table that RocksDB reads.
 
-use crate::{Purpose, SEQNO_SHIFT, TOMBSTONES, codecs, facts, filter, footer};
-use esker_format_leveldb::family::{BlockBuilder, Builder, Handle, Packing};
+use crate::{Purpose, SEQNO_SHIFT, TOMBSTONES, codecs, filter, footer, properties};
+use esker_format_leveldb::block_based::{BlockBuilder, Builder, Handle, Packing};
 use esker_format_leveldb::{Tail, bloom_hash};
 use esker_table::codec::{Compression, varint};
 use esker_table::layout::tombstones::Tombstones;
@@ -60,7 +60,7 @@ impl<'a> Writer<'a> {
         ];
         let texts = [
             ("block.based.table.index.type", "\0\0\0\0"),
-            ("comparator", facts::BYTEWISE),
+            ("comparator", properties::BYTEWISE),
             ("compression", compression),
         ];
         let mut all =
@@ -112,7 +112,7 @@ impl TableWriter for Writer<'_> {
                 .map(|range| ([&range.start[..], &trailer(range.seqno)].concat(), &range.end));
             self.table.add_meta(TOMBSTONES, &BlockBuilder::of(pairs))?;
         }
-        self.table.add_meta(facts::BLOCK, &self.facts(&properties, index))?;
+        self.table.add_meta(properties::BLOCK, &self.facts(&properties, index))?;
         Ok(TableSummary { file_size: self.table.finish(index, footer::encode)?, properties })
     }
 }

@@ -1,36 +1,11 @@
 //! [`TableFormat`]: a table format, as the engine sees it.
 
 use crate::codec::Compression;
+pub use crate::format_id::FormatId;
 use crate::{BlockSource, Result, TableReader, TableWriter, Trailer};
 use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
-
-/// The number that identifies a table format. The MANIFEST stores it for every table. The common [`crate::footer`]
-/// stores it too, in tables that use that footer.
-///
-/// Numbers below 1000 are reserved for Esker. Third-party formats choose a random larger number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct FormatId(pub u32);
-
-impl FormatId {
-    /// `block`, which compresses whole blocks.
-    pub const BLOCK: FormatId = FormatId(1);
-    /// `plain`, uncompressed, made for mapped files.
-    pub const PLAIN: FormatId = FormatId(2);
-    /// `leveldb`, LevelDB's tables.
-    pub const LEVELDB: FormatId = FormatId(3);
-    /// `rocksdb`, RocksDB's block-based tables.
-    pub const ROCKSDB: FormatId = FormatId(4);
-    /// `dict`, the default format, which compresses each value by itself.
-    pub const DICT: FormatId = FormatId(5);
-}
-
-impl fmt::Display for FormatId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// Describes what a format can store and do. Data that a format cannot store is either stored elsewhere by the
 /// engine, or rejected. The tables of a keyspace need a format with `write`, `deletes` and `versions`.

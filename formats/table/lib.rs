@@ -21,11 +21,13 @@
 //! The package `examples/third-party-format` in Esker's repository is a complete format, written as an example.
 
 pub mod codec;
+mod counted;
 pub mod cursor;
 pub mod error;
 pub mod filter;
 pub mod footer;
 pub mod format;
+mod format_id;
 pub mod key;
 pub mod layout;
 pub mod properties;
@@ -37,7 +39,8 @@ pub mod writer;
 
 pub use cursor::{Run, TableCursor};
 pub use error::{Result, TableError};
-pub use format::{Capabilities, EachEntry, FormatId, TableFormat, WriteOptions};
+pub use format::{Capabilities, EachEntry, TableFormat, WriteOptions};
+pub use format_id::FormatId;
 pub use key::{Kind, LookupKey, SeqNo, Trailer};
 pub use properties::Properties;
 pub use range_tombstone::{Fragments, RangeTombstone};

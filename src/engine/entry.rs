@@ -26,7 +26,7 @@ pub(crate) const MAX_EXPIRING_LEN: usize = MAX_VALUE_LEN - size_of::<u64>();
 /// Where a long value is. The *value table* holds it under the key and the sequence number of the entry that points to it, or under
 /// the sequence number 0 if it was ingested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct ValuePlace {
     /// The number of the value table.
     pub(crate) table: u64,
     /// How many bytes the value takes there.
@@ -39,7 +39,7 @@ pub(crate) enum Entry<B> {
     /// The key has this value. From `expires_at` on, in milliseconds since 1970, the entry counts as a delete.
     Value { bytes: B, expires_at: Option<u64> },
     /// The same for a value that is kept apart. Only tables have such entries.
-    Pointer { to: Place, expires_at: Option<u64> },
+    Pointer { to: ValuePlace, expires_at: Option<u64> },
     /// A change of the key's older value. If it combines several writes, `oldest` is the sequence number of the first.
     Operand { bytes: B, oldest: Option<SeqNo> },
     /// The key has no value.
@@ -74,7 +74,7 @@ impl<'a> Entry<&'a [u8]> {
     #[inline(never)]
     fn pointer(stored: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(stored);
-        let to = Place { table: reader.u64()?, bytes: reader.u32()? };
+        let to = ValuePlace { table: reader.u64()?, bytes: reader.u32()? };
         let expires_at = reader.u64();
         reader.is_empty().then_some(Entry::Pointer { to, expires_at })
     }
@@ -158,7 +158,7 @@ pub(crate) fn is_pointer(trailer: Trailer) -> bool {
 
 /// Where the value is, if the entry is a pointer.
 #[inline]
-pub(crate) fn place_of(trailer: Trailer, stored: &[u8]) -> Option<Place> {
+pub(crate) fn place_of(trailer: Trailer, stored: &[u8]) -> Option<ValuePlace> {
     match is_pointer(trailer).then(|| Entry::pointer(stored))?? {
         Entry::Pointer { to, .. } => Some(to),
         _ => None,
@@ -197,7 +197,7 @@ mod tests {
     fn each_entry_has_one_stored_form() {
         let (bytes, numbered) = (&b"v"[..], &b"v\x01\x02\0\0\0\0\0\0"[..]);
         let (to, pointer) =
-            (Place { table: 7, bytes: 258 }, b"\x07\0\0\0\0\0\0\0\x02\x01\0\0\x01\x02\0\0\0\0\0\0");
+            (ValuePlace { table: 7, bytes: 258 }, b"\x07\0\0\0\0\0\0\0\x02\x01\0\0\x01\x02\0\0\0\0\0\0");
         for (entry, kind, stored) in [
             (Entry::lasting(bytes), Kind::Put, bytes),
             (Entry::Value { bytes, expires_at: Some(513) }, Kind::PutExpiry, numbered),

@@ -76,7 +76,7 @@ pub(crate) struct ExpiryTally {
     all: Amount,
     /// The sizes of the older runs.
     older: Vec<Amount>,
-    /// Maps a remaining lifetime in milliseconds to what expires after it. Lifetimes are rounded up to four significant bits, so
+    /// Maps a remaining lifetime in milliseconds to what expires after it. TtlBuckets are rounded up to four significant bits, so
     /// the map has at most about 400 entries.
     expiring: BTreeMap<u64, Amount>,
 }

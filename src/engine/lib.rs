@@ -29,8 +29,11 @@
 
 mod api;
 mod background;
+mod batch;
 pub mod changes;
 mod compaction;
+mod conflicts;
+mod context;
 mod entry;
 mod error;
 mod event;
@@ -40,6 +43,7 @@ mod fs;
 mod hook;
 mod image;
 mod in_memory;
+mod keyspaces;
 mod manifest;
 mod memtable;
 mod metrics;
@@ -48,8 +52,8 @@ pub mod options;
 mod pin;
 mod read;
 mod record;
-mod remains;
 mod retention;
+mod salvage;
 pub mod scope;
 mod store;
 mod sync;
@@ -59,10 +63,14 @@ pub mod testing;
 pub mod tools;
 mod transaction;
 pub mod typed;
+mod value_tables;
 mod wal;
+mod watches;
+mod workers;
 mod write;
 
 pub use api::{Builder, Db, IngestWriter, Keyspace, Snapshot};
+pub use batch::WriteBatch;
 pub use error::{Error, Result};
 pub use esker_table::Slice;
 pub use esker_table::key::{MAX_KEY_LEN, MAX_VALUE_LEN};
@@ -76,7 +84,7 @@ pub use scope::writable::Writable;
 pub use store::{DEFAULT_KEYSPACE_NAME, MIN_MEMORY_BUDGET};
 pub use transaction::{Isolation, Transaction, TransactionOptions};
 pub use typed::keyspace::Typed;
-pub use write::{Commit, WriteBatch, WriteOptions};
+pub use write::{Commit, WriteOptions};
 
 /// The environment of a store: its files, its clock and its threads. Implement [`Env`] to replace them.
 pub mod env {

@@ -13,10 +13,10 @@ pub use doors::{BatchOp, Header, WalRead, decode_batch, frame, load_manifest, pa
 
 #[doc(hidden)]
 mod doors {
+    use crate::batch::decode_payload;
     use crate::fs::Env;
     use crate::manifest::VersionSet;
     use crate::record::{Expect, HEADER_LEN, LogHeader, LogKind, LogReader, append_record, encode_header};
-    use crate::write::batch::decode_payload;
     use crate::{Recovery, Result, wal};
     use esker_table::ByteSource;
     use std::path::Path;

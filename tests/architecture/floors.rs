@@ -1,44 +1,134 @@
 //! Arrows go down: a module imports only from modules on lower floors of its folder.
 
 use crate::{imports, is_test_file, production, sources};
+use std::collections::BTreeSet;
 
 /// Folders with their floors, lowest first. The modules of one floor do not know each other. A folder's door (`mod.rs` or
-/// `lib.rs`) and its tests may import anything in it.
+/// `lib.rs`) and its tests may import anything in it. Modules that are joined by `+` may import each other.
 const FLOORS: &[(&str, &str)] = &[
     (
-        "src/engine",
-        "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < record < \
-         manifest wal < image tables < read remains < compaction < write < retention < store < background < \
-         in_memory < api < changes tools transaction < scope < typed",
+        "formats/block",
+        "block handle packing sections < block_builder filter < dict index < data_block loader writer < \
+         reader salvage < index_walk < cursor verify < table_reader",
     ),
+    ("formats/block/dict", "values < rows < builder"),
+    ("formats/conformance", "random sources < subject < model < promises"),
+    (
+        "formats/conformance/promises",
+        "block_copy cursor damage device_failures equal_bytes estimates filter lookups order properties \
+         range_tombstones round_trip salvage sources_agree split_points",
+    ),
+    ("formats/leveldb", "block_based < filter < writer"),
+    (
+        "formats/leveldb/block_based",
+        "codecs file < block < index < parts < builder table < cursor < table_reader",
+    ),
+    (
+        "formats/plain",
+        "entry hash sections < data index < salvage window writer < reader < cursor verify < table_reader",
+    ),
+    ("formats/rocksdb", "codecs footer properties < blob filter < dialect writer"),
+    ("formats/rocksdb/filter", "hash < bits"),
+    (
+        "formats/table",
+        "error format_id key slice < codec cursor range_tombstone source < footer properties < layout \
+         writer < filter reader < counted format",
+    ),
+    ("formats/table/codec", "checksum error lz4 varint < zstandard < compression"),
+    (
+        "formats/table/layout",
+        "cuts position stored verified < lines sections < gap output tail < readahead tombstones < \
+         entries",
+    ),
+    (
+        "src/engine",
+        "entry fork hook metrics sync < error expiry operator pin < event fs memtable options < record \
+         workers < manifest wal < context image tables < salvage < value_tables < read < batch compaction \
+         < keyspaces watches < conflicts < write < retention < store < background < in_memory < api < \
+         changes tools transaction < scope < typed",
+    ),
+    (
+        "src/engine/api",
+        "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < \
+         conditions db table_files < builder compactions definitions < in_memory reader",
+    ),
+    (
+        "src/engine/background",
+        "new_tables < flush space < bypass run < fifo outdated replace_damaged slices < scheduler < purge \
+         reclaim < steps < threads < pool",
+    ),
+    ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
+    (
+        "src/engine/compaction",
+        "cutoff input older panics split < collapse picker < output < flush_job job spill < trim",
+    ),
+    (
+        "src/engine/compaction/picker",
+        "delete_only drop_range entry_expiry leveled sketch tiered ttl_drop < l0 < idle level_scores \
+         seek_triggered value_gc < fifo full_disk manual",
+    ),
+    (
+        "src/engine/conflicts",
+        "locks range_map recent < read_set < expiry_conflicts outside_writes reservations searches",
+    ),
+    ("src/engine/context", "table_space < health < store_context"),
+    (
+        "src/engine/fs",
+        "cgroup filename lock_owner polling simulated system < foreign lock mmap positioned < local_file \
+         < mapped_log < local < memory_env",
+    ),
+    ("src/engine/fs/local", "dir_handle resolved"),
+    ("src/engine/fs/simulated", "call disk < crash open_files"),
+    ("src/engine/image", "frozen < capture"),
+    ("src/engine/in_memory", "usage < sizes < limit"),
+    (
+        "src/engine/keyspaces",
+        "activity droppable least_end old_tables pace unreadable_tables < backlog < state < map",
+    ),
+    (
+        "src/engine/manifest",
+        "ages pointers < file_meta < data_file edit value_table < encoding version < stamp state < \
+         bypassed inventory log < set",
+    ),
+    ("src/engine/memtable", "block gaps < arena < bloom range_delete_index < range_deletes tree < cursor"),
+    ("src/engine/operator", "built_in operands"),
+    ("src/engine/options", "chosen lent"),
+    (
+        "src/engine/read",
+        "bounds point < chain_cache key_range level_cursor ttl_buckets < read_state source < get \
+         merge_cursor snapshot_list < estimate newer_writes operand_chain options skipped_deletes < \
+         saved_value tombstones < visible < cursor scan < count range",
+    ),
+    ("src/engine/record", "reader text < salvage writer"),
+    ("src/engine/retention", "frontier ledger"),
+    ("src/engine/salvage", "entries < candidate"),
+    ("src/engine/scope", "moves scoped < readable writable < atomic"),
     (
         "src/engine/store",
         "directory reserve settings < recorded < recovery < reader < core < ttl < catch_up < open",
     ),
     (
-        "src/engine/background",
-        "new_tables < flush space < bypass run < fifo given_up slices < outdated scheduler < purge reclaim < steps < threads < pool",
+        "src/engine/tables",
+        "admission new_files read_mode registry table < block_cache < table_cache < level_view",
     ),
-    ("src/engine/in_memory", "usage < sizes < limit"),
-    (
-        "src/engine/api",
-        "handle new_runs stats view < keyspace spilled < damaged ingest large snapshot writes < db < builder conditions \
-         compactions definitions table_files < in_memory reader",
-    ),
-    ("src/engine/changes", "advance change_batch < subscriptions < feed < by_prefix"),
-    ("src/engine/transaction", "options own_range_deletes < own_writes retry writes < range < cursor reads"),
-    ("src/engine/scope", "moves scoped < readable writable < atomic"),
-    ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
-    ("src/engine/image", "frozen < capture"),
-    ("src/engine/tools", "table_writer < assembly checkpoint inspect kept_files repair < verify < backup"),
+    ("src/engine/tools", "checkpoint inspect kept_files table_writer < assembly repair verify < backup"),
     (
         "src/engine/tools/backup",
         "digest identity < checksums pool < catalog < in_place restore < generations < adding < create < \
          cluster",
     ),
-    ("src/engine/tools/repair", "knowledge report values < log rebuild"),
-    ("src/engine/retention", "frontier ledger"),
-    ("src/engine/remains", "entries < candidate"),
+    ("src/engine/tools/repair", "knowledge rebuild report < log"),
+    ("src/engine/transaction", "options own_range_deletes writes < own_writes retry < range < cursor reads"),
+    ("src/engine/typed", "value < json key < orders pairs prefix < keyspace < changes ingest"),
+    ("src/engine/value_tables", "reader repair writer < moves"),
+    ("src/engine/wal", "follow replay segment"),
+    ("src/engine/watches", "queue < prefixes"),
+    (
+        "src/engine/write",
+        "limits log options publish_queue < backpressure commit_state < committer < failures group_commit \
+         rotation seal submitted sync_thread unbounded_deletes validation watching < awaiting",
+    ),
+    ("src/engine/write/log", "log_index requests sync_turn < buffer < segments"),
     (
         "src/cluster",
         "component id random tree < bytes < causality ring < config consensus membership < store < request \
@@ -154,13 +244,41 @@ const FLOORS: &[(&str, &str)] = &[
 /// The module of `folder` that a file belongs to, unless the file is a door or a test.
 fn room<'a>(file: &'a str, folder: &str) -> Option<&'a str> {
     let name = file.strip_prefix(folder)?.strip_prefix('/')?.split('/').next()?.trim_end_matches(".rs");
-    (!["mod", "lib", "main", "examples"].contains(&name) && !is_test_file(file)).then_some(name)
+    (!["mod", "lib", "main", "examples"].contains(&name) && !is_test_file(file) && name != "testing")
+        .then_some(name)
 }
 
-/// The path of a file's or folder's module, from the root of its crate, which is `src/NAME`.
+/// The path of a file's or folder's module, from the root of its crate, which is `src/NAME` or `formats/NAME`.
 fn module(path: &str) -> Vec<&str> {
     let parts = path.trim_end_matches(".rs").split('/').skip(2);
     parts.filter(|part| !["mod", "lib", "main"].contains(part)).collect()
+}
+
+fn names(floors: &str) -> impl Iterator<Item = &str> {
+    floors.split([' ', '<', '+']).filter(|name| !name.is_empty())
+}
+
+#[test]
+fn every_module_has_a_floor() {
+    let sources = sources();
+    let files = || sources.iter().map(|(name, _)| name.as_str());
+    let is_product = |folder: &&str| {
+        (folder.starts_with("src/") || folder.starts_with("formats/")) && !folder.ends_with("/examples")
+    };
+    let mut folders: BTreeSet<&str> =
+        files().filter_map(|file| Some(file.rsplit_once('/')?.0)).filter(is_product).collect();
+    folders.extend(FLOORS.iter().map(|(folder, _)| folder));
+    let mut wrong = Vec::new();
+    for folder in folders {
+        let found: BTreeSet<&str> = files().filter_map(|file| room(file, folder)).collect();
+        let listed: BTreeSet<&str> =
+            FLOORS.iter().filter(|(name, _)| *name == folder).flat_map(|(_, floors)| names(floors)).collect();
+        // A module without neighbours needs no floor.
+        if found != listed && !(listed.is_empty() && found.len() == 1) {
+            wrong.push(format!("{folder}: add or remove {:?}", &found ^ &listed));
+        }
+    }
+    assert!(wrong.is_empty(), "the table in floors.rs is out of date:\n{}", wrong.join("\n"));
 }
 
 #[test]
@@ -168,24 +286,23 @@ fn modules_import_only_from_lower_floors() {
     let sources = sources();
     let mut wrong = Vec::new();
     for (folder, floors) in FLOORS {
-        let floor =
-            |room: &str| floors.split('<').position(|floor| floor.split(' ').any(|name| name == room));
-        let doors = [format!("{folder}/mod.rs"), format!("{folder}/lib.rs")];
+        let floor = |room: &str| floors.split('<').position(|floor| names(floor).any(|name| name == room));
+        let group = |room: &str| floors.split(' ').position(|group| names(group).any(|name| name == room));
+        let doors = [format!("{folder}/mod.rs"), format!("{folder}/lib.rs"), format!("{folder}.rs")];
         let (_, door) = sources.iter().find(|(name, _)| doors.contains(name)).expect(folder);
         let inside = module(folder);
         for (name, text) in &sources {
             let Some(own) = room(name, folder) else { continue };
-            if floor(own).is_none() {
-                wrong.push(format!("{name}: give `{own}` a floor in this test"));
-                continue;
-            }
+
             for path in imports::paths(production(text), &module(name)) {
                 let Some(named) = path.get(inside.len()).filter(|_| path[..inside.len()] == inside) else {
                     continue;
                 };
                 let other =
                     if floor(named).is_some() { Some(named.clone()) } else { imports::origin(door, named) };
-                if let Some(other) = other.filter(|other| other != own && floor(other) >= floor(own)) {
+                if let Some(other) =
+                    other.filter(|other| group(other) != group(own) && floor(other) >= floor(own))
+                {
                     wrong.push(format!("{name}: `{own}` must not import `{other}` ({})", path.join("::")));
                 }
             }

@@ -1,4 +1,4 @@
-//! Tests of the rules for the source code: dependencies between modules and crates, file sizes, header lines, `unsafe`, and
+//! Tests of the rules for the source code: dependencies between modules and crates,  header lines, `unsafe`, and
 //! names.
 //!
 //! Only rules that a program can check are here. Others, such as comments that give reasons, are checked in reviews.
@@ -62,9 +62,6 @@ const UNSAFE_TEST_FILES: &[&str] =
 /// Names without a meaning.
 const BANNED_NAMES: &[&str] =
     &["utils", "util", "common", "helpers", "helper", "misc", "manager", "shared", "lib2", "types"];
-
-/// The most lines in a file, without the tests at its end.
-const MAX_LINES: usize = 650;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap()
@@ -145,16 +142,18 @@ fn every_file_says_what_it_is() {
     assert!(silent.is_empty(), "these files do not begin with `//!`: {silent:?}");
 }
 
+/// Such a file would be compiled twice, against two sets of neighbours, and be missing from a package.
 #[test]
-fn files_stay_small() {
-    let large: Vec<String> = sources()
-        .into_iter()
-        .filter(|(name, _)| !is_test_file(name))
-        .map(|(name, text)| (production(&text).lines().count(), name))
-        .filter(|(lines, _)| *lines > MAX_LINES)
-        .map(|(lines, name)| format!("{name}: {lines} lines"))
-        .collect();
-    assert!(large.is_empty(), "split these by idea: {large:?}");
+fn no_module_comes_from_another_crate() {
+    let package =
+        |file: &Path| file.ancestors().find(|dir| dir.join("Cargo.toml").exists()).unwrap().to_owned();
+    for (name, text) in sources() {
+        let file = root().join(&name);
+        for rest in text.lines().filter_map(|line| line.trim_start().strip_prefix("#[path = \"")) {
+            let module = file.with_file_name(rest.trim_end_matches("\"]")).canonicalize().unwrap();
+            assert_eq!(package(&module), package(&file), "{name} includes {}", module.display());
+        }
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 
 use esker_format_leveldb::LevelDbFormat;
-use esker_format_leveldb::family::{Builder, Packing};
+use esker_format_leveldb::block_based::{Builder, Packing};
 use esker_table::codec::Compression;
 use esker_table::{BlockSource, Kind, LookupKey, ReadOptions, TableFormat, Trailer, WriteOptions};
 use esker_table_conformance::{Subject, conformance};

@@ -5,8 +5,8 @@ mod hash;
 
 pub(crate) use bits::build;
 
-use crate::facts::Facts;
-use esker_format_leveldb::family::{BlockFile, Filter, Handle, Index, IndexShape, Lazy, Parts};
+use crate::properties::TableProperties;
+use esker_format_leveldb::block_based::{BlockFile, Filter, Handle, Index, IndexShape, Lazy, Parts};
 use esker_format_leveldb::{BlockFilters, Tail};
 use esker_table::{ReadOptions, Result, SeqNo, Slice};
 
@@ -14,7 +14,7 @@ use esker_table::{ReadOptions, Result, SeqNo, Slice};
 pub(crate) const WHOLE: &str = "fullfilter.rocksdb.BuiltinBloomFilter";
 
 /// Returns the filter of a table, if it has one that a lookup can use.
-pub(crate) fn of(parts: &Parts, facts: &Facts) -> Option<Box<dyn Filter>> {
+pub(crate) fn of(parts: &Parts, facts: &TableProperties) -> Option<Box<dyn Filter>> {
     let whole =
         |keys| parts.find(WHOLE).map(|handle| Box::new(Whole { handle, keys, bits: Lazy::default() }) as _);
     if facts.bytes("block.based.table.whole.key.filtering") == Some(b"0") {

@@ -9,10 +9,11 @@
 //!   └─────────────────────┴─────────────────────────────────────────┘
 //! ```
 
+pub use super::error::DecompressError;
 use super::lz4::Lz4;
 use super::zstandard;
+use crate::Slice;
 use crate::slice::Growing;
-use crate::{Slice, TableError};
 use std::fmt;
 use std::str::FromStr;
 
@@ -77,26 +78,6 @@ impl Compression {
     /// Whether this build supports the compression.
     pub fn is_available(self) -> bool {
         !matches!(self, Compression::Zstd(_)) || cfg!(feature = "zstd")
-    }
-}
-
-/// The reason why a block cannot be decompressed.
-#[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum DecompressError {
-    /// The bytes are damaged.
-    Damaged(String),
-    /// The compression is unknown or not part of this build.
-    Unavailable(String),
-}
-
-impl DecompressError {
-    /// The error of a table whose block at `offset` cannot be decompressed.
-    pub fn at(self, offset: u64) -> TableError {
-        match self {
-            DecompressError::Damaged(what) => TableError::corruption(offset, what),
-            DecompressError::Unavailable(what) => TableError::unsupported(what),
-        }
     }
 }
 

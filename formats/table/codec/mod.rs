@@ -2,6 +2,7 @@
 
 pub mod checksum;
 pub mod compression;
+mod error;
 mod lz4;
 pub mod varint;
 mod zstandard;

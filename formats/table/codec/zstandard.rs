@@ -1,7 +1,7 @@
 //! Zstandard, if this build has it. Contexts are reused, because creating one takes about a third as long as
 //! processing a small block.
 
-use super::compression::DecompressError;
+use super::error::DecompressError;
 
 /// Compresses `plain` into `out`, starting at index `at`. Leaves `out` empty on failure.
 #[cfg(feature = "zstd")]

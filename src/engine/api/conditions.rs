@@ -1,10 +1,11 @@
 //! Writes that happen only if some keys have not changed. A layer with its own rules for transactions builds on these.
 
 use super::{Keyspace, Snapshot, Spilled, large};
+use crate::batch::WriteBatch;
+use crate::conflicts::ReadSet;
 use crate::error::{Error, Result};
+use crate::write::WriteOptions;
 use crate::write::committer::Until;
-use crate::write::read_set::ReadSet;
-use crate::write::{WriteBatch, WriteOptions};
 
 impl Snapshot {
     /// Whether the key was written, deleted or ingested after this snapshot, even with the value that it had. Only if the key

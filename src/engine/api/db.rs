@@ -3,13 +3,14 @@
 use super::handle::Handle;
 use super::{Keyspace, Snapshot, Spilled, Stats, large, stats};
 use crate::background::{self, Pool};
+use crate::batch::WriteBatch;
+use crate::conflicts::ReadSet;
 use crate::error::Result;
 use crate::in_memory::Limit;
 use crate::options::Durability;
 use crate::store::{self, Core, DEFAULT_KEYSPACE_NAME, RecoveryReport, Settings, directory};
 use crate::write::committer::Until;
-use crate::write::read_set::ReadSet;
-use crate::write::{Commit, WriteBatch, WriteOptions};
+use crate::write::{Commit, WriteOptions};
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;

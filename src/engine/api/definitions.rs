@@ -2,16 +2,16 @@
 
 use super::{Db, Keyspace};
 use crate::background::Bypass;
+use crate::batch::DEFAULT_KEYSPACE;
 use crate::error::{Error, Result};
 use crate::in_memory::Limit;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::{Ages, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 use crate::memtable::Memtable;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::retention::Marked;
 use crate::store::{check_formats, recorded, ttl};
 use crate::sync::std_lock;
-use crate::write::batch::DEFAULT_KEYSPACE;
-use crate::write::keyspace_state::KeyspaceState;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -1,18 +1,17 @@
 //! [`Handle`]: owns an open store, its threads and its size limit, from the opening to the close.
 
 use crate::background::{self, Effect, Pool, Threads};
+use crate::batch::Ops;
+use crate::conflicts::{OutsideWrites, ReadSet};
 use crate::error::Result;
 use crate::in_memory::Limit;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::VersionEdit;
 use crate::options::Durability;
 use crate::store::{Core, Settings, directory, ttl};
 use crate::sync::std_lock;
 use crate::write::WriteOptions;
-use crate::write::batch::Ops;
 use crate::write::committer::{Committed, Until};
-use crate::write::keyspace_state::KeyspaceState;
-use crate::write::outside_writes::OutsideWrites;
-use crate::write::read_set::ReadSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -106,7 +105,7 @@ impl Handle {
         if !core.reserve.allows(&core.committer, ops.byte_len() as u64) {
             self.make_room(ops, options)?;
         }
-        core.committer.claims.wait(ops, options.no_stall)?;
+        core.committer.reservations.wait(ops, options.no_stall)?;
         if let Some(pool) = &self.pool {
             pool.admit(ops, options.no_stall)?;
         }

@@ -6,13 +6,13 @@
 use super::Keyspace;
 use super::new_runs::{NewRun, NewRuns};
 use crate::background;
+use crate::batch::Op;
 use crate::compaction::{Outputs, Sink, Splitter};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::expiry::Expiry;
 use crate::fs::filename::FileName;
 use crate::in_memory;
-use crate::write::batch::Op;
 use esker_table::{Fragments, Kind};
 
 /// An ingest makes room on the disk whenever it has got this many bytes.
@@ -214,7 +214,7 @@ impl IngestWriter<'_> {
         failed.map_or(Ok(()), Err)?;
         let core = &**keyspace.core();
         core.store.health.check_open()?;
-        core.committer.claims.wait_for_keyspaces(|id| id == keyspace.state.id)?;
+        core.committer.reservations.wait_for_keyspaces(|id| id == keyspace.state.id)?;
         let finish = || {
             let (files, _) = outputs.finish()?;
             if !files.is_empty() {

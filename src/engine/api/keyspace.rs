@@ -5,11 +5,11 @@ use super::handle::Handle;
 use crate::background;
 use crate::error::Result;
 use crate::expiry;
+use crate::keyspaces::KeyspaceState;
 use crate::options::{KeyspaceOptions, Lent};
 use crate::read::{Bounds, Cursor, KeyRange, Range, ReadOptions, ReadPoint, ReadState, SnapshotGuard, Value};
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::write::keyspace_state::KeyspaceState;
 use crate::{Error, Slice};
 use esker_table::LookupKey;
 use std::sync::Arc;
@@ -188,11 +188,11 @@ impl Keyspace {
     /// The bytes of a value that was read here, and the time at which it expires.
     pub(crate) fn with_expiry(&self, value: Value) -> (Slice, Option<SystemTime>) {
         let newest = self.core().reader.as_ref().and_then(|_| self.newest().ok());
-        let lifetimes = &newest.as_ref().unwrap_or(&self.state).lifetimes;
+        let ttl_buckets = &newest.as_ref().unwrap_or(&self.state).ttl_buckets;
         let now = || self.core().store.env.now_millis();
         (
             value.bytes,
-            lifetimes.expiry_of(value.seqno, value.lapse.expires_at(), now).map(expiry::system_time),
+            ttl_buckets.expiry_of(value.seqno, value.validity.expires_at(), now).map(expiry::system_time),
         )
     }
 

@@ -12,17 +12,16 @@ use super::new_runs::{NewRun, NewRuns};
 use super::spilled::{Spilled, SpilledKeyspace};
 use crate::MAX_KEY_LEN;
 use crate::background;
+use crate::batch::BatchPosition;
 use crate::compaction::{Expired, JobContext, merge_spills};
+use crate::conflicts::{RangeMap, ReadSet};
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
+use crate::keyspaces::len_after;
 use crate::read::Bounds;
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::write::batch::BatchPosition;
 use crate::write::committer::Committed;
-use crate::write::open_ends::len_after;
-use crate::write::range_map::RangeMap;
-use crate::write::read_set::ReadSet;
 use esker_table::SeqNo;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -35,7 +34,7 @@ pub(crate) fn commit(
     reads: &mut ReadSet,
     checks_writes: bool,
 ) -> Result<Committed> {
-    core.committer.claims.wait_for_keyspaces(|id| spilled.0.contains_key(&id))?;
+    core.committer.reservations.wait_for_keyspaces(|id| spilled.0.contains_key(&id))?;
     // Two merges at once would overtake each other.
     let _one = std_lock(&core.locks.large_commit);
     let mut since = checks_writes.then_some(reads.since);

@@ -4,15 +4,15 @@
 //! keyspace become its newest run of level 0, so that their entries hide all older ones.
 
 use crate::background::{self, Bypass, Effect};
+use crate::batch::Op;
+use crate::context::StoreContext;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::{AddedFile, FileMeta, KeyspaceEdit};
 use crate::retention::Marked;
 use crate::store::{Core, ttl};
 use crate::sync::std_lock;
-use crate::write::batch::Op;
-use crate::write::context::StoreContext;
-use crate::write::keyspace_state::KeyspaceState;
 use esker_table::SeqNo;
 use std::sync::Arc;
 
@@ -131,9 +131,9 @@ impl NewRuns<'_> {
         let (core, now) = (self.core, self.core.store.env.now_millis());
         let edit = |index: usize, last| {
             let NewRun { keyspace, files, first_expiry, .. } = &self.runs[index];
-            // The first note ends the cohort of earlier writes, and the second gives all new entries one age.
-            keyspace.lifetimes.note_write(before + 1, false, || now);
-            keyspace.lifetimes.note_write(last, false, || now);
+            // The first note ends the TTL bucket of earlier writes, and the second gives all new entries one age.
+            keyspace.ttl_buckets.note_write(before + 1, false, || now);
+            keyspace.ttl_buckets.note_write(last, false, || now);
             if let Some(millis) = *first_expiry {
                 keyspace.note_expiring();
                 keyspace.note_expiry(millis);

@@ -2,14 +2,14 @@
 
 use super::new_runs::NewRun;
 use crate::background::{self, Effect};
+use crate::batch::WriteBatch;
+use crate::batch::{BatchPosition, Op};
 use crate::compaction::Spill;
 use crate::error::{Error, Result};
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::read::Bounds;
 use crate::store::Core;
-use crate::write::WriteBatch;
-use crate::write::batch::{BatchPosition, Op};
-use crate::write::keyspace_state::KeyspaceState;
 use esker_table::key::head;
 use esker_table::{Found, Kind, LookupKey, SeqNo, Slice};
 use std::cmp::Reverse;

@@ -1,8 +1,8 @@
 //! [`Stats`]: numbers about the contents and the work of a store.
 
 use crate::background;
+use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
-use crate::write::keyspace_state::KeyspaceState;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::Ordering;

@@ -6,7 +6,7 @@
 use super::{IngestWriter, Keyspace};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
-use crate::manifest::{KeyspaceRecord, Stamp, ValueTable};
+use crate::manifest::{FileMeta, KeyspaceRecord, Stamp};
 use crate::store::Core;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{BlockSource, Fragments, Properties, ReadOptions, Run, TableReader};
@@ -24,7 +24,7 @@ struct TableFile<'a> {
 
 /// Says why the entries of a table would mean something else in the keyspace `to`, if they would.
 fn lost_meaning(properties: &Properties, to: &KeyspaceRecord) -> Option<String> {
-    if ValueTable::stored_in(properties).is_some() {
+    if FileMeta::value_bytes_in(properties).is_some() {
         return Some(
             "it is a value table, and only other tables know which of its values are deleted or expired"
                 .to_owned(),

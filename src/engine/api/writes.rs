@@ -1,15 +1,16 @@
 //! The puts, deletes and merges of a [`Keyspace`], alone or in a batch. Each one enters the write path in `Keyspace::run_write`.
 
 use super::Keyspace;
+use crate::batch::WriteBatch;
+use crate::batch::{Op, Ops};
 use crate::entry::{Entry, MAX_EXPIRING_LEN};
 use crate::error::Result;
 use crate::expiry::Expiry;
+use crate::keyspaces::KeyspaceState;
 use crate::options::Durability;
 use crate::read::{Bounds, KeyRange};
-use crate::write::batch::{Op, Ops};
+use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
-use crate::write::keyspace_state::KeyspaceState;
-use crate::write::{WriteBatch, WriteOptions};
 use crate::{Error, MAX_KEY_LEN};
 
 impl Keyspace {

@@ -12,12 +12,12 @@
 
 use super::flush::flush_keyspace;
 use crate::error::Result;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::{KeyspaceEdit, KeyspaceId, Version, VersionEdit};
 use crate::retention::Marked;
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::write::committer::Pause;
-use crate::write::keyspace_state::KeyspaceState;
 use esker_table::SeqNo;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

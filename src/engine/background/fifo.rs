@@ -9,10 +9,10 @@ use crate::compaction::picker::fifo::{counted_bytes, least_bytes};
 use crate::compaction::{JobContext, Reason, Report, Trim};
 use crate::error::{Error, Result};
 use crate::event::Event;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::{AddedFile, KeyspaceEdit};
 use crate::options::CompactionStrategy;
 use crate::store::Core;
-use crate::write::keyspace_state::KeyspaceState;
 use std::sync::atomic::Ordering;
 
 /// A trim leaves 1/`HEADROOM` of the limit unused, so that not every flush leads to one.

@@ -12,15 +12,16 @@
 //! ```
 
 use super::new_tables::{discard, install, job_context};
-use crate::compaction::{self, UnsyncedTable};
+use crate::compaction;
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs::Background;
+use crate::keyspaces::{KeyspaceState, Sealed};
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceId, VersionEdit};
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
-use crate::write::keyspace_state::{KeyspaceState, Sealed};
-use crate::write::workers::Duty;
+use crate::tables::UnsyncedTable;
+use crate::workers::Duty;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;

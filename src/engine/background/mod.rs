@@ -5,12 +5,12 @@
 mod bypass;
 mod fifo;
 mod flush;
-mod given_up;
 mod new_tables;
 mod outdated;
 mod pool;
 mod purge;
 mod reclaim;
+mod replace_damaged;
 mod run;
 mod scheduler;
 mod slices;

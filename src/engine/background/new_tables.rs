@@ -3,10 +3,10 @@
 use crate::compaction::{JobContext, Panics};
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::{AddedFile, KeyspaceEdit, VersionEdit};
 use crate::read::ReadPoint;
 use crate::store::{Core, ttl};
-use crate::write::keyspace_state::KeyspaceState;
 use esker_table::ReadOptions;
 use std::sync::Arc;
 

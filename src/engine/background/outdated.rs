@@ -7,10 +7,10 @@ use super::run::run_pick;
 use super::space::is_fifo;
 use crate::compaction::{Choice, Pick, Reason};
 use crate::error::{Error, Result};
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::Core;
 use crate::sync::std_try_lock;
-use crate::write::keyspace_state::KeyspaceState;
 use std::sync::Arc;
 use std::time::Duration;
 

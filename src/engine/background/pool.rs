@@ -4,15 +4,16 @@
 //! applies the same limits to the sums. It adds them up whenever a sixteenth of the limit of active memtables has been written.
 
 use super::threads::{serve, step_for};
+use crate::batch::Ops;
 use crate::error::{Error, Result};
 use crate::fork::Origin;
 use crate::fs::{Env, LocalEnv};
 use crate::store::{Core, Settings, Shared};
 use crate::sync::std_lock;
 use crate::tables::CachedBlocks;
-use crate::write::batch::Ops;
-use crate::write::committer::{ENTRY_BYTES, WriteLimits};
-use crate::write::workers::{Duty, Workers};
+use crate::workers::{Duty, Workers};
+use crate::write::commit_state::ENTRY_BYTES;
+use crate::write::limits::WriteLimits;
 use std::cell::Cell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -13,13 +13,13 @@ use super::flush::flush_keyspace;
 use super::scheduler::{keep_limit, tolerate, with_pick_context};
 use super::slices::run_within_space;
 use super::space::count_droppable_in;
+use crate::batch::Op;
 use crate::compaction::{self, Choice, PickContext, picker};
 use crate::entry::Entry;
 use crate::error::{Error, Result};
+use crate::keyspaces::KeyspaceState;
 use crate::store::{Core, Space};
 use crate::sync::{std_lock, std_try_lock};
-use crate::write::batch::Op;
-use crate::write::keyspace_state::KeyspaceState;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -231,7 +231,7 @@ fn compact_for_space(core: &Core, keyspace: &Arc<KeyspaceState>, effort: Effort)
     let pick = with_pick_context(core, keyspace, |context| {
         let expired = context.expired.clone();
         let context =
-            PickContext { is_disk_full: true, is_quiet: true, is_filling: false, expired, ..*context };
+            PickContext { is_disk_full: true, is_idle: true, is_filling: false, expired, ..*context };
         let version = keyspace.version();
         match compaction::pick(&version, &context) {
             Some(pick) if effort == Effort::Drops && !matches!(pick.choice, Choice::Drop { .. }) => None,

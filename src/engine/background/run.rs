@@ -7,9 +7,9 @@ use crate::compaction::{self, Choice, Pick, Reason, Report};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::hook::CompactionInfo;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::FileMeta;
 use crate::store::Core;
-use crate::write::keyspace_state::KeyspaceState;
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
     let could_drop_ended = context.snapshots.is_empty() && ended() == ended_before;
     let added: Vec<Arc<FileMeta>> = done.edit.added.iter().map(|added| added.meta.clone()).collect();
     replace_tables(core, keyspace, done.edit)?;
-    if let (Reason::Quiet, Choice::Merge(merge)) = (pick.reason, &pick.choice)
+    if let (Reason::Idle, Choice::Merge(merge)) = (pick.reason, &pick.choice)
         && merge.border.is_none()
         && !context.snapshots.first().is_some_and(is_held_back)
     {
@@ -70,7 +70,9 @@ pub(super) fn run_pick(core: &Core, keyspace: &Arc<KeyspaceState>, pick: &Pick) 
         }
     }
     let took = core.store.env.monotonic().saturating_sub(began);
-    if report.bytes_read > 0 && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::Lapsed) {
+    if report.bytes_read > 0
+        && !matches!(pick.reason, Reason::Manual | Reason::Outdated | Reason::ExpiredEntries)
+    {
         keyspace.backlog.note_merge(pick.choice.bytes_out_of_l0(), took);
     }
     tell_compacted(core, keyspace, pick.choice.output_level(), tables, &report, began);

@@ -2,18 +2,18 @@
 
 use super::bypass::Bypass;
 use super::fifo;
-use super::given_up::replace_given_up;
 use super::new_tables::forget_removed_tables;
+use super::replace_damaged::replace_damaged;
 use super::slices::run_within_space;
-use super::space::{is_fifo, is_quiet};
+use super::space::{is_fifo, is_idle};
 use crate::compaction::{self, ManualPlan, PickContext};
 use crate::error::{Error, Result};
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::{FileMeta, KeyspaceEdit};
 use crate::read::Bounds;
 use crate::retention::Marked;
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
-use crate::write::keyspace_state::KeyspaceState;
 use esker_table::Fragments;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,8 +44,8 @@ pub(super) fn with_pick_context<T>(
         options: &options,
         is_disk_full: core.store.health.table_space.is_short(),
         free_bytes: &|| core.space().map_or(u64::MAX, |space| space.unpromised),
-        is_filling: keyspace.is_filling(core.store.env.monotonic()),
-        is_quiet: is_quiet(core, keyspace),
+        is_filling: keyspace.activity.is_filling(core.store.env.monotonic()),
+        is_idle: is_idle(core, keyspace),
         expired: ttl::expired(core, keyspace),
         snapshots: &snapshots,
         tombstones: &tombstones,
@@ -111,7 +111,7 @@ pub(super) fn tolerate(keyspace: &KeyspaceState, compact: impl FnOnce() -> Resul
 pub(crate) fn compact_once(core: &Core) -> Result<bool> {
     // While the disk is full, compactions go first, because they may free space.
     let is_short = core.store.health.table_space.is_short();
-    if !is_short && replace_given_up(core)? {
+    if !is_short && replace_damaged(core)? {
         return Ok(true);
     }
     let mut done = u64::from(keep_limits(core)?);
@@ -156,7 +156,7 @@ pub(crate) fn compact_once(core: &Core) -> Result<bool> {
             break;
         }
     }
-    Ok(done > 0 || is_short && replace_given_up(core)?)
+    Ok(done > 0 || is_short && replace_damaged(core)?)
 }
 
 /// Drops the tables that lie within a range.

@@ -14,9 +14,9 @@ use super::run::run_pick;
 use crate::compaction::picker::{InputRun, Merge};
 use crate::compaction::{Choice, Pick};
 use crate::error::Result;
+use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::write::keyspace_state::KeyspaceState;
 use std::sync::Arc;
 
 /// All merges together may take 1/`SHARE` of the free space. Writers go on with the rest.

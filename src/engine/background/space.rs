@@ -13,20 +13,19 @@
 //! None of these steps repeats its work without new writes, so a store without writes becomes idle.
 
 use super::new_tables::panics;
+use crate::keyspaces::{Droppable, KeyspaceState};
 use crate::manifest::{FileMeta, Version};
 use crate::memtable::Memtable;
 use crate::options::CompactionStrategy;
 use crate::store::{Core, ttl};
-use crate::write::droppable::Droppable;
-use crate::write::keyspace_state::KeyspaceState;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A keyspace is quiet if nothing was written to it for this long.
-const QUIET: Duration = Duration::from_secs(5);
+/// A keyspace is idle if nothing was written to it for this long.
+const IDLE: Duration = Duration::from_secs(5);
 
 /// If nothing was written to any keyspace for this long, memtables are flushed so that log segments can be removed.
-const LOG_QUIET: Duration = Duration::from_secs(30);
+const LOG_IDLE: Duration = Duration::from_secs(30);
 
 /// Deletes that free fewer bytes than this are not worth a flush.
 const LEAST: u64 = 64 << 10;
@@ -46,9 +45,9 @@ const WORTH_LOG: u64 = 8;
 /// value table for every few writes.
 const CHEAPER: u64 = 4;
 
-/// In a keyspace that is not quiet, range deletes trigger an early flush only if the tables that they fully cover total at
+/// In a keyspace that is not idle, range deletes trigger an early flush only if the tables that they fully cover total at
 /// least `HURRY` times the memtable's size. That size counts as at least [`LEAST_LOG`]. FIFO keyspaces follow this rule even
-/// when they are quiet.
+/// when they are idle.
 const HURRY: u64 = 16;
 
 /// How many tables are checked before a thread looks for more important work.
@@ -58,8 +57,8 @@ const TABLES_AT_ONCE: usize = 64;
 const LOOKED_AT: usize = 256;
 
 /// Whether nobody has written to the keyspace for a while.
-pub(super) fn is_quiet(core: &Core, keyspace: &KeyspaceState) -> bool {
-    keyspace.quiet_for(core.store.env.monotonic()) >= QUIET
+pub(super) fn is_idle(core: &Core, keyspace: &KeyspaceState) -> bool {
+    keyspace.activity.idle_for(core.store.env.monotonic()) >= IDLE
 }
 
 /// Seals memtables whose deletes are worth a flush. Seals all logged ones if removing the log is worth a flush.
@@ -68,7 +67,7 @@ pub(super) fn seal_for_space(core: &Core) {
     let keyspaces = core.all_keyspaces();
     for keyspace in &keyspaces {
         keyspace.note_writes(now);
-        if deletes_much(keyspace, is_quiet(core, keyspace)) {
+        if deletes_much(keyspace, is_idle(core, keyspace)) {
             core.committer.seal(keyspace.id);
         }
     }
@@ -80,7 +79,7 @@ pub(super) fn seal_for_space(core: &Core) {
             .sum::<u64>()
     };
     let tables: u64 = keyspaces.iter().map(weight).sum();
-    if keyspaces.iter().all(|keyspace| keyspace.quiet_for(now) >= LOG_QUIET)
+    if keyspaces.iter().all(|keyspace| keyspace.activity.idle_for(now) >= LOG_IDLE)
         && core.committer.log_bytes() >= LEAST_LOG.max(tables / WORTH_LOG)
     {
         let logged = keyspaces.iter().filter(|keyspace| keyspace.options.log);
@@ -102,12 +101,12 @@ pub(super) fn seal_expired(core: &Core) {
     }
 }
 
-/// Counts the entries that a merge could drop, for up to [`TABLES_AT_ONCE`] uncounted tables of quiet keyspaces. Returns
+/// Counts the entries that a merge could drop, for up to [`TABLES_AT_ONCE`] uncounted tables of idle keyspaces. Returns
 /// whether it found any such table.
 pub(super) fn count_droppable(core: &Core) -> bool {
     let (_survey, mut looked_at) = (core.survey(), 0);
     for keyspace in core.all_keyspaces() {
-        if is_quiet(core, &keyspace) {
+        if is_idle(core, &keyspace) {
             looked_at += count_droppable_in(core, &keyspace, TABLES_AT_ONCE - looked_at);
         }
         if looked_at == TABLES_AT_ONCE {
@@ -158,7 +157,7 @@ pub(crate) fn is_fifo(keyspace: &KeyspaceState) -> bool {
 }
 
 /// Whether a keyspace's memtable deletes so much of its tables that it should be flushed for this reason alone.
-pub(crate) fn deletes_much(keyspace: &KeyspaceState, is_quiet: bool) -> bool {
+pub(crate) fn deletes_much(keyspace: &KeyspaceState, is_idle: bool) -> bool {
     let memtable = keyspace.memtable();
     let (deletes, ranges) = (memtable.deletes(), memtable.range_delete_count());
     if deletes + ranges == 0 {
@@ -167,7 +166,7 @@ pub(crate) fn deletes_much(keyspace: &KeyspaceState, is_quiet: bool) -> bool {
     let version = keyspace.version();
     let (bytes, entries) = (version.bytes(), version.tables().map(|t| t.entries).sum::<u64>());
     let (whole, parts) = if ranges > 0 { deleted_by_ranges(&memtable, &version) } else { (0, 0) };
-    if !is_quiet || is_fifo(keyspace) {
+    if !is_idle || is_fifo(keyspace) {
         return whole >= (memtable.bytes_used() as u64).max(LEAST_LOG).saturating_mul(HURRY);
     }
     let by_keys = (bytes as f64 / entries.max(1) as f64 * deletes as f64) as u64;

@@ -4,18 +4,18 @@ use super::purge::is_purged;
 use super::steps::{compact_step, flush_step, step};
 use crate::error::{Error, Result};
 use crate::fs::Env;
+use crate::keyspaces::KeyspaceState;
 use crate::store::Core;
 use crate::sync::std_lock;
+use crate::workers::{Duty, Workers};
 use crate::write::committer::Committer;
-use crate::write::keyspace_state::KeyspaceState;
-use crate::write::workers::{Duty, Workers};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 /// How often a background thread polls for work that no write wakes it for: expired entries, files that readers released, and
-/// deletes in a keyspace that has gone quiet. Each poll that finds nothing doubles the interval, up to `LOOK_AT_REST`, unless a
+/// deletes in a keyspace that has gone idle. Each poll that finds nothing doubles the interval, up to `LOOK_AT_REST`, unless a
 /// keyspace has a time to live.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOK_AT_REST: Duration = Duration::from_secs(8);
@@ -125,6 +125,6 @@ pub(super) fn serve(
 /// space again.
 fn is_timed(core: &Core, duty: Duty) -> bool {
     let expires =
-        |one: &Arc<KeyspaceState>| one.lifetimes.has_ttl() || (duty != Duty::Flush && is_purged(one));
+        |one: &Arc<KeyspaceState>| one.ttl_buckets.has_ttl() || (duty != Duty::Flush && is_purged(one));
     duty == Duty::Sync || core.all_keyspaces().iter().any(expires)
 }

@@ -7,7 +7,7 @@ use crate::options::Durability;
 use crate::retention::Frontier;
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::wal::Place;
+use crate::wal::LogPlace;
 use esker_table::SeqNo;
 
 /// Writes or syncs the log as `durability` asks, and returns the frontier after the last write. If the store accepts no
@@ -15,7 +15,7 @@ use esker_table::SeqNo;
 ///
 /// # Errors
 /// `Io`, `ReadOnly`, `Closed`.
-pub(super) fn advance(core: &Core, durability: Durability, known: Place) -> Result<Frontier> {
+pub(super) fn advance(core: &Core, durability: Durability, known: LogPlace) -> Result<Frontier> {
     if core.read_only {
         let retention = std_lock(&core.retention);
         return Ok(if durability == Durability::Synced {

@@ -1,4 +1,4 @@
-//! Feeds that follow one prefix. Writers hand them their changes through a [watch](crate::write::watches).
+//! Feeds that follow one prefix. Writers hand them their changes through a [watch](crate::watches).
 //!
 //! Such a feed reads the log only for the writes before its watch began, and for those that did not fit into the watch's queue.
 
@@ -6,12 +6,12 @@ use super::change_batch::{Change, ChangeBatch, ChangeKind};
 use super::feed::{Changes, Progress, follower_at};
 use super::subscriptions::{lock_open, wait_for_earlier};
 use crate::api::Keyspace;
+use crate::batch::Op;
 use crate::error::{Error, Result};
 use crate::options::Durability;
 use crate::retention::{Anchor, Retention};
 use crate::wal::Follower;
-use crate::write::batch::Op;
-use crate::write::watches::{Backlog, Matched, Watch, Watched};
+use crate::watches::{Backlog, Matched, Watch, Watched};
 use esker_table::SeqNo;
 use std::sync::Arc;
 

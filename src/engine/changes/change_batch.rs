@@ -1,7 +1,7 @@
 //! [`ChangeBatch`], [`Change`] and [`ChangeKind`]: what a feed returns.
 
+use crate::batch::Op;
 use crate::entry::Entry;
-use crate::write::batch::Op;
 use esker_table::Slice;
 use std::sync::Arc;
 

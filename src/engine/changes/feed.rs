@@ -4,6 +4,7 @@ use super::advance::{advance, reserve_numbers};
 use super::change_batch::{Change, ChangeBatch, ChangeKind, touches};
 use super::subscriptions::{intact, lock_open};
 use crate::api::Db;
+use crate::batch::{Ops, decode_payload};
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::options::Durability;
@@ -12,9 +13,8 @@ use crate::retention::{Anchor, FeedHold, Frontier, Marked, Retention};
 use crate::store::Core;
 use crate::sync::std_lock;
 use crate::wal::Follower;
+use crate::watches::Watch;
 use crate::write::Commit;
-use crate::write::batch::{Ops, decode_payload};
-use crate::write::watches::Watch;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -58,7 +58,7 @@ pub struct Changes {
     /// The reader knows of all such changes up to this sequence number. The greatest number once it knows that the keyspace was dropped.
     pub(super) reported: SeqNo,
     pub(super) names: BTreeMap<KeyspaceId, Arc<str>>,
-    /// Whether the feed has left a signpost at its first record.
+    /// Whether the feed has added its first record to the log index.
     has_begun: bool,
     /// Whether the iterator has returned an error.
     has_failed: bool,
@@ -338,7 +338,7 @@ impl Changes {
         }
         let changes = self.changes_of(first, &ops).ok_or_else(|| self.no_changes(record))?;
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.core.committer.leave_signpost(first, (self.log.segment(), record.offset));
+            self.core.committer.add_to_log_index(first, (self.log.segment(), record.offset));
         }
         (self.next, self.position) = (next, next);
         Ok((!changes.is_empty()).then_some(ChangeBatch { changes, next }))
@@ -459,7 +459,7 @@ pub(super) enum Progress {
 /// Returns a reader that begins at `anchor`, or shortly before it.
 pub(super) fn follower_at(core: &Core, anchor: Anchor) -> Follower {
     let mut log = Follower::new(core.store.env.clone(), &core.store.dir, anchor.segment);
-    if let Some(offset) = core.committer.signposted_offset(anchor.since, anchor.segment) {
+    if let Some(offset) = core.committer.indexed_offset(anchor.since, anchor.segment) {
         log.skip_to(offset);
     }
     log
@@ -482,7 +482,7 @@ impl Drop for Changes {
         // In a forked child, the files belong to the parent.
         if !self.core.is_inherited() {
             if self.has_begun {
-                self.core.committer.leave_signpost(self.next, self.log.place());
+                self.core.committer.add_to_log_index(self.next, self.log.place());
             }
             self.core.committer.publish.forget(self.id);
             self.watch.iter().for_each(|watch| self.core.committer.unwatch(watch));

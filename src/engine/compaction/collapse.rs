@@ -37,7 +37,6 @@
 
 use super::JobContext;
 use super::cutoff::Expired;
-use super::long_values::OldValues;
 use super::older::OlderTables;
 use super::panics::Panics;
 use crate::Result;
@@ -45,6 +44,7 @@ use crate::entry::{Entry, MAX_EXPIRING_LEN, is_delete, is_lasting};
 use crate::hook::{CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use crate::operator::{MergeOperator, Operands};
 use crate::read::{ReadPoint, Value};
+use crate::value_tables::OldValues;
 use esker_table::key::MAX_VALUE_LEN;
 use esker_table::{Fragments, SeqNo, Trailer};
 use std::sync::Arc;
@@ -389,7 +389,7 @@ impl<'a> Collapse<'a> {
             return None;
         }
         let value = lookup(&self.key, &self.expired.common_point(self.operands.newest())?)?;
-        let value = value.lapse.changes_at().is_none().then_some(value.bytes)?;
+        let value = value.validity.changes_at().is_none().then_some(value.bytes)?;
         if value.len() > (2 * weight).min(MAX_VALUE_LEN) {
             self.wasted = value.len();
             return None;

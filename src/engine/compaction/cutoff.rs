@@ -11,19 +11,19 @@ use esker_table::SeqNo;
 pub(crate) struct Expired {
     /// The points of the snapshots, and then the present. Each has the smallest time and horizon of itself and all later ones.
     points: Vec<ReadPoint>,
-    /// The sequence numbers at which cohorts end, ascending. The entries of a cohort outlive the time to live together.
-    cohort_ends: Vec<SeqNo>,
+    /// The sequence numbers at which buckets end, ascending. The entries of a TTL bucket outlive the time to live together.
+    bucket_ends: Vec<SeqNo>,
 }
 
 impl Expired {
     /// `points` are those of the live snapshots, ascending, and then that of the present.
-    pub(crate) fn new(mut points: Vec<ReadPoint>, cohort_ends: Vec<SeqNo>) -> Expired {
+    pub(crate) fn new(mut points: Vec<ReadPoint>, bucket_ends: Vec<SeqNo>) -> Expired {
         let (mut millis, mut horizon) = (u64::MAX, SeqNo::MAX);
         for point in points.iter_mut().rev() {
             (millis, horizon) = (millis.min(point.millis), horizon.min(point.horizon));
             (point.millis, point.horizon) = (millis, horizon);
         }
-        Expired { points, cohort_ends }
+        Expired { points, bucket_ends }
     }
 
     /// What has expired at one time and horizon, for all readers alike.
@@ -63,16 +63,16 @@ impl Expired {
     }
 
     /// Returns a point at `seqno` that sees only what outlives the time to live together with that write, and misses only what has
-    /// expired for all its readers. `None` if some reader may still see an older cohort.
+    /// expired for all its readers. `None` if some reader may still see an older TTL bucket.
     pub(crate) fn common_point(&self, seqno: SeqNo) -> Option<ReadPoint> {
         let (millis, reached) = self.reached(seqno);
-        let horizon = self.cohort_ends.iter().copied().rfind(|&end| end < seqno).unwrap_or(0);
+        let horizon = self.bucket_ends.iter().copied().rfind(|&end| end < seqno).unwrap_or(0);
         (horizon <= reached).then_some(ReadPoint { seqno, millis, horizon })
     }
 
     /// Whether two writes outlive the time to live at the same instant, or never.
     pub(crate) fn expire_together(&self, a: SeqNo, b: SeqNo) -> bool {
-        let cohort = |seqno| self.cohort_ends.partition_point(|&end| end < seqno);
-        cohort(a) == cohort(b)
+        let bucket = |seqno| self.bucket_ends.partition_point(|&end| end < seqno);
+        bucket(a) == bucket(b)
     }
 }

@@ -3,13 +3,13 @@
 use super::JobContext;
 use super::collapse::{Collapse, Stripes};
 use super::input::InputMerger;
-use super::new_files::UnsyncedTable;
 use super::older::OlderTables;
 use super::output::Outputs;
 use super::split::Splitter;
 use crate::Result;
 use crate::manifest::AddedFile;
 use crate::memtable::Memtable;
+use crate::tables::UnsyncedTable;
 use esker_table::Fragments;
 use std::sync::Arc;
 

@@ -2,7 +2,6 @@
 
 use super::collapse::{Collapse, Stripes};
 use super::input::{InputMerger, MergeInput, RunReader};
-use super::long_values::OldValues;
 use super::older::OlderTables;
 use super::output::Outputs;
 use super::picker::{Choice, InputRun, Merge, same_layout};
@@ -55,7 +54,7 @@ fn run_merge(context: &JobContext<'_>, merge: &Merge, is_repeated: bool) -> Resu
         false => OlderTables::tables(&merge.below),
     };
     let has_pointers = merge.tables().any(|table| !table.pointers.is_empty());
-    let values = has_pointers.then(|| OldValues::new(context, merge.moves.clone())).transpose()?;
+    let values = has_pointers.then(|| context.old_values(merge.moves.clone())).transpose()?;
     let mut collapse = Collapse::new(stripes, tombstones, below)
         .with_values(values.as_ref())
         .with_hooks(options.filter.as_deref(), options.fold.as_deref())

@@ -17,7 +17,6 @@
 //! |---|---|
 //! | [`picker`] | pure functions that choose what to merge, move or drop next |
 //! | [`collapse`] | decides which versions survive, and calls the hooks |
-//! | [`long_values`] | keeps long values apart, so that merges copy only pointers |
 //! | [`trim`] | removes the oldest entries from tables, for a FIFO limit |
 //! | [`split`] | decides where one output table ends and the next begins |
 //!
@@ -32,8 +31,6 @@ mod cutoff;
 mod flush_job;
 mod input;
 mod job;
-mod long_values;
-mod new_files;
 mod older;
 mod output;
 mod panics;
@@ -51,8 +48,6 @@ pub(crate) use collapse::{Fate, Lookup, Sink};
 pub(crate) use cutoff::Expired;
 pub(crate) use flush_job::flush;
 pub(crate) use job::run;
-pub(crate) use long_values::Moves;
-pub(crate) use new_files::UnsyncedTable;
 pub(crate) use output::Outputs;
 pub(crate) use panics::Panics;
 pub(crate) use picker::{Choice, ManualPlan, Pick, PickContext, Reason, pick};
@@ -62,9 +57,10 @@ pub(crate) use trim::Trim;
 
 use crate::Result;
 use crate::fs::Env;
-use crate::manifest::{KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionSet};
+use crate::manifest::{KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, Stamp, VersionSet};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
-use crate::tables::{FormatRegistry, TableCache};
+use crate::tables::{FormatRegistry, NewFiles, TableCache};
+use crate::value_tables::{Moves, NewValues, OldValues, ValueTables};
 use esker_table::SeqNo;
 use std::path::Path;
 use std::sync::Arc;
@@ -101,6 +97,25 @@ pub(crate) struct JobContext<'a> {
 }
 
 impl JobContext<'_> {
+    /// The files of a new job.
+    fn new_files(&self) -> NewFiles<'_> {
+        NewFiles::new(self.env, self.dir, self.set, self.now_millis, self.tables.origin())
+    }
+
+    /// The writer of the job's value tables, if the keyspace keeps values apart.
+    fn new_values<'t>(&self) -> Option<NewValues<'t>> {
+        // A value stays in its table while its pointer goes down to the last level.
+        let compression = *self.options.compression.at(MAX_LEVELS - 1);
+        let new =
+            || NewValues::new(Stamp::encode(self.keyspace, &self.record), compression, self.max_table_bytes);
+        self.options.keeps_values_apart().then(new)
+    }
+
+    fn old_values(&self, moves: Moves) -> Result<OldValues> {
+        let tables = ValueTables::new(&*self.set.version(self.keyspace)?, self.tables);
+        Ok(OldValues::new(tables, moves, self.options.compaction.table_bytes()))
+    }
+
     fn is_fifo(&self) -> bool {
         matches!(self.options.compaction, CompactionStrategy::Fifo { .. })
     }

@@ -12,8 +12,6 @@
 
 use super::JobContext;
 use super::collapse::Sink;
-use super::long_values::{LONG, NewValues, OldValues};
-use super::new_files::{NewFiles, NewTable, UnsyncedTable};
 use super::split::Splitter;
 use crate::entry::{Entry, is_pointer};
 use crate::error::{Error, Result};
@@ -21,6 +19,8 @@ use crate::expiry::{Amount, ExpiryTally};
 use crate::fs::filename::FileName;
 use crate::hook::Collector;
 use crate::manifest::{AddedFile, FileMeta, Pointers, Stamp};
+use crate::tables::{NewFiles, NewTable, UnsyncedTable};
+use crate::value_tables::{LONG, NewValues, OldValues};
 use esker_table::range_tombstone::Fragment;
 use esker_table::{FormatId, Fragments, RawBlock, SeqNo, TableFormat, Trailer, WriteOptions};
 use std::sync::Arc;
@@ -108,9 +108,9 @@ impl<'a> Outputs<'a> {
             start: None,
             last_key: Vec::new(),
             ingested_after: None,
-            new_values: context.options.keeps_values_apart().then(NewValues::default),
+            new_values: context.new_values(),
             old_values: None,
-            files: NewFiles::new(context),
+            files: context.new_files(),
             collected: Vec::new(),
             older: Vec::new(),
         })

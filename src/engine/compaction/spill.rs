@@ -7,7 +7,6 @@
 use super::JobContext;
 use super::collapse::{Collapse, Stripes};
 use super::input::{InputMerger, MergeInput};
-use super::new_files::{NewFiles, NewTable};
 use super::older::OlderTables;
 use super::output::Outputs;
 use super::split::Splitter;
@@ -15,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
 use crate::manifest::{AddedFile, FileMeta};
 use crate::read::Bounds;
+use crate::tables::NewTable;
 use crate::tables::{Table, TableRuns};
 use esker_table::codec::Compression;
 use esker_table::{
@@ -54,7 +54,7 @@ impl Spill {
     }
 
     fn build(context: &JobContext<'_>, fill: impl FnOnce(&mut NewTable<'_>) -> Result<()>) -> Result<Spill> {
-        let mut files = NewFiles::new(context);
+        let mut files = context.new_files();
         (files.name, files.unsynced) = (FileName::Spill, Some(Vec::new()));
         let format = context.registry.by_name("block")?;
         let options = WriteOptions::default().with_compression(Compression::None).with_filter_bits(10);

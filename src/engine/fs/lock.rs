@@ -343,7 +343,7 @@ mod tests {
     fn a_lock_is_given_up_though_a_child_has_what_was_opened() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("LOCK");
-        let parent = Arc::new(super::super::held::HeldDir::open(dir.path()).unwrap());
+        let parent = Arc::new(super::super::local::dir_handle::DirHandle::open(dir.path()).unwrap());
         let file = lock_file(&*parent, &path, LockMode::Exclusive).unwrap().unwrap();
         let dir_lock = lock(parent.directory().unwrap().unwrap(), LockMode::Exclusive).unwrap();
         // A forked child has copies of the open files for as long as it lives.

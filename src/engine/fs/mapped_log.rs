@@ -26,7 +26,7 @@
 #![allow(unsafe_code)]
 
 use super::WritableFile;
-use super::local::write_zeros;
+use super::local_file::write_zeros;
 use crate::sync::std_lock;
 use memmap2::{MmapMut, MmapOptions, UncheckedAdvice};
 use std::fs::File;

@@ -8,9 +8,8 @@
 mod cgroup;
 pub(crate) mod filename;
 pub(crate) mod foreign;
-#[cfg(target_os = "linux")]
-mod held;
 mod local;
+mod local_file;
 mod lock;
 mod lock_owner;
 #[cfg(target_os = "linux")]
@@ -20,9 +19,6 @@ mod mmap;
 #[cfg(target_os = "linux")]
 mod polling;
 mod positioned;
-#[cfg(any(test, not(target_os = "linux")))]
-#[cfg_attr(target_os = "linux", allow(dead_code, reason = "tests hold it against the other one"))]
-mod resolved;
 #[cfg(any(test, feature = "testing"))]
 #[cfg_attr(
     not(feature = "testing"),

@@ -15,7 +15,7 @@ use crate::manifest::read_current;
 use crate::options::TableIo;
 use crate::record::HEADER_LEN;
 use crate::sync::std_lock;
-use crate::wal::Place;
+use crate::wal::LogPlace;
 use esker_table::ByteSource;
 use std::collections::BTreeMap;
 use std::io;
@@ -33,7 +33,7 @@ pub(crate) struct Listing {
     /// The number and the length of the current MANIFEST. `None` if that cannot be read.
     pub(crate) manifest: Option<(u64, u64)>,
     /// The end of the log's last record. `None` if something other than zeros follows it, or if the log has no segment.
-    pub(crate) log_end: Option<Place>,
+    pub(crate) log_end: Option<LogPlace>,
     pub(super) names: Vec<String>,
     /// The files that change, by name.
     pub(super) files: BTreeMap<String, Arc<dyn ByteSource>>,

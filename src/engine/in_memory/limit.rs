@@ -15,17 +15,18 @@ use super::sizes::{NewSizes, measured};
 use super::usage::{KeyId, Ledger, Pair, Size, TrackedKey};
 use super::{Eviction, MemoryUsage};
 use crate::background::{self, deletes_much, is_fifo};
+use crate::batch::Ops;
+use crate::batch::WriteBatch;
+use crate::conflicts::ReadSet;
 use crate::entry::Entry;
 use crate::error::{Error, Result};
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::options::{CompactionStrategy, KeyspaceOptions};
 use crate::store::{Core, ttl};
 use crate::sync::{std_lock, std_try_lock};
-use crate::write::batch::Ops;
+use crate::write::WriteOptions;
 use crate::write::committer::{Committed, Until};
-use crate::write::keyspace_state::KeyspaceState;
-use crate::write::read_set::ReadSet;
-use crate::write::{WriteBatch, WriteOptions};
 use esker_table::SeqNo;
 use std::sync::{Mutex, MutexGuard};
 
@@ -93,7 +94,8 @@ impl Limit {
         let mut ledger = std_lock(&self.ledger);
         let now = core.store.env.now_millis();
         if now != ledger.now_millis {
-            for keyspace in core.keyspaces.read().iter().filter(|keyspace| keyspace.lifetimes.can_expire()) {
+            for keyspace in core.keyspaces.read().iter().filter(|keyspace| keyspace.ttl_buckets.can_expire())
+            {
                 ledger.expired += ledger.forget_up_to(keyspace.id, ttl::horizon(core, keyspace));
             }
         }
@@ -266,7 +268,7 @@ impl Limit {
         }
         for keyspace in keyspaces {
             let options = keyspace.options();
-            let loses_operands = options.merge_operator.is_some() && keyspace.lifetimes.can_expire();
+            let loses_operands = options.merge_operator.is_some() && keyspace.ttl_buckets.can_expire();
             if !loses_operands && options.filter.is_none() && !is_fifo(&keyspace) {
                 continue;
             }

@@ -1,15 +1,15 @@
 //! [`NewSizes`]: computes the new size of each key that a write changes, so that the ledger can be updated.
 
 use super::usage::{KeyId, Ledger, Pair, SMALL, Size, charge};
+use crate::batch::{Op, Ops};
+use crate::conflicts::RangeMap;
 use crate::entry::Entry;
 use crate::error::Result;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::KeyspaceId;
 use crate::read::{Bounds, Cursor, ReadOptions};
 use crate::store::Core;
 use crate::sync::std_lock;
-use crate::write::batch::{Op, Ops};
-use crate::write::keyspace_state::KeyspaceState;
-use crate::write::range_map::RangeMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -159,7 +159,7 @@ fn stored_size(core: &Core, keyspace: &KeyspaceState, key: &[u8]) -> Result<Opti
     let value = state.value_at(key, &point, &Default::default())?;
     Ok(value.map(|value| Size {
         bytes: charge(key, value.bytes.len()),
-        expires_at: value.lapse.expires_at(),
+        expires_at: value.validity.expires_at(),
         guessed: 0,
     }))
 }

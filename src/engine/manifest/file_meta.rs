@@ -1,8 +1,9 @@
 //! [`FileMeta`]: the MANIFEST's record of a table. [`Reclaim`]: collects the numbers of tables that nobody
 //! needs any more.
 
-use super::pointers::{Pointers, ValueTable};
+use super::pointers::Pointers;
 use crate::expiry::ExpiryTally;
+use esker_table::codec::varint::Reader;
 use esker_table::{FormatId, Properties, RangeTombstone, SeqNo};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -58,7 +59,20 @@ pub(crate) struct FileMeta {
     pub(crate) guard: Arc<FileGuard>,
 }
 
+/// The name of the table property that lets a repair restore [`FileMeta::value_bytes`].
+const VALUE_BYTES: &str = "esker.values";
+
 impl FileMeta {
+    /// The property for the writer of a value table whose values take so many bytes.
+    pub(crate) fn value_bytes_property(value_bytes: u64) -> (String, Vec<u8>) {
+        (VALUE_BYTES.to_owned(), value_bytes.to_le_bytes().to_vec())
+    }
+
+    /// The bytes of the values, if these are the properties of a value table.
+    pub(crate) fn value_bytes_in(properties: &Properties) -> Option<u64> {
+        Reader::new(properties.collected(VALUE_BYTES)?).u64()
+    }
+
     /// Creates the record for a table that the engine wrote, from the table's properties.
     pub(crate) fn written(
         number: u64,
@@ -74,7 +88,7 @@ impl FileMeta {
             size,
             half_expired_at: ExpiryTally::stored_in(&properties),
             pointers: Pointers::stored_in(&properties),
-            value_bytes: ValueTable::stored_in(&properties),
+            value_bytes: FileMeta::value_bytes_in(&properties),
             smallest: properties.smallest,
             largest: properties.largest,
             largest_exclusive: properties.largest_exclusive,

@@ -15,11 +15,12 @@ use super::file_meta::Reclaim;
 use super::state::StoreState;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
+use crate::options::Recovery;
 use crate::record::{
     Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, MAX_PAYLOAD_LEN, RECORDED_OPTIONS,
     append_record, encode_header_with,
 };
-use crate::{Error, Recovery, Result};
+use crate::{Error, Result};
 use esker_table::ByteSource;
 use esker_table::codec::checksum::crc32c;
 use esker_table::footer::Features;

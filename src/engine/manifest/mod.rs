@@ -26,6 +26,7 @@ mod pointers;
 mod set;
 mod stamp;
 mod state;
+mod value_table;
 mod version;
 
 pub(crate) use ages::{AgeSample, Ages};
@@ -37,8 +38,9 @@ pub(crate) use file_meta::{FileGuard, FileMeta};
 #[cfg(test)]
 pub(crate) use log::encode_current;
 pub(crate) use log::{FIRST_MANIFEST, decode_current, exists, read_current, replay};
-pub(crate) use pointers::{Pointers, ValueTable};
+pub(crate) use pointers::Pointers;
 pub(crate) use set::{LoadReport, VersionSet, write_store};
 pub(crate) use stamp::{STAMP, Stamp};
 pub(crate) use state::StoreState;
+pub(crate) use value_table::ValueTable;
 pub(crate) use version::{Level, MAX_LEVELS, SortedRun, Version};

@@ -8,7 +8,7 @@ use super::ages::Ages;
 use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit, KeyspaceId, KeyspaceRecord, VersionEdit};
 use super::file_meta::FileMeta;
-use super::pointers::ValueTable;
+use super::value_table::ValueTable;
 use super::version::Version;
 use crate::fs::filename::FileName;
 use crate::metrics;

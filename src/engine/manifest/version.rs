@@ -14,7 +14,7 @@
 use super::data_file::DataFile;
 use super::edit::{AddedFile, KeyspaceEdit};
 use super::file_meta::FileMeta;
-use super::pointers::ValueTable;
+use super::value_table::ValueTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

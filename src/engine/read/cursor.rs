@@ -56,7 +56,7 @@ impl Cursor {
 
     /// The current value with its expiry.
     pub(crate) fn expiring_value(&self) -> Value {
-        Value { bytes: self.value_slice(), lapse: self.visible.lapse(), seqno: self.visible.seqno() }
+        Value { bytes: self.value_slice(), validity: self.visible.validity(), seqno: self.visible.seqno() }
     }
 
     /// Tells the cursor that the caller will read values with `value_slice`, so that the cursor need not copy them.
@@ -145,7 +145,7 @@ impl Cursor {
         if !self.valid() {
             return None;
         }
-        // A forked child must not wait for the lock of the cohorts.
+        // A forked child must not wait for the lock of the TTL buckets.
         if self.visible.state().origin().is_inherited() {
             return self.own_expiry().map(crate::expiry::system_time);
         }
@@ -157,7 +157,7 @@ impl Cursor {
 
     /// The time that is stored with the current entry, in milliseconds since 1970.
     pub(crate) fn own_expiry(&self) -> Option<u64> {
-        self.visible.lapse().expires_at()
+        self.visible.validity().expires_at()
     }
 }
 

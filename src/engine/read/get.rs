@@ -4,9 +4,9 @@
 //! covers the key also ends the search, unless the same memtable or table has a newer entry for the key. If the entry is a merge
 //! operand, the lookup starts over in [`super::operand_chain`].
 
-use super::lifetimes::UNCOMMITTED;
 use super::point::ReadPoint;
 use super::read_state::ReadState;
+use super::ttl_buckets::UNCOMMITTED;
 use crate::entry::{Entry, is_delete, is_lasting, place_of};
 use crate::error::{Error, Result};
 use crate::metrics::add;
@@ -21,43 +21,45 @@ const AHEAD: usize = 128;
 #[derive(Clone, Debug)]
 pub(crate) struct Value {
     pub(crate) bytes: Slice,
-    pub(crate) lapse: Lapse,
+    pub(crate) validity: Validity,
     /// The newest write in it, from which a time to live counts. Lookups and cursors set it.
     pub(crate) seqno: SeqNo,
 }
 
 /// What the expiry of a single entry does to a value, and when, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lapse {
-    Never,
+pub(crate) enum Validity {
+    Lasting,
     Expires(u64),
     /// The value under its operands expires. The operands stay.
     Changes(u64),
 }
 
-impl Lapse {
+impl Validity {
     /// When the key loses its value.
     pub(crate) fn expires_at(self) -> Option<u64> {
-        if let Lapse::Expires(millis) = self { Some(millis) } else { None }
+        if let Validity::Expires(millis) = self { Some(millis) } else { None }
     }
 
     /// When the key loses its value, or gets another.
     pub(crate) fn changes_at(self) -> Option<u64> {
-        if let Lapse::Expires(millis) | Lapse::Changes(millis) = self { Some(millis) } else { None }
+        if let Validity::Expires(millis) | Validity::Changes(millis) = self { Some(millis) } else { None }
     }
 }
 
 impl Value {
     /// Creates a value that never expires.
     pub(crate) fn lasting(bytes: Slice) -> Value {
-        Value { bytes, lapse: Lapse::Never, seqno: UNCOMMITTED }
+        Value { bytes, validity: Validity::Lasting, seqno: UNCOMMITTED }
     }
 
     /// Creates the result of operands that were applied to `base`.
     pub(crate) fn merged(bytes: Slice, base: Option<&Value>) -> Value {
         Value {
             bytes,
-            lapse: base.and_then(|base| base.lapse.changes_at()).map_or(Lapse::Never, Lapse::Changes),
+            validity: base
+                .and_then(|base| base.validity.changes_at())
+                .map_or(Validity::Lasting, Validity::Changes),
             seqno: UNCOMMITTED,
         }
     }
@@ -68,8 +70,8 @@ impl Value {
         expires_at: Option<u64>,
         now: impl FnOnce() -> u64,
     ) -> Option<Value> {
-        let lapse = expires_at.map_or(Lapse::Never, Lapse::Expires);
-        expires_at.is_none_or(|millis| now() < millis).then_some(Value { lapse, ..Value::lasting(bytes) })
+        let validity = expires_at.map_or(Validity::Lasting, Validity::Expires);
+        expires_at.is_none_or(|millis| now() < millis).then_some(Value { validity, ..Value::lasting(bytes) })
     }
 }
 
@@ -87,14 +89,14 @@ impl ReadState {
     ) -> Result<Option<Value>> {
         let key = &LookupKey::new(key, point.seqno);
         let mut lookup =
-            Lookup { state: self, key, point: Some(point), options, lapse: Lapse::Never, seqno: 0 };
-        Ok(lookup.run()?.map(|bytes| Value { bytes, lapse: lookup.lapse, seqno: lookup.seqno }))
+            Lookup { state: self, key, point: Some(point), options, validity: Validity::Lasting, seqno: 0 };
+        Ok(lookup.run()?.map(|bytes| Value { bytes, validity: lookup.validity, seqno: lookup.seqno }))
     }
 
     /// Like [`value_at`](ReadState::value_at), for a state in which nothing expires. This is the hot path, so it takes no point.
     #[inline]
     pub(crate) fn get(&self, key: &LookupKey<'_>, options: &ReadOptions) -> Result<Option<Slice>> {
-        Lookup { state: self, key, point: None, options, lapse: Lapse::Never, seqno: 0 }.run()
+        Lookup { state: self, key, point: None, options, validity: Validity::Lasting, seqno: 0 }.run()
     }
 
     /// The value of `put`, a value or a pointer with the sequence number `seqno`. `None` if it has expired at `point`.
@@ -139,7 +141,7 @@ impl ReadState {
                     key: &key,
                     point: Some(point),
                     options,
-                    lapse: Lapse::Never,
+                    validity: Validity::Lasting,
                     seqno: 0,
                 }
                 .run();
@@ -177,7 +179,7 @@ struct Lookup<'a> {
     point: Option<&'a ReadPoint>,
     options: &'a ReadOptions,
     /// What expiry does to the value that was found. It is not part of the result, which the hot path would have to repack.
-    lapse: Lapse,
+    validity: Validity,
     /// The sequence number of the entry that was found.
     seqno: SeqNo,
 }
@@ -254,7 +256,7 @@ impl Lookup<'_> {
             }
             _ => return Err(unknown_kind(path, trailer)),
         };
-        Ok(value.inspect(|value| self.lapse = value.lapse).map(|value| value.bytes))
+        Ok(value.inspect(|value| self.validity = value.validity).map(|value| value.bytes))
     }
 }
 

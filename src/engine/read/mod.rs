@@ -6,7 +6,7 @@
 //!   MergeCursor              all versions from all sources, in internal key order    merge_cursor.rs
 //!   Source                   a memtable, or the tables of a sorted run               source.rs, level_cursor.rs
 //!   ReadState                the memtables and tables that one read uses             read_state.rs, get.rs, operand_chain.rs
-//!   ReadPoint                the instant of one read: which writes it sees, what has expired   point.rs, lifetimes.rs
+//!   ReadPoint                the instant of one read: which writes it sees, what has expired   point.rs, ttl_buckets.rs
 //! ```
 
 mod bounds;
@@ -17,7 +17,6 @@ mod estimate;
 mod get;
 mod key_range;
 mod level_cursor;
-mod lifetimes;
 mod merge_cursor;
 mod newer_writes;
 mod operand_chain;
@@ -26,10 +25,12 @@ mod point;
 mod range;
 mod read_state;
 mod saved_value;
+mod scan;
 mod skipped_deletes;
 mod snapshot_list;
 mod source;
 mod tombstones;
+mod ttl_buckets;
 mod visible;
 
 pub use cursor::Cursor;
@@ -39,7 +40,6 @@ pub use range::Range;
 
 pub(crate) use bounds::Bounds;
 pub(crate) use get::Value;
-pub(crate) use lifetimes::Lifetimes;
 #[cfg(test)]
 pub(crate) use merge_cursor::MergeCursor;
 pub(crate) use operand_chain::apply;
@@ -48,6 +48,7 @@ pub(crate) use read_state::{ReadContext, ReadState};
 pub(crate) use snapshot_list::{Shown, SnapshotGuard, SnapshotList};
 #[cfg(test)]
 pub(crate) use source::Source;
+pub(crate) use ttl_buckets::TtlBuckets;
 
 #[cfg(test)]
 #[cfg(not(loom))]

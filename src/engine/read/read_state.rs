@@ -2,21 +2,16 @@
 
 use super::bounds::Bounds;
 use super::chain_cache::MergedValues;
-use super::lifetimes::Lifetimes;
-use super::merge_cursor::MergeCursor;
-use super::point::{ReadPoint, simultaneous};
-use super::skipped_deletes::SkippedDeletes;
-use super::snapshot_list::SnapshotGuard;
-use super::source::Source;
-use super::tombstones::ScanTombstones;
-use super::visible::VisibleCursor;
+use super::point::ReadPoint;
+use super::ttl_buckets::TtlBuckets;
 use crate::error::Result;
 use crate::fork::Origin;
 use crate::manifest::Version;
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
 use crate::operator::MergeOperator;
-use crate::tables::{LevelView, TableCache, TableSlot, ValueTables};
+use crate::tables::{LevelView, TableCache, TableSlot};
+use crate::value_tables::ValueTables;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{LookupKey, ReadOptions, SeqNo};
 use std::sync::Arc;
@@ -33,17 +28,17 @@ const SAMPLED: u64 = 127;
 pub(crate) struct ReadState {
     mem: Arc<Memtable>,
     /// Newest first.
-    sealed: Vec<Arc<Memtable>>,
+    pub(super) sealed: Vec<Arc<Memtable>>,
     version: Arc<Version>,
     /// The version's sorted runs, newest first.
-    runs: Arc<[Arc<LevelView>]>,
+    pub(super) runs: Arc<[Arc<LevelView>]>,
     values: Arc<ValueTables>,
-    cache: TableCache,
+    pub(super) cache: TableCache,
     pub(super) context: ReadContext,
     merged: MergedValues,
     /// `None` if no entry can outlive a time to live.
-    lifetimes: Option<Arc<Lifetimes>>,
-    /// Whether there are `lifetimes`, or a table has entries with an expiry.
+    pub(super) ttl_buckets: Option<Arc<TtlBuckets>>,
+    /// Whether there are `ttl_buckets`, or a table has entries with an expiry.
     is_timed: bool,
 }
 
@@ -71,7 +66,7 @@ impl ReadState {
         ReadState {
             is_timed,
             values: Arc::new(ValueTables::new(&version, cache)),
-            lifetimes: None,
+            ttl_buckets: None,
             mem,
             sealed,
             version,
@@ -89,9 +84,9 @@ impl ReadState {
     }
 
     /// Sets the context, and lets readers apply the keyspace's time to live.
-    pub(crate) fn within(self, context: ReadContext, lifetimes: &Arc<Lifetimes>) -> ReadState {
-        let lifetimes = lifetimes.can_expire().then(|| lifetimes.clone());
-        ReadState { context, is_timed: self.is_timed || lifetimes.is_some(), lifetimes, ..self }
+    pub(crate) fn within(self, context: ReadContext, ttl_buckets: &Arc<TtlBuckets>) -> ReadState {
+        let ttl_buckets = ttl_buckets.can_expire().then(|| ttl_buckets.clone());
+        ReadState { context, is_timed: self.is_timed || ttl_buckets.is_some(), ttl_buckets, ..self }
     }
 
     /// Returns a copy of this state with the same tables and the given memtables.
@@ -104,7 +99,7 @@ impl ReadState {
             values: self.values.clone(),
             cache: self.cache.clone(),
             context: self.context.clone(),
-            lifetimes: self.lifetimes.clone(),
+            ttl_buckets: self.ttl_buckets.clone(),
             is_timed: self.is_timed,
             merged: MergedValues::default(),
         }
@@ -130,37 +125,16 @@ impl ReadState {
         self.cache.origin()
     }
 
-    /// The point of `snapshot`, or else the present. `visible` returns the newest visible sequence number. The clock is read only
-    /// if something can expire.
-    #[inline]
-    pub(crate) fn point(&self, snapshot: Option<&SnapshotGuard>, visible: impl Fn() -> SeqNo) -> ReadPoint {
-        let seqno = snapshot.map_or_else(&visible, SnapshotGuard::seqno);
-        if self.is_timed() { self.timed_point(snapshot, &visible) } else { ReadPoint::timeless(seqno) }
-    }
-
-    #[inline(never)]
-    fn timed_point(&self, snapshot: Option<&SnapshotGuard>, visible: &dyn Fn() -> SeqNo) -> ReadPoint {
-        let instant = || match snapshot {
-            Some(snapshot) => (snapshot.seqno(), snapshot.millis()),
-            None => simultaneous(visible, || self.cache.env().now_millis()),
-        };
-        let Some(lifetimes) = &self.lifetimes else {
-            let (seqno, millis) = instant();
-            return ReadPoint { seqno, millis, horizon: 0 };
-        };
-        lifetimes.point(instant)
-    }
-
     /// The time by which a reader at `point` judges an entry with an expiry. A timeless reader meets one only if it is the
     /// keyspace's very first, or in a table whose record does not mention it.
     pub(super) fn millis_at(&self, point: &ReadPoint) -> u64 {
         if point.is_timeless() { self.cache.env().now_millis() } else { point.millis }
     }
 
-    /// See [`Lifetimes::expiry_of`].
+    /// See [`TtlBuckets::expiry_of`].
     pub(super) fn expiry_of(&self, seqno: SeqNo, own: Option<u64>) -> Option<u64> {
-        let Some(lifetimes) = &self.lifetimes else { return own };
-        lifetimes.expiry_of(seqno, own, || self.cache.env().now_millis())
+        let Some(ttl_buckets) = &self.ttl_buckets else { return own };
+        ttl_buckets.expiry_of(seqno, own, || self.cache.env().now_millis())
     }
 
     /// The sequence number of the newest entry. 0 if there is none.
@@ -229,40 +203,6 @@ impl ReadState {
     /// All memtables, newest first.
     pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
         std::iter::once(&self.mem).chain(&self.sealed)
-    }
-
-    /// Creates a cursor over the keys that exist at `point` within `bounds`. It has no position yet. Empty memtables are left out,
-    /// and so are runs that lie outside of the bounds or are newer than the snapshot. `held` is the snapshot's guard, if the
-    /// reader has one.
-    pub(crate) fn visible(
-        self: Arc<Self>,
-        point: ReadPoint,
-        held: Option<Arc<SnapshotGuard>>,
-        bounds: Bounds,
-        options: &ReadOptions,
-    ) -> VisibleCursor {
-        let snapshot = point.seqno;
-        let mut sources = Vec::with_capacity(1 + self.sealed.len() + self.runs.len());
-        let mut tombstones = ScanTombstones::new(snapshot);
-        for memtable in self.memtables() {
-            if memtable.is_empty() {
-                continue;
-            }
-            for index in memtable.range_delete_indexes(snapshot) {
-                tombstones.add_memtable(sources.len(), index);
-            }
-            sources.push(Source::memtable(memtable));
-        }
-        let largest = self.runs.iter().map(|view| view.entries()).max().unwrap_or(0);
-        for view in &*self.runs {
-            if view.min_seqno() > snapshot || !view.overlaps(bounds.lower(), bounds.upper()) {
-                continue;
-            }
-            tombstones.add_level(sources.len(), view, &bounds);
-            sources.push(Source::level(view.clone(), bounds.clone(), options, largest));
-        }
-        let skipped = SkippedDeletes::new(self, held, point);
-        VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, point, bounds, *options)
     }
 
     /// Estimates how many bytes the entries within `bounds` take in tables. For the whole keyspace, it adds the

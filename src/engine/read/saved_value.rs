@@ -1,11 +1,11 @@
 //! [`SavedValue`]: the value of a cursor that does not use the bytes of the merge's current entry.
 
-use super::get::{Lapse, Value};
+use super::get::{Validity, Value};
 use super::merge_cursor::MergeCursor;
 use super::point::ReadPoint;
 use super::read_state::ReadState;
 use super::skipped_deletes::put;
-use crate::entry::{Entry, Place};
+use crate::entry::{Entry, ValuePlace};
 use crate::error::Result;
 use esker_table::{ReadOptions, SeqNo, Slice};
 
@@ -26,9 +26,9 @@ pub(super) struct SavedValue {
 #[derive(Clone, Copy, Debug)]
 enum Saved {
     /// The value is there.
-    Value(Lapse),
+    Value(Validity),
     /// A pointer. The value must still be read.
-    Pointer(Place, Lapse),
+    Pointer(ValuePlace, Validity),
     /// A merge operand. A point lookup must compute the value.
     Operand,
 }
@@ -39,7 +39,7 @@ impl SavedValue {
             copy: Vec::new(),
             shared: None,
             longest_copy: Some(COPIED),
-            state: Saved::Value(Lapse::Never),
+            state: Saved::Value(Validity::Lasting),
             seqno: 0,
         }
     }
@@ -58,8 +58,8 @@ impl SavedValue {
         self.shared.clone().unwrap_or_else(|| Slice::copy_from(&self.copy))
     }
 
-    pub(super) fn lapse(&self) -> Lapse {
-        if let Saved::Value(lapse) = self.state { lapse } else { Lapse::Never }
+    pub(super) fn validity(&self) -> Validity {
+        if let Saved::Value(validity) = self.state { validity } else { Validity::Lasting }
     }
 
     /// Whether the value must still be [looked up](SavedValue::look_up).
@@ -80,11 +80,12 @@ impl SavedValue {
     /// Saves the current entry of `merge`.
     pub(super) fn save(&mut self, merge: &MergeCursor) {
         let entry = Entry::decode(merge.trailer(), merge.value());
-        let lapse = entry.and_then(|entry| entry.expires_at()).map_or(Lapse::Never, Lapse::Expires);
+        let validity =
+            entry.and_then(|entry| entry.expires_at()).map_or(Validity::Lasting, Validity::Expires);
         self.seqno = merge.trailer().seqno();
         self.state = match entry {
-            Some(Entry::Value { .. }) => Saved::Value(lapse),
-            Some(Entry::Pointer { to, .. }) => Saved::Pointer(to, lapse),
+            Some(Entry::Value { .. }) => Saved::Value(validity),
+            Some(Entry::Pointer { to, .. }) => Saved::Pointer(to, validity),
             _ => Saved::Operand,
         };
         let value = entry.and_then(Entry::bytes).unwrap_or_default();
@@ -106,14 +107,14 @@ impl SavedValue {
         options: &ReadOptions,
     ) -> Result<()> {
         let value = match self.state {
-            Saved::Pointer(place, lapse) => Value {
+            Saved::Pointer(place, validity) => Value {
                 bytes: state.values().get(key, self.seqno, place, options)?,
-                lapse,
+                validity,
                 seqno: self.seqno,
             },
             _ => state.merged(key, point, options)?.unwrap_or_else(|| Value::lasting(Slice::new())),
         };
-        (self.shared, self.state) = (Some(value.bytes), Saved::Value(value.lapse));
+        (self.shared, self.state) = (Some(value.bytes), Saved::Value(value.validity));
         Ok(())
     }
 }

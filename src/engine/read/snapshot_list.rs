@@ -7,7 +7,7 @@
 //! A single read takes no snapshot. It pins its [`super::ReadState`] first and then reads the visible sequence number. This order
 //! is safe: any entry that compaction dropped from that state is hidden by a newer entry that the read can see.
 
-use super::point::simultaneous;
+use super::point::{ReadPoint, simultaneous};
 use super::read_state::ReadState;
 use crate::fork::Origin;
 use crate::manifest::KeyspaceId;
@@ -174,6 +174,29 @@ impl Drop for SnapshotGuard {
                 live.remove(&self.held);
             }
         }
+    }
+}
+
+impl ReadState {
+    /// The point of `snapshot`, or else the present. `visible` returns the newest visible sequence number. The clock is read only
+    /// if something can expire.
+    #[inline]
+    pub(crate) fn point(&self, snapshot: Option<&SnapshotGuard>, visible: impl Fn() -> SeqNo) -> ReadPoint {
+        let seqno = snapshot.map_or_else(&visible, SnapshotGuard::seqno);
+        if self.is_timed() { self.timed_point(snapshot, &visible) } else { ReadPoint::timeless(seqno) }
+    }
+
+    #[inline(never)]
+    fn timed_point(&self, snapshot: Option<&SnapshotGuard>, visible: &dyn Fn() -> SeqNo) -> ReadPoint {
+        let instant = || match snapshot {
+            Some(snapshot) => (snapshot.seqno(), snapshot.millis()),
+            None => simultaneous(visible, || self.cache.env().now_millis()),
+        };
+        let Some(ttl_buckets) = &self.ttl_buckets else {
+            let (seqno, millis) = instant();
+            return ReadPoint { seqno, millis, horizon: 0 };
+        };
+        ttl_buckets.point(instant)
     }
 }
 

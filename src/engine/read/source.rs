@@ -9,7 +9,7 @@ use esker_table::{ReadOptions, SeqNo, Slice, Trailer};
 use std::path::Path;
 use std::sync::Arc;
 
-/// An input of a [`super::MergeCursor`]. Once it has passed the last entry, `prev` returns to that entry.
+/// An input of a [`super::merge_cursor::MergeCursor`]. Once it has passed the last entry, `prev` returns to that entry.
 /// Once it has passed the first entry, `next` returns to that entry.
 // There are few sources and they never move. So their size does not matter, while a box would cost an
 // indirection.

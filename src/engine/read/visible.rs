@@ -25,7 +25,7 @@
 //! anything else is decided, so that they cannot split the versions of a key into two groups.
 
 use super::bounds::Bounds;
-use super::get::{Lapse, unknown_kind};
+use super::get::{Validity, unknown_kind};
 use super::level_cursor::is_same_key;
 use super::merge_cursor::MergeCursor;
 use super::point::ReadPoint;
@@ -178,11 +178,11 @@ impl VisibleCursor {
     }
 
     /// What expiry does to the current value.
-    pub(crate) fn lapse(&self) -> Lapse {
+    pub(crate) fn validity(&self) -> Validity {
         if matches!(self.position, Position::Copied | Position::Resolved) {
-            self.value.lapse()
+            self.value.validity()
         } else {
-            Lapse::Never
+            Validity::Lasting
         }
     }
 

@@ -5,7 +5,8 @@
 
 use super::{HEADER_LEN, LogHeader, LogKind, MAGIC, VERSION};
 use super::{MAX_PAYLOAD_LEN, MAX_RECORD_HEADER_LEN, MIN_RECORD_HEADER_LEN};
-use crate::{Error, Recovery, Result};
+use crate::options::Recovery;
+use crate::{Error, Result};
 use esker_table::codec::checksum::{crc32c, crc32c_append};
 use esker_table::codec::varint::Reader;
 use esker_table::footer::Features;

@@ -5,7 +5,8 @@
 //! prefix of what was written.
 
 use super::{Expect, HEADER_LEN, LogKind, LogReader, Record};
-use crate::{Recovery, Result};
+use crate::Result;
+use crate::options::Recovery;
 use esker_table::ByteSource;
 use std::path::Path;
 use std::sync::Arc;

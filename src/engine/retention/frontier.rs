@@ -1,12 +1,12 @@
 //! [`Frontier`]: how far a feed may read.
 
-use crate::wal::{Place, Replay};
+use crate::wal::{LogPlace, Replay};
 use esker_table::SeqNo;
 
 /// A position in the log. All records before it have been written to segment files, and their writes are visible.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Frontier {
-    pub(crate) end: Place,
+    pub(crate) end: LogPlace,
     /// No record after `end` has this sequence number or a lower one. 0 if no such number is known.
     pub(crate) seqno: SeqNo,
     /// The last sequence number that has a record before `end`. 0 if it is not known.
@@ -14,7 +14,7 @@ pub(crate) struct Frontier {
 }
 
 impl Frontier {
-    pub(crate) fn at(end: Place) -> Frontier {
+    pub(crate) fn at(end: LogPlace) -> Frontier {
         Frontier { end, ..Frontier::default() }
     }
 

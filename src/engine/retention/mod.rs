@@ -10,17 +10,17 @@ mod ledger;
 pub(crate) use frontier::Frontier;
 pub(crate) use ledger::{Anchor, Marked, Standing};
 
+use crate::batch::decode_payload;
+use crate::context::StoreContext;
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::fs::filename::{FileName, KEPT_LOG};
 use crate::fs::{self, Env};
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::StoreState;
 use crate::wal::{self, Follower};
-use crate::write::batch::decode_payload;
+use crate::watches::Watch;
 use crate::write::committer::Committer;
-use crate::write::context::StoreContext;
-use crate::write::keyspace_state::KeyspaceState;
-use crate::write::watches::Watch;
 use esker_table::SeqNo;
 use ledger::{Ledger, Mark};
 use std::collections::{BTreeMap, BTreeSet};
@@ -200,7 +200,7 @@ impl Retention {
     }
 
     /// Notes that a reader has replayed the log further, up to `end` and the write `seqno`.
-    pub(crate) fn grow(&mut self, end: wal::Place, seqno: SeqNo) {
+    pub(crate) fn grow(&mut self, end: wal::LogPlace, seqno: SeqNo) {
         (self.recovered, self.opening) =
             (Frontier { end, seqno, logged: 0 }, Anchor { since: seqno + 1, segment: end.0 });
     }

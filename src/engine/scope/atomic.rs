@@ -136,7 +136,7 @@ pub(crate) fn change_counter(
     match found {
         None => put(tx, key, &Counter::encode(sum), expiry)?,
         // Beside an operator no value has an expiry of its own, and a plain put would renew the time to live.
-        Some(_) if state.lifetimes.has_ttl() && adds_operands() => {
+        Some(_) if state.ttl_buckets.has_ttl() && adds_operands() => {
             tx.merge(key, Counter::encode(sum.wrapping_sub(old)))?
         }
         Some(_) if state.options.had_operator || state.operator.get().is_some() => {
@@ -165,7 +165,7 @@ fn check_within_ttl(keyspace: &Keyspace, expiry: Option<Expiry>) -> Result<()> {
 /// The value of a key, and the expiry that is stored with it. This leaves out the time to live, which counts anew from each write.
 fn with_own_expiry(tx: Within<'_>, key: &[u8]) -> Result<Option<(Slice, Option<SystemTime>)>> {
     let value = tx.scope.get_value(tx.keyspace, key)?;
-    Ok(value.map(|value| (value.bytes, value.lapse.expires_at().map(system_time))))
+    Ok(value.map(|value| (value.bytes, value.validity.expires_at().map(system_time))))
 }
 
 fn put(tx: Within<'_>, key: &[u8], value: &[u8], expiry: Option<Expiry>) -> Result<()> {

@@ -1,9 +1,10 @@
 //! [`Scoped`]: a keyspace within a snapshot, a transaction or a batch, or with options.
 
 use crate::api::{Db, Keyspace, Snapshot};
+use crate::batch::WriteBatch;
 use crate::read::ReadOptions;
 use crate::transaction::Transaction;
-use crate::write::{WriteBatch, WriteOptions};
+use crate::write::WriteOptions;
 use std::cell::RefCell;
 
 /// Keeps other crates from implementing a trait, so that the trait can grow.

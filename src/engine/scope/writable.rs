@@ -2,11 +2,12 @@
 
 use super::scoped::{Batched, Scoped, Sealed};
 use crate::api::{Db, Keyspace};
+use crate::batch::WriteBatch;
 use crate::error::Result;
 use crate::expiry::Expiry;
 use crate::read::{Bounds, KeyRange};
 use crate::transaction::Transaction;
-use crate::write::{WriteBatch, WriteOptions};
+use crate::write::WriteOptions;
 
 /// The writes of a keyspace, a transaction and a batch. [Scopes](crate::scope) has an example.
 ///

@@ -9,10 +9,10 @@ use super::recovery::Recovered;
 use super::ttl;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
+use crate::keyspaces::{KeyspaceMap, Keyspaces};
 use crate::manifest::VersionSet;
 use crate::retention::Retention;
 use crate::sync::std_lock;
-use crate::write::keyspace_state::{KeyspaceMap, Keyspaces};
 use esker_table::SeqNo;
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ pub(crate) fn catch_up(core: &Core, reader: &Reader) -> Result<bool> {
         }
         // Feeds need to know how far the log is synced, and only a whole replay finds that out.
         let has_feeds = now.has_ledger() || !std_lock(&core.retention).feeds.is_empty();
-        let has_grown_only = is_same_manifest && !has_feeds && !has_outlived_newest_cohort(core);
+        let has_grown_only = is_same_manifest && !has_feeds && !has_outlived_newest_bucket(core);
         *replayed = Some(match (replayed.take(), now.log_end.filter(|_| has_grown_only)) {
             (Some(mut recovered), Some(end)) => {
                 recovered.replay_more(&core.store.env, &core.store.dir, end)?;
@@ -52,12 +52,12 @@ fn progress(reader: &Reader) -> (SeqNo, Vec<SeqNo>) {
     (shown.seqno, shown.bypassed.values().copied().filter(|&seqno| seqno > 0).collect())
 }
 
-/// Whether the newest writes of a keyspace have outlived its time to live. Further records could extend their cohort, and bring them back.
-fn has_outlived_newest_cohort(core: &Core) -> bool {
-    let timed = core.all_keyspaces().into_iter().filter(|keyspace| keyspace.lifetimes.has_ttl());
+/// Whether the newest writes of a keyspace have outlived its time to live. Further records could extend their TTL bucket, and bring them back.
+fn has_outlived_newest_bucket(core: &Core) -> bool {
+    let timed = core.all_keyspaces().into_iter().filter(|keyspace| keyspace.ttl_buckets.has_ttl());
     timed
         .into_iter()
-        .any(|one| one.lifetimes.ends().last().is_some_and(|&end| end <= ttl::horizon(core, &one)))
+        .any(|one| one.ttl_buckets.ends().last().is_some_and(|&end| end <= ttl::horizon(core, &one)))
 }
 
 fn recover_anew(core: &Core, reader: &Reader) -> Result<Recovered> {

@@ -1,6 +1,7 @@
 //! The directory of a store: creates, locks and destroys it, and reports who holds a lock. [`Directory`] holds the lock, and detects
 //! when the directory is moved.
 
+use crate::context::StoreContext;
 use crate::error::{Error, Result};
 use crate::fork::{self, Origin};
 use crate::fs::filename::{self, CURRENT, FileName};
@@ -8,7 +9,6 @@ use crate::fs::{self, DirLock, Env, LockMode, LockState, foreign};
 use crate::read::SnapshotList;
 use crate::sync::{std_lock, std_try_lock};
 use crate::write::committer::Committer;
-use crate::write::context::StoreContext;
 use std::any::Any;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -3,9 +3,9 @@
 use super::recovery::Recovered;
 use crate::error::{Error, Result};
 use crate::image::Image;
+use crate::keyspaces::{KeyspaceState, Keyspaces};
 use crate::pin::Pinned;
 use crate::read::{ReadPoint, ReadState, Shown, SnapshotGuard};
-use crate::write::keyspace_state::{KeyspaceState, Keyspaces};
 use esker_table::SeqNo;
 use std::sync::{Arc, Mutex};
 

@@ -2,18 +2,20 @@
 
 use super::recorded;
 use super::settings::Settings;
+use crate::batch::{Op, decode_payload, split_time};
 use crate::error::{Error, Result};
 use crate::event::Events;
 use crate::fs::Env;
 use crate::fs::filename::FileName;
+use crate::keyspaces::{KeyspaceState, Keyspaces, Sealed};
 use crate::manifest::{KeyspaceId, KeyspaceRecord, LoadReport, StoreState, VersionSet};
 use crate::memtable::{Memtable, entry_bound};
 use crate::record::{HEADER_LEN, LogEnd};
 use crate::tables::{FormatRegistry, TableCache};
-use crate::wal::{self, Follower, Place, TornLog};
-use crate::write::batch::{Op, decode_payload, split_time};
-use crate::write::committer::{Committer, ENTRY_BYTES, WriteLimits};
-use crate::write::keyspace_state::{KeyspaceState, Keyspaces, Sealed};
+use crate::wal::{self, Follower, LogPlace, TornLog};
+use crate::write::commit_state::ENTRY_BYTES;
+use crate::write::committer::Committer;
+use crate::write::limits::WriteLimits;
 use esker_table::SeqNo;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -78,7 +80,7 @@ pub(crate) struct Recovered {
     pub(super) has_times: bool,
     limits: WriteLimits,
     /// Where the last commit begins. Before the first one, the start of the log.
-    last_commit: Place,
+    last_commit: LogPlace,
     /// The memory of the replayed entries.
     bytes: usize,
     /// Set for a reader, until it has reported that the entries exceed it.
@@ -165,7 +167,7 @@ impl Recovered {
     }
 
     /// Continues the replay up to `end`, the end of a record. The MANIFEST must not have changed.
-    pub(super) fn replay_more(&mut self, env: &Arc<dyn Env>, dir: &Path, end: Place) -> Result<()> {
+    pub(super) fn replay_more(&mut self, env: &Arc<dyn Env>, dir: &Path, end: LogPlace) -> Result<()> {
         let mut log = Follower::new(env.clone(), dir, self.last_commit.0);
         log.skip_to(self.last_commit.1.max(HEADER_LEN as u64));
         while let Some(record) = log.next(end)? {
@@ -176,7 +178,7 @@ impl Recovered {
         Ok(())
     }
 
-    fn take(&mut self, dir: &Path, (segment, offset): Place, payload: &[u8]) -> Result<()> {
+    fn take(&mut self, dir: &Path, (segment, offset): LogPlace, payload: &[u8]) -> Result<()> {
         self.last_commit = (segment, offset);
         self.apply(segment, payload)
             .map_err(|what| Error::corruption(&FileName::Wal(segment).path(dir), offset, what))?;
@@ -197,7 +199,7 @@ impl Recovered {
     /// So the new ages must reach the disk together with the option.
     pub(super) fn begin_ages(&self, settings: &Settings, set: &VersionSet) {
         for (&id, keyspace) in self.keyspaces.iter().filter(|(_, keyspace)| keyspace.gets_ttl) {
-            let ages = keyspace.state.lifetimes.begin_anew(self.last_seqno, settings.env.now_millis());
+            let ages = keyspace.state.ttl_buckets.begin_anew(self.last_seqno, settings.env.now_millis());
             if !settings.read_only {
                 set.change_ages(id, ages);
             }
@@ -226,8 +228,8 @@ impl Recovered {
                 continue;
             }
             self.needs_mark |= op.needs_mark();
-            if let Some(millis) = millis.filter(|_| keyspace.state.lifetimes.has_ttl()) {
-                keyspace.state.lifetimes.note_write(seqno, false, || millis);
+            if let Some(millis) = millis.filter(|_| keyspace.state.ttl_buckets.has_ttl()) {
+                keyspace.state.ttl_buckets.note_write(seqno, false, || millis);
                 (self.needs_mark, self.has_times) = (true, true);
             }
             keyspace.insert(segment, &op, seqno, &self.limits);

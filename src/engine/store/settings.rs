@@ -1,5 +1,6 @@
 //! [`Settings`]: what a store is opened with, and how its memory budget is divided.
 
+use crate::batch::MAX_TIME_HEADER_LEN;
 use crate::error::{Error, Result};
 use crate::event::EventListener;
 use crate::fs::{Env, LocalEnv};
@@ -8,9 +9,8 @@ use crate::memtable::Memtable;
 use crate::options::{ByLevel, Chosen, Durability, KeyspaceOptions, Recovery, TableIo};
 use crate::record::MAX_PAYLOAD_LEN;
 use crate::tables::{CachedBlocks, FormatRegistry};
-use crate::write::batch::MAX_TIME_HEADER_LEN;
-use crate::write::committer::WriteLimits;
-use crate::write::workers::Workers;
+use crate::workers::Workers;
+use crate::write::limits::WriteLimits;
 use esker_table::TableFormat;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The time to live of a keyspace: recording the ages of entries, and telling background work what has expired.
 //!
-//! [`Lifetimes`](crate::read::Lifetimes) has the ages in memory. They reach the disk in two ways:
+//! [`TtlBuckets`](crate::read::TtlBuckets) has the ages in memory. They reach the disk in two ways:
 //!
 //! | entries | their ages are in |
 //! |---|---|
@@ -10,30 +10,30 @@
 use super::core::Core;
 use crate::compaction::Expired;
 use crate::error::Result;
+use crate::keyspaces::KeyspaceState;
 use crate::manifest::{Ages, KeyspaceEdit, VersionEdit};
 use crate::sync::std_lock;
-use crate::write::keyspace_state::KeyspaceState;
 use esker_table::SeqNo;
 
 /// The sequence number up to which entries of this keyspace have expired by now. 0 if none have.
 pub(crate) fn horizon(core: &Core, keyspace: &KeyspaceState) -> SeqNo {
-    keyspace.lifetimes.point(|| (core.committer.visible(), core.store.env.now_millis())).horizon
+    keyspace.ttl_buckets.point(|| (core.committer.visible(), core.store.env.now_millis())).horizon
 }
 
 /// What has expired for every reader of the keyspace, including snapshots that are taken later.
 pub(crate) fn expired(core: &Core, keyspace: &KeyspaceState) -> Expired {
-    let lifetimes = &keyspace.lifetimes;
-    // The ends come first: later ones may lack a cohort that a snapshot in the list still needs.
-    let ends = lifetimes.ends();
+    let ttl_buckets = &keyspace.ttl_buckets;
+    // The ends come first: later ones may lack a TTL bucket that a snapshot in the list still needs.
+    let ends = ttl_buckets.ends();
     // The present comes before the list, so that a snapshot that is not in the list has a later instant.
-    let present = lifetimes.point(|| (core.committer.visible(), core.store.env.now_millis()));
-    let snapshots = core.snapshots.instants().into_iter().map(|instant| lifetimes.point(|| instant));
+    let present = ttl_buckets.point(|| (core.committer.visible(), core.store.env.now_millis()));
+    let snapshots = core.snapshots.instants().into_iter().map(|instant| ttl_buckets.point(|| instant));
     Expired::new(snapshots.chain([present]).collect(), ends)
 }
 
 /// Returns the ages for an edit of the MANIFEST that makes all writes up to `seqno` durable.
 pub(crate) fn ages_up_to(core: &Core, keyspace: &KeyspaceState, seqno: SeqNo) -> Ages {
-    if !keyspace.lifetimes.has_ttl() {
+    if !keyspace.ttl_buckets.has_ttl() {
         return Ages::default();
     }
     let now = core.store.env.now_millis();
@@ -41,18 +41,18 @@ pub(crate) fn ages_up_to(core: &Core, keyspace: &KeyspaceState, seqno: SeqNo) ->
     // A transaction may still move on to any time after its own.
     let movable = instants.iter().filter(|(newest, _)| *newest == SeqNo::MAX);
     let earliest = movable.map(|(_, millis)| *millis).fold(now, u64::min);
-    keyspace.lifetimes.forget(&Vec::from_iter(instants.iter().map(|(_, millis)| *millis)), earliest);
-    keyspace.lifetimes.to_record(seqno, now)
+    keyspace.ttl_buckets.forget(&Vec::from_iter(instants.iter().map(|(_, millis)| *millis)), earliest);
+    keyspace.ttl_buckets.to_record(seqno, now)
 }
 
 /// Lets recovered entries of unknown age count as written now. They were written by 0.1.0 or 0.1.1, which logged no times,
 /// or were recovered by a repair. Records this, unless the store is read-only.
 pub(super) fn date_recovered(core: &Core) -> Result<()> {
     let mut is_changed = false;
-    for keyspace in core.all_keyspaces().iter().filter(|keyspace| keyspace.lifetimes.has_ttl()) {
+    for keyspace in core.all_keyspaces().iter().filter(|keyspace| keyspace.ttl_buckets.has_ttl()) {
         let newest = keyspace.read_state().max_seqno();
-        if keyspace.lifetimes.ends().last().is_none_or(|&dated| dated < newest) && newest > 0 {
-            keyspace.lifetimes.note_write(newest, false, || core.store.env.now_millis());
+        if keyspace.ttl_buckets.ends().last().is_none_or(|&dated| dated < newest) && newest > 0 {
+            keyspace.ttl_buckets.note_write(newest, false, || core.store.env.now_millis());
             is_changed = true;
         }
     }
@@ -91,7 +91,7 @@ pub(crate) fn change_ttl(
         let edit = VersionEdit::of(KeyspaceEdit { ages, ..edit });
         core.log_and_apply(VersionEdit { last_seqno: Some(newest), ..edit }, |_| ())
     };
-    keyspace.lifetimes.change_ttl(ttl, newest, || core.store.env.now_millis(), record)?;
-    keyspace.show_lifetimes();
+    keyspace.ttl_buckets.change_ttl(ttl, newest, || core.store.env.now_millis(), record)?;
+    keyspace.show_ttl_buckets();
     Ok(())
 }

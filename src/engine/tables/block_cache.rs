@@ -1,6 +1,6 @@
 //! [`CachedBlocks`]: the block cache. All tables of a store or of a pool share it, and its size is counted in bytes.
 
-use super::offers::RecentOffers;
+use super::admission::AdmissionFilter;
 use crate::metrics::{Metrics, add};
 use esker_table::{BlockCache, CachedBlock, Slice};
 use quick_cache::sync::{Cache, DefaultLifecycle};
@@ -74,7 +74,7 @@ pub(crate) struct CachedBlocks {
     offers: AtomicU64,
     is_full: AtomicBool,
     /// Remembers recently offered blocks that are also in the page cache. Such a block is admitted on its second offer.
-    seen: Arc<RecentOffers>,
+    seen: Arc<AdmissionFilter>,
     metrics: Arc<Metrics>,
 }
 
@@ -97,7 +97,7 @@ impl CachedBlocks {
             store: 0,
             offers: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
-            seen: Arc::new(RecentOffers::new(bytes)),
+            seen: Arc::new(AdmissionFilter::new(bytes)),
             metrics,
         }
     }

@@ -1,4 +1,4 @@
-//! Open tables: the format registry, the table cache, the block cache, and views of sorted runs.
+//! The files of tables: the format registry, the table cache, the block cache, views of sorted runs, and new files.
 //!
 //! ```text
 //!   FileMeta ──► TableSlot ──► Table ──► dyn TableReader          opened at first use, shared by all versions
@@ -7,21 +7,21 @@
 //!
 //! A version is the list of a keyspace's tables at one moment. A head is a number made of a key's first bytes.
 
+mod admission;
 mod block_cache;
 mod level_view;
-mod offers;
+mod new_files;
 mod read_mode;
 mod registry;
 mod table;
 mod table_cache;
-mod value_tables;
 
 pub(crate) use block_cache::CachedBlocks;
 pub(crate) use level_view::LevelView;
+pub(crate) use new_files::{NewFiles, NewTable, UnsyncedTable};
 pub(crate) use registry::FormatRegistry;
 pub(crate) use table::{Table, TableRuns};
 pub(crate) use table_cache::{TableCache, TableSlot};
-pub(crate) use value_tables::ValueTables;
 
 /// The collected property of a table whose newest entries have the sequence number of a range tombstone. An ingest makes such entries,
 /// and the tombstone does not cover them.

@@ -5,6 +5,8 @@
 
 use super::table_writer::{Output, TABLE_BYTES};
 use crate::api::{Builder, Db, check_name};
+use crate::batch::DEFAULT_KEYSPACE;
+use crate::batch::WriteBatch;
 use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::fs::filename::FileName;
@@ -15,10 +17,8 @@ use crate::manifest::{
 };
 use crate::operator::MergeOperator;
 use crate::options::KeyspaceOptions;
-use crate::remains;
+use crate::salvage;
 use crate::store::{self, DEFAULT_KEYSPACE_NAME, Settings, recorded};
-use crate::write::WriteBatch;
-use crate::write::batch::DEFAULT_KEYSPACE;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{FormatId, Fragments, Properties, SeqNo, Slice};
 use std::cmp::Reverse;
@@ -143,7 +143,7 @@ impl KeyspaceParts {
         let tombstones = Fragments::seen_by(ranges, &[MAX_SEQNO]);
         ops.retain(|(op, _)| op.range_end().is_none());
         ops.sort_unstable_by_key(|(op, seqno)| (op.key, Reverse(*seqno)));
-        let mut entries = ops.iter().map(|(op, seqno)| remains::Entry {
+        let mut entries = ops.iter().map(|(op, seqno)| salvage::Entry {
             key: op.key.to_vec(),
             trailer: op.trailer(*seqno),
             value: Slice::copy_from(op.value),

@@ -11,7 +11,7 @@ mod verify;
 
 #[doc(hidden)]
 pub use crate::fs::filename::{NEW_STORE, is_store_file};
-pub use crate::remains::DamagedTable;
+pub use crate::salvage::DamagedTable;
 pub use assembly::{KeyspaceParts, TablePart};
 pub use backup::*;
 pub use inspect::{InspectOptions, Inspected, inspect};

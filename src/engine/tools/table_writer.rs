@@ -5,7 +5,7 @@ use crate::expiry::ExpiryTally;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, WritableFile};
 use crate::manifest::{FileGuard, FileMeta, KeyspaceId, KeyspaceRecord, Pointers, Stamp};
-use crate::remains::Entry;
+use crate::salvage::Entry;
 use crate::{Error, Result};
 use esker_format_block::BlockFormat;
 use esker_table::{Fragments, TableError, TableFormat, WriteOptions};

@@ -7,7 +7,7 @@
 //! | [`own_writes`], [`own_range_deletes`] | its batch, and the indexes by which it reads that batch |
 //! | [`retry`] | the form that takes a closure and runs it again after a conflict |
 //!
-//! `write::conflicts` checks the reads, and [`crate::write::locks`] has the locks.
+//! `write::conflicts` checks the reads, and [`KeyLocks`](crate::conflicts::KeyLocks) has the locks.
 
 mod cursor;
 mod options;
@@ -23,15 +23,14 @@ pub use options::{Isolation, TransactionOptions};
 pub use range::TransactionRange;
 
 use crate::api::{Db, Keyspace, large};
+use crate::batch::BatchPosition;
+use crate::conflicts::{LockOwner, LockedKey, ReadSet};
 use crate::error::{Error, Result};
 use crate::manifest::KeyspaceId;
 use crate::options::Durability;
 use crate::read::ReadOptions;
 use crate::sync::std_lock;
-use crate::write::batch::BatchPosition;
 use crate::write::committer::{Committed, Committer, Until};
-use crate::write::locks::{LockOwner, LockedKey};
-use crate::write::read_set::ReadSet;
 use crate::write::{Commit, WriteOptions};
 use own_writes::OwnWrites;
 use std::fmt;
@@ -196,10 +195,12 @@ impl Transaction {
     }
 
     fn acquire(&self, owner: &mut LockOwner, keyspace: KeyspaceId, key: &[u8]) -> Result<()> {
-        let Committer { locks, claims, .. } = &*self.default.core().committer;
+        let Committer { locks, reservations, .. } = &*self.default.core().committer;
         let mut acquire = |timeout| locks.acquire(owner, keyspace, key, timeout);
-        match claims.are_in_use() {
-            true => acquire(Duration::ZERO).or_else(|_| claims.suspended(|| acquire(self.options.timeout))),
+        match reservations.are_in_use() {
+            true => {
+                acquire(Duration::ZERO).or_else(|_| reservations.suspended(|| acquire(self.options.timeout)))
+            }
             false => acquire(self.options.timeout),
         }
     }
@@ -381,7 +382,7 @@ impl Transaction {
         } else {
             writes.spill(core)?;
             if checks_writes {
-                // After a conflict, the transaction claims these keyspaces.
+                // After a conflict, the transaction reserves these keyspaces.
                 writes.spilled.keyspaces().for_each(|keyspace| reads.name_keyspace(keyspace));
             }
             large::commit(core, &mut writes.spilled, writes.batch.end().count, reads, checks_writes)

@@ -1,10 +1,10 @@
 //! [`OwnRangeDeletes`]: finds the range delete of a transaction that covers a key.
 
+use crate::batch::{BatchPosition, Op};
+use crate::conflicts::RangeMap;
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
 use crate::read::Bounds;
-use crate::write::batch::{BatchPosition, Op};
-use crate::write::range_map::RangeMap;
 use std::collections::BTreeMap;
 
 /// The range deletes of a batch, by their positions in it.

@@ -10,16 +10,15 @@
 
 use super::own_range_deletes::OwnRangeDeletes;
 use crate::api::{Keyspace, Spilled};
+use crate::batch::WriteBatch;
+use crate::batch::{BatchPosition, Op};
+use crate::conflicts::{RangeMap, ReadRange};
 use crate::entry::{Entry, is_operand};
 use crate::error::Result;
 use crate::manifest::KeyspaceId;
 use crate::operator::Operands;
 use crate::read::{self, Bounds, Value};
 use crate::store::Core;
-use crate::write::WriteBatch;
-use crate::write::batch::{BatchPosition, Op};
-use crate::write::range_map::RangeMap;
-use crate::write::read_set::ReadRange;
 use esker_table::{Slice, Trailer};
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -3,9 +3,9 @@
 use super::own_writes::OwnView;
 use super::{Transaction, TransactionState};
 use crate::api::Keyspace;
+use crate::conflicts::ReadRange;
 use crate::error::Result;
 use crate::read::{Bounds, Cursor, Value};
-use crate::write::read_set::ReadRange;
 use esker_table::{SeqNo, Slice};
 use std::iter::FusedIterator;
 use std::ops::Bound::{Excluded, Included};

@@ -2,9 +2,9 @@
 
 use super::{Transaction, TransactionRange, TransactionState};
 use crate::api::Keyspace;
+use crate::conflicts::ReadRange;
 use crate::error::Result;
 use crate::read::{Bounds, KeyRange, Value};
-use crate::write::read_set::ReadRange;
 use esker_table::Slice;
 use std::time::SystemTime;
 

@@ -2,12 +2,9 @@
 
 use super::{Transaction, TransactionOptions, exclusive};
 use crate::api::{Db, Keyspace};
+use crate::conflicts::{LockedKey, OutsideWrites, ReadSet, Reservations, Turn};
 use crate::error::{Error, Result};
 use crate::write::WriteOptions;
-use crate::write::claims::{Claims, Turn};
-use crate::write::locks::LockedKey;
-use crate::write::outside_writes::OutsideWrites;
-use crate::write::read_set::ReadSet;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
@@ -18,8 +15,8 @@ const QUICK_RETRIES: u32 = 2;
 const FREE_ATTEMPTS: u32 = 4;
 const SLOW: Duration = Duration::from_millis(5);
 
-/// A claim lasts this long, and four times as long as the longest attempt so far.
-const LEAST_CLAIM: Duration = Duration::from_secs(1);
+/// A reservation lasts this long, and four times as long as the longest attempt so far.
+const LEAST_RESERVATION: Duration = Duration::from_secs(1);
 
 /// The longest wait before a retry is 2^`LONGEST_WAIT_BITS` microseconds, about a millisecond.
 const LONGEST_WAIT_BITS: u32 = 10;
@@ -148,7 +145,7 @@ pub(crate) fn run<T, E: From<Error>>(
         if losses.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Err(error);
         }
-        losses.prepare_retry(&default.core().committer.claims, reads, took);
+        losses.prepare_retry(&default.core().committer.reservations, reads, took);
         losses.locked = if losses.turn.is_some() { locked } else { Vec::new() };
     }
 }
@@ -159,11 +156,11 @@ struct Losses<'a> {
     deadline: Option<Instant>,
     count: u32,
     longest: Duration,
-    /// Its turn, the end of its claim, and how many attempts it has lost all the same.
+    /// Its turn, the end of its reservation, and how many attempts it has lost all the same.
     turn: Option<(Turn<'a>, Instant, u32)>,
-    /// How many attempts have outlasted their claims.
+    /// How many attempts have outlasted their reservations.
     outlasted: u32,
-    /// The locks that the next attempt takes before it reads, because its claim is suspended while it waits for one.
+    /// The locks that the next attempt takes before it reads, because its reservation is suspended while it waits for one.
     locked: Vec<LockedKey>,
 }
 
@@ -173,8 +170,8 @@ impl<'a> Losses<'a> {
         Losses { deadline: Instant::now().checked_add(patience), ..Losses::default() }
     }
 
-    /// Claims the reads of the last attempt if that is due, and waits if an immediate retry is likely to fail.
-    fn prepare_retry(&mut self, claims: &'a Claims, reads: ReadSet, took: Duration) {
+    /// Reserves the reads of the last attempt if that is due, and waits if an immediate retry is likely to fail.
+    fn prepare_retry(&mut self, reservations: &'a Reservations, reads: ReadSet, took: Duration) {
         (self.count, self.longest) = (self.count.saturating_add(1), self.longest.max(took));
         let (now, is_slow, before) = (Instant::now(), self.longest >= SLOW, self.turn.take());
         let lost = before.as_ref().map_or(0, |(.., lost)| lost + 1);
@@ -183,9 +180,9 @@ impl<'a> Losses<'a> {
         let (whole_after, most) =
             if is_slow { (1, FREE_ATTEMPTS) } else { (FREE_ATTEMPTS, 2 * FREE_ATTEMPTS) };
         let micros = if (self.count >= FREE_ATTEMPTS || is_slow) && lost < most && self.outlasted < 2 {
-            let turn = before.map_or_else(|| claims.take_turn(), |(turn, ..)| turn);
-            let end = now + LEAST_CLAIM + self.longest * 4;
-            turn.claim(reads, lost >= whole_after, end);
+            let turn = before.map_or_else(|| reservations.take_turn(), |(turn, ..)| turn);
+            let end = now + LEAST_RESERVATION + self.longest * 4;
+            turn.reserve(reads, lost >= whole_after, end);
             self.turn = Some((turn, end, lost));
             // The writes that are under way should land before a long attempt, and not in it.
             u64::from(is_slow) << LONGEST_WAIT_BITS

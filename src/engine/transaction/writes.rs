@@ -2,10 +2,10 @@
 
 use super::Transaction;
 use crate::api::Keyspace;
+use crate::batch::WriteBatch;
 use crate::error::{Error, Result};
 use crate::expiry::Expiry;
 use crate::read::KeyRange;
-use crate::write::WriteBatch;
 
 /// Each write is like the method of [`Keyspace`] with the same name, but takes effect at the commit.
 ///

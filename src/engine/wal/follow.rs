@@ -6,15 +6,16 @@
 
 use crate::fs::Env;
 use crate::fs::filename::{FileName, KEPT_LOG};
+use crate::options::Recovery;
 use crate::record::{Expect, HEADER_LEN, LogKind, LogReader, Record};
-use crate::{Error, Recovery, Result};
+use crate::{Error, Result};
 use esker_table::ByteSource;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A position in the log: the number of a segment, and an offset in it.
-pub(crate) type Place = (u64, u64);
+pub(crate) type LogPlace = (u64, u64);
 
 /// Reads the commits of the log in order.
 #[derive(Debug)]
@@ -22,7 +23,7 @@ pub(crate) struct Follower {
     env: Arc<dyn Env>,
     dir: PathBuf,
     /// The position of the next record.
-    place: Place,
+    place: LogPlace,
     /// The open reader, positioned at `place`. The second element is the number of the next segment. It is `None` if the
     /// reader stops at the caller's `end` instead of at the end of its segment.
     open: Option<(LogReader, Option<u64>)>,
@@ -46,7 +47,7 @@ impl Follower {
     }
 
     /// The position of the next record.
-    pub(crate) fn place(&self) -> Place {
+    pub(crate) fn place(&self) -> LogPlace {
         self.place
     }
 
@@ -55,7 +56,7 @@ impl Follower {
     ///
     /// # Errors
     /// `Corruption`, `MissingFile`, `Unsupported`, `Io`.
-    pub(crate) fn next(&mut self, end: Place) -> Result<Option<Record>> {
+    pub(crate) fn next(&mut self, end: LogPlace) -> Result<Option<Record>> {
         while self.place < end {
             if let Some(record) = self.returned.take() {
                 self.place.1 = record.end;
@@ -109,7 +110,7 @@ impl Follower {
     }
 
     /// Returns the number of the segment after the current one. `end` must be in a later segment than the current one.
-    fn following(&mut self, end: Place) -> Result<u64> {
+    fn following(&mut self, end: LogPlace) -> Result<u64> {
         let number = self.segment();
         self.later.pop_if(|later| *later == number);
         if self.later.is_empty() {
@@ -120,7 +121,7 @@ impl Follower {
         Ok(self.later.last().copied().unwrap_or(end.0))
     }
 
-    fn open_up_to(&mut self, end: Place) -> Result<(LogReader, Option<u64>)> {
+    fn open_up_to(&mut self, end: LogPlace) -> Result<(LogReader, Option<u64>)> {
         let (number, offset) = self.place;
         let (len, following) = match number == end.0 {
             true => (Some(end.1), None),
@@ -136,7 +137,7 @@ impl Follower {
     /// Returns the offset at which the current segment ends, according to the next segment, `following`. Returns `None` if
     /// `following` never received a record. In that case, recovery has truncated the current segment's file after its last
     /// record.
-    fn end_before(&self, following: u64, end: Place) -> Result<Option<u64>> {
+    fn end_before(&self, following: u64, end: LogPlace) -> Result<Option<u64>> {
         let (source, path) = self.open_file(following)?;
         let mut reader = LogReader::open(source, &path, expect(following, HEADER_LEN as u64))?;
         let Some(header) = reader.header().copied() else { return Err(self.missing(following)) };

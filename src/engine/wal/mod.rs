@@ -20,7 +20,7 @@ mod follow;
 mod replay;
 mod segment;
 
-pub(crate) use follow::{Follower, Place};
+pub(crate) use follow::{Follower, LogPlace};
 pub use replay::TornLog;
 pub(crate) use replay::{Known, Replay, replay, settle};
 pub(crate) use segment::Segment;
@@ -40,3 +40,6 @@ pub(crate) fn list(env: &dyn Env, dir: &Path) -> Result<Vec<u64>> {
     numbers.sort_unstable();
     Ok(numbers)
 }
+
+/// A position in the log: the number of bytes appended before it since the store was opened, over all segments.
+pub(crate) type Lsn = u64;

@@ -9,8 +9,9 @@
 
 use crate::fs::filename::FileName;
 use crate::fs::{self, Env};
+use crate::options::Recovery;
 use crate::record::{self, Expect, HEADER_LEN, LogEnd, LogHeader, LogKind, LogReader, Salvage};
-use crate::{Error, Recovery, Result};
+use crate::{Error, Result};
 use esker_table::ByteSource;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -9,9 +9,10 @@
 //! the current one is nearly full, and switches to it. If a writer fills the segment before that, it closes the segment
 //! and continues in the log's buffer. The thread that writes the buffer then creates the file.
 
-use super::committer::{CommitState, Committer};
-use super::context::StoreContext;
-use super::group_commit::LogWriter;
+use super::commit_state::CommitState;
+use super::committer::Committer;
+use super::log::LogWriter;
+use crate::context::StoreContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::manifest::VersionEdit;
@@ -129,7 +130,7 @@ impl Committer {
         self.write_buffer(&mut writer, true).map(|_| ())
     }
 
-    /// Sets [`keeps_changes`](super::group_commit::Log::keeps_changes), and switches to a new segment that has this flag in its header.
+    /// Sets [`keeps_changes`](super::log::Log::keeps_changes), and switches to a new segment that has this flag in its header.
     pub(crate) fn begin_to_keep_changes(&self) -> Result<()> {
         self.log.keeps_changes.store(true, Ordering::SeqCst);
         // The next segment's link can only describe a segment that has a record, so append an empty one.

@@ -3,9 +3,10 @@
 //! Memtables are sealed under the commit lock. So all entries up to the last assigned sequence number go to the sealed
 //! memtable, and all later entries go to the new one.
 
-use super::committer::{ActiveMemtable, CommitState, Committer};
-use super::keyspace_state::Sealed;
+use super::commit_state::{ActiveMemtable, CommitState};
+use super::committer::Committer;
 use crate::error::Result;
+use crate::keyspaces::Sealed;
 use crate::manifest::KeyspaceId;
 use crate::memtable::Memtable;
 use crate::sync::{lock, std_lock};
@@ -20,7 +21,7 @@ impl Committer {
     /// Seals the largest memtable.
     pub(super) fn seal_largest(&self, state: &mut CommitState) {
         if let Some((&id, largest)) = state.active.iter().max_by_key(|(_, active)| active.bytes) {
-            largest.keyspace.note_filled(self.store.env.monotonic());
+            largest.keyspace.activity.note_filled(self.store.env.monotonic());
             self.seal_locked(state, id, 0);
         }
     }

@@ -1,24 +1,13 @@
-//! [`Commit`]: the handle of a visible write, which tells when the write is durable. [`SyncRequests`] and the sync thread
-//! make submitted writes durable in the background.
+//! [`Commit`]: the handle of a visible write, which tells when the write is durable.
 
 use super::committer::{Committed, Committer};
-use super::group_commit::Lsn;
+use super::log::Awaited;
 use super::options::WriteOptions;
-use super::workers::Duty;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::fork::Origin;
-use crate::fs::Background;
 use crate::options::Durability;
-use crate::sync::{Condvar, Mutex, Ordering, lock, wait};
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, PoisonError};
-use std::time::Duration;
-
-/// The pause between two attempts to write while the disk is full.
-const RETRY_EVERY: Duration = Duration::from_millis(500);
-
-type Callback = Box<dyn FnOnce(Result<()>) + Send>;
+use std::sync::Arc;
 
 /// A submitted write. Readers see it already. [`wait`](Commit::wait), [`poll`](Commit::poll) and
 /// [`on_done`](Commit::on_done) tell when it is as durable as requested, or that it failed. If the handle is dropped, the
@@ -42,13 +31,6 @@ pub struct Commit {
     committer: Arc<Committer>,
     awaited: Awaited,
     seqno: u64,
-}
-
-/// How far the log must be written or synced.
-#[derive(Clone, Copy, Debug)]
-struct Awaited {
-    lsn: Lsn,
-    durability: Durability,
 }
 
 impl Commit {
@@ -165,185 +147,5 @@ impl Commit {
 impl fmt::Debug for Commit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Commit").field("seqno", &self.seqno).field("done", &self.poll().is_some()).finish()
-    }
-}
-
-/// The pending requests of submitted writes: how far the log must be written and synced, and which callbacks to run then.
-#[derive(Default)]
-pub(crate) struct SyncRequests {
-    state: Mutex<Requested>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
-struct Requested {
-    /// How far the log must be written to the operating system.
-    written: Lsn,
-    /// How far the log must be synced.
-    synced: Lsn,
-    callbacks: Vec<(Awaited, Callback)>,
-    stopped: bool,
-}
-
-impl SyncRequests {
-    fn push(&self, awaited: Awaited, done: Callback) {
-        lock(&self.state).callbacks.push((awaited, done));
-    }
-
-    /// Removes and returns the callbacks for which `done` is true. No callback is missed: a caller of `push` checks
-    /// afterwards whether its write is done or has failed, and then runs the callbacks itself.
-    fn take(&self, done: impl Fn(Awaited) -> bool) -> Vec<Callback> {
-        let mut state = lock(&self.state);
-        state.callbacks.extract_if(.., |(awaited, _)| done(*awaited)).map(|(_, callback)| callback).collect()
-    }
-
-    /// Wakes the sync thread. Takes the lock first, because the sync thread checks the store's health under that lock
-    /// before it waits. Without the lock, a wake-up between the check and the wait would be lost.
-    pub(crate) fn wake(&self) {
-        drop(lock(&self.state));
-        self.changed.notify_all();
-    }
-
-    /// Waits before the next attempt after the disk was full. Returns whether the thread must end.
-    fn wait_to_retry(&self) -> bool {
-        let state = lock(&self.state);
-        if state.stopped {
-            return true;
-        }
-        self.changed.wait_timeout(state, RETRY_EVERY).unwrap_or_else(PoisonError::into_inner).0.stopped
-    }
-
-    /// Ends the sync thread.
-    pub(crate) fn stop(&self) {
-        lock(&self.state).stopped = true;
-        self.changed.notify_all();
-    }
-}
-
-impl Committer {
-    fn has_reached(&self, awaited: Awaited) -> bool {
-        let reached = match awaited.durability {
-            Durability::Buffered => &self.log.written,
-            Durability::Synced => &self.log.synced,
-        };
-        reached.load(Ordering::Acquire) >= awaited.lsn
-    }
-
-    /// Asks the sync thread to write or sync the log up to `lsn`. In a store without threads, the next background step does
-    /// the work.
-    fn request(&self, Awaited { lsn, durability }: Awaited) {
-        let mut state = lock(&self.requests.state);
-        let wanted = match durability {
-            Durability::Buffered => &mut state.written,
-            Durability::Synced => &mut state.synced,
-        };
-        if lsn > *wanted {
-            *wanted = lsn;
-            drop(state);
-            self.requests.changed.notify_one();
-            if self.workers.are_shared {
-                self.workers.wake_for(Duty::Sync);
-            }
-        }
-    }
-
-    /// Returns a pending request, if there is one. A sync request comes before a write request.
-    fn unfinished(&self, state: &Requested) -> Option<Awaited> {
-        let synced = Awaited { lsn: state.synced, durability: Durability::Synced };
-        let written = Awaited { lsn: state.written, durability: Durability::Buffered };
-        [synced, written].into_iter().find(|&awaited| !self.has_reached(awaited))
-    }
-
-    /// Whether a callback is due. Other threads write and sync the log too, and not all of them run callbacks.
-    fn owes_calls(&self, state: &Requested) -> bool {
-        state.callbacks.iter().any(|(awaited, _)| self.has_reached(*awaited))
-    }
-
-    fn bring_to(&self, awaited: Awaited) -> Result<()> {
-        if awaited.durability == Durability::Synced {
-            return self.sync_to_device(awaited.lsn);
-        }
-        let result = self.write_to_os(awaited.lsn);
-        self.notify_done();
-        result
-    }
-
-    /// Fulfils pending requests in a store without threads of its own ([`Background::Stepped`]). Returns whether there were any.
-    pub(crate) fn serve_requests(&self) -> Result<bool> {
-        let (wanted, owes_calls) = {
-            let state = lock(&self.requests.state);
-            (self.unfinished(&state), self.owes_calls(&state))
-        };
-        if owes_calls || self.store.health.check_writable().is_err() {
-            self.notify_done();
-            // If there is still no space, the next step tries again.
-            let _ = self.resume();
-        }
-        wanted.map_or(Ok(owes_calls), |awaited| self.bring_to(awaited).map(|()| true))
-    }
-
-    /// The body of the sync thread, which makes submitted writes durable. It also resumes writing when a full disk has
-    /// space again.
-    pub(crate) fn run_sync_thread(&self) {
-        debug_assert_eq!(self.store.env.background(), Background::Threads);
-        loop {
-            let wanted = {
-                let mut state = lock(&self.requests.state);
-                loop {
-                    if state.stopped {
-                        return;
-                    }
-                    let wanted = self.unfinished(&state);
-                    if wanted.is_some()
-                        || self.owes_calls(&state)
-                        || self.store.health.check_writable().is_err()
-                    {
-                        break wanted;
-                    }
-                    state = wait(&self.requests.changed, state);
-                }
-            };
-            match wanted {
-                // An error is not needed here: handles and callbacks report it.
-                Some(wanted) => drop(self.bring_to(wanted)),
-                None => self.notify_done(),
-            }
-            // A failure on any thread makes the store read-only. The sync thread then reports the failure to the callbacks
-            // and exits. If the disk was merely full, it keeps trying to resume instead.
-            if self.store.health.check_writable().is_err() {
-                self.notify_done();
-                while self.store.health.is_out_of_space() {
-                    if self.requests.wait_to_retry() {
-                        return;
-                    }
-                    let _ = self.resume();
-                }
-                if self.store.health.has_ended() {
-                    return self.notify_done();
-                }
-            }
-        }
-    }
-
-    /// Runs the callbacks of writes that are as durable as requested. If the store no longer accepts writes, also runs all
-    /// remaining callbacks, with the error. The caller must hold no lock.
-    pub(crate) fn notify_done(&self) {
-        let failed = self.store.health.check_writable().err();
-        for callback in self.requests.take(|awaited| self.has_reached(awaited)) {
-            self.call(callback, Ok(()));
-        }
-        if let Some(error) = failed {
-            for callback in self.requests.take(|_| true) {
-                self.call(callback, Err(error.clone()));
-            }
-        }
-    }
-
-    /// Runs a callback. If it panics, the sync thread goes on, other writes are not affected, and the other callbacks
-    /// still run.
-    fn call(&self, callback: Callback, result: Result<()>) {
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(result))) {
-            self.store.events.report(&Error::panicked("the callback of a write", &*panic));
-        }
     }
 }

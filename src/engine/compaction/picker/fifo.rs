@@ -1,11 +1,11 @@
 //! FIFO: tables are never merged, and the oldest are dropped when the total size is too large. Expired entries must not push out
-//! living ones, so tables of which much has expired are [rewritten](lapsed) first.
+//! living ones, so tables of which much has expired are [rewritten](entry_expiry) first.
 //!
 //! A table is dropped only if nothing older stays, and if [enough](least_bytes) stays. Otherwise the limit needs a
 //! [trim](crate::compaction::Trim), which removes single entries.
 
-use super::garbage::Garbage;
-use super::{InputRun, Pick, PickContext, Reason, by_age, lapsed};
+use super::value_gc::ValueGc;
+use super::{InputRun, Pick, PickContext, Reason, by_age, entry_expiry};
 use crate::manifest::{FileMeta, Version};
 use crate::options::CompactionStrategy;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ pub(super) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick>
     if context.is_disk_full && drop.is_some() {
         return drop;
     }
-    let Some(rewrite) = lapsed::pick(version, context) else { return drop };
+    let Some(rewrite) = entry_expiry::pick(version, context) else { return drop };
     Some(Pick { score: drop.map_or(rewrite.score, |drop| drop.score), ..rewrite })
 }
 
@@ -33,8 +33,8 @@ fn inline_values(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     if version.values.is_empty() || context.is_disk_full {
         return None;
     }
-    let choice = Garbage::of(version, context).empty(|_| true)?;
-    Some(Pick { choice, reason: Reason::Garbage, score: 1.0 })
+    let choice = ValueGc::of(version, context).empty(|_| true)?;
+    Some(Pick { choice, reason: Reason::ValueGc, score: 1.0 })
 }
 
 /// The bytes that count against the limit.

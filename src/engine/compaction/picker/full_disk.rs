@@ -1,7 +1,7 @@
 //! Frees the last dead space of a keyspace, whatever that costs. The alternative is that writes fail.
 
-use super::garbage::Garbage;
 use super::leveled::Leveled;
+use super::value_gc::ValueGc;
 use super::{Choice, Pick, PickContext, Reason, by_age, l0, tiered};
 use crate::manifest::Version;
 use crate::options::CompactionStrategy;
@@ -13,7 +13,7 @@ const WORTH: u64 = 32;
 pub(crate) fn last_resort(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let choice = towards_one_run(version, context)
         .filter(|choice| context.can_run(choice))
-        .or_else(|| Garbage::of(version, context).empty(|values| values.dead() > values.live / WORTH))?;
+        .or_else(|| ValueGc::of(version, context).empty(|values| values.dead() > values.live / WORTH))?;
     Some(Pick { choice, reason: Reason::SpaceAmplification, score: 1.0 })
 }
 

@@ -14,15 +14,13 @@
 //!   L6  ▪▪▪▪  base level     L6  ▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪▪  7 GiB
 //! ```
 
-use super::{
-    Choice, InputRun, Merge, Pick, PickContext, Reason, TableSpan, l0, must_rewrite_at_bottom, same_layout,
-};
+use super::{Choice, InputRun, Merge, PickContext, TableSpan, must_rewrite_at_bottom, same_layout};
 use crate::manifest::{FileMeta, MAX_LEVELS, Version};
 use crate::options::CompactionStrategy;
 use std::ops::Range;
 use std::sync::Arc;
 
-const LAST: usize = MAX_LEVELS - 1;
+pub(super) const LAST: usize = MAX_LEVELS - 1;
 
 /// The strategy's parameters, limited to usable values.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +56,7 @@ pub(super) struct Shape {
     /// The level that L0 is merged into.
     pub(super) base: usize,
     /// The target size of each level from the base level down. The levels between L0 and the base level must be empty.
-    targets: [u64; MAX_LEVELS],
+    pub(super) targets: [u64; MAX_LEVELS],
 }
 
 /// Computes the target sizes from the size of the largest level.
@@ -135,34 +133,6 @@ impl<'a> Leveled<'a> {
         Leveled { version, context, parameters, shape: shape(version, &parameters) }
     }
 
-    /// See [`super::pick`].
-    pub(super) fn pick(&self) -> Option<Pick> {
-        let can_run = |choice: &Choice| self.context.can_run(choice);
-        if let Some(choice) = self.reshape().filter(can_run) {
-            return Some(Pick { choice, reason: Reason::Reshape, score: 2.0 });
-        }
-        let mut scores: Vec<(f64, usize)> = (self.shape.base..LAST)
-            .map(|l| (self.version.levels[l].bytes() as f64 / self.shape.targets[l] as f64, l))
-            .chain([(l0::score(self), 0)])
-            .filter(|(score, _)| *score >= 1.0)
-            .collect();
-        scores.sort_by(|a, b| b.0.total_cmp(&a.0));
-        for (score, level) in scores {
-            let (choice, reason) = match level {
-                0 => (l0::pick_in_time(self), Reason::Runs),
-                _ => (self.pick_level(level), Reason::Size),
-            };
-            if let Some(choice) = choice.filter(can_run) {
-                return Some(Pick { choice, reason, score });
-            }
-        }
-        let (choice, reason) = match self.pick_expired().filter(can_run) {
-            Some(choice) => (choice, Reason::Expired),
-            None => (self.pick_dense()?, Reason::Tombstones),
-        };
-        Some(Pick { choice, reason, score: 0.5 })
-    }
-
     /// The tables of a level's only run.
     pub(super) fn run(&self, level: usize) -> &'a [Arc<FileMeta>] {
         self.version.levels[level].runs.first().map_or(&[], |run| &run.tables)
@@ -184,39 +154,6 @@ impl<'a> Leveled<'a> {
         self.version.levels[level].runs.first().map_or(0, |run| run.id)
     }
 
-    /// Moves or merges a fully expired table one level down. Used when nothing else is due. Such a table could not be dropped
-    /// because it overlaps older tables. This never happens in the last level, because nothing lies below it.
-    fn pick_expired(&self) -> Option<Choice> {
-        if self.version.levels[0].tables().any(|t| self.context.is_expired(t)) {
-            return l0::pick(self);
-        }
-        let (level, index, _) =
-            self.tables().find(|&(level, _, t)| level < LAST && self.context.is_expired(t))?;
-        self.push_down(level, index, 0)
-    }
-
-    /// Moves or merges a table with many deletes or with range tombstones one level down. Used when nothing else is due. If no
-    /// deeper table overlaps the table, it is rewritten in place once no snapshot needs its deletes. A keyspace with a fold skips
-    /// that rewrite.
-    fn pick_dense(&self) -> Option<Choice> {
-        if l0::deletes_much(self) {
-            return l0::pick(self);
-        }
-        self.tables().filter(|(.., t)| is_dense(t) || t.range_tombstones > 0).find_map(|(level, i, table)| {
-            if TableSpan::of_table(table).below(self.version, level).next().is_some() {
-                self.push_down(level, i, 0)
-            } else if self.context.older_than_snapshots(table.max_seqno)
-                && self.context.options.fold.is_none()
-            {
-                // Without a fold, the rewrite removes all deletes, so the table is not picked again. A fold may keep
-                // deletes, and the table would then be picked forever.
-                self.rewrite(level, i..i + 1)
-            } else {
-                None
-            }
-        })
-    }
-
     /// Merges the runs of a level into one, if another strategy left several there.
     pub(super) fn reshape(&self) -> Option<Choice> {
         let level = (1..MAX_LEVELS).find(|&l| self.version.levels[l].runs.len() > 1)?;
@@ -236,7 +173,7 @@ impl<'a> Leveled<'a> {
     }
 
     /// Moves or merges the table of `level` that causes the least rewriting in the next level.
-    fn pick_level(&self, level: usize) -> Option<Choice> {
+    pub(super) fn pick_level(&self, level: usize) -> Option<Choice> {
         let excess =
             self.version.levels[level].runs.first()?.bytes().saturating_sub(self.shape.targets[level]);
         let cost = |table: &Arc<FileMeta>| {
@@ -317,6 +254,7 @@ impl<'a> Leveled<'a> {
 mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;
+    use crate::compaction::{Pick, Reason};
     use std::collections::{BTreeMap, BTreeSet};
 
     #[test]

@@ -8,8 +8,8 @@
 //!   L0 ──► base level ──► ... ──► last used level ──► remaining old tables of the last level, in place
 //! ```
 
-use super::garbage::Garbage;
 use super::leveled::Leveled;
+use super::value_gc::ValueGc;
 use super::{Choice, Pick, PickContext, Reason, l0, tiered};
 use crate::manifest::{FileMeta, ValueTable, Version};
 use crate::options::CompactionStrategy;
@@ -58,7 +58,7 @@ impl ManualPlan {
         let wanted = |values: &ValueTable| {
             self.values.contains(&values.meta.number) && (takes_all || values.dead() > 0)
         };
-        let choice = choice.or_else(|| Garbage::of(version, context).empty(wanted))?;
+        let choice = choice.or_else(|| ValueGc::of(version, context).empty(wanted))?;
         Some(Pick { choice, reason: Reason::Manual, score: 1.0 })
     }
 

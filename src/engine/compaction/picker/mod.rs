@@ -14,32 +14,34 @@
 //! compaction would have to know the range that the first one's outputs will cover, including gaps between its
 //! inputs.
 
+mod delete_only;
+mod drop_range;
+mod entry_expiry;
 pub(crate) mod fifo;
 mod full_disk;
-mod garbage;
+mod idle;
 mod l0;
-mod lapsed;
+mod level_scores;
 mod leveled;
 mod manual;
-mod obsolete;
-mod outlived;
-mod quiet;
+mod seek_triggered;
 #[cfg(test)]
 pub(crate) mod sketch;
-mod sought;
 mod tiered;
-mod within;
+mod ttl_drop;
+mod value_gc;
 
+pub(crate) use drop_range::tables_within;
 pub(crate) use full_disk::last_resort;
 pub(crate) use manual::ManualPlan;
-pub(crate) use within::tables_within;
 
-use super::{Expired, Moves};
+use super::Expired;
 use crate::manifest::{FileMeta, Level, SortedRun, Version};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
+use crate::value_tables::Moves;
 use esker_table::{Fragments, SeqNo};
-use garbage::Garbage;
 use std::sync::Arc;
+use value_gc::ValueGc;
 
 /// The inputs of a picker, apart from the version.
 pub(crate) struct PickContext<'a> {
@@ -48,7 +50,7 @@ pub(crate) struct PickContext<'a> {
     /// Whether the keyspace is under heavy writes, so that its memtables fill up in quick succession.
     pub(crate) is_filling: bool,
     /// Whether nobody has written to the keyspace for a while. Freeing space is then worth more.
-    pub(crate) is_quiet: bool,
+    pub(crate) is_idle: bool,
     /// Whether the last new table did not fit on the disk, or writes are about to fail.
     pub(crate) is_disk_full: bool,
     /// Returns how many bytes of the disk no other work needs.
@@ -114,15 +116,15 @@ pub(crate) enum Reason {
     /// All entries have expired.
     Expired,
     /// Much of a table consists of entries whose expiry has passed.
-    Lapsed,
+    ExpiredEntries,
     /// A level has several runs where the strategy wants one.
     Reshape,
     /// An idle keyspace holds deleted or obsolete entries.
-    Quiet,
+    Idle,
     /// Many seeks meet several runs.
-    Sought,
+    Seeks,
     /// Value tables hold many dead values, or upper runs may hide many.
-    Garbage,
+    ValueGc,
     /// The collector considers a table's collected data outdated.
     Outdated,
     /// A caller asked for the compaction.
@@ -139,11 +141,11 @@ impl Reason {
             Reason::Tombstones => "many deletes for few entries",
             Reason::Covered => "tables deleted as a whole",
             Reason::Expired => "older than the time to live",
-            Reason::Lapsed => "many expired entries",
+            Reason::ExpiredEntries => "many expired entries",
             Reason::Reshape => "another strategy than before",
-            Reason::Quiet => "space to give back while nobody writes",
-            Reason::Sought => "many seeks that meet several runs",
-            Reason::Garbage => "long values that were overwritten or deleted",
+            Reason::Idle => "space to give back while nobody writes",
+            Reason::Seeks => "many seeks that meet several runs",
+            Reason::ValueGc => "long values that were overwritten or deleted",
             Reason::Outdated => "a table without current collected data",
             Reason::Manual => "asked for",
         }
@@ -323,12 +325,12 @@ impl Pick {
 /// The next compaction of a keyspace, if it needs one.
 pub(crate) fn pick(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
     let pick = pick_for_levels(version, context);
-    if version.values.is_empty() { pick } else { Garbage::of(version, context).pick(pick) }
+    if version.values.is_empty() { pick } else { ValueGc::of(version, context).pick(pick) }
 }
 
 /// Like [`pick`], but leaves the values in value tables where they are.
 fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick> {
-    if let Some(drop) = obsolete::pick(version, context).or_else(|| outlived::pick(version, context)) {
+    if let Some(drop) = delete_only::pick(version, context).or_else(|| ttl_drop::pick(version, context)) {
         return Some(drop);
     }
     let pick = match context.options.compaction {
@@ -337,9 +339,9 @@ fn pick_for_levels(version: &Version, context: &PickContext<'_>) -> Option<Pick>
         CompactionStrategy::Fifo { .. } => return fifo::pick(version, context),
     };
     let can_run = |pick: &Pick| context.can_run(&pick.choice);
-    (pick.filter(can_run).or_else(|| lapsed::pick(version, context)))
-        .or_else(|| sought::pick(version, context))
-        .or_else(|| quiet::pick(version, context).filter(can_run))
+    (pick.filter(can_run).or_else(|| entry_expiry::pick(version, context)))
+        .or_else(|| seek_triggered::pick(version, context))
+        .or_else(|| idle::pick(version, context).filter(can_run))
 }
 
 /// Returns the compaction debt: how many bytes must be rewritten before the levels meet the strategy's targets. A large debt

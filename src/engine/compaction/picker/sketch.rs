@@ -60,7 +60,7 @@ pub(crate) struct Sketch {
     pub(crate) version: Version,
     pub(crate) options: KeyspaceOptions,
     pub(crate) is_filling: bool,
-    pub(crate) is_quiet: bool,
+    pub(crate) is_idle: bool,
     /// By table number.
     pub(crate) shadowed: BTreeMap<u64, u64>,
     /// By table number.
@@ -118,7 +118,7 @@ impl Sketch {
         pick(&PickContext {
             options: &self.options,
             is_filling: self.is_filling,
-            is_quiet: self.is_quiet,
+            is_idle: self.is_idle,
             is_disk_full: false,
             free_bytes: &|| u64::MAX,
             expired: Expired::at(0, self.horizon),

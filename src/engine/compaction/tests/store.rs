@@ -2,9 +2,7 @@
 
 use crate::Result;
 use crate::compaction::Expired;
-use crate::compaction::{
-    Choice, Done, JobContext, ManualPlan, Pick, PickContext, UnsyncedTable, flush, pick, run,
-};
+use crate::compaction::{Choice, Done, JobContext, ManualPlan, Pick, PickContext, flush, pick, run};
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
@@ -14,7 +12,8 @@ use crate::manifest::{
 use crate::memtable::{Memtable, entry_bound};
 use crate::metrics::Metrics;
 use crate::options::{KeyspaceOptions, TableIo};
-use crate::read::Lifetimes;
+use crate::read::TtlBuckets;
+use crate::tables::UnsyncedTable;
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use esker_format_block::{BlockFormat, DictFormat};
 use esker_table::{Fragments, Kind, LookupKey, ReadOptions, Run, SeqNo, TableFormat, Trailer};
@@ -41,7 +40,7 @@ pub(super) struct Store {
     pub(super) snapshots: Vec<SeqNo>,
     pub(super) seqno: SeqNo,
     pub(super) now_millis: u64,
-    lifetimes: Lifetimes,
+    ttl_buckets: TtlBuckets,
     pub(super) stop: AtomicBool,
     pub(super) mem: Arc<Memtable>,
     /// Every version of every key ever written.
@@ -92,7 +91,7 @@ impl Store {
             tables,
             set,
             record,
-            lifetimes: Lifetimes::new(&Ages::default(), options.ttl_millis()),
+            ttl_buckets: TtlBuckets::new(&Ages::default(), options.ttl_millis()),
             options,
             is_filling: false,
             snapshots: Vec::new(),
@@ -163,7 +162,7 @@ impl Store {
     }
 
     fn expired(&self) -> Expired {
-        Expired::new(vec![self.lifetimes.point(|| (self.seqno, self.now_millis))], self.lifetimes.ends())
+        Expired::new(vec![self.ttl_buckets.point(|| (self.seqno, self.now_millis))], self.ttl_buckets.ends())
     }
 
     pub(super) fn job(&self) -> JobContext<'_> {
@@ -195,7 +194,7 @@ impl Store {
         let edit = KeyspaceEdit { id: ID, flushed_seqno: Some(self.seqno), added, ..KeyspaceEdit::default() };
         self.install(edit)?;
         self.mem = Arc::new(Memtable::new(8 << 20));
-        self.lifetimes.note_write(self.seqno, false, || self.now_millis);
+        self.ttl_buckets.note_write(self.seqno, false, || self.now_millis);
         Ok(tables)
     }
 
@@ -252,7 +251,7 @@ impl Store {
         let context = PickContext {
             options: &self.options,
             is_filling: self.is_filling,
-            is_quiet: false,
+            is_idle: false,
             is_disk_full: false,
             free_bytes: &|| u64::MAX,
             shadowed: &|_| 0,

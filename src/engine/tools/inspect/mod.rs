@@ -1,12 +1,12 @@
 //! [`inspect`]: shows the contents of a store's file as text. It only reads, and the store need not be open.
 
+use crate::batch::decode_payload;
 use crate::entry::Entry;
 use crate::fs::filename::FileName;
 use crate::fs::{Env, foreign};
 use crate::manifest::{self, StoreState, VersionEdit};
 use crate::record::{HEADER_LEN, Link, LogKind, Record, Salvage, peek_header};
 use crate::tables::FormatRegistry;
-use crate::write::batch::decode_payload;
 use crate::{Error, LocalEnv, Result};
 use esker_table::{
     BlockSource, ByteSource, Kind, Properties, ReadOptions, Run, TableFormat, Trailer, Verify,

@@ -1,11 +1,11 @@
 //! Tests of the output for each kind of file, intact and damaged.
 
 use super::*;
+use crate::batch::PayloadHeader;
 use crate::fs::simulated::SimEnv;
 use crate::manifest::{KeyspaceEdit, KeyspaceRecord, VersionSet};
 use crate::record::append_record;
 use crate::wal::Segment;
-use crate::write::batch::PayloadHeader;
 use esker_format_block::BlockFormat;
 use esker_table::{RangeTombstone, Trailer, WriteOptions};
 

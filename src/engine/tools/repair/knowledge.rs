@@ -5,9 +5,10 @@ use crate::fs::filename::FileName;
 use crate::manifest::{
     self, Bypassed, DecodeError, FileMeta, KeyspaceId, KeyspaceRecord, StoreState, VersionEdit,
 };
+use crate::options::Recovery;
 use crate::record::{LogKind, Salvage};
-use crate::remains::HIGHEST_ID;
-use crate::{Error, Recovery, Result};
+use crate::salvage::HIGHEST_ID;
+use crate::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;

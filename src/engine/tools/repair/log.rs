@@ -3,15 +3,16 @@
 
 use super::knowledge::newer;
 use super::report::DamagedLog;
+use crate::batch::{Ops, decode_payload, split_time};
 use crate::fs::Env;
 use crate::fs::filename::FileName;
 use crate::manifest::{FileMeta, KeyspaceId};
+use crate::options::Recovery;
 use crate::options::TableIo;
 use crate::record::{Damage, LogKind, Salvage, append_record, segment_features, with_times};
-use crate::remains::Entry;
+use crate::salvage::Entry;
 use crate::tools::table_writer::Output;
-use crate::write::batch::{Ops, decode_payload, split_time};
-use crate::{Error, Recovery, Result, wal};
+use crate::{Error, Result, wal};
 use esker_table::footer::Features;
 use esker_table::{RangeTombstone, SeqNo, Slice};
 use std::collections::BTreeSet;

@@ -16,7 +16,6 @@ mod knowledge;
 mod log;
 mod rebuild;
 mod report;
-mod values;
 
 pub use report::{DamagedLog, RepairReport};
 
@@ -24,10 +23,12 @@ use super::table_writer::Output;
 use crate::fs::filename::{FileName, LOST};
 use crate::fs::{Env, LockMode, foreign, refuses_links};
 use crate::manifest::{self, KeyspaceRecord, StoreState, VersionEdit, VersionSet};
-use crate::remains::Candidate;
+use crate::options::Recovery;
+use crate::salvage::Candidate;
 use crate::store::{directory, known_log};
 use crate::tables::FormatRegistry;
-use crate::{Error, LocalEnv, Recovery, Result, wal};
+use crate::value_tables::ValueRepair;
+use crate::{Error, LocalEnv, Result, wal};
 use esker_table::TableFormat;
 use knowledge::Knowledge;
 use log::OldLog;
@@ -35,7 +36,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use values::Values;
 
 /// The options of a repair.
 #[derive(Clone, Debug)]
@@ -144,7 +144,7 @@ struct Repair<'a> {
     trusted: Option<StoreState>,
     /// The tables, except value tables.
     candidates: BTreeMap<u64, Candidate>,
-    values: Values,
+    values: ValueRepair,
     log: OldLog<'a>,
     /// Files that are not part of the repaired store.
     replaced: BTreeSet<FileName>,
@@ -182,7 +182,7 @@ impl<'a> Repair<'a> {
             }
         }
         let listed = known.tables.values().map(|(_, meta)| meta);
-        let mut values = Values::take_from(&mut candidates, listed, dir, env.now_millis())?;
+        let mut values = ValueRepair::take_from(&mut candidates, listed, dir, env.now_millis())?;
         report.damaged_tables.append(&mut values.damaged);
         let oldest = trusted.as_ref().map_or(0, |state| state.oldest_wal);
         let segments =

@@ -6,7 +6,7 @@ use crate::fs::filename::FileName;
 use crate::manifest::{
     AddedFile, FileMeta, KeyspaceEdit, KeyspaceId, KeyspaceRecord, MAX_LEVELS, StoreState, VersionEdit,
 };
-use crate::remains::{Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream, clip};
+use crate::salvage::{Candidate, DamagedTable, Entry, HIGHEST_ID, Merge, Rewrite, Stream, clip};
 use crate::tools::table_writer::TABLE_BYTES;
 use esker_table::key::MAX_SEQNO;
 use esker_table::{Fragments, RangeTombstone};

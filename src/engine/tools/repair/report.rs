@@ -1,6 +1,6 @@
 //! [`RepairReport`]: what a repair found, kept and lost.
 
-use crate::remains::DamagedTable;
+use crate::salvage::DamagedTable;
 use std::fmt;
 use std::path::PathBuf;
 

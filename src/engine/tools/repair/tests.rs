@@ -1,13 +1,13 @@
 //! Tests that damage or remove files of a store, repair it and read it back.
 
 use super::*;
+use crate::batch::{PayloadHeader, decode_payload};
 use crate::fs::simulated::{CrashMode, Fault, SimEnv};
 use crate::manifest::{AddedFile, KeyspaceEdit, KeyspaceRecord};
 use crate::options::TableIo;
 use crate::record::append_record;
-use crate::remains::{Entry, TableEntries};
+use crate::salvage::{Entry, TableEntries};
 use crate::wal::{self, Segment};
-use crate::write::batch::{PayloadHeader, decode_payload};
 use esker_table::codec::varint;
 use esker_table::{Fragments, Kind, RangeTombstone, Slice, Trailer};
 use esker_test_depth::by_depth;

@@ -2,13 +2,13 @@
 
 use super::check;
 use super::store::{Setup, Store};
+use crate::batch::{DEFAULT_KEYSPACE, Op, Ops};
+use crate::conflicts::ReadSet;
 use crate::error::Error;
 use crate::options::Durability::Buffered;
 use crate::sync::std_lock;
 use crate::write::WriteOptions;
-use crate::write::batch::{DEFAULT_KEYSPACE, Op, Ops};
 use crate::write::committer::Until;
-use crate::write::read_set::ReadSet;
 use esker_table::{Kind, LookupKey, ReadOptions};
 
 /// Writes `key` in a transaction if the key `absent` does not exist. Counts successful commits in `store.outcome`.

@@ -4,10 +4,10 @@ mod conflicts;
 mod store;
 mod watches;
 
+use crate::batch::DEFAULT_KEYSPACE;
 use crate::manifest::{SortedRun, Version};
 use crate::options::Durability::{Buffered, Synced};
 use crate::sync::std_lock;
-use crate::write::batch::DEFAULT_KEYSPACE;
 use loom::thread;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

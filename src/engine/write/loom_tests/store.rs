@@ -1,9 +1,12 @@
 //! [`Store`]: a commit pipeline with one keyspace, on a [`Log`] that checks every step against its rules.
 
 use crate::WriteOptions;
+use crate::batch::{DEFAULT_KEYSPACE, Op, Ops};
+use crate::context::{Health, StoreContext};
 use crate::fs::filename::FileName;
 use crate::fs::simulated::SimEnv;
 use crate::fs::{Background, DirLock, Env, LockMode, WritableFile};
+use crate::keyspaces::{KeyspaceState, Keyspaces};
 use crate::manifest::{Ages, FileGuard, FileMeta, KeyspaceEdit, KeyspaceRecord, VersionEdit, VersionSet};
 use crate::memtable::Memtable;
 use crate::metrics::Metrics;
@@ -12,13 +15,10 @@ use crate::record::{HEADER_LEN, append_record};
 use crate::sync::{AtomicU64, Condvar, Mutex, Ordering, std_lock};
 use crate::tables::{CachedBlocks, FormatRegistry, TableCache};
 use crate::wal::Segment;
-use crate::write::batch::{DEFAULT_KEYSPACE, Op, Ops};
-use crate::write::committer::{Committed, Committer, Until, WriteLimits};
-use crate::write::context::StoreContext;
-use crate::write::health::Health;
-use crate::write::keyspace_state::{KeyspaceState, Keyspaces};
+use crate::workers::Workers;
+use crate::write::committer::{Committed, Committer, Until};
+use crate::write::limits::WriteLimits;
 use crate::write::submitted::Commit;
-use crate::write::workers::Workers;
 use crate::{Result, event::Events};
 use esker_table::codec::varint::Reader;
 use esker_table::{ByteSource, Kind, SeqNo};
@@ -111,7 +111,7 @@ impl Store {
             Arc::new(Keyspaces::default()),
             Arc::new(Workers::new(Background::Threads, 0)),
             limits,
-            crate::write::group_commit::Log::new(Some(segment), BTreeMap::new(), TableIo::Pread),
+            crate::write::log::Log::new(Some(segment), BTreeMap::new(), TableIo::Pread),
             0,
         ));
         let keyspace = Arc::new(KeyspaceState::new(

@@ -2,9 +2,9 @@
 
 use super::check;
 use super::store::{Setup, Store};
+use crate::batch::DEFAULT_KEYSPACE;
 use crate::options::Durability::Buffered;
-use crate::write::batch::DEFAULT_KEYSPACE;
-use crate::write::watches::Watched;
+use crate::watches::Watched;
 
 #[test]
 fn loom_a_watch_gets_each_write_from_its_start_on() {

@@ -1,0 +1,23 @@
+//! [`DecompressError`]: why a block cannot be decompressed.
+
+use crate::TableError;
+
+/// The reason why a block cannot be decompressed.
+#[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DecompressError {
+    /// The bytes are damaged.
+    Damaged(String),
+    /// The compression is unknown or not part of this build.
+    Unavailable(String),
+}
+
+impl DecompressError {
+    /// The error of a table whose block at `offset` cannot be decompressed.
+    pub fn at(self, offset: u64) -> TableError {
+        match self {
+            DecompressError::Damaged(what) => TableError::corruption(offset, what),
+            DecompressError::Unavailable(what) => TableError::unsupported(what),
+        }
+    }
+}

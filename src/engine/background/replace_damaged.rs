@@ -1,0 +1,102 @@
+//! Replaces a damaged table by its intact entries, once the program has accepted the loss by calling `give_up_unreadable`.
+
+use super::new_tables::{job_context, replace_tables};
+use super::run::run_pick;
+use crate::compaction::{Choice, Outputs, Pick, Reason, Sink, Splitter};
+use crate::error::{Error, Result};
+use crate::keyspaces::KeyspaceState;
+use crate::manifest::{FileMeta, KeyspaceEdit};
+use crate::salvage::Salvaged;
+use crate::store::Core;
+use crate::sync::std_try_lock;
+use crate::value_tables::Moves;
+use esker_table::Fragments;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// If the program gave up a damaged table, replaces it by a new table with the intact entries. Returns whether a table was
+/// replaced.
+pub(super) fn replace_damaged(core: &Core) -> Result<bool> {
+    for keyspace in core.all_keyspaces() {
+        let Some(number) = keyspace.unreadable.given_up(core.store.env.monotonic()) else { continue };
+        let Some(_one) = std_try_lock(&keyspace.compacting) else { continue };
+        let replace =
+            if keyspace.version().values.contains_key(&number) { move_out_of } else { replace_by_salvaged };
+        if keyspace.is_dropped() || replace(core, &keyspace, number)? {
+            keyspace.unreadable.remove(number);
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Reads the intact entries of a table. Returns `None` if it could not be read, but a later attempt may succeed. If the last allowed
+/// attempt also fails, all its entries are lost.
+fn salvage_of(core: &Core, keyspace: &KeyspaceState, table: &Arc<FileMeta>) -> Option<Salvaged> {
+    match Salvaged::of(&*core.store.env, &core.store.dir, table, &core.formats) {
+        Ok(salvaged) => Some(salvaged),
+        Err(_) if keyspace.unreadable.may_try_again(table.number, core.store.env.monotonic()) => None,
+        Err(_) => Some(Salvaged {
+            entries: Vec::new(),
+            tombstones: Fragments::new(table.kept_tombstones.iter().cloned()),
+        }),
+    }
+}
+
+/// Rewrites the tables that point into the value table `number`, without the entries whose values are damaged. Returns `false` if that
+/// must be tried again later.
+fn move_out_of(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
+    let (mut given_up, version) = (BTreeMap::new(), keyspace.version());
+    let Some(values) = version.values.get(&number) else { return Ok(true) };
+    let Some(salvaged) = salvage_of(core, keyspace, &values.meta) else { return Ok(false) };
+    given_up.insert(number, salvaged.entries);
+    // A merge may read values of the other damaged tables too. Their own attempts are not spent here.
+    for (&other, values) in &version.values {
+        if other != number
+            && keyspace.unreadable.is_given_up(other)
+            && let Ok(salvaged) = Salvaged::of(&*core.store.env, &core.store.dir, &values.meta, &core.formats)
+        {
+            given_up.insert(other, salvaged.entries);
+        }
+    }
+    // It would keep replaced tables on disk.
+    drop(version);
+    let (moves, strategy) =
+        (Moves { out_of: [number].into(), given_up: Arc::new(given_up) }, keyspace.options().compaction);
+    while let Some(choice) = Choice::moving_out_of(&keyspace.version(), number, moves.clone(), &strategy) {
+        match run_pick(core, keyspace, &Pick { choice, reason: Reason::ValueGc, score: 1.0 }) {
+            Err(Error::Closed) => return Ok(false),
+            // Another table is damaged too, and must be given up first.
+            Err(error) if error.damaged_table().is_some() => {
+                keyspace.unreadable.pause(number, core.store.env.monotonic());
+                return Ok(false);
+            }
+            done => done?,
+        }
+    }
+    core.remove_obsolete();
+    Ok(true)
+}
+
+/// Replaces a table by a new one with the intact entries. Returns `false` if that must be tried again later.
+fn replace_by_salvaged(core: &Core, keyspace: &Arc<KeyspaceState>, number: u64) -> Result<bool> {
+    let version = keyspace.version();
+    // The table may have been dropped since, for example because a range delete covers it.
+    let Some((level, run, table)) = version.find(number) else { return Ok(true) };
+    let context = job_context(core, keyspace, None);
+    let Some(salvaged) = salvage_of(core, keyspace, table) else { return Ok(false) };
+    let write = || {
+        let mut outputs = Outputs::new(&context, level, Some(run), Splitter::never(), salvaged.tombstones)?
+            .for_entries_that(|| table.half_expired_at.is_some())?
+            .for_pointers_of([table].into_iter(), None)?;
+        for entry in salvaged.entries {
+            outputs.entry(&entry.key, entry.trailer, &entry.value)?;
+        }
+        outputs.finish()
+    };
+    let (added, _) = core.note_failure(write())?;
+    let edit = KeyspaceEdit { id: keyspace.id, removed: vec![(level, number)], added, ..Default::default() };
+    replace_tables(core, keyspace, edit)?;
+    core.remove_obsolete();
+    Ok(true)
+}

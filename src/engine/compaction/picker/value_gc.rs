@@ -1,0 +1,178 @@
+//! Frees the space of long values that were overwritten or deleted.
+//!
+//! A value is *dead* once a merge has dropped its pointer. A value table without live values goes by itself. From the others, merges
+//! move the live values to new value tables:
+//!
+//! - If the dead bytes exceed their limit, the value tables with the highest share of them are the *victims*. Every merge empties them
+//!   as far as its inputs point into them. If no merge is due, a table is rewritten for that alone.
+//! - If the keyspace no longer keeps values apart, all value tables become victims, pass by pass.
+//! - Without victims, every merge takes the values out of *thin* value tables, of which each table needs only little. That bounds the number of
+//!   files, and of the records that say which table points into which.
+//!
+//! Tables of pointers are small, so their merges cost little, and their sizes say nothing about what they hide. So runs are also merged
+//! early if that may find many dead values.
+
+use super::leveled::Leveled;
+use super::{Choice, Merge, Pick, PickContext, Reason, l0, tiered};
+use crate::manifest::{FileMeta, ValueTable, Version};
+use crate::options::CompactionStrategy;
+use crate::value_tables::{Moves, VALUE_TABLE_BYTES};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The limit for dead bytes, as a share of all other bytes of the keyspace. Under random overwrites, about one byte is moved for every two
+/// that are written.
+const WHILE_WRITTEN: f64 = 0.75;
+
+/// The same when nobody writes, or the disk is full.
+const AT_REST: f64 = 0.125;
+
+/// Victims are taken until the dead bytes would be down to this share of their limit, so that a pass over the tables pays for several.
+const GOAL: f64 = 0.75;
+
+/// The victims of one pass are at most 1/`PASS` of the keyspace, and of the free space. Their live values are on disk twice until the pass ends.
+const PASS: u64 = 8;
+
+/// A value table is thin if the tables that point into it need, on average, less than 1/`THIN` of the size of a table.
+const THIN: u64 = 32;
+
+/// Among more value tables than this, all that are smaller than a table are thin too. A process can map only so many files.
+const MANY: usize = 4096;
+
+/// The value tables of a version.
+pub(super) struct ValueGc<'a> {
+    version: &'a Version,
+    context: &'a PickContext<'a>,
+    /// The bytes that are free on the disk.
+    free: u64,
+}
+
+impl<'a> ValueGc<'a> {
+    pub(super) fn of(version: &'a Version, context: &'a PickContext<'a>) -> ValueGc<'a> {
+        ValueGc { version, context, free: (context.free_bytes)() }
+    }
+
+    /// Returns `due`, the pick for other reasons, or else a more urgent one. A merge gets its moves.
+    pub(super) fn pick(&self, due: Option<Pick>) -> Option<Pick> {
+        let dead = self.version.dead_bytes() as f64;
+        let live = (self.version.bytes() as f64 - dead).max(1.0);
+        let is_sparing = self.context.is_idle || self.context.is_disk_full;
+        // Dead values get at most half of the space that the live data leaves.
+        let affordable = ((dead + self.free as f64) / 2.0).clamp(live * AT_REST, live * WHILE_WRITTEN);
+        let limit = if is_sparing { live * AT_REST } else { affordable };
+        let victims = if dead > limit {
+            self.worst(|values| values.dead() > 0, (dead - limit * GOAL) as u64)
+        } else if self.context.options.keeps_values_apart() || self.context.is_disk_full {
+            Vec::new()
+        } else {
+            self.worst(|_| true, u64::MAX)
+        };
+        let score = if victims.is_empty() { 0.3 } else { (dead / (live * WHILE_WRITTEN)).max(0.3) };
+        let own = || {
+            // Values that an upper run hides would be moved in vain.
+            let choice = self.uncover(!victims.is_empty()).or_else(|| self.rewrite(&victims))?;
+            Some(Pick { choice, reason: Reason::ValueGc, score })
+        };
+        let pick = if due.as_ref().is_some_and(|due| due.score >= score) { due } else { own().or(due) }?;
+        // Moving a thin table's values frees nothing, needs room, and would use up what a merge may move of the victims.
+        let pointed: BTreeSet<u64> = pick.choice.tables().flat_map(|table| table.pointers.tables()).collect();
+        let thin =
+            self.readable().filter(|values| pointed.contains(&values.meta.number) && self.is_thin(values));
+        let mut moved = 0;
+        let thin = thin.take_while(|values| {
+            moved += values.live;
+            victims.is_empty() && moved <= self.movable()
+        });
+        let out_of = thin.map(|values| values.meta.number).chain(victims.iter().copied()).collect();
+        Some(Pick { choice: pick.choice.with_moves(Moves { out_of, ..Moves::default() }), ..pick })
+    }
+
+    /// Returns the next rewrite that it takes to empty all value tables that are `wanted`.
+    pub(super) fn empty(&self, wanted: impl Fn(&ValueTable) -> bool) -> Option<Choice> {
+        self.rewrite(&self.worst(wanted, u64::MAX))
+    }
+
+    /// How many bytes of values may be on the disk twice.
+    fn movable(&self) -> u64 {
+        if self.context.is_disk_full { 0 } else { self.free / PASS }
+    }
+
+    fn readable(&self) -> impl Iterator<Item = &'a ValueTable> {
+        self.version.values.values().filter(|values| !(self.context.is_unreadable)(&values.meta))
+    }
+
+    fn is_thin(&self, values: &ValueTable) -> bool {
+        // A full value table must not be thin, or its values would be moved for ever.
+        let table_bytes = self.context.options.compaction.table_bytes().min(VALUE_TABLE_BYTES / 2);
+        values.live / values.users < table_bytes / THIN
+            || (self.version.values.len() > MANY && values.live < table_bytes)
+    }
+
+    /// Returns the victims of a pass among the value tables that are `wanted`, worst first. They need not free more than `enough` bytes.
+    /// Moving values only makes victims worse, so a pass that has begun goes on with them.
+    fn worst(&self, wanted: impl Fn(&ValueTable) -> bool, enough: u64) -> Vec<u64> {
+        // A value table is not freed if one of its users cannot be rewritten.
+        let damaged: Vec<_> =
+            self.version.tables().filter(|table| (self.context.is_unreadable)(table)).collect();
+        let is_stuck =
+            |values: &ValueTable| damaged.iter().any(|table| table.pointers.has(values.meta.number));
+        let mut all: Vec<_> = self.readable().filter(|values| wanted(values) && !is_stuck(values)).collect();
+        let live_share =
+            |values: &ValueTable| values.live as f64 / (values.live as f64 + values.dead() as f64);
+        all.sort_by(|a, b| live_share(a).total_cmp(&live_share(b)));
+        let most = self.movable().min(self.version.bytes() / PASS);
+        let (mut freed, mut size) = (0, 0);
+        let victims = all.into_iter().take_while(|values| {
+            let is_taken = size == 0 || (freed < enough && size < most);
+            (freed, size) = (freed + values.dead(), size + values.meta.size);
+            is_taken
+        });
+        victims.map(|values| values.meta.number).collect()
+    }
+
+    fn rewrite(&self, victims: &[u64]) -> Option<Choice> {
+        let moves = Moves { out_of: victims.iter().copied().collect(), ..Moves::default() };
+        Choice::moving_out_of(self.version, *victims.first()?, moves, &self.context.options.compaction)
+    }
+
+    /// Returns a merge that may find many dead values for what it costs, or a move on the way to one.
+    fn uncover(&self, has_victims: bool) -> Option<Choice> {
+        let (version, context) = (self.version, self.context);
+        let pays = |choice: &Choice| match choice {
+            Choice::Merge(merge) => context.can_run(choice) && self.pays(merge),
+            _ => true,
+        };
+        match context.options.compaction {
+            CompactionStrategy::Leveled { .. } => {}
+            CompactionStrategy::Tiered { .. } => {
+                return context.is_idle.then(|| tiered::everything(version))?.filter(pays);
+            }
+            CompactionStrategy::Fifo { .. } => return None,
+        }
+        let leveled = Leveled::new(version, context);
+        if leveled.reshape().is_some() {
+            return None;
+        }
+        let is_time = context.is_idle || has_victims || l0::score(&leveled) >= 1.0;
+        let has_runs = version.levels.iter().map(|level| level.runs.len()).sum::<usize>() > 1;
+        (is_time && has_runs).then(|| l0::pick(&leveled)).flatten().filter(pays).or_else(|| {
+            let bottom = version.bottom().filter(|_| context.is_idle)?;
+            let above = leveled.tables().take_while(|&(level, ..)| level < bottom);
+            above.filter_map(|(level, i, _)| leveled.push_down(level, i, 0)).find(pays)
+        })
+    }
+
+    /// Compares the values that a merge may drop with the bytes that it rewrites. Assumes that each entry hides an average older one.
+    fn pays(&self, merge: &Merge) -> bool {
+        let sum = |runs: &[super::InputRun], of: fn(&Arc<FileMeta>) -> u64| {
+            runs.iter().flat_map(|run| &run.tables).map(|table| of(table) as f64).sum::<f64>()
+        };
+        let (Some((_, older)), Some((_, newer))) = (merge.inputs.split_first(), merge.inputs.split_last())
+        else {
+            return false;
+        };
+        let share = (sum(newer, |t| t.entries) / sum(older, |t| t.entries).max(1.0)).min(1.0);
+        let cost = merge.bytes() as f64;
+        sum(older, |t| t.pointers.bytes()) * share >= cost * if self.context.is_idle { 0.125 } else { 4.0 }
+    }
+}

@@ -1,0 +1,8 @@
+//! What all parts of an open store share, and whether the store accepts writes.
+
+mod health;
+mod store_context;
+mod table_space;
+
+pub(crate) use health::Health;
+pub(crate) use store_context::StoreContext;

@@ -1,0 +1,94 @@
+//! [`LocalFile`]: an open file of the operating system, and what can be done with one.
+
+use super::positioned::{read_at, write_at};
+use super::{WritableFile, lock, system};
+use std::fs::{self, File};
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// See [`super::Env::fingerprint`]. Inodes are reused, a copy may keep the time of the last change, and not every file system knows the time
+/// of creation. So all three count. The device does not, because its number may change with every mount.
+pub(super) fn fingerprint(file: &fs::Metadata) -> Option<u64> {
+    let nanos = |time: io::Result<SystemTime>| Some(time.ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos());
+    let facts =
+        [lock::Identity::of(file).inode.into(), nanos(file.modified())?, nanos(file.created()).unwrap_or(0)];
+    Some(esker_table::key::filter_hash(facts.map(u128::to_le_bytes).as_flattened()))
+}
+
+/// Cuts a file to `len` bytes and syncs it.
+pub(super) fn truncate(file: &File, len: u64) -> io::Result<()> {
+    file.set_len(len)?;
+    system::sync(file, File::sync_all)
+}
+
+/// See [`super::Env::write_again`].
+pub(super) fn write_again(file: &File, from: u64, end: u64) -> io::Result<()> {
+    let mut piece = Vec::new();
+    for at in (from..end).step_by(WRITTEN_AT_ONCE) {
+        piece.resize((end - at).min(WRITTEN_AT_ONCE as u64) as usize, 0);
+        read_at(file, &mut piece, at)?;
+        write_at(file, &piece, at)?;
+    }
+    truncate(file, end)
+}
+
+/// How many bytes [`write_again`] copies at a time.
+const WRITTEN_AT_ONCE: usize = 1 << 20;
+
+/// The zeros that [`write_zeros`] writes.
+#[cfg(unix)]
+static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+
+/// Writes zeros from `from` to `end`.
+#[cfg(unix)]
+pub(super) fn write_zeros(file: &File, from: u64, end: u64) -> io::Result<()> {
+    (from..end).step_by(ZEROS.len()).try_for_each(|at| {
+        let len = (end - at).min(ZEROS.len() as u64) as usize;
+        write_at(file, &ZEROS[..len], at)
+    })
+}
+
+/// A file that is written by system calls.
+#[derive(Debug)]
+pub(super) struct LocalFile {
+    file: File,
+    /// The offset of the next append. The file may extend beyond it, with reserved zeros or part of a failed append.
+    end: AtomicU64,
+}
+
+impl LocalFile {
+    /// Wraps `file`, which must be empty.
+    pub(super) fn new(file: File) -> LocalFile {
+        LocalFile { file, end: AtomicU64::new(0) }
+    }
+}
+
+impl WritableFile for LocalFile {
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        // Callers make one append at a time, so relaxed accesses are enough.
+        let end = self.end.load(Ordering::Relaxed);
+        write_at(&self.file, bytes, end)?;
+        self.end.store(end + bytes.len() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn appends_again(&self) -> bool {
+        true
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        system::sync(&self.file, File::sync_data)
+    }
+
+    // Write real zeros instead of only allocating space. With space that is only allocated, the first sync after a write would
+    // also have to journal that the space is now in use.
+    #[cfg(unix)]
+    fn reserve(&self, from: u64, end: u64) -> io::Result<()> {
+        write_zeros(&self.file, from, end)
+    }
+
+    fn take_back(&self, end: u64) -> io::Result<()> {
+        self.file.set_len(end)
+    }
+}

@@ -1,0 +1,179 @@
+//! [`Backlog`]: how far the background work of a keyspace is behind.
+
+use super::pace::{Limits, Pace, Pressure, pace};
+use crate::compaction::picker;
+use crate::manifest::Version;
+use crate::options::CompactionStrategy;
+use crate::sync::std_lock;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The fixed-point scale of the average number of L0 runs.
+const AVERAGED: u64 = 256;
+
+/// How far compaction of one keyspace is behind, and how fast its flushes and merges have been lately.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    /// The numbers of the [`Limits`]. While they change, a writer may see some old ones and some new ones, which does no harm.
+    limits: [AtomicU64; 4],
+    pub(crate) l0_runs: AtomicU64,
+    /// The moving average of `l0_runs` over flushes and merges, times [`AVERAGED`].
+    l0_average: AtomicU64,
+    /// The bytes that compactions must still rewrite; see [`picker::debt`].
+    pub(crate) debt: AtomicU64,
+    /// The speed of flushes, in memtable bytes per second. 0 before the first flush.
+    flush_rate: AtomicU64,
+    /// How fast merges move data out of L0, in memtable bytes per second (table bytes times `Measured::expansion`). 0
+    /// before the first such merge.
+    merge_rate: AtomicU64,
+    measured: Mutex<Measured>,
+}
+
+/// The bytes in the memtables of the whole store, and their limits.
+pub(crate) struct Memtables {
+    pub(crate) sealed_bytes: u64,
+    pub(crate) sealed_limit: u64,
+    pub(crate) active_bytes: u64,
+    pub(crate) active_limit: u64,
+}
+
+/// The measurements behind the rates of a [`Backlog`].
+#[derive(Debug, Default)]
+struct Measured {
+    flushes: Ratio,
+    merges: Ratio,
+    /// The size of flushed memtables divided by the size of the resulting tables.
+    expansion: Ratio,
+    /// Seconds spent in merges since the last merge that moved data out of L0. Includes merges within L0.
+    merging: f64,
+}
+
+/// The ratio of two decaying sums, in which recent values count most.
+#[derive(Debug, Default)]
+struct Ratio {
+    one: f64,
+    other: f64,
+}
+
+impl Ratio {
+    fn add(&mut self, one: f64, other: f64) {
+        (self.one, self.other) = (self.one * 0.75 + one, self.other * 0.75 + other);
+    }
+
+    /// Returns the ratio, or 0 if nothing was added.
+    fn get(&self) -> f64 {
+        self.one / self.other.max(1e-6)
+    }
+}
+
+impl Backlog {
+    pub(crate) fn new(version: &Version, strategy: &CompactionStrategy) -> Backlog {
+        let l0_average = AtomicU64::new(version.levels[0].runs.len() as u64 * AVERAGED);
+        let backlog = Backlog { l0_average, ..Backlog::default() };
+        backlog.change_strategy(strategy);
+        backlog.note_version(version, strategy);
+        backlog
+    }
+
+    /// Switches to the limits of `strategy`.
+    pub(crate) fn change_strategy(&self, strategy: &CompactionStrategy) {
+        let Limits { l0_runs, debt } = Limits::of(strategy);
+        let numbers = [l0_runs.0, l0_runs.1, debt.0, debt.1];
+        self.limits.iter().zip(numbers).for_each(|(limit, number)| limit.store(number, Ordering::Relaxed));
+    }
+
+    #[inline]
+    pub(crate) fn limits(&self) -> Limits {
+        let limit = |at: usize| self.limits[at].load(Ordering::Relaxed);
+        Limits { l0_runs: (limit(0), limit(1)), debt: (limit(2), limit(3)) }
+    }
+
+    /// The pace of the keyspace's writers.
+    #[inline]
+    pub(crate) fn pace(&self, memtables: Memtables) -> Pace {
+        let Memtables { sealed_bytes, sealed_limit, active_bytes, active_limit } = memtables;
+        let pressure = Pressure {
+            l0_runs: self.l0_runs.load(Ordering::Relaxed),
+            l0_average: self.l0_average.load(Ordering::Relaxed) / AVERAGED,
+            debt: self.debt.load(Ordering::Relaxed),
+            flush_rate: self.flush_rate.load(Ordering::Relaxed),
+            merge_rate: self.merge_rate.load(Ordering::Relaxed),
+            sealed_bytes,
+            sealed_limit,
+            active_bytes,
+            active_limit,
+        };
+        pace(&pressure, &self.limits())
+    }
+
+    /// Records the backlog of a newly installed version.
+    pub(crate) fn note_version(&self, version: &Version, strategy: &CompactionStrategy) {
+        let runs = version.levels[0].runs.len() as u64;
+        self.l0_runs.store(runs, Ordering::Relaxed);
+        let before = self.l0_average.load(Ordering::Relaxed);
+        self.l0_average.store(before - before / 8 + runs * AVERAGED / 8, Ordering::Relaxed);
+        self.debt.store(picker::debt(version, strategy), Ordering::Relaxed);
+    }
+
+    /// Records a flush of `memtables` bytes that wrote `tables` bytes.
+    pub(crate) fn note_flush(&self, memtables: u64, tables: u64, took: Duration) {
+        let mut measured = std_lock(&self.measured);
+        measured.flushes.add(memtables as f64, took.as_secs_f64());
+        self.flush_rate.store(measured.flushes.get() as u64, Ordering::Relaxed);
+        // A flush that wrote no table says nothing about the size of tables.
+        if tables > 0 {
+            measured.expansion.add(memtables as f64, tables as f64);
+        }
+    }
+
+    /// Records a merge that moved `from_l0` bytes from L0 to a lower level. `from_l0` is 0 for a merge within L0 or below L0.
+    pub(crate) fn note_merge(&self, from_l0: u64, took: Duration) {
+        let mut measured = std_lock(&self.measured);
+        measured.merging += took.as_secs_f64();
+        if from_l0 > 0 {
+            let took = std::mem::take(&mut measured.merging);
+            let memtables = from_l0 as f64 * measured.expansion.get().max(1.0);
+            measured.merges.add(memtables, took);
+            self.merge_rate.store(measured.merges.get() as u64, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+
+    fn backlog() -> Backlog {
+        Backlog::new(&Version::default(), &CompactionStrategy::default())
+    }
+
+    fn rates(backlog: &Backlog) -> (u64, u64) {
+        (backlog.flush_rate.load(Ordering::Relaxed), backlog.merge_rate.load(Ordering::Relaxed))
+    }
+
+    #[test]
+    fn what_leaves_l0_pays_for_the_merges_before() {
+        let (backlog, second) = (backlog(), Duration::from_secs(1));
+        backlog.note_flush(3000, 1000, second);
+        backlog.note_merge(0, second);
+        assert_eq!(rates(&backlog), (3000, 0));
+        backlog.note_merge(2000, 2 * second);
+        assert_eq!(rates(&backlog).1, 2000);
+        backlog.note_merge(4000, second);
+        assert_eq!(rates(&backlog).1, (6000 * 3 / 4 + 12000) * 100 / (3 * 75 + 100));
+    }
+
+    #[test]
+    fn what_is_small_counts_little() {
+        let backlog = backlog();
+        backlog.note_flush(50_000_000, 25_000_000, Duration::from_millis(500));
+        backlog.note_flush(10_000, 10, Duration::from_millis(20));
+        assert!((80_000_000..110_000_000).contains(&rates(&backlog).0), "{:?}", rates(&backlog));
+        backlog.note_merge(1_000_000, Duration::from_millis(20));
+        assert!((99_000_000..101_000_000).contains(&rates(&backlog).1), "{:?}", rates(&backlog));
+        backlog.note_flush(40_000_000, 0, Duration::from_millis(400));
+        backlog.note_merge(1_000_000, Duration::from_millis(20));
+        assert!((99_000_000..101_000_000).contains(&rates(&backlog).1), "{:?}", rates(&backlog));
+    }
+}

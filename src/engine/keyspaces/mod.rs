@@ -1,0 +1,20 @@
+//! The state of the open keyspaces. Start with [`KeyspaceState`]; the other modules are its parts.
+//!
+//! Writers seal its memtables, background work installs its tables, and readers pin its read state.
+
+mod activity;
+mod backlog;
+mod droppable;
+mod least_end;
+mod map;
+mod old_tables;
+mod pace;
+mod state;
+mod unreadable_tables;
+
+pub(crate) use backlog::Memtables;
+pub(crate) use droppable::Droppable;
+pub(crate) use least_end::len_after;
+pub(crate) use map::{KeyspaceMap, Keyspaces};
+pub(crate) use pace::Pace;
+pub(crate) use state::{KeyspaceState, Sealed};

@@ -1,0 +1,230 @@
+//! [`Pace`]: whether writers proceed, slow down or stop. [`Backpressure`](crate::write::backpressure) applies it.
+
+use crate::options::CompactionStrategy;
+
+/// The longest delay per byte for a slowed writer. At this delay, a writer still writes one megabyte per second.
+const MAX_NANOS_PER_BYTE: u64 = 1000;
+
+/// The assumed speed of flushes until it is measured, in bytes a second.
+const ASSUMED_RATE: u64 = 64 << 20;
+
+/// The soft and the hard limits of one compaction strategy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Limits {
+    pub(crate) l0_runs: (u64, u64),
+    pub(crate) debt: (u64, u64),
+}
+
+impl Limits {
+    pub(super) fn of(strategy: &CompactionStrategy) -> Limits {
+        let never = (u64::MAX - 1, u64::MAX);
+        match *strategy {
+            CompactionStrategy::Leveled { l0_trigger, table_bytes, ratio } => {
+                let trigger = l0_trigger.max(1) as u64;
+                let base = table_bytes.max(1).saturating_mul(trigger);
+                // After a merge of L0 into a full base level, the debt is about `ratio` times `base`. This debt must
+                // not slow writers, so large ratios raise the limits.
+                let base = base.max(base.saturating_mul(ratio) / 16);
+                Limits {
+                    // The limits are far above the compaction trigger, because one merge can take many runs and still
+                    // rewrites the next level only once.
+                    l0_runs: (trigger.saturating_mul(6), trigger.saturating_mul(12)),
+                    debt: (base.saturating_mul(32).max(2 << 30), base.saturating_mul(256).max(16 << 30)),
+                }
+            }
+            // Only the number of L0 runs slows or stops writers. Compaction debt does not. The picker limits the total
+            // number of runs.
+            CompactionStrategy::Tiered { runs, .. } => {
+                let runs = runs.max(2) as u64;
+                Limits { l0_runs: (runs.saturating_mul(5), runs.saturating_mul(12)), debt: never }
+            }
+            CompactionStrategy::Fifo { .. } => Limits { l0_runs: never, debt: never },
+        }
+    }
+}
+
+/// Whether a writer may proceed, is slowed or is stopped. `why` is the reason that `Event::Stalled` reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pace {
+    /// Write at once.
+    Free,
+    /// Wait this many nanoseconds for each byte, then write.
+    Slow { nanos_per_byte: u64, why: &'static str },
+    /// Wait until background work has caught up.
+    Stop { why: &'static str },
+}
+
+impl Pace {
+    /// Returns a rank for comparing paces: higher means a longer wait. A write to several keyspaces gets the highest-ranked pace.
+    pub(crate) fn urgency(self) -> u64 {
+        match self {
+            Pace::Free => 0,
+            Pace::Slow { nanos_per_byte, .. } => nanos_per_byte.saturating_add(1),
+            Pace::Stop { .. } => u64::MAX,
+        }
+    }
+}
+
+/// The measurements that determine a [`Pace`].
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Pressure {
+    // The values of one keyspace, from its `Backlog`.
+    pub(super) l0_runs: u64,
+    pub(super) l0_average: u64,
+    pub(super) debt: u64,
+    pub(super) flush_rate: u64,
+    pub(super) merge_rate: u64,
+    // The values of the whole store.
+    pub(super) sealed_bytes: u64,
+    pub(super) sealed_limit: u64,
+    pub(super) active_bytes: u64,
+    pub(super) active_limit: u64,
+}
+
+/// The soft and the hard limit of `active_bytes` while sealed memtables wait to be flushed.
+fn beside_limits(active_limit: u64) -> (u64, u64) {
+    (active_limit / 2, active_limit)
+}
+
+/// Decides whether writers proceed, slow down or stop, by comparing `pressure` with the limits.
+#[inline]
+pub(super) fn pace(pressure: &Pressure, limits: &Limits) -> Pace {
+    let &Pressure { l0_runs, l0_average, debt, sealed_bytes, sealed_limit, active_limit, .. } = pressure;
+    // Active memtables count only while sealed memtables wait to be flushed, because both use memory then.
+    let beside = if sealed_bytes > 0 { pressure.active_bytes } else { 0 };
+    let l0_counts = if l0_runs < limits.l0_runs.1 { l0_runs.min(l0_average) } else { l0_runs };
+    let merges = [
+        (l0_counts, limits.l0_runs, f64::MAX, "L0 has too many runs"),
+        (debt, limits.debt, f64::MAX, "compaction is too far behind"),
+    ];
+    let flushes = [
+        (sealed_bytes, (sealed_limit / 2, sealed_limit), f64::MAX, "memtables wait to be flushed"),
+        // Active memtables never stop writers (hence the cap of 0.99). A full memtable is sealed and then counts in
+        // `sealed_bytes`.
+        (beside, beside_limits(active_limit), 0.99, "a memtable fills up before another is flushed"),
+    ];
+    // Most writes return here.
+    if merges.iter().chain(&flushes).all(|(now, (soft, _), ..)| now <= soft) {
+        return Pace::Free;
+    }
+    let worst = |resources: [(u64, (u64, u64), f64, &'static str); 2]| {
+        let parts = resources.map(|(now, (soft, hard), most, why)| {
+            let part = now.saturating_sub(soft) as f64 / hard.saturating_sub(soft).max(1) as f64;
+            (part.min(most), why)
+        });
+        parts.into_iter().max_by(|a, b| a.0.total_cmp(&b.0)).unwrap_or((0.0, ""))
+    };
+    let ((merged, why_merge), (flushed, why_flush)) = (worst(merges), worst(flushes));
+    if merged >= 1.0 || flushed >= 1.0 {
+        return Pace::Stop { why: if merged >= 1.0 { why_merge } else { why_flush } };
+    }
+    let known = |rate: u64, otherwise: u64| if rate == 0 { otherwise } else { rate };
+    let flush_rate = known(pressure.flush_rate, ASSUMED_RATE);
+    let merge_rate = known(pressure.merge_rate, flush_rate);
+    let for_merges = merged * 2.0 / merge_rate as f64;
+    let for_flushes = flushed * flushed * 4.0 / flush_rate as f64;
+    let (seconds, why) =
+        if for_merges > for_flushes { (for_merges, why_merge) } else { (for_flushes, why_flush) };
+    match ((seconds * 1e9) as u64).min(MAX_NANOS_PER_BYTE) {
+        0 => Pace::Free,
+        nanos_per_byte => Pace::Slow { nanos_per_byte, why },
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+
+    fn limits() -> Limits {
+        Limits::of(&CompactionStrategy::default())
+    }
+
+    fn runs(l0_runs: u64, l0_average: u64) -> Pressure {
+        Pressure { l0_runs, l0_average, sealed_limit: 100, ..Pressure::default() }
+    }
+
+    #[test]
+    fn an_idle_store_is_free_and_an_overrun_one_stops() {
+        let at = |pressure| pace(&pressure, &limits());
+        let calm = runs(0, 0);
+        assert_eq!(at(calm), Pace::Free);
+        assert_eq!(at(Pressure { sealed_bytes: 50, ..calm }), Pace::Free);
+        assert_eq!(at(runs(24, 40)), Pace::Free);
+        assert!(matches!(at(runs(25, 25)), Pace::Slow { .. } | Pace::Free));
+        assert_eq!((at(runs(40, 30)), at(runs(30, 40))), (at(runs(30, 30)), at(runs(30, 30))));
+        assert!(matches!(at(runs(48, 30)), Pace::Stop { .. }));
+        assert!(matches!(at(Pressure { sealed_bytes: 100, ..calm }), Pace::Stop { .. }));
+        assert!(matches!(at(Pressure { debt: u64::MAX, ..calm }), Pace::Stop { .. }));
+    }
+
+    #[test]
+    fn a_memtable_fills_up_slowly_while_another_is_flushed() {
+        let at = |sealed_bytes, active_bytes| {
+            let pressure = Pressure {
+                sealed_bytes,
+                sealed_limit: 200,
+                active_bytes,
+                active_limit: 100,
+                flush_rate: 1_000_000_000,
+                ..Pressure::default()
+            };
+            pace(&pressure, &limits())
+        };
+        assert_eq!((at(0, 99), at(80, 50)), (Pace::Free, Pace::Free));
+        assert!(matches!(at(80, 80), Pace::Slow { .. }));
+        assert!(matches!(at(80, 100), Pace::Slow { nanos_per_byte: 3, .. }));
+    }
+
+    #[test]
+    fn half_way_writers_are_as_fast_as_background_work() {
+        let pressure = Pressure { merge_rate: 10_000_000, ..runs(36, 36) };
+        let why = "L0 has too many runs";
+        assert_eq!(pace(&pressure, &limits()), Pace::Slow { nanos_per_byte: 100, why });
+        let pressure = Pressure { sealed_bytes: 75, flush_rate: 20_000_000, ..runs(0, 0) };
+        let why = "memtables wait to be flushed";
+        assert_eq!(pace(&pressure, &limits()), Pace::Slow { nanos_per_byte: 50, why });
+    }
+
+    #[test]
+    fn what_takes_longest_is_named() {
+        let at = |l0_runs, sealed_bytes, active_bytes| {
+            let pressure = Pressure {
+                sealed_bytes,
+                active_bytes,
+                active_limit: 100,
+                flush_rate: 1_000_000,
+                merge_rate: 1_000_000,
+                ..runs(l0_runs, l0_runs)
+            };
+            match pace(&pressure, &limits()) {
+                Pace::Slow { why, .. } => why,
+                other => panic!("{other:?}"),
+            }
+        };
+        assert_eq!(at(47, 60, 30), "L0 has too many runs");
+        assert_eq!(at(26, 95, 30), "memtables wait to be flushed");
+        assert_eq!(at(26, 40, 90), "a memtable fills up before another is flushed");
+    }
+
+    #[test]
+    fn the_delay_rises_and_stays_bounded() {
+        let mut last = 0;
+        for l0_runs in 0..48 {
+            let pressure = Pressure { merge_rate: 1_000_000, ..runs(l0_runs, l0_runs) };
+            let now = match pace(&pressure, &limits()) {
+                Pace::Free => 0,
+                Pace::Slow { nanos_per_byte, .. } => nanos_per_byte,
+                Pace::Stop { why } => panic!("stopped at {l0_runs}: {why}"),
+            };
+            assert!(now >= last && now <= MAX_NANOS_PER_BYTE);
+            last = now;
+        }
+        assert!(last > 0);
+    }
+
+    #[test]
+    fn fifo_never_waits_for_a_compaction_that_does_not_come() {
+        let limits = Limits::of(&CompactionStrategy::Fifo { max_bytes: 1 });
+        assert_eq!(pace(&runs(100_000, 100_000), &limits), Pace::Free);
+    }
+}

@@ -1,0 +1,49 @@
+//! Builds the cursor of a scan from a [`ReadState`].
+
+use super::bounds::Bounds;
+use super::merge_cursor::MergeCursor;
+use super::point::ReadPoint;
+use super::read_state::ReadState;
+use super::skipped_deletes::SkippedDeletes;
+use super::snapshot_list::SnapshotGuard;
+use super::source::Source;
+use super::tombstones::ScanTombstones;
+use super::visible::VisibleCursor;
+use esker_table::ReadOptions;
+use std::sync::Arc;
+
+impl ReadState {
+    /// Creates a cursor over the keys that exist at `point` within `bounds`. It has no position yet. Empty memtables are left out,
+    /// and so are runs that lie outside of the bounds or are newer than the snapshot. `held` is the snapshot's guard, if the
+    /// reader has one.
+    pub(crate) fn visible(
+        self: Arc<Self>,
+        point: ReadPoint,
+        held: Option<Arc<SnapshotGuard>>,
+        bounds: Bounds,
+        options: &ReadOptions,
+    ) -> VisibleCursor {
+        let snapshot = point.seqno;
+        let mut sources = Vec::with_capacity(1 + self.sealed.len() + self.runs.len());
+        let mut tombstones = ScanTombstones::new(snapshot);
+        for memtable in self.memtables() {
+            if memtable.is_empty() {
+                continue;
+            }
+            for index in memtable.range_delete_indexes(snapshot) {
+                tombstones.add_memtable(sources.len(), index);
+            }
+            sources.push(Source::memtable(memtable));
+        }
+        let largest = self.runs.iter().map(|view| view.entries()).max().unwrap_or(0);
+        for view in &*self.runs {
+            if view.min_seqno() > snapshot || !view.overlaps(bounds.lower(), bounds.upper()) {
+                continue;
+            }
+            tombstones.add_level(sources.len(), view, &bounds);
+            sources.push(Source::level(view.clone(), bounds.clone(), options, largest));
+        }
+        let skipped = SkippedDeletes::new(self, held, point);
+        VisibleCursor::new(MergeCursor::new(sources), tombstones, skipped, point, bounds, *options)
+    }
+}

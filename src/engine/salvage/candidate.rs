@@ -1,0 +1,284 @@
+//! [`Candidate`]: a table file in a store under repair, after a complete check.
+
+use super::entries::{Entry, TableEntries};
+use crate::entry::{is_pointer, oldest_seqno};
+use crate::fs::Env;
+use crate::fs::filename::FileName;
+use crate::manifest::{FileGuard, FileMeta, KeyspaceId, Stamp};
+use crate::tables::FormatRegistry;
+use crate::{Error, Result};
+use esker_table::footer::{FOOTER_LEN, Footer};
+use esker_table::key::MAX_SEQNO;
+use esker_table::{
+    BlockSource, LookupKey, Properties, RangeTombstone, ReadOptions, SeqNo, Slice, TableError, TableFormat,
+    TableReader, Trailer,
+};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Stores assign the ids of keyspaces in order, so an id above this one is damaged or forged. This limit ensures that a
+/// repair can always assign another id.
+pub(crate) const HIGHEST_ID: KeyspaceId = KeyspaceId::MAX - 2;
+
+/// A table file and the result of its check.
+pub(crate) struct Candidate {
+    pub(crate) number: u64,
+    pub(crate) name: FileName,
+    pub(crate) path: PathBuf,
+    pub(crate) len: u64,
+    /// The MANIFEST's record of the table.
+    pub(crate) known: Option<Arc<FileMeta>>,
+    /// `None` if the table cannot be opened at all.
+    pub(crate) reader: Option<Arc<dyn TableReader>>,
+    pub(crate) format: Option<Arc<dyn TableFormat>>,
+    source: BlockSource,
+    /// The properties of an intact table that the MANIFEST does not know. Another engine's table does not record them.
+    counted: Option<Properties>,
+    /// What is wrong. `None` if the whole table is intact.
+    pub(crate) damage: Option<String>,
+    /// For an ingested table, the sequence number of all its entries. It overrides the numbers in the file.
+    pub(crate) seqno_override: Option<SeqNo>,
+}
+
+impl Candidate {
+    /// Opens a table and verifies all of it.
+    ///
+    /// # Errors
+    /// `Unsupported` if the table needs a newer version or a format that was not given. `Io`. Damage is not an error here.
+    pub(crate) fn examine(
+        env: &dyn Env,
+        dir: &Path,
+        name: FileName,
+        number: u64,
+        formats: &FormatRegistry,
+        known: Option<Arc<FileMeta>>,
+    ) -> Result<Candidate> {
+        let path = name.path(dir);
+        let source = env.open(&path).map_err(|e| Error::io(&path, "open", e))?;
+        let len = source.len();
+        let tail_len = len.min(FOOTER_LEN as u64);
+        let tail = source.read(len - tail_len, tail_len as usize).map_err(|e| Error::io(&path, "read", e))?;
+        let source = BlockSource::new(source);
+        let format = match &known {
+            Some(meta) => formats.by_id(meta.format),
+            None => formats.recognize(&source).map_err(|e| Error::table(&path, e))?,
+        };
+        if format.is_none()
+            && let Some(id) = known.as_ref().map(|meta| meta.format).or(Footer::format_of(&tail))
+        {
+            let what = format!("it has table format {id}, which repair was not given; add it to the options");
+            return Err(Error::Unsupported { path, what });
+        }
+        let seqno_override = known.as_ref().and_then(|meta| meta.seqno_override);
+        let mut candidate = Candidate {
+            number,
+            name,
+            path,
+            len,
+            known,
+            reader: None,
+            format: format.cloned(),
+            source,
+            counted: None,
+            damage: None,
+            seqno_override,
+        };
+        candidate.verify()?;
+        Ok(candidate)
+    }
+
+    fn verify(&mut self) -> Result<()> {
+        let Some(format) = &self.format else {
+            self.damage = Some("it does not end like a table: it was cut, or never finished".to_owned());
+            return Ok(());
+        };
+        let outcome = format.open(self.source.clone()).and_then(|reader| {
+            self.reader = Some(Arc::clone(&reader));
+            reader.verify()?;
+            self.counted = self.known.is_none().then(|| Properties::counted(&reader)).transpose()?;
+            Ok(())
+        });
+        match outcome {
+            Ok(()) => {}
+            Err(error @ TableError::Unsupported { .. }) => return Err(Error::table(&self.path, error)),
+            Err(error) => self.damage = Some(error.to_string()),
+        }
+        if let Some(meta) = self.known.as_ref().filter(|meta| meta.size != self.len) {
+            self.damage.get_or_insert(format!("it has {} bytes instead of {}", self.len, meta.size));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_intact(&self) -> bool {
+        self.damage.is_none()
+    }
+
+    /// Whether the table can be opened or the MANIFEST knows it. Otherwise nothing tells which keyspace it belongs to.
+    pub(crate) fn is_usable(&self) -> bool {
+        self.reader.is_some() || self.known.is_some()
+    }
+
+    /// Returns the intact entries of a damaged table in ascending order, including those in blocks that the index no longer
+    /// points to. Appends a description of any damage to `what`.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub(crate) fn salvaged(
+        &self,
+        bounds: Option<&Arc<FileMeta>>,
+        what: &mut Vec<String>,
+    ) -> Result<Vec<Entry>> {
+        let mut found = Vec::new();
+        if let Some(reader) = &self.reader {
+            let mut entries = TableEntries::new(reader, self.seqno_override, bounds.cloned());
+            found.extend(std::iter::from_fn(|| entries.next()));
+            what.append(&mut entries.problems);
+        }
+        if let Some(format) = &self.format {
+            let seqnos = self.seqnos();
+            let mut each = |key: &[u8], trailer: Trailer, value: &[u8]| {
+                let trailer = self.seqno_override.map_or(trailer, |seqno| trailer.with_seqno(seqno));
+                let belongs = (seqnos.0..=seqnos.1).contains(&trailer.seqno())
+                    && bounds.is_none_or(|bounds| bounds.contains(key));
+                if belongs {
+                    found.push(Entry { key: key.to_vec(), trailer, value: Slice::copy_from(value) });
+                }
+            };
+            match format.salvage(self.source.clone(), &mut each) {
+                // The salvage stopped at an unreadable sector. That is not a failure here, because all intact blocks were
+                // already read through the index.
+                Err(error @ TableError::Io(_)) if self.reader.is_some() => what.push(error.to_string()),
+                salvaged => drop(salvaged.map_err(|e| Error::table(&self.path, e))?),
+            }
+        }
+        found.sort_by(Entry::order);
+        found.dedup_by(|a, b| a.order(b).is_eq());
+        Ok(found)
+    }
+
+    pub(crate) fn properties(&self) -> Option<&Properties> {
+        self.counted.as_ref().or(self.reader.as_ref().map(|reader| reader.properties()))
+    }
+
+    /// The keyspace that the table names.
+    pub(crate) fn stamp(&self) -> Option<Stamp> {
+        Stamp::of(self.properties()?).filter(|stamp| stamp.id <= HIGHEST_ID)
+    }
+
+    /// If this is an ingested table that no MANIFEST lists, returns a sequence number older than all its entries. Otherwise
+    /// returns `None`.
+    pub(crate) fn ingested_after(&self) -> Option<SeqNo> {
+        let properties = self.properties().filter(|_| self.known.is_none())?;
+        let bare = properties.max_seqno == 0 && !properties.is_empty() && !properties.is_partial;
+        bare.then(|| Stamp::ingested_after(properties).unwrap_or(0))
+    }
+
+    /// Whether the key ranges of two tables overlap. True if the range of one is unknown.
+    pub(crate) fn overlaps(&self, other: &Candidate) -> bool {
+        let before = |a: &Properties, b: &Properties| {
+            a.largest < b.smallest || (a.largest_exclusive && a.largest == b.smallest)
+        };
+        match (self.properties(), other.properties()) {
+            (Some(a), Some(b)) => !before(a, b) && !before(b, a),
+            _ => true,
+        }
+    }
+
+    /// Returns whether this table holds the write of `key` at `seqno`, or a newer entry that hides that write.
+    ///
+    /// # Errors
+    /// `Corruption` or `Io`.
+    pub(crate) fn holds(&self, key: &[u8], seqno: SeqNo) -> Result<bool> {
+        self.has_entry(key, seqno, |oldest| oldest <= seqno)
+    }
+
+    /// Returns whether this table has an entry for `key`, or a range delete that covers `key`, with sequence number `seqno` or
+    /// higher.
+    ///
+    /// # Errors
+    /// `Corruption` or `Io`.
+    pub(crate) fn reaches(&self, key: &[u8], seqno: SeqNo) -> Result<bool> {
+        self.has_entry(key, seqno, |_| true)
+    }
+
+    /// Like [`reaches`](Candidate::reaches), but considers an entry only if `counts` returns true for the entry's
+    /// `oldest_seqno`.
+    fn has_entry(&self, key: &[u8], seqno: SeqNo, counts: impl Fn(SeqNo) -> bool) -> Result<bool> {
+        let Some(reader) = &self.reader else { return Ok(false) };
+        if self.known.as_ref().is_some_and(|meta| !meta.contains(key)) {
+            return Ok(false);
+        }
+        let failed = |e| Error::table(&self.path, e);
+        let counts_as = |own: SeqNo| self.seqno_override.unwrap_or(own);
+        let at = |snapshot| {
+            let found =
+                reader.get(&LookupKey::new(key, snapshot), &ReadOptions::default().with_fill_cache(false));
+            Ok(found.map_err(failed)?.filter(|found| counts_as(found.trailer.seqno()) >= seqno))
+        };
+        // An operand does not hide older versions, so those may count too. The key may have many versions, so look for the
+        // exact sequence number first.
+        let mut next = at(seqno)?.map_or_else(|| at(MAX_SEQNO), |itself| Ok::<_, Error>(Some(itself)))?;
+        while let Some(found) = next {
+            if counts(oldest_seqno(found.trailer, &found.value)) {
+                return Ok(true);
+            }
+            next = found.trailer.seqno().checked_sub(1).map_or(Ok(None), at)?;
+        }
+        let deleted = reader.range_tombstones().map_err(failed)?.covering(key, MAX_SEQNO);
+        Ok(deleted.is_some_and(|own| counts_as(own) >= seqno))
+    }
+
+    /// Whether the entry of `key` with the sequence number `seqno` can be read, and is a pointer.
+    pub(crate) fn has_pointer(&self, key: &[u8], seqno: SeqNo) -> bool {
+        let get = |reader: &Arc<dyn TableReader>| {
+            reader.get(&LookupKey::new(key, seqno), &ReadOptions::default()).ok()?
+        };
+        let found = self.reader.as_ref().and_then(get);
+        found.is_some_and(|found| is_pointer(found.trailer) && found.trailer.seqno() == seqno)
+    }
+
+    /// Returns whether this table has a range delete over each part of `tombstone` that is at least as new.
+    ///
+    /// # Errors
+    /// `Corruption` or `Io`.
+    pub(crate) fn holds_range(&self, tombstone: &RangeTombstone) -> Result<bool> {
+        let Some(reader) = &self.reader else { return Ok(false) };
+        let all = reader.range_tombstones().map_err(|e| Error::table(&self.path, e))?;
+        // A flush omits the parts of a tombstone that a newer one hides from all readers.
+        let mut reached = tombstone.start.as_slice();
+        while reached < tombstone.end.as_slice() {
+            let is_new_enough = |own| self.seqno_override.unwrap_or(own) >= tombstone.seqno;
+            match all.span_at(reached).fragment {
+                Some(part) if part.newest(MAX_SEQNO).is_some_and(is_new_enough) => reached = &part.end,
+                _ => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+
+    /// How many entries the table should have.
+    pub(crate) fn entries(&self) -> Option<u64> {
+        self.known.as_ref().map(|meta| meta.entries).or(self.properties().map(|p| p.entries))
+    }
+
+    /// The smallest and the largest sequence number of its entries.
+    pub(crate) fn seqnos(&self) -> (SeqNo, SeqNo) {
+        match (self.seqno_override, &self.known, self.properties()) {
+            (Some(seqno), _, _) => (seqno, seqno),
+            (None, Some(meta), _) => (meta.min_seqno, meta.max_seqno),
+            (None, None, Some(properties)) => (properties.min_seqno, properties.max_seqno),
+            (None, None, None) => (0, 0),
+        }
+    }
+
+    /// Describes the table for the new MANIFEST from its properties. For tables that the old MANIFEST does not know.
+    pub(crate) fn describe(&self, now: u64, guard: Arc<FileGuard>) -> Option<FileMeta> {
+        let (properties, format) = (self.properties()?.clone(), self.format.as_ref()?.id());
+        let meta = FileMeta::written(self.number, format, self.len, properties, now, guard);
+        let (min_seqno, max_seqno) = self.seqnos();
+        // A stamp (the table property that names the keyspace) shows that the engine wrote the table. Only such tables may be
+        // mapped.
+        let own = self.stamp().is_some();
+        Some(FileMeta { min_seqno, max_seqno, seqno_override: self.seqno_override, own, ..meta })
+    }
+}

@@ -1,0 +1,199 @@
+//! [`NewFiles`]: the files of the tables that a job writes.
+//!
+//! Each table is written under its temporary name and synced. A flush leaves the sync of its first table to the caller. Nothing here
+//! renames a table: that happens after the MANIFEST lists it. A job that fails or is stopped removes what it wrote.
+
+use crate::error::{Error, Result};
+use crate::fork::Origin;
+use crate::fs::filename::FileName;
+use crate::fs::{Env, WritableFile};
+use crate::manifest::{AddedFile, FileMeta, VersionSet};
+use crate::sync::std_lock;
+use esker_table::{FormatId, Properties, TableFormat, TableWriter, Trailer, WriteOptions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+/// The size of a table's write buffer.
+const PIECE: usize = 512 << 10;
+
+/// The files that a job has created. Dropping this removes them, unless they were [handed over](NewFiles::hand_over).
+pub(crate) struct NewFiles<'a> {
+    env: &'a Arc<dyn Env>,
+    dir: &'a Path,
+    /// Allocates file numbers and file guards.
+    set: &'a VersionSet,
+    /// The time at which the tables count as written.
+    now_millis: u64,
+    origin: Origin,
+    /// The finished tables.
+    pub(crate) done: Vec<AddedFile>,
+    /// The numbers of files that exist under temporary names.
+    written: Vec<u64>,
+    /// Gives a file its temporary name.
+    pub(crate) name: fn(u64) -> FileName,
+    /// Set if the caller syncs the first table.
+    pub(crate) unsynced: Option<Vec<UnsyncedTable>>,
+}
+
+/// A table that is being written.
+pub(crate) struct NewTable<'a> {
+    pub(crate) number: u64,
+    pub(crate) path: PathBuf,
+    format: FormatId,
+    file: BufferedFile,
+    pub(crate) writer: Box<dyn TableWriter + 'a>,
+}
+
+impl NewTable<'_> {
+    #[inline]
+    pub(crate) fn add(&mut self, user_key: &[u8], trailer: Trailer, stored: &[u8]) -> Result<()> {
+        self.writer.add(user_key, trailer, stored).map_err(|e| Error::table(&self.path, e))
+    }
+}
+
+/// A complete table that may not be on the device yet.
+pub(crate) struct UnsyncedTable {
+    path: PathBuf,
+    file: BufferedFile,
+}
+
+impl UnsyncedTable {
+    /// Makes the table durable, except for its name.
+    pub(crate) fn sync(&self) -> Result<()> {
+        std_lock(&self.file.0).file.sync().map_err(|e| Error::io(&self.path, "sync", e))
+    }
+}
+
+impl<'a> NewFiles<'a> {
+    pub(crate) fn new(
+        env: &'a Arc<dyn Env>,
+        dir: &'a Path,
+        set: &'a VersionSet,
+        now_millis: u64,
+        origin: Origin,
+    ) -> NewFiles<'a> {
+        NewFiles {
+            env,
+            dir,
+            set,
+            now_millis,
+            origin,
+            done: Vec::new(),
+            written: Vec::new(),
+            name: FileName::TableTmp,
+            unsynced: None,
+        }
+    }
+
+    pub(crate) fn create(
+        &mut self,
+        format: &dyn TableFormat,
+        options: &WriteOptions,
+    ) -> Result<NewTable<'a>> {
+        let number = self.set.new_file_number();
+        let path = (self.name)(number).path(self.dir);
+        let file = self.env.create(&path).map_err(|e| Error::io(&path, "create", e))?;
+        self.written.push(number);
+        let file = BufferedFile(Arc::new(Mutex::new(Buffer { file, bytes: Vec::new(), len: 0 })));
+        let writer = format.writer(Box::new(file.clone()), options).map_err(|e| Error::table(&path, e))?;
+        Ok(NewTable { number, path, format: format.id(), file, writer })
+    }
+
+    /// Completes a table with these `collected` properties. `amend` gets its properties. Returns its record.
+    pub(crate) fn finish(
+        &mut self,
+        table: NewTable<'_>,
+        collected: Vec<(String, Vec<u8>)>,
+        amend: impl FnOnce(&mut Properties),
+    ) -> Result<FileMeta> {
+        let NewTable { number, path, format, file, writer } = table;
+        let mut summary = writer.finish(collected).map_err(|e| Error::table(&path, e))?;
+        let len = file.finish().map_err(|e| Error::io(&path, "write", e))?;
+        if len != summary.file_size {
+            return Err(Error::corruption(
+                &path,
+                len,
+                format!("the format {format} lost count of the table's bytes"),
+            ));
+        }
+        let table = UnsyncedTable { path, file };
+        match &mut self.unsynced {
+            // An unsynced file stays open until the caller has synced it. To keep few files open, only the first table is
+            // left unsynced.
+            Some(unsynced) if unsynced.is_empty() => unsynced.push(table),
+            _ => table.sync()?,
+        }
+        amend(&mut summary.properties);
+        let (now, guard) = (self.now_millis, self.set.guard(number));
+        Ok(FileMeta::written(number, format, len, summary.properties, now, guard))
+    }
+
+    /// Returns the finished tables. From now on the caller must remove them if they are not needed.
+    pub(crate) fn hand_over(&mut self) -> Vec<AddedFile> {
+        self.written.clear();
+        std::mem::take(&mut self.done)
+    }
+}
+
+impl Drop for NewFiles<'_> {
+    fn drop(&mut self) {
+        if self.origin.is_inherited() {
+            return;
+        }
+        for &number in &self.written {
+            // A file that cannot be removed now is removed at the next opening.
+            let _ = self.env.remove_file(&(self.name)(number).path(self.dir));
+        }
+    }
+}
+
+/// A file that is written through a buffer. The table's writer has a clone.
+#[derive(Clone)]
+struct BufferedFile(Arc<Mutex<Buffer>>);
+
+struct Buffer {
+    file: Box<dyn WritableFile>,
+    bytes: Vec<u8>,
+    /// The length of the file, including `bytes`.
+    len: u64,
+}
+
+impl Buffer {
+    fn write_out(&mut self) -> io::Result<()> {
+        if !self.bytes.is_empty() {
+            self.file.append(&self.bytes)?;
+            self.bytes.clear();
+        }
+        Ok(())
+    }
+}
+
+impl BufferedFile {
+    /// Writes the buffered bytes and frees the buffer. Returns the length of the file.
+    fn finish(&self) -> io::Result<u64> {
+        let mut buffer = std_lock(&self.0);
+        buffer.write_out()?;
+        buffer.bytes = Vec::new();
+        Ok(buffer.len)
+    }
+}
+
+impl Write for BufferedFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut buffer = std_lock(&self.0);
+        if buffer.bytes.len() + bytes.len() > PIECE {
+            buffer.write_out()?;
+        }
+        match bytes.len() >= PIECE {
+            true => buffer.file.append(bytes)?,
+            false => buffer.bytes.extend_from_slice(bytes),
+        }
+        buffer.len += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! [`OldValues`]: the values that a merge reads, and those that it [moves](Moves) to free dead space.
+
+use super::reader::ValueTables;
+use crate::entry::ValuePlace;
+use crate::error::Result;
+use crate::manifest::FileMeta;
+use crate::salvage;
+use esker_table::{ReadOptions, SeqNo, Slice};
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// What a merge does with the values that its inputs point to.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Moves {
+    /// The value tables whose values are written anew, until the merge has moved [enough](MOST_TABLES). All other values stay.
+    pub(crate) out_of: BTreeSet<u64>,
+    /// The intact entries of damaged value tables that were given up. An entry goes if its value is not among them.
+    pub(crate) given_up: Arc<BTreeMap<u64, Vec<salvage::Entry>>>,
+}
+
+/// A merge moves at most as many bytes as this many tables have. A table of pointers can stand for hundreds of gigabytes, and writers
+/// would wait for a merge that moved them all.
+const MOST_TABLES: u64 = 16;
+
+/// The values that the inputs of a merge point to.
+pub(crate) struct OldValues {
+    tables: ValueTables,
+    moves: Moves,
+    /// How many more bytes may be moved.
+    left: Cell<u64>,
+}
+
+impl OldValues {
+    /// `table_bytes` is the size of the tables that the merge writes.
+    pub(crate) fn new(tables: ValueTables, moves: Moves, table_bytes: u64) -> OldValues {
+        OldValues { tables, moves, left: Cell::new(table_bytes.saturating_mul(MOST_TABLES).max(1)) }
+    }
+
+    /// Whether no pointer of these tables will be left.
+    pub(crate) fn moves_all_of<'t>(&self, tables: impl Iterator<Item = &'t Arc<FileMeta>>) -> bool {
+        let is_moved =
+            |table: &FileMeta| table.pointers.tables().all(|number| self.moves.out_of.contains(&number));
+        let bytes = tables.map(|table| is_moved(table).then(|| table.pointers.bytes())).sum::<Option<u64>>();
+        bytes.is_some_and(|bytes| bytes <= self.left.get())
+    }
+
+    /// Decides whether to move a value, and counts it if so.
+    pub(crate) fn takes(&self, place: ValuePlace) -> bool {
+        let takes = self.left.get() > 0 && self.moves.out_of.contains(&place.table);
+        self.left.set(self.left.get().saturating_sub(if takes { place.bytes.into() } else { 0 }));
+        takes
+    }
+
+    /// Reads the value of a pointer. `None` if it is damaged and was given up.
+    pub(crate) fn get(&self, key: &[u8], seqno: SeqNo, place: ValuePlace) -> Result<Option<Slice>> {
+        match self.moves.given_up.get(&place.table) {
+            Some(entries) => Ok(salvage::value_among(entries, key, seqno).cloned()),
+            None => {
+                self.tables.get(key, seqno, place, &ReadOptions::default().with_fill_cache(false)).map(Some)
+            }
+        }
+    }
+}

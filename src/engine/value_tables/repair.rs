@@ -1,0 +1,97 @@
+//! [`ValueRepair`]: the value tables of a store under repair.
+//!
+//! An intact value table stays as it is. A table that points into a damaged or missing one is rewritten: it gets the intact values
+//! themselves, and loses the entries of the others. A value that nothing points to is never restored, because it may have been deleted.
+
+use crate::Result;
+use crate::entry::Entry as Decoded;
+use crate::fs::filename::FileName;
+use crate::manifest::{AddedFile, FileGuard, FileMeta, KeyspaceEdit, Pointers};
+use crate::salvage::{Candidate, DamagedTable, Entry, value_among};
+use esker_table::{Slice, Trailer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+/// The value tables that exist or that are pointed into.
+#[derive(Default)]
+pub(crate) struct ValueRepair {
+    intact: BTreeMap<u64, Arc<FileMeta>>,
+    /// The intact entries of the others, ascending.
+    salvaged: BTreeMap<u64, Vec<Entry>>,
+    /// The files that exist, with their numbers.
+    pub(crate) names: Vec<(u64, FileName)>,
+    pub(crate) damaged: Vec<DamagedTable>,
+}
+
+impl ValueRepair {
+    /// Takes the value tables out of `candidates`. `known` are the tables that the MANIFEST lists.
+    pub(crate) fn take_from<'k>(
+        candidates: &mut BTreeMap<u64, Candidate>,
+        known: impl Iterator<Item = &'k Arc<FileMeta>>,
+        dir: &Path,
+        now: u64,
+    ) -> Result<ValueRepair> {
+        let mut needed: BTreeSet<u64> = known.flat_map(|table| table.pointers.tables()).collect();
+        for properties in candidates.values().filter_map(Candidate::properties) {
+            needed.extend(Pointers::stored_in(properties).tables());
+        }
+        let is_value_table = |c: &Candidate| {
+            c.known.as_ref().is_some_and(|meta| meta.is_value_table())
+                || c.properties().and_then(FileMeta::value_bytes_in).is_some()
+        };
+        let found = candidates.values().filter(|c| is_value_table(c)).map(|c| c.number);
+        let mut values = ValueRepair::default();
+        for number in BTreeSet::from_iter(found.chain(needed.iter().copied())) {
+            let candidate = candidates.remove(&number);
+            values.names.extend(candidate.as_ref().map(|candidate| (number, candidate.name)));
+            let sound =
+                candidate.as_ref().filter(|candidate| candidate.is_intact() && is_value_table(candidate));
+            let described =
+                |c: &Candidate| c.describe(now, FileGuard::new(number, Arc::default())).map(Arc::new);
+            if let Some(meta) = sound.and_then(|c| c.known.clone().or_else(|| described(c))) {
+                values.intact.insert(number, meta);
+            } else if needed.contains(&number) {
+                values.add_damaged(number, candidate.as_ref(), dir)?;
+            }
+        }
+        Ok(values)
+    }
+
+    fn add_damaged(&mut self, number: u64, candidate: Option<&Candidate>, dir: &Path) -> Result<()> {
+        let damage = candidate.map_or(Some("it is missing".to_owned()), |c| c.damage.clone());
+        let mut what = Vec::from_iter(damage);
+        let salvaged = candidate.map_or(Ok(Vec::new()), |c| c.salvaged(None, &mut what))?;
+        what.dedup();
+        let (path, entries) = (FileName::Table(number).path(dir), candidate.and_then(Candidate::entries));
+        self.damaged.push(DamagedTable { path, what, kept: salvaged.len() as u64, entries });
+        self.salvaged.insert(number, salvaged);
+        Ok(())
+    }
+
+    /// Whether all values that `table` points to are in intact value tables.
+    pub(crate) fn are_intact_for(&self, table: &FileMeta) -> bool {
+        table.pointers.tables().all(|number| self.intact.contains_key(&number))
+    }
+
+    /// Replaces a pointer into a damaged or missing value table by its value. `None` if the value is lost.
+    pub(crate) fn mend(&self, entry: Entry) -> Option<Entry> {
+        let (to, expires_at) = match Decoded::decode(entry.trailer, &entry.value) {
+            Some(Decoded::Pointer { to, expires_at }) if !self.intact.contains_key(&to.table) => {
+                (to, expires_at)
+            }
+            _ => return Some(entry),
+        };
+        let seqno = entry.trailer.seqno();
+        let value = value_among(self.salvaged.get(&to.table)?, &entry.key, seqno)?;
+        let (kind, stored) = Decoded::Value { bytes: &value[..], expires_at }.encode();
+        Some(Entry { trailer: Trailer::new(seqno, kind), value: Slice::copy_from(&stored), ..entry })
+    }
+
+    /// Adds the value tables that the tables of `edit` point into.
+    pub(crate) fn add_to(&self, edit: &mut KeyspaceEdit) {
+        let needed: BTreeSet<u64> = edit.added.iter().flat_map(|file| file.meta.pointers.tables()).collect();
+        let needed = needed.iter().filter_map(|number| self.intact.get(number));
+        edit.added.extend(needed.cloned().map(AddedFile::value_table));
+    }
+}

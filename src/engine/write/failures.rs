@@ -1,0 +1,70 @@
+//! How a failure changes the store's [health](crate::context::Health), and who is told.
+
+use super::committer::Committer;
+use crate::context::StoreContext;
+use crate::error::Error;
+use crate::event::Event;
+
+impl Committer {
+    /// Makes the store read-only after a failure, until it is opened again.
+    pub(crate) fn fail(&self, error: &Error) {
+        let is_news = self.store.health.fail(error);
+        self.tell_read_only(error, is_news);
+    }
+
+    /// Makes the store read-only because the disk is full, until there is [space again](Committer::resume).
+    pub(super) fn run_out_of_space(&self, error: &Error) {
+        let is_news = self.store.health.run_out_of_space(error);
+        self.tell_read_only(error, is_news);
+    }
+
+    fn tell_read_only(&self, error: &Error, is_news: bool) {
+        if is_news {
+            self.store.events.emit(&Event::ReadOnly { reason: error.to_string() });
+        }
+        self.backpressure.progress.signal();
+        // Locks may be held here, so the sync thread or the next background step runs the callbacks.
+        self.requests.wake();
+    }
+
+    /// Whether only a full disk caused the error, so that the operation can be repeated.
+    pub(super) fn is_want_of_space(&self, error: &Error) -> bool {
+        let versions = &self.store.versions;
+        match error {
+            // The error is also `ReadOnly` if another thread's MANIFEST edit did not fit on the disk. The version set knows
+            // whether that was the cause.
+            Error::ReadOnly { .. } => versions.is_out_of_space(),
+            _ => error.is_out_of_space() && (versions.is_out_of_space() || !versions.has_failed()),
+        }
+    }
+
+    /// Handles the failure of a flush, a compaction or other background work. If the failure is just that a table did not
+    /// fit on the disk, the store stays writable: the incomplete table has been removed, and the work is repeated later.
+    pub(crate) fn background_failed(&self, error: &Error) {
+        let StoreContext { env, dir, versions, events, health, .. } = &*self.store;
+        match error {
+            // These are not new failures: the work was stopped, or the reason was reported when the store became read-only.
+            Error::Closed | Error::Busy { .. } | Error::ReadOnly { .. } => {}
+            _ if error.is_out_of_space() && health.check_writable().is_err() => {}
+            _ if error.is_out_of_space() && versions.is_out_of_space() => self.run_out_of_space(error),
+            _ if error.is_out_of_space() && !versions.has_failed() => {
+                if health.table_space.run_short(error, env.monotonic(), env.free_space(dir)) {
+                    events.report(&error);
+                }
+                // Writers that wait for this work get the error.
+                self.backpressure.progress.signal();
+            }
+            _ => self.fail(error),
+        }
+    }
+
+    /// Ends a pause of flushes and compactions if the disk has more space now.
+    pub(crate) fn look_for_space(&self) {
+        let StoreContext { env, dir, health, .. } = &*self.store;
+        if health.table_space.is_short()
+            && let Some(free) = env.free_space(dir)
+        {
+            health.table_space.note_free_space(free);
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! [`LogBuffer`]: the records that are appended and not yet written.
+
+use super::log_index::{LogIndex, SPACING};
+use crate::batch::{Ops, PayloadHeader};
+use crate::record;
+use crate::record::{HEADER_LEN, Link, MAX_RECORD_HEADER_LEN};
+use crate::wal::{LogPlace, Lsn};
+use esker_table::SeqNo;
+use std::collections::VecDeque;
+
+/// The initial capacity of a buffer, in bytes. It holds the records of a few small puts.
+pub(crate) const FIRST_BUFFER: usize = 4 << 10;
+
+/// Records that were appended to the log and not yet written. Belongs to the commit state.
+#[derive(Debug)]
+pub(crate) struct LogBuffer {
+    /// The segment that records are appended to. Its file may not exist yet.
+    pub(crate) segment: u64,
+    /// The offset of the next record in this segment.
+    pub(crate) offset: u64,
+    /// The offset after the segment's link. The link is the first record, and describes the end of the previous segment.
+    begin: u64,
+    /// How far the log is synced, as a segment number and an offset. All older segments that recovery needs are synced too.
+    /// The segment may be older than `segment`.
+    pub(crate) synced: (u64, u64),
+    /// Records of this segment that no thread has taken for writing yet.
+    pub(crate) records: Vec<u8>,
+    /// The end of the log.
+    pub(crate) appended: Lsn,
+    /// The unwritten records of closed segments, each with its segment number.
+    pub(crate) closed: VecDeque<(u64, Vec<u8>)>,
+    /// The number of the next segment, if it is prepared or being prepared. Once this is set, only that segment may follow
+    /// the current one.
+    pub(crate) next: Option<u64>,
+    /// Whether this segment and all later ones are [marked](record::segment_features), so that they may hold merge operands
+    /// and entries with an expiry.
+    pub(crate) is_marked: bool,
+    /// Whether this segment and all later ones may hold commits that carry [their time](record::with_times).
+    pub(crate) has_times: bool,
+    /// The last sequence number that has a record, or 0 if none was appended since the store was opened.
+    pub(crate) logged: SeqNo,
+    pub(crate) index: LogIndex,
+}
+
+impl LogBuffer {
+    pub(crate) fn new(segment: u64) -> LogBuffer {
+        LogBuffer {
+            segment,
+            offset: HEADER_LEN as u64,
+            begin: HEADER_LEN as u64,
+            synced: (segment, HEADER_LEN as u64),
+            records: Vec::with_capacity(FIRST_BUFFER),
+            appended: 0,
+            closed: VecDeque::new(),
+            next: None,
+            is_marked: false,
+            has_times: false,
+            logged: 0,
+            index: LogIndex::new(),
+        }
+    }
+
+    /// The place of the next record.
+    pub(crate) fn end(&self) -> LogPlace {
+        (self.segment, self.offset)
+    }
+
+    /// The number of bytes that are not written yet.
+    pub(crate) fn unwritten(&self) -> usize {
+        self.records.len() + self.closed.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
+    }
+
+    /// Whether a record with `payload_len` bytes of payload would make the segment longer than `segment_bytes`. A segment
+    /// without records is never full.
+    pub(crate) fn is_full(&self, payload_len: usize, segment_bytes: u64) -> bool {
+        let end = self.offset + (MAX_RECORD_HEADER_LEN + payload_len) as u64;
+        self.holds_records() && end > segment_bytes
+    }
+
+    /// Whether the segment is so long that background work should prepare the next one.
+    pub(crate) fn is_nearly_full(&self, segment_bytes: u64) -> bool {
+        self.offset >= segment_bytes / 4 * 3
+    }
+
+    /// Whether the segment has records besides its link. A segment without such records never counts as full, because a new
+    /// segment would have no more room.
+    pub(crate) fn holds_records(&self) -> bool {
+        self.offset > self.begin
+    }
+
+    /// Closes the segment and begins the next one. Calls `number` for a new segment number, unless the next segment is
+    /// already prepared. The new segment begins with the link, which describes the end of the closed one.
+    pub(crate) fn rotate(&mut self, number: impl FnOnce() -> u64) {
+        let link = Link { end: self.offset, synced: self.synced };
+        debug_assert!(link.end <= u64::from(u32::MAX), "a segment is longer than its link can say");
+        let records = std::mem::replace(&mut self.records, Vec::with_capacity(FIRST_BUFFER));
+        self.closed.push_back((self.segment, records));
+        self.segment = self.next.take().unwrap_or_else(number);
+        record::append_link(&mut self.records, self.segment, link);
+        self.begin = (HEADER_LEN + self.records.len()) as u64;
+        self.appended += self.records.len() as u64;
+        self.offset = self.begin;
+    }
+
+    /// Switches to a [marked](record::segment_features) segment, which may hold merge operands and entries with an expiry.
+    /// The caller need not wait until the mark is durable: a segment's header is synced before its first record is written.
+    #[cold]
+    pub(crate) fn mark(&mut self, number: impl Fn() -> u64) {
+        // The next segment's link can only describe a segment that has a record, so append an empty one.
+        if self.offset == HEADER_LEN as u64 {
+            self.append_payload(&[]);
+        }
+        // An already prepared segment may lack the mark, but it must come next. Rotate through it first.
+        if self.next.is_some() {
+            self.rotate(&number);
+        }
+        self.rotate(number);
+        self.is_marked = true;
+    }
+
+    /// Appends one commit as one record. `millis` is its time, if it carries one.
+    #[inline(always)]
+    pub(crate) fn append(&mut self, millis: Option<u64>, first_seqno: SeqNo, ops: &Ops<'_>) -> Lsn {
+        let (mut header, start) = (PayloadHeader::dated(millis, first_seqno, ops.count()), self.offset);
+        let lsn = header.with_ops(ops, |parts| self.append_payload(parts));
+        self.logged = first_seqno + u64::from(ops.count()) - 1;
+        if start / SPACING != self.offset / SPACING {
+            self.index.add(self.logged + 1, self.end());
+        }
+        lsn
+    }
+
+    /// How far this segment is synced.
+    fn synced_offset(&self) -> u64 {
+        if self.synced.0 == self.segment { self.synced.1 } else { HEADER_LEN as u64 }
+    }
+
+    /// Appends a record. A record without payload only states how far the log was synced before it.
+    pub(crate) fn append_payload(&mut self, parts: &[&[u8]]) -> Lsn {
+        let before = self.records.len();
+        let synced = self.synced_offset();
+        record::append_record(&mut self.records, self.segment, self.offset, synced, parts);
+        let len = (self.records.len() - before) as u64;
+        self.offset += len;
+        self.appended += len;
+        self.appended
+    }
+}
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::*;
+    use crate::record::{LogHeader, LogKind, Salvage, encode_header};
+    use esker_table::BlockSource;
+    use std::path::Path;
+    use std::sync::Arc;
+
+    #[test]
+    fn a_sync_that_ended_after_its_segment_was_left_is_claimed_by_the_next_link() {
+        // The link at the start of the current segment.
+        let link = |buffer: &LogBuffer| {
+            let header =
+                LogHeader { kind: LogKind::Wal, number: buffer.segment, previous: 1, previous_end: 0 };
+            let bytes = [&encode_header(&header)[..], &buffer.records].concat();
+            let source = Arc::clone(BlockSource::from_memory(bytes).bytes());
+            let mut salvage = Salvage::open(source, Path::new("log"), LogKind::Wal, buffer.segment).unwrap();
+            salvage.next().unwrap().unwrap().link().unwrap()
+        };
+        let mut buffer = LogBuffer::new(1);
+        buffer.append_payload(&[b"first"]);
+        let first = buffer.offset;
+        buffer.rotate(|| 2);
+        assert_eq!(link(&buffer), Link { end: first, synced: (1, HEADER_LEN as u64) });
+        assert!(!buffer.is_full(100, 10), "a segment that has a link alone has room for any record");
+        buffer.append_payload(&[b"second"]);
+        assert!(buffer.is_full(100, 10));
+        // A sync of the previous segment ends now. Records in the current segment must not claim that a part of it is synced.
+        buffer.synced = (1, first);
+        assert_eq!(buffer.synced_offset(), HEADER_LEN as u64);
+        let second = buffer.offset;
+        buffer.rotate(|| 3);
+        assert_eq!(link(&buffer), Link { end: second, synced: (1, first) });
+        buffer.synced = (3, buffer.offset);
+        assert_eq!(buffer.synced_offset(), buffer.offset);
+    }
+
+    #[test]
+    fn the_mark_passes_a_segment_that_was_prepared_without_it() {
+        let mut buffer = LogBuffer::new(1);
+        buffer.append_payload(&[b"first"]);
+        buffer.next = Some(2);
+        buffer.mark(|| 3);
+        let closed: Vec<u64> = buffer.closed.iter().map(|(number, _)| *number).collect();
+        assert_eq!((closed, buffer.segment), (vec![1, 2], 3));
+    }
+}

@@ -1,0 +1,11 @@
+//! The state of the log in an open store. [`super::group_commit`] takes records through it, and [`crate::wal`] has the files.
+
+mod buffer;
+mod log_index;
+mod requests;
+mod segments;
+mod sync_turn;
+
+pub(crate) use buffer::{FIRST_BUFFER, LogBuffer};
+pub(crate) use requests::{Awaited, Callback, Requested, SyncRequests};
+pub(crate) use segments::{Log, LogWriter};

@@ -1,0 +1,100 @@
+//! [`Log`]: the segments of an open store, and how far they are written and synced.
+
+use super::buffer::FIRST_BUFFER;
+use super::sync_turn::SyncTurn;
+use crate::options::TableIo;
+use crate::sync::{AtomicU64, Mutex, lock, std_lock};
+use crate::wal::{Lsn, Segment};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+/// The log of an open store, without its [buffer](super::LogBuffer), which the commit lock protects.
+pub(crate) struct Log {
+    /// `None` if the store is open read-only.
+    pub(crate) writer: Option<Mutex<LogWriter>>,
+    /// Everything before this position was written to the operating system.
+    pub(crate) written: AtomicU64,
+    /// Everything before this position is on the device.
+    pub(crate) synced: AtomicU64,
+    pub(crate) sync_turn: SyncTurn,
+    /// The next segment, if background work has prepared it.
+    pub(crate) next: Mutex<Option<Segment>>,
+    /// Whether background work should check if the next segment must be prepared.
+    pub(crate) wants_rotation: AtomicBool,
+    /// Closed segments that are still on disk, and their lengths. No other lock is taken under this one.
+    pub(crate) closed: std::sync::Mutex<BTreeMap<u64, u64>>,
+    /// Closed segments whose files still have preallocated zeros after their records. No other lock is taken under this one.
+    pub(crate) untrimmed: std::sync::Mutex<Vec<Arc<Segment>>>,
+    pub(crate) io: TableIo,
+    /// Whether the store keeps changes for a subscription. If so, new segments have a flag for this in their header, and
+    /// flushes sync the log.
+    pub(crate) keeps_changes: AtomicBool,
+    /// Whether a keyspace with a log has got an unlogged write since the store was opened.
+    pub(crate) is_bypassed: AtomicBool,
+}
+
+impl Log {
+    /// Creates a log that appends to `segment`, which must be new and empty. If `segment` is `None`, the log is read-only.
+    /// `closed` maps the numbers of the older segments on disk to their lengths.
+    pub(crate) fn new(segment: Option<Segment>, closed: BTreeMap<u64, u64>, io: TableIo) -> Log {
+        let writer = |segment| LogWriter {
+            segment: Arc::new(segment),
+            unsynced: Vec::new(),
+            spare: Vec::with_capacity(FIRST_BUFFER),
+            unwritten: VecDeque::new(),
+            unwritten_end: 0,
+        };
+        Log {
+            writer: segment.map(|segment| Mutex::new(writer(segment))),
+            written: AtomicU64::new(0),
+            synced: AtomicU64::new(0),
+            sync_turn: SyncTurn::default(),
+            next: Mutex::new(None),
+            wants_rotation: AtomicBool::new(true),
+            closed: std::sync::Mutex::new(closed),
+            untrimmed: std::sync::Mutex::default(),
+            io,
+            keeps_changes: AtomicBool::new(false),
+            is_bypassed: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the number of the segment that is being written, and how many of its bytes are written. `None` if the log is
+    /// read-only.
+    pub(crate) fn written_end(&self) -> Option<(u64, u64)> {
+        let writer = lock(self.writer.as_ref()?);
+        Some((writer.segment.number(), writer.segment.len()))
+    }
+
+    /// The closed segments that are still on disk, and their lengths.
+    pub(crate) fn closed_segments(&self) -> BTreeMap<u64, u64> {
+        std_lock(&self.closed).clone()
+    }
+}
+
+/// The state under the writer's lock.
+pub(crate) struct LogWriter {
+    pub(crate) segment: Arc<Segment>,
+    /// Closed segments whose ends may still need a sync, oldest first. Recovery may not need all of them.
+    pub(crate) unsynced: Vec<Arc<Segment>>,
+    /// The buffer of the last write, kept for reuse.
+    pub(crate) spare: Vec<u8>,
+    /// Records that were taken from the log's buffer and not written yet, with their segments, oldest first. After a
+    /// write this is empty unless the write failed.
+    pub(crate) unwritten: VecDeque<(u64, Vec<u8>)>,
+    /// The log position at the end of `unwritten`.
+    pub(crate) unwritten_end: Lsn,
+}
+
+impl LogWriter {
+    /// Adds records to `unwritten`: first the records in `closed`, then those in `spare`, which belong to segment `number`.
+    /// `end` is the log position after them.
+    #[cold]
+    pub(crate) fn keep(&mut self, closed: VecDeque<(u64, Vec<u8>)>, number: u64, end: Lsn) {
+        self.unwritten.extend(closed);
+        self.unwritten
+            .push_back((number, std::mem::replace(&mut self.spare, Vec::with_capacity(FIRST_BUFFER))));
+        self.unwritten_end = end;
+    }
+}

@@ -1,0 +1,138 @@
+//! The sync thread, which makes submitted writes durable and runs their callbacks.
+
+use super::committer::Committer;
+use super::log::{Awaited, Callback, Requested};
+use crate::error::{Error, Result};
+use crate::fs::Background;
+use crate::options::Durability;
+use crate::sync::{Ordering, lock, wait};
+use crate::workers::Duty;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+impl Committer {
+    pub(super) fn has_reached(&self, awaited: Awaited) -> bool {
+        let reached = match awaited.durability {
+            Durability::Buffered => &self.log.written,
+            Durability::Synced => &self.log.synced,
+        };
+        reached.load(Ordering::Acquire) >= awaited.lsn
+    }
+
+    /// Asks the sync thread to write or sync the log up to `lsn`. In a store without threads, the next background step does
+    /// the work.
+    pub(super) fn request(&self, Awaited { lsn, durability }: Awaited) {
+        let mut state = lock(&self.requests.state);
+        let wanted = match durability {
+            Durability::Buffered => &mut state.written,
+            Durability::Synced => &mut state.synced,
+        };
+        if lsn > *wanted {
+            *wanted = lsn;
+            drop(state);
+            self.requests.changed.notify_one();
+            if self.workers.are_shared {
+                self.workers.wake_for(Duty::Sync);
+            }
+        }
+    }
+
+    /// Returns a pending request, if there is one. A sync request comes before a write request.
+    fn unfinished(&self, state: &Requested) -> Option<Awaited> {
+        let synced = Awaited { lsn: state.synced, durability: Durability::Synced };
+        let written = Awaited { lsn: state.written, durability: Durability::Buffered };
+        [synced, written].into_iter().find(|&awaited| !self.has_reached(awaited))
+    }
+
+    /// Whether a callback is due. Other threads write and sync the log too, and not all of them run callbacks.
+    fn owes_calls(&self, state: &Requested) -> bool {
+        state.callbacks.iter().any(|(awaited, _)| self.has_reached(*awaited))
+    }
+
+    fn bring_to(&self, awaited: Awaited) -> Result<()> {
+        if awaited.durability == Durability::Synced {
+            return self.sync_to_device(awaited.lsn);
+        }
+        let result = self.write_to_os(awaited.lsn);
+        self.notify_done();
+        result
+    }
+
+    /// Fulfils pending requests in a store without threads of its own ([`Background::Stepped`]). Returns whether there were any.
+    pub(crate) fn serve_requests(&self) -> Result<bool> {
+        let (wanted, owes_calls) = {
+            let state = lock(&self.requests.state);
+            (self.unfinished(&state), self.owes_calls(&state))
+        };
+        if owes_calls || self.store.health.check_writable().is_err() {
+            self.notify_done();
+            // If there is still no space, the next step tries again.
+            let _ = self.resume();
+        }
+        wanted.map_or(Ok(owes_calls), |awaited| self.bring_to(awaited).map(|()| true))
+    }
+
+    /// The body of the sync thread, which makes submitted writes durable. It also resumes writing when a full disk has
+    /// space again.
+    pub(crate) fn run_sync_thread(&self) {
+        debug_assert_eq!(self.store.env.background(), Background::Threads);
+        loop {
+            let wanted = {
+                let mut state = lock(&self.requests.state);
+                loop {
+                    if state.stopped {
+                        return;
+                    }
+                    let wanted = self.unfinished(&state);
+                    if wanted.is_some()
+                        || self.owes_calls(&state)
+                        || self.store.health.check_writable().is_err()
+                    {
+                        break wanted;
+                    }
+                    state = wait(&self.requests.changed, state);
+                }
+            };
+            match wanted {
+                // An error is not needed here: handles and callbacks report it.
+                Some(wanted) => drop(self.bring_to(wanted)),
+                None => self.notify_done(),
+            }
+            // A failure on any thread makes the store read-only. The sync thread then reports the failure to the callbacks
+            // and exits. If the disk was merely full, it keeps trying to resume instead.
+            if self.store.health.check_writable().is_err() {
+                self.notify_done();
+                while self.store.health.is_out_of_space() {
+                    if self.requests.wait_to_retry() {
+                        return;
+                    }
+                    let _ = self.resume();
+                }
+                if self.store.health.has_ended() {
+                    return self.notify_done();
+                }
+            }
+        }
+    }
+
+    /// Runs the callbacks of writes that are as durable as requested. If the store no longer accepts writes, also runs all
+    /// remaining callbacks, with the error. The caller must hold no lock.
+    pub(crate) fn notify_done(&self) {
+        let failed = self.store.health.check_writable().err();
+        for callback in self.requests.take(|awaited| self.has_reached(awaited)) {
+            self.call(callback, Ok(()));
+        }
+        if let Some(error) = failed {
+            for callback in self.requests.take(|_| true) {
+                self.call(callback, Err(error.clone()));
+            }
+        }
+    }
+
+    /// Runs a callback. If it panics, the sync thread goes on, other writes are not affected, and the other callbacks
+    /// still run.
+    fn call(&self, callback: Callback, result: Result<()>) {
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(result))) {
+            self.store.events.report(&Error::panicked("the callback of a write", &*panic));
+        }
+    }
+}
