@@ -8,7 +8,7 @@
 mod seeds;
 
 use esker_tests::bytes::Random;
-use esker_tests::fuzz::TARGETS;
+use esker_tests::{fuzz, fuzz_server};
 use std::path::PathBuf;
 
 /// The number of changed copies that are tried for each seed. For `db_operations`, a sixth of it.
@@ -62,7 +62,7 @@ fn no_target_fails_on_its_seeds_or_near_them() {
             }
         }
     }
-    for (target, body) in TARGETS {
+    for (target, body) in fuzz::TARGETS.into_iter().chain(fuzz_server::TARGETS) {
         let seeds = read(target);
         assert!(!seeds.is_empty(), "{target} has no seeds; write them with ESKER_REWRITE=1");
         for (name, seed) in &seeds {
