@@ -1,0 +1,46 @@
+# What the checks share. They source it at the root of the checkout, with `set -euo pipefail`.
+
+step() { printf '\n== %s %s\n' "$(date +%T)" "$*"; }
+
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+
+# from_debian COMMAND PACKAGE...: installs the packages if the command is missing.
+from_debian() {
+    if ! command -v "$1" >/dev/null; then
+        apt-get update -qq
+        apt-get install -y -qq --no-install-recommends "${@:2}"
+    fi
+}
+
+# Installs what the tests of the server call: Redis, to compare answers with, and tools that cut networks and fail system calls.
+install_test_tools() {
+    from_debian redis-server redis-server
+    from_debian iptables iptables
+    from_debian ip iproute2
+    from_debian strace strace
+}
+
+# some_tests COMMAND...: runs tests, and fails if none has run. Cargo itself succeeds when a filter matches nothing.
+some_tests() {
+    "$@" | awk '
+        { print; fflush() }
+        /^test result: / { tests += $4 + $6 }
+        END { if (tests == 0) { print "no test has run"; exit 1 } }'
+}
+
+# Prints the released versions, oldest first.
+releases() { cut -d' ' -f1 .ci/releases; }
+
+# unpack_release VERSION FOLDER: replaces the folder by the sources of a release.
+unpack_release() {
+    local commit
+    commit=$(awk -v version="$1" '$1 == version { print $2 }' .ci/releases)
+    git cat-file -e "$commit^{commit}" 2>/dev/null || fail "the commit $commit of $1 is missing: fetch the whole history"
+    rm -rf "$2"
+    mkdir -p "$2"
+    # With the old times of these files, Cargo would take the build of another release for theirs.
+    git archive "$commit" | tar --extract --touch --directory "$2"
+}
