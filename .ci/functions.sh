@@ -15,12 +15,13 @@ from_debian() {
     fi
 }
 
-# Installs what the tests of the server call: Redis, to compare answers with, and tools that cut networks and fail system calls.
+# Installs what the tests of the server call: Redis and OpenSSL as peers, and tools that cut networks and fail system calls.
 install_test_tools() {
     from_debian redis-server redis-server
     from_debian iptables iptables
     from_debian ip iproute2
     from_debian strace strace
+    from_debian openssl openssl
 }
 
 # some_tests COMMAND...: runs tests, and fails if none has run. Cargo itself succeeds when a filter matches nothing.
