@@ -117,7 +117,7 @@ pub mod stats {
 /// The table of key locks, for `esker-rocksdb`. Programs use [`Transaction::lock`].
 #[doc(hidden)]
 pub mod locks {
-    pub use crate::write::locks::{KeyLocks, LockFailure, LockOwner, LockRequest};
+    pub use crate::conflicts::{KeyLocks, LockFailure, LockOwner, LockRequest};
 }
 
 // Released programs find these names here.

@@ -18,7 +18,8 @@ mod reservations;
 mod searches;
 
 pub(crate) use expiry_conflicts::ExpiryConflicts;
-pub(crate) use locks::{KeyLocks, LockOwner, LockedKey};
+pub(crate) use locks::LockedKey;
+pub use locks::{KeyLocks, LockFailure, LockOwner, LockRequest};
 pub(crate) use outside_writes::OutsideWrites;
 pub(crate) use range_map::RangeMap;
 pub(crate) use read_set::{KeyspaceReads, ReadRange, ReadSet};
