@@ -18,7 +18,6 @@
 //! not replace. A key has few siblings, so the list is short.
 
 use super::dot::{Actor, Dot};
-use super::sibling_set::SiblingSet;
 use super::vector_clock::VectorClock;
 use crate::bytes::Reader;
 use std::fmt;
@@ -85,17 +84,6 @@ impl Context {
         // none if only the watermark covers the exception.
         exceptions.iter().for_each(|&dot| clock.insert(dot));
         Context { clock, exceptions }
-    }
-
-    /// Returns the context for the client that wrote `own`, after `own` was put into `set`. The context covers every write that
-    /// `set` knows, except the siblings that `own` did not replace.
-    ///
-    /// The context uses the clock of the whole set. A smaller clock that covers only `own` and what the client had seen would be
-    /// wrong. Suppose that the same store accepted an earlier write W. The smaller clock would cover W, but not the values that W
-    /// replaced. A replica that joined this clock would count W as known, but would keep those values.
-    pub(crate) fn after_write(own: Dot, set: &SiblingSet) -> Context {
-        let beside = set.siblings().iter().map(|sibling| sibling.dot).filter(|&dot| dot != own);
-        Context::new(set.clock().clone(), beside.collect())
     }
 
     /// The clock. It covers the exceptions too.

@@ -90,6 +90,17 @@ impl SiblingSet {
         self.siblings.binary_search_by_key(&dot, |sibling| sibling.dot).ok().map(|at| &self.siblings[at])
     }
 
+    /// Returns the context for the client that wrote `own`, after `own` was put into `set`. The context covers every write that
+    /// `set` knows, except the siblings that `own` did not replace.
+    ///
+    /// The context uses the clock of the whole set. A smaller clock that covers only `own` and what the client had seen would be
+    /// wrong. Suppose that the same store accepted an earlier write W. The smaller clock would cover W, but not the values that W
+    /// replaced. A replica that joined this clock would count W as known, but would keep those values.
+    pub(crate) fn context_after_write(&self, own: Dot) -> Context {
+        let beside = self.siblings().iter().map(|sibling| sibling.dot).filter(|&dot| dot != own);
+        Context::new(self.clock().clone(), beside.collect())
+    }
+
     /// Returns an exception of `seen` (a write that the client has not seen) that this set does not know either, if there is one.
     /// The set must not accept a write with such a context. Its clock would then cover the unknown write although the set lacks
     /// its value. Joins would treat that value as replaced, and drop it on every replica.

@@ -12,7 +12,8 @@
 //!   instead.
 //! - A scan asks all readable nodes for a page of their records and joins the pages (`scan`).
 //! - Clearing a keyspace asks all readable nodes what they have, and then tells the nodes to delete it (`clear`).
-//! - Reads and writes of linearizable keyspaces use consensus instead (`linearizable`).
+//! - Reads and writes of linearizable keyspaces use consensus instead (`linearizable`). What outlives such a task is in
+//!   `proposer`.
 
 mod catch_up;
 mod clear;
@@ -21,9 +22,11 @@ mod forward;
 mod heal;
 mod latency;
 mod linearizable;
+mod proposer;
 mod read;
 mod scan;
 mod task;
+mod task_id;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -42,12 +45,13 @@ use crate::request::{Operation, Rejection, Request, Response};
 use crate::store::{Change, Page, StoreFailure, StoreOutcome, counted_pair_bytes};
 use clear::ClearTask;
 use heal::HealTask;
-use linearizable::EarlyPromises;
+use proposer::EarlyPromises;
 use read::ReadTask;
 use scan::ScanTask;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use task::{Begun, OpenQuestion, Progress, Shared, Task, TaskEnv, TaskId, Terms};
+use task::{Begun, OpenQuestion, Progress, Shared, Task, TaskEnv, Terms};
+use task_id::TaskId;
 
 /// Counts what a coordinator has done since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! What all tasks share: the trait [`Task`], the requester, open questions, and the [`TaskEnv`].
 
 use super::latency::Latencies;
-use super::linearizable::Proposer;
+use super::proposer::Proposer;
+use super::task_id::TaskId;
 use super::{Counters, Reply};
 use crate::cluster_view::ClusterView;
 use crate::component::Component;
@@ -50,10 +51,6 @@ pub(super) struct Terms {
     pub(super) level: Level,
     pub(super) deadline: Duration,
 }
-
-/// The number of a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct TaskId(pub(super) u64);
 
 /// The sender of a request, to which the answer goes.
 #[derive(Clone, Debug)]

@@ -31,8 +31,9 @@
 //! A member leaves by draining, as in the first diagram, only if every member stores every key. Otherwise it gives its partitions
 //! to others; see [`shrinking`](super::shrinking).
 
+use super::other_states::OtherStates;
 use super::shrinking::Step;
-use super::state_change::{OtherStates, StateChange, place, ring_member};
+use super::state_change::{StateChange, place, ring_member};
 use super::{Formation, resizing};
 use crate::id::NodeId;
 use crate::message::WantedChange::{ChangeKeyspace, Forget};

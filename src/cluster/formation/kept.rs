@@ -10,7 +10,6 @@
 //!          8 a majority may lack the newest keyspaces
 //! ```
 
-use super::leadership::Promise;
 use crate::bytes::Reader;
 use crate::message::encoding::{decode_state, encode_state};
 use crate::state::ClusterState;
@@ -22,6 +21,15 @@ const UNDECIDED: u8 = 8;
 
 /// A cluster state that the store has kept, and whether a majority is known to have the sealed ring.
 pub(crate) type StoredState = (ClusterState, bool);
+
+/// A node's promise to reject older cluster states. The node makes the promise durable before it tells other nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Promise {
+    /// The node accepts no state from before this epoch.
+    pub epoch: u64,
+    /// Whether the node may have forgotten later promises, because its directory was lost or is an older copy.
+    pub is_forgetful: bool,
+}
 
 /// What a node stores beside the cluster state about the members' agreement on that state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -32,8 +32,9 @@
 //! Before the ring is sealed there is no data yet, and only the founder leads. Members that run 0.1.0 do not understand
 //! claims and make no promises. So a claim needs a majority without them.
 
-use super::kept::Decisions;
-use super::state_change::{OtherStates, StateChange};
+use super::kept::{Decisions, Promise};
+use super::other_states::OtherStates;
+use super::state_change::StateChange;
 use super::{Formation, RETRY_INTERVAL};
 use crate::event::Notice;
 use crate::id::{Address, NodeId};
@@ -53,15 +54,6 @@ pub(super) const TERM: u64 = 1024;
 /// A claim is abandoned if it has not succeeded after this time. The next claim begins after a random pause of up to the same
 /// length.
 const CLAIM_PATIENCE: Duration = Duration::from_secs(2);
-
-/// A node's promise to reject older cluster states. The node makes the promise durable before it tells other nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Promise {
-    /// The node accepts no state from before this epoch.
-    pub epoch: u64,
-    /// Whether the node may have forgotten later promises, because its directory was lost or is an older copy.
-    pub is_forgetful: bool,
-}
 
 /// What this node has promised, and its own claim.
 #[derive(Debug, Default)]

@@ -12,11 +12,9 @@
 //! and learn that they are no members.
 
 use super::leadership::TERM;
-use super::next_epoch::remove_member;
 use super::state_change::{StateChange, place};
 use super::{Formation, resizing, shrinking};
 use crate::id::NodeId;
-use crate::ring::Ring;
 use crate::state::ClusterState;
 
 /// How many terms a takeover skips. The forgotten members would have to choose that many leaders to get ahead again.
@@ -68,18 +66,27 @@ pub(super) fn forget(mut state: ClusterState, node: NodeId) -> Option<ClusterSta
     Some(state)
 }
 
-/// Returns the ring of `state` without its lost nodes.
-pub(super) fn mended_ring(state: &ClusterState) -> Option<Ring> {
-    state.all_lost().try_fold(state.ring.clone()?, |ring, node| ring.without(node).ok())
+/// Removes a member that is not needed: there is no data yet, or the ring is still changing to include the member.
+fn remove_member(state: &mut ClusterState, node: NodeId) -> Option<()> {
+    let before = state.members.len();
+    if state.joining().is_none() && state.is_new(node) {
+        // Go back to the previous ring. That is safe, because every write also reached enough replicas of that ring.
+        state.ring = state.other_ring.take();
+    }
+    let stays = |id| id == state.founder || state.ring.as_ref().is_some_and(|ring| ring.member(id).is_some());
+    state.members.retain(|member| member.id != node || stays(member.id));
+    state.other_ring = None;
+    (state.members.len() < before).then_some(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::next_epoch::join;
+    use super::super::other_states::OtherStates;
     use super::super::shrinking::Step;
     use super::super::shrinking::tests::state;
-    use super::super::state_change::OtherStates;
     use super::*;
+    use crate::ring::Ring;
     use crate::state::MemberRecord;
     use std::collections::BTreeSet;
 

@@ -28,6 +28,7 @@ mod kept;
 mod leadership;
 mod lost;
 mod next_epoch;
+mod other_states;
 mod plan;
 mod resizing;
 mod shrinking;
@@ -35,11 +36,10 @@ mod state_change;
 
 pub(crate) use join::LEAST_AGE;
 pub(crate) use kept::StoredState;
-pub use kept::{Decisions, keep, kept, kept_decisions};
-pub use leadership::Promise;
+pub use kept::{Decisions, Promise, keep, kept, kept_decisions};
 pub(crate) use leadership::is_successor;
+pub(crate) use other_states::OtherStates;
 pub use plan::{BYTES_PER_SECOND, NodePlan, PartitionSizes, Plan, Proposal, partition_sizes};
-pub(crate) use state_change::OtherStates;
 
 use crate::component::Component;
 use crate::config::NodeConfig;

@@ -1,7 +1,8 @@
 //! The next epoch: the cluster state after a [`StateChange`]. Only the member that leads creates it.
 
 use super::growth::{ring_with, without};
-use super::state_change::{OtherStates, StateChange, place, record_of, remove_down_members, ring_member};
+use super::other_states::OtherStates;
+use super::state_change::{StateChange, place, record_of, remove_down_members, ring_member};
 use super::{address_changes, lost, resizing, shrinking};
 use crate::causality::ConflictMode;
 use crate::event::Notice;
@@ -160,17 +161,4 @@ fn replace(state: &mut ClusterState, member: NodeId, address: &str, down: &[Node
     }
     address.clone_into(&mut record.peer_address);
     Some(())
-}
-
-/// Removes a member that is not needed: there is no data yet, or the ring is still changing to include the member.
-pub(super) fn remove_member(state: &mut ClusterState, node: NodeId) -> Option<()> {
-    let before = state.members.len();
-    if state.joining().is_none() && state.is_new(node) {
-        // Go back to the previous ring. That is safe, because every write also reached enough replicas of that ring.
-        state.ring = state.other_ring.take();
-    }
-    let stays = |id| id == state.founder || state.ring.as_ref().is_some_and(|ring| ring.member(id).is_some());
-    state.members.retain(|member| member.id != node || stays(member.id));
-    state.other_ring = None;
-    (state.members.len() < before).then_some(())
 }

@@ -20,7 +20,7 @@
 //! one of the new mode, and the new mode begins on replicas that have every acknowledged write. Asking for the previous mode
 //! cancels the change.
 
-use super::state_change::OtherStates;
+use super::other_states::OtherStates;
 use crate::causality::ConflictMode;
 use crate::ring::MAX_REPLICAS;
 use crate::state::{ClusterState, Resize};

@@ -23,9 +23,9 @@
 //! cancelled until it ends. Requests then use only the old ring again, whose replicas have every write. The removal of a
 //! permanently lost member cannot be cancelled.
 
-use super::lost;
-use super::state_change::OtherStates;
+use super::other_states::OtherStates;
 use crate::id::NodeId;
+use crate::ring::Ring;
 use crate::state::ClusterState;
 use std::collections::BTreeSet;
 
@@ -64,7 +64,7 @@ impl Step {
     ) -> Option<(ClusterState, String)> {
         let what = match self {
             Step::Begin(node) if state.lost() == Some(node) && !state.has_running_change() => {
-                state.other_ring = Some(lost::mended_ring(&state)?.sparing(state.ring.as_ref()?, absent));
+                state.other_ring = Some(mended_ring(&state)?.sparing(state.ring.as_ref()?, absent));
                 format!("the others copy what the lost node {node} had")
             }
             Step::Begin(node) => {
@@ -93,6 +93,11 @@ impl Step {
     }
 }
 
+/// Returns the ring of `state` without its lost nodes.
+fn mended_ring(state: &ClusterState) -> Option<Ring> {
+    state.all_lost().try_fold(state.ring.clone()?, |ring, node| ring.without(node).ok())
+}
+
 /// Cancels the departure that is in progress, and returns the resulting state.
 pub(super) fn take_back(mut state: ClusterState) -> Option<ClusterState> {
     let leaver = state.leaving()?;
@@ -110,7 +115,6 @@ pub(super) mod tests {
     use super::super::state_change::ring_member;
     use super::*;
     use crate::causality::ConflictMode;
-    use crate::ring::Ring;
     use crate::state::MemberRecord;
     use crate::store::{KeyspaceDefinition, KeyspaceId};
 

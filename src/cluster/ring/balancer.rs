@@ -24,8 +24,9 @@
 //!
 //! Invariant: every row satisfies the [`Spread`] at all times.
 
-use super::placement::{PreviousRows, tolerance};
+use super::previous_rows::PreviousRows;
 use super::scatter;
+use super::shares::tolerance;
 use super::spread::Spread;
 
 /// The number of possible costs: -1, 0 and 1.

@@ -33,59 +33,66 @@ const CHECKSUM_LEN: usize = 4;
 /// The largest number of members for which one byte holds an index.
 const SMALL: usize = 256;
 
-pub(super) fn encode(ring: &Ring, out: &mut Vec<u8>) {
-    let start = out.len();
-    out.extend_from_slice(&MAGIC);
-    out.push(VERSION);
-    out.push(ring.partitions.trailing_zeros() as u8);
-    out.push(ring.asked as u8);
-    out.extend_from_slice(&(ring.members.len() as u16).to_le_bytes());
-    for member in &ring.members {
-        out.extend_from_slice(&member.id.0.to_le_bytes());
-        out.extend_from_slice(&member.weight.to_le_bytes());
-        for name in [&member.zone, &member.dc] {
-            out.push(name.len() as u8);
-            out.extend_from_slice(name.as_bytes());
+impl Ring {
+    /// Appends the encoding of the ring, which is described in `encoding.rs`.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let start = out.len();
+        out.extend_from_slice(&MAGIC);
+        out.push(VERSION);
+        out.push(self.partitions.trailing_zeros() as u8);
+        out.push(self.asked as u8);
+        out.extend_from_slice(&(self.members.len() as u16).to_le_bytes());
+        for member in &self.members {
+            out.extend_from_slice(&member.id.0.to_le_bytes());
+            out.extend_from_slice(&member.weight.to_le_bytes());
+            for name in [&member.zone, &member.dc] {
+                out.push(name.len() as u8);
+                out.extend_from_slice(name.as_bytes());
+            }
         }
+        if self.members.len() <= SMALL {
+            out.extend(self.places.iter().map(|at| *at as u8));
+        } else {
+            out.extend(self.places.iter().flat_map(|at| at.to_le_bytes()));
+        }
+        append_checksum(out, start);
     }
-    if ring.members.len() <= SMALL {
-        out.extend(ring.places.iter().map(|at| *at as u8));
-    } else {
-        out.extend(ring.places.iter().flat_map(|at| at.to_le_bytes()));
-    }
-    append_checksum(out, start);
-}
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Ring, RingError> {
-    let mut rest = Reader::new(bytes);
-    if rest.array().ok_or(CUT)? != MAGIC {
-        return Err(damaged("they do not begin as one does"));
+    /// Decodes a ring. Nothing may follow it.
+    ///
+    /// # Errors
+    /// Fails if the bytes are damaged, or were written by a newer version.
+    pub fn decode(bytes: &[u8]) -> Result<Ring, RingError> {
+        let mut rest = Reader::new(bytes);
+        if rest.array().ok_or(CUT)? != MAGIC {
+            return Err(damaged("they do not begin as one does"));
+        }
+        let [version] = rest.array().ok_or(CUT)?;
+        if version != VERSION {
+            return Err(RingError::Version { found: version });
+        }
+        let body = bytes.len().checked_sub(CHECKSUM_LEN).ok_or(CUT)?;
+        let (checked, crc) = bytes.split_at(body);
+        if crc32c::crc32c(checked).to_le_bytes() != crc {
+            return Err(damaged("the checksum does not fit"));
+        }
+        rest = Reader::new(&checked[MAGIC.len() + 1..]);
+        let [bits, asked] = rest.array().ok_or(CUT)?;
+        if u32::from(bits) > MAX_PARTITIONS.trailing_zeros() {
+            return Err(damaged("there are too many partitions"));
+        }
+        let partitions = 1 << bits;
+        let asked = usize::from(asked);
+        if !(1..=MAX_REPLICAS).contains(&asked) {
+            return Err(damaged("the number of replicas is out of bounds"));
+        }
+        let members = members(&mut rest)?;
+        let places = places(&mut rest, partitions, asked.min(members.len()), members.len())?;
+        if rest.left() > 0 {
+            return Err(damaged("there is something behind the last row"));
+        }
+        Ok(Ring { partitions, asked, members, places })
     }
-    let [version] = rest.array().ok_or(CUT)?;
-    if version != VERSION {
-        return Err(RingError::Version { found: version });
-    }
-    let body = bytes.len().checked_sub(CHECKSUM_LEN).ok_or(CUT)?;
-    let (checked, crc) = bytes.split_at(body);
-    if crc32c::crc32c(checked).to_le_bytes() != crc {
-        return Err(damaged("the checksum does not fit"));
-    }
-    rest = Reader::new(&checked[MAGIC.len() + 1..]);
-    let [bits, asked] = rest.array().ok_or(CUT)?;
-    if u32::from(bits) > MAX_PARTITIONS.trailing_zeros() {
-        return Err(damaged("there are too many partitions"));
-    }
-    let partitions = 1 << bits;
-    let asked = usize::from(asked);
-    if !(1..=MAX_REPLICAS).contains(&asked) {
-        return Err(damaged("the number of replicas is out of bounds"));
-    }
-    let members = members(&mut rest)?;
-    let places = places(&mut rest, partitions, asked.min(members.len()), members.len())?;
-    if rest.left() > 0 {
-        return Err(damaged("there is something behind the last row"));
-    }
-    Ok(Ring { partitions, asked, members, places })
 }
 
 fn members(rest: &mut Reader<'_>) -> Result<Vec<RingMember>, RingError> {

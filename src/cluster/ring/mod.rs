@@ -41,10 +41,12 @@
 //! | `order` | the order of the replicas within a row |
 
 mod balancer;
+mod changes;
 mod encoding;
 mod error;
 mod order;
 mod placement;
+mod previous_rows;
 mod shares;
 mod spread;
 mod table;

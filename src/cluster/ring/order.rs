@@ -8,7 +8,7 @@
 //! first places to one with too few. Each member of the chain swaps positions with the next one, in a row where it is
 //! first. So only the two ends of the path lose or gain a first place. `balancer` balances all places in a similar way.
 
-use super::placement::{GONE, PreviousRows};
+use super::previous_rows::{GONE, PreviousRows};
 use super::{RingMember, scatter, shares};
 
 /// Orders the replicas within each row. `places` holds all rows, with `n` replicas each.

@@ -83,3 +83,9 @@ pub(super) fn first_places(places: &[u32], weights: &[u32], rows: u32, before: &
     }
     first
 }
+
+/// Returns by how many places a member may miss its best share, `share`. This is a little less than the 5 % that `Ring::place`
+/// promises.
+pub(super) fn tolerance(share: u32) -> u32 {
+    (share / 22).saturating_sub(1)
+}

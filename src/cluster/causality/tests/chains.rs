@@ -67,7 +67,7 @@ impl World {
         let may_go = |gone: &Dot| seen.contains(gone) || self.replaced.contains(gone);
         assert!(gone.iter().all(may_go), "{gone:?} went, and the writer had seen {seen:?}");
         assert!(left.is_disjoint(&seen), "{left:?} are left of {seen:?}");
-        let context = Context::after_write(dot, set);
+        let context = set.context_after_write(dot);
         history.extend(&seen);
         history.insert(dot);
         self.replaced.extend(&seen);

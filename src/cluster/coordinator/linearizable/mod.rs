@@ -1,36 +1,30 @@
 //! Requests for linearizable keyspaces: the proposer of [`crate::consensus`].
 //!
 //! A read first counts the votes of the replicas (`read`). Writes, and reads that find no majority, go to the first available
-//! replica of their group. That replica runs one proposal per group at a time (`proposer`). Any replica could propose safely, but
+//! replica of their group. That replica runs one proposal per group at a time (`../proposer`). Any replica could propose safely, but
 //! two concurrent proposers would interrupt each other. A replica that forwards a write sends its promise along (`early`).
 //!
-//! A proposal (`proposal`) is a series of rounds (`round`). It derives each round from what it knows of the keys (`lead`).
+//! A proposal (`proposal`) is a series of rounds (`round`). It derives each round from what it knows of the keys, its *lead*.
 
 mod early;
-mod intent;
-mod lead;
 mod proposal;
-mod proposer;
 mod read;
 mod round;
 #[cfg(test)]
 mod tests;
 
-pub(super) use early::EarlyPromises;
-pub(super) use proposer::Proposer;
-
 use super::forward::ForwardTask;
+use super::proposer::Intent;
 use super::task::{Begun, TaskEnv};
 use crate::request::{Rejection, Request};
 use early::EarlyPromiseTask;
-use intent::Intent;
 use proposal::ProposalTask;
 use read::VoteReadTask;
 use round::Round;
 
 /// Begins a request.
 pub(super) fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
-    let intent = Intent::of(request, env)?;
+    let intent = Intent::of(request, env.now())?;
     let round = Round::new(&intent, env)?;
     match env.may_forward() && !intent.is_write() {
         true => Ok(Box::new(VoteReadTask::begin(intent, round, env))),

@@ -10,16 +10,14 @@
 //! that they are the newest write, the task confirms them. If the prepare finds a newer write, the outcome is unknown.
 
 use super::cannot_propose;
-use super::intent::Intent;
-use super::lead::{Lead, NextRound, Writes};
-use super::proposer::origin_of;
 use super::round::{GRACE, Round};
 use crate::causality::{Dot, SiblingSet, VectorClock};
 use crate::component::Component;
 use crate::config::protected;
 use crate::consensus::{Ballot, KEPT_TURN};
 use crate::coordinator::Reply;
-use crate::coordinator::task::{Progress, Task, TaskEnv};
+use crate::coordinator::proposer::{Intent, Lead, NextRound, Origin, Writes};
+use crate::coordinator::task::{Progress, Requester, Task, TaskEnv};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::request::{Operation, Rejection, Response};
@@ -132,7 +130,7 @@ impl ProposalTask {
     fn end_round(&mut self, env: &mut TaskEnv<'_, '_>) -> Progress {
         let (mut round, lead) = match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Preparing(round, ballot) => {
-                let lead = Lead::of(&round, ballot, env.me(), env.now());
+                let lead = round.lead(ballot, env.me(), env.now());
                 (*round, lead)
             }
             Phase::Accepting(acceptance) => {
@@ -372,5 +370,12 @@ fn copy_to(node: NodeId, intent: &Intent, ballot: Ballot, writes: &Writes, env: 
         } else {
             env.handoff.store_hint(node, keyspace, key, &set, env.config, env.out);
         }
+    }
+}
+
+fn origin_of(env: &TaskEnv<'_, '_>) -> Origin {
+    match &*env.requester {
+        Some(Requester::Peer { address, .. }) => Some(address.clone()),
+        _ => None,
     }
 }

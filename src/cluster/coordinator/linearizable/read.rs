@@ -3,11 +3,11 @@
 //! If a majority has voted for the same values, those values are chosen. No later value was chosen before the read began, because
 //! one of these replicas would have it. Without such a majority, the read becomes a proposal.
 
-use super::intent::Intent;
 use super::propose;
 use super::round::{GRACE, Round};
 use crate::causality::Sibling;
 use crate::coordinator::Reply;
+use crate::coordinator::proposer::Intent;
 use crate::coordinator::task::{Progress, Task, TaskEnv};
 use crate::id::NodeId;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! [`Round`]: one prepare, accept or read that is sent to the replicas of a group, and their answers.
 
-use super::intent::Intent;
 use crate::consensus::{Ballot, Tally};
 use crate::coordinator::Reply;
+use crate::coordinator::proposer::{Intent, Lead, Register};
 use crate::coordinator::read::refusal_text;
 use crate::coordinator::task::TaskEnv;
 use crate::id::NodeId;
@@ -167,5 +167,17 @@ impl Round {
         for (_, question) in self.waiting.drain(..) {
             env.shared.questions.remove(&question);
         }
+    }
+
+    /// The lead that this prepare round gives, once a majority has promised `ballot`.
+    pub(super) fn lead(&self, ballot: Ballot, me: NodeId, now: Duration) -> Lead {
+        let register = |index: usize| Register {
+            held: self.tally.newest(index).cloned(),
+            is_chosen: self.quota.is_met(&self.tally.voters(index..index + 1)),
+            is_written: false,
+            own: self.tally.newest_at(me, index),
+        };
+        let keys = self.keys.iter().cloned().zip((0..self.keys.len()).map(register)).collect();
+        Lead::new(ballot, self.epoch, keys, now)
     }
 }

@@ -1,8 +1,8 @@
 //! Tests of single proposals. The test answers for all stores, including that of this node.
 
-use super::lead::LIFETIME;
 use crate::causality::{ConflictMode, Context, SiblingSet, VectorClock};
 use crate::consensus::{Ballot, Group, vote_for};
+use crate::coordinator::proposer::LIFETIME;
 use crate::coordinator::tests::{Bench, KEYSPACE, ME, response, sent};
 use crate::event::Effect;
 use crate::id::NodeId;

@@ -10,8 +10,8 @@
 //!   └─────────┴───────────────────────────┴──────────┘
 //! ```
 
+use super::checksum::checked;
 use super::fields::{keyspace, string};
-use super::frame::checked;
 use super::limits::{KEYSPACES_MAX, MEMBERS_MAX};
 use super::malformed::{MalformedMessage, malformed};
 use crate::bytes::{Reader, Writer, append_checksum};

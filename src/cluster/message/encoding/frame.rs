@@ -9,18 +9,16 @@
 //! The version is checked before the checksum, because a later version may use another checksum.
 
 use super::body;
+use super::checksum::checked;
 use super::limits::TEXT_MAX;
 use super::malformed::{MalformedMessage, malformed};
+use super::version::VERSION;
 use crate::bytes::{ENDS_EARLY, Reader, Writer, append_checksum};
 use crate::id::Address;
 use crate::message::Envelope;
 use esker::Slice;
 
-/// The version of the protocol. Frames of other versions are rejected.
-pub const VERSION: u8 = 1;
-
 const MAGIC: [u8; 4] = *b"ESKP";
-const CHECKSUM_LEN: usize = 4;
 
 /// The size of a frame without its message, rounded up, so that short messages need one allocation.
 const SHORT: usize = 256;
@@ -75,16 +73,4 @@ fn envelope(mut r: Reader<'_>, frame: &[u8]) -> Result<Envelope, MalformedMessag
             Some(Envelope { cluster, from, reply_to, message: body::message(r, kind)? })
         })
         .map_err(malformed)
-}
-
-/// Checks the checksum at the end of `bytes`, and returns their reader without it.
-pub(super) fn checked<'a>(r: Reader<'a>, bytes: &[u8]) -> Result<Reader<'a>, MalformedMessage> {
-    let wrong = |what| Err(MalformedMessage::Content { what, at: bytes.len().saturating_sub(CHECKSUM_LEN) });
-    match bytes.split_last_chunk() {
-        Some((covered, crc)) if crc32c::crc32c(covered).to_le_bytes() == *crc => {
-            Ok(r.without_last(CHECKSUM_LEN))
-        }
-        Some(_) => wrong("the checksum does not fit: it was damaged on the way, or cut"),
-        None => wrong(ENDS_EARLY),
-    }
 }

@@ -1,6 +1,6 @@
 //! [`MalformedMessage`]: why bytes cannot be decoded, and at which offset.
 
-use super::frame::VERSION;
+use super::version::VERSION;
 use crate::bytes::Flaw;
 use std::fmt;
 

@@ -6,7 +6,7 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `frame` | the frame around a message |
+//! | `frame`, `version`, `checksum` | the frame around a message |
 //! | `body` | the kinds of messages |
 //! | `causal` | version vectors, contexts, sibling sets |
 //! | `request` | client requests and responses |
@@ -19,6 +19,7 @@
 
 mod body;
 mod causal;
+mod checksum;
 mod cluster;
 mod consensus;
 mod fields;
@@ -31,8 +32,10 @@ mod request;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod version;
 
 pub use causal::{decode_set, encode_set};
 pub use cluster::{decode_state, encode_state};
-pub use frame::{VERSION, decode, decode_shared, encode};
+pub use frame::{decode, decode_shared, encode};
 pub use malformed::MalformedMessage;
+pub use version::VERSION;

@@ -165,7 +165,7 @@ impl Hints {
         stored.hint.writer = Some(writer);
         let dot = Dot { actor: writer.actor, counter };
         set.put(seen, sibling_of(change, dot), mode);
-        let context = Context::after_write(dot, set);
+        let context = set.context_after_write(dot);
         let truncated = set.truncate_clock(self.engine.config.max_clock_entries);
         let set = set.clone();
         let commit = self.write(id, stored, durability, wall_millis)?.ok_or_else(|| no_room(id.target))?;

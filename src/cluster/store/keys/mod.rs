@@ -87,7 +87,7 @@ impl Records {
                 replicated.fill_bodies(&stripe.storage_key, &mut set, &ReadOptions::new())?;
                 let dot = self.author.dot_after(&set, seen.clock(), mode, wall_millis)?;
                 set.put(seen, sibling_of(change, dot), mode);
-                let context = Context::after_write(dot, &set);
+                let context = set.context_after_write(dot);
                 (set.truncate_clock(self.engine.config.max_clock_entries), context)
             }
         };

@@ -1,10 +1,8 @@
 //! [`Lead`]: a ballot that a majority has promised, with the known contents of the keys. It determines a proposal's next step.
 
 use super::intent::{Intent, pair_len, too_large};
-use super::round::Round;
 use crate::causality::{Dot, Sibling};
 use crate::consensus::{Ballot, Group};
-use crate::id::NodeId;
 use crate::request::{AtomicKey, Condition, Rejection};
 use crate::store::{Change, MAX_ATOMIC_BYTES, journal, sibling_of};
 use esker::Slice;
@@ -13,31 +11,35 @@ use std::time::Duration;
 
 /// How long later proposals may reuse a lead. The time is limited because the lead's ballots fall behind the wall clock, and a
 /// restarted replica would refuse them.
-pub(super) const LIFETIME: Duration = Duration::from_secs(1);
+pub(in crate::coordinator) const LIFETIME: Duration = Duration::from_secs(1);
+
+/// Limits on the cache of leads: the number of entries, and the bytes of keys and values in each entry.
+pub(super) const KEPT_LEADS: usize = 1024;
+pub(super) const KEPT_BYTES: usize = 32 << 10;
 
 /// The writes of one ballot.
-pub(super) type Writes = Vec<(Slice, Change)>;
+pub(in crate::coordinator) type Writes = Vec<(Slice, Change)>;
 
 /// The right to propose one ballot for a group.
 #[derive(Debug)]
-pub(super) struct Lead {
-    pub(super) ballot: Ballot,
-    pub(super) epoch: u64,
-    pub(super) keep_until: Duration,
+pub(in crate::coordinator) struct Lead {
+    pub(in crate::coordinator) ballot: Ballot,
+    pub(in crate::coordinator) epoch: u64,
+    pub(in crate::coordinator) keep_until: Duration,
     keys: BTreeMap<Slice, Register>,
 }
 
 /// What the proposer knows of a key.
 #[derive(Debug)]
-pub(super) struct Register {
+pub(in crate::coordinator) struct Register {
     /// The key's newest write among the answers of a majority.
-    pub(super) held: Option<Sibling>,
+    pub(in crate::coordinator) held: Option<Sibling>,
     /// Whether a majority is known to have voted for `held`.
-    pub(super) is_chosen: bool,
+    pub(in crate::coordinator) is_chosen: bool,
     /// Whether `held` was written under this lead.
-    is_written: bool,
+    pub(in crate::coordinator) is_written: bool,
     /// The write in the proposer's own store.
-    pub(super) own: Option<Dot>,
+    pub(in crate::coordinator) own: Option<Dot>,
 }
 
 impl Register {
@@ -55,7 +57,7 @@ impl Register {
 
 /// The next step of a proposal.
 #[derive(Debug)]
-pub(super) enum NextRound {
+pub(in crate::coordinator) enum NextRound {
     /// Read these keys under a new ballot.
     Prepare(Vec<Slice>),
     /// Write the values of earlier ballots again, so that they become chosen. Delete values that have expired.
@@ -69,23 +71,21 @@ pub(super) enum NextRound {
 }
 
 impl Lead {
-    /// Creates the lead from a prepare round in which a majority promised `ballot`.
-    pub(super) fn of(round: &Round, ballot: Ballot, me: NodeId, now: Duration) -> Lead {
-        let register = |index: usize| Register {
-            held: round.tally.newest(index).cloned(),
-            is_chosen: round.quota.is_met(&round.tally.voters(index..index + 1)),
-            is_written: false,
-            own: round.tally.newest_at(me, index),
-        };
-        let keys = round.keys.iter().cloned().zip((0..round.keys.len()).map(register)).collect();
-        Lead { ballot, epoch: round.epoch, keep_until: now + LIFETIME, keys }
+    /// Creates the lead of a `ballot` that a majority has just promised.
+    pub(in crate::coordinator) fn new(
+        ballot: Ballot,
+        epoch: u64,
+        keys: BTreeMap<Slice, Register>,
+        now: Duration,
+    ) -> Lead {
+        Lead { ballot, epoch, keep_until: now + LIFETIME, keys }
     }
 
-    pub(super) fn get(&self, key: &Slice) -> Option<&Register> {
+    pub(in crate::coordinator) fn get(&self, key: &Slice) -> Option<&Register> {
         self.keys.get(key)
     }
 
-    pub(super) fn held(&self, key: &Slice) -> Option<&Sibling> {
+    pub(in crate::coordinator) fn held(&self, key: &Slice) -> Option<&Sibling> {
         self.get(key)?.held.as_ref()
     }
 
@@ -94,7 +94,7 @@ impl Lead {
     }
 
     /// Records that a majority has accepted these writes, and so has promised the next ballot.
-    pub(super) fn on_chosen(&mut self, group: &Group, writes: Writes) {
+    pub(in crate::coordinator) fn on_chosen(&mut self, group: &Group, writes: Writes) {
         for (index, (key, change)) in writes.into_iter().enumerate() {
             let dot = self.ballot.dot(group.hash(), index, &key);
             let held = Some(sibling_of(change, dot));
@@ -105,7 +105,7 @@ impl Lead {
 
     /// Returns the next round that `intent` needs. `may_propose` is false once the request's changes have been proposed, because
     /// they must not be applied twice.
-    pub(super) fn next_round(
+    pub(in crate::coordinator) fn next_round(
         &self,
         intent: &Intent,
         may_propose: bool,

@@ -1,18 +1,14 @@
 //! [`Proposer`]: runs the proposals of each group one at a time, and passes the lead (a prepared ballot) from one to the next.
 
-use super::early::EarlyPromises;
+use super::early_promises::EarlyPromises;
 use super::intent::Intent;
-use super::lead::Lead;
+use super::lead::{KEPT_BYTES, KEPT_LEADS, Lead};
 use crate::consensus::Group;
-use crate::coordinator::task::{Requester, TaskEnv, TaskId};
+use crate::coordinator::task_id::TaskId;
 use crate::id::Address;
 use crate::store::KeyspaceId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-
-/// Limits on the cache of leads: the number of entries, and the bytes of keys and values in each entry.
-pub(super) const KEPT_LEADS: usize = 1024;
-pub(super) const KEPT_BYTES: usize = 32 << 10;
 
 /// The state that all proposals of a node share.
 #[derive(Debug, Default)]
@@ -34,23 +30,12 @@ struct Turn {
 }
 
 /// The node that received the request from the client: the address of another one, or `None` for this node.
-type Origin = Option<Address>;
-
-pub(super) fn origin_of(env: &TaskEnv<'_, '_>) -> Origin {
-    match &*env.requester {
-        Some(Requester::Peer { address, .. }) => Some(address.clone()),
-        _ => None,
-    }
-}
-
-pub(super) fn group_of(intent: &Intent) -> (KeyspaceId, Group) {
-    (intent.keyspace(), intent.group.clone())
-}
+pub(in crate::coordinator) type Origin = Option<Address>;
 
 impl Proposer {
     /// Adds `task` to the queue of its group. The task is woken when it reaches the front.
-    pub(super) fn enter(&mut self, task: TaskId, intent: &Intent, origin: Origin) {
-        let turn = self.turns.entry(group_of(intent)).or_default();
+    pub(in crate::coordinator) fn enter(&mut self, task: TaskId, intent: &Intent, origin: Origin) {
+        let turn = self.turns.entry(intent.group_id()).or_default();
         if turn.kept_for.take_if(|kept| intent.is_write() && *kept == origin).is_some() {
             turn.tasks.pop_front();
             turn.tasks.push_front(task);
@@ -61,15 +46,15 @@ impl Proposer {
     }
 
     /// Reserves the front of the group's queue for the next write from `origin`.
-    pub(super) fn keep_turn(&mut self, intent: &Intent, origin: Origin) {
-        if let Some(turn) = self.turns.get_mut(&group_of(intent)) {
+    pub(in crate::coordinator) fn keep_turn(&mut self, intent: &Intent, origin: Origin) {
+        if let Some(turn) = self.turns.get_mut(&intent.group_id()) {
             turn.kept_for = Some(origin);
         }
     }
 
     /// Removes a task that has ended.
-    pub(super) fn leave(&mut self, task: TaskId, intent: &Intent) {
-        let group = group_of(intent);
+    pub(in crate::coordinator) fn leave(&mut self, task: TaskId, intent: &Intent) {
+        let group = intent.group_id();
         let Some(turn) = self.turns.get_mut(&group) else { return };
         let Some(at) = turn.tasks.iter().position(|other| *other == task) else { return };
         turn.tasks.remove(at);
@@ -86,17 +71,17 @@ impl Proposer {
     }
 
     /// Caches `lead`, so that the next proposal for the same keys can skip the prepare phase.
-    pub(super) fn keep_lead(&mut self, intent: &Intent, lead: Lead) {
+    pub(in crate::coordinator) fn keep_lead(&mut self, intent: &Intent, lead: Lead) {
         if self.leads.len() >= KEPT_LEADS {
             self.leads.clear();
         }
         if lead.bytes() <= KEPT_BYTES {
-            self.leads.insert(group_of(intent), lead);
+            self.leads.insert(intent.group_id(), lead);
         }
     }
 
-    pub(super) fn take_lead(&mut self, intent: &Intent, now: Duration) -> Option<Lead> {
-        self.leads.remove(&group_of(intent)).filter(|lead| now < lead.keep_until)
+    pub(in crate::coordinator) fn take_lead(&mut self, intent: &Intent, now: Duration) -> Option<Lead> {
+        self.leads.remove(&intent.group_id()).filter(|lead| now < lead.keep_until)
     }
 
     pub(in crate::coordinator) fn forget_old(&mut self, now: Duration) {

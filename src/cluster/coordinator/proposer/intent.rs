@@ -3,7 +3,6 @@
 
 use crate::causality::{Context, Dot, Sibling, VectorClock};
 use crate::consensus::{Group, MAX_KEYS, is_journal};
-use crate::coordinator::task::TaskEnv;
 use crate::request::{AtomicKey, Condition, Operation, Rejection, Request, Response, Version};
 use crate::store::{Change, KeyspaceId, MAX_ATOMIC_BYTES, MAX_USER_KEY_LEN};
 use esker::Slice;
@@ -12,11 +11,11 @@ use std::time::Duration;
 
 /// A valid request for a linearizable keyspace. Its level and durability have no effect.
 #[derive(Clone, Debug)]
-pub(super) struct Intent {
-    pub(super) request: Request,
-    pub(super) group: Group,
-    pub(super) keys: Vec<AtomicKey>,
-    pub(super) deadline: Duration,
+pub(in crate::coordinator) struct Intent {
+    pub(in crate::coordinator) request: Request,
+    pub(in crate::coordinator) group: Group,
+    pub(in crate::coordinator) keys: Vec<AtomicKey>,
+    pub(in crate::coordinator) deadline: Duration,
 }
 
 /// Returns the combined length of a key and its new value, in bytes.
@@ -31,7 +30,7 @@ pub(super) fn too_large() -> Rejection {
 }
 
 impl Intent {
-    pub(super) fn of(request: Request, env: &TaskEnv<'_, '_>) -> Result<Intent, Rejection> {
+    pub(in crate::coordinator) fn of(request: Request, now: Duration) -> Result<Intent, Rejection> {
         let keys = match &request.operation {
             Operation::Get { key, .. } => vec![AtomicKey::read(key.clone())],
             Operation::Write { key, change, context } => {
@@ -46,26 +45,31 @@ impl Intent {
                 return Err(Rejection::Invalid(what.to_owned()));
             }
         };
-        let (group, deadline) = (check(&keys)?, env.now() + request.timeout);
+        let (group, deadline) = (check(&keys)?, now + request.timeout);
         Ok(Intent { request, group, keys, deadline })
     }
 
-    pub(super) fn keyspace(&self) -> KeyspaceId {
+    pub(in crate::coordinator) fn keyspace(&self) -> KeyspaceId {
         self.request.keyspace
     }
 
-    pub(super) fn is_write(&self) -> bool {
+    /// Identifies the group among those of all keyspaces.
+    pub(super) fn group_id(&self) -> (KeyspaceId, Group) {
+        (self.keyspace(), self.group.clone())
+    }
+
+    pub(in crate::coordinator) fn is_write(&self) -> bool {
         self.request.operation.is_write()
     }
 
     /// Returns the keys of the request, followed by the journal's key if the group has a journal.
-    pub(super) fn keys_to_read(&self) -> Vec<Slice> {
+    pub(in crate::coordinator) fn keys_to_read(&self) -> Vec<Slice> {
         self.keys.iter().map(|key| &key.key).chain(self.group.journal()).cloned().collect()
     }
 
     /// Builds the response for a request that writes nothing. `held` yields the chosen write of each key, none of which has
     /// expired.
-    pub(super) fn unchanged<'s>(
+    pub(in crate::coordinator) fn unchanged<'s>(
         &self,
         mut held: impl Iterator<Item = Option<&'s Sibling>>,
         replied: u32,
@@ -92,7 +96,7 @@ impl Intent {
     }
 
     /// Builds the response for a request whose changes were chosen under `dot`.
-    pub(super) fn written(&self, dot: Dot, acks: u32) -> Response {
+    pub(in crate::coordinator) fn written(&self, dot: Dot, acks: u32) -> Response {
         Response::Written { context: context_of((self.keys.len() == 1).then_some(dot)), acks, fallbacks: 0 }
     }
 }
