@@ -15,7 +15,8 @@ const HEX: &[u8; 16] = b"0123456789abcdef";
 /// How databases write a NULL value.
 pub(crate) const NULL: &[u8] = b"\\N";
 
-fn push_hex(byte: u8, out: &mut Vec<u8>) {
+/// Appends `byte` as `\xNN`.
+pub(super) fn push_hex(byte: u8, out: &mut Vec<u8>) {
     out.extend_from_slice(&[b'\\', b'x', HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]]);
 }
 

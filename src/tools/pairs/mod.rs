@@ -3,6 +3,7 @@
 //! `tsv` separates key and value by the first tab and escapes with backslashes. `jsonl` has one object per line. `resp` has
 //! commands for a server. [`read`] accepts many more formats.
 
+mod column_names;
 pub mod escape;
 pub mod jsonl;
 mod plain_text;

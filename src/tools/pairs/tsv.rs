@@ -1,7 +1,8 @@
 //! Writes `tsv`: a key, a tab and a value. The first tab is the separator. Key and value may be empty, and are escaped; see
 //! [`super::escape`].
 
-use super::escape::{escape_as_hex_into, escape_into};
+use super::column_names::{KEY_AND_VALUE, is_called};
+use super::escape::{escape_as_hex_into, escape_into, push_hex};
 use super::plain_text::{inside_quotes, is_plain, is_quoted};
 
 /// Appends a pair in the canonical form.
@@ -13,6 +14,10 @@ pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
         // Escape the `=`. Otherwise `load` could mistake this line for Excel's `sep=` line, which names the separator.
         out.extend_from_slice(&key[..3]);
         out.extend_from_slice(b"\\x3d");
+    } else if KEY_AND_VALUE.iter().all(|name| is_called(key, name) || is_called(value, name)) {
+        // `load` takes these two names for a header, unless their line has an escape.
+        push_hex(key[0], out);
+        escape_into(&key[1..], out);
     } else {
         write_field(key, out)
     }

@@ -89,8 +89,11 @@ fn the_meaning_of_backslashes_and_quotes_is_detected() {
         assert_eq!(stored(format!("k\t{text}\n").as_bytes(), &[], word), format!("k\t{value}\n"), "{text}");
     }
     assert_eq!(stored(b"\"k\"\t\"two words\"\n", &[], "--raw"), "k\ttwo words\n");
-    assert_eq!(stored(b"key\tvalue\n", &[], "--header"), "key\tvalue\n");
-    assert!(refused(b"key\tvalue\nk\tv\n", &[]).contains("--header or --no-header"));
+    assert_eq!(stored(b"key\tvalue\nx\t1\n", &[], "`key`"), "x\t1\n");
+    assert_eq!(stored(b"Export\nVALUE\tKEY\nv\tk\n", &[], "left out"), "k\tv\n");
+    let export = stored(b"key\tvalue\nx\t1\n", &["--no-header"], "2 pairs");
+    assert_eq!(export, "\\x6bey\tvalue\nx\t1\n");
+    assert_eq!(stored(export.as_bytes(), &[], "2 pairs"), export);
     assert_eq!(stored(b"key\tvalue\nk\tv\n", &["--header"], "`key`"), "k\tv\n");
     assert_eq!(stored(b"k\ttwo\\nlines\n", &["--raw"], "--escaped"), "k\ttwo\\\\nlines\n");
     assert_eq!(stored(b"k\tC:\\temp\n", &["--escaped"], "--raw"), "k\tC:\\x09emp\n");

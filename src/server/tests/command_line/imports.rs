@@ -317,7 +317,7 @@ fn a_damaged_or_cut_file_gives_one_sentence() {
 fn the_commands_look_at_a_directory_or_a_file() {
     let scratch = unpacked();
     let (dir, table) = (&scratch.path("committed"), &scratch.path("a-to-e.sst"));
-    assert_eq!(esker(&["scan", "--db", dir]).text(0), "key\tvalue\n");
+    assert_eq!(esker(&["scan", "--db", dir]).text(0), "\\x6bey\tvalue\n");
     assert_eq!(esker(&["get", "--db", table, "b"]).text(0), "new\n");
     assert!(esker(&["inspect", "--entries", table]).text(0).contains("delete-range a\td"));
     // These were closed, so none of their tables is unfinished.

@@ -1,7 +1,7 @@
 //! [`Columns`]: which columns of a table have the key and the value.
 
 use super::super::Malformed;
-use super::header::is_called;
+use super::super::column_names::is_called;
 use super::rows::{Cell, Row};
 use super::trial::{HEAD_CELL, Trial};
 use super::{Choices, MAX_PAIR, grow, list, position};

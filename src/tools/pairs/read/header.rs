@@ -1,8 +1,10 @@
 //! Finds the header of a table: the row that has the names of the columns.
 //!
-//! The output of `scan` has no header, whatever its first pair is. It is recognised by its form and by the order of its keys.
+//! A row with the names `key` and `value` is the header, whatever follows it. `scan` writes such a pair with an escape. Other names
+//! are guessed, except in the output of `scan`, which is recognised by its form and by the order of its keys.
 
 use super::super::Malformed;
+use super::super::column_names::{KEY_AND_VALUE, is_called};
 use super::super::escape::unescape;
 use super::rows::Row;
 use super::trial::{HEAD_CELL, Trial};
@@ -22,72 +24,87 @@ pub(super) enum Header {
 
 /// Finds the header. Returns a question if the first row may be either a header or a pair.
 pub(super) fn find(trial: &Trial, choices: &Choices) -> Result<Header, Malformed> {
-    let rows = &trial.head[..];
-    let (Some(first), None | Some(true)) = (rows.first(), choices.header) else {
+    if trial.head.is_empty() || choices.header == Some(false) {
         return Ok(Header::None { is_doubtful: false });
-    };
-    let titles = titles(rows, choices);
+    }
+    let named = row_with_names(&trial.head, choices);
     if choices.header == Some(true) || choices.names().next().is_some() {
-        return Ok(Header::At(titles));
+        return Ok(Header::At(named.unwrap_or(0)));
     }
-    let ask = |row: &Row| {
-        let (line, cells) = (row.line, list(row.cells()));
-        Err(Malformed::new(format!(
-            "line {line}, {cells}, may be names or a pair; choose with --header or --no-header"
-        )))
-    };
-    let are_words = first.cells().take(first.width()).all(is_word);
-    let pair = Ok(Header::None { is_doubtful: are_words && !has_digit(&first.text) });
-    if trial.has_form_of_export() && !choices.has_columns() {
-        let is_usual = first.cells().eq([&b"key"[..], b"value"]);
-        let is_named = are_words && first.cell(0).is_some_and(is_known_name);
-        match order(rows, choices) {
-            Order::Ascending if is_usual && rows.len() > 1 => return ask(first),
-            // In a short file, such an order may be chance.
-            Order::Other if is_named => return ask(first),
-            Order::Ascending | Order::Other => return pair,
-            // The pages of a large collection break the order of an export.
-            Order::None
-                if rows.iter().any(|row| memchr::memmem::find(&row.text, b"esker-page").is_some()) =>
-            {
-                return pair;
-            }
-            Order::None => {}
-        }
-    }
-    if titles > 0 {
-        let could_be_pair = |title: &Row| title.width() == rows[titles].width();
-        return if rows[..titles].iter().all(could_be_pair) {
-            ask(&rows[titles])
-        } else {
-            Ok(Header::At(titles))
-        };
-    }
-    let below =
-        |at: usize| rows[1..].iter().filter_map(move |row| row.cell(at)).filter(|cell| !cell.is_empty());
-    let is_name = |(at, cell)| {
-        is_known_name(cell) && below(at).filter(|other| *other == cell).count() * 2 <= below(at).count()
-    };
-    let is_above_numbers = |(at, cell): (usize, &[u8])| {
-        !cell.is_empty()
-            && !has_digit(cell)
-            && 4 * below(at).filter(|cell| has_digit(cell)).count() > 3 * below(at).count()
-    };
-    match first.cells().enumerate().any(is_name) {
-        true if are_words && !first.cell(0).is_some_and(has_digit) => Ok(Header::At(0)),
-        true if !first.cells().any(is_number) => ask(first),
-        _ if !first.cells().any(is_number) && first.cells().enumerate().any(is_above_numbers) => ask(first),
-        _ => pair,
+    match named {
+        Some(at) if may_be_below_pairs(trial, at) => Err(question(&trial.head[at])),
+        Some(at) => Ok(Header::At(at)),
+        None => guess(trial, choices),
     }
 }
 
-/// Counts the rows above the one that has the names which the user chose, or else `key` and `value`.
-pub(super) fn titles(rows: &[Row], choices: &Choices) -> usize {
-    let wanted: Vec<&str> =
-        if choices.has_columns() { choices.names().collect() } else { vec!["key", "value"] };
+/// Finds the row that has the names which the user chose, or else `key` and `value`.
+pub(super) fn row_with_names(rows: &[Row], choices: &Choices) -> Option<usize> {
+    if choices.header == Some(false) {
+        return None;
+    }
     let has = |row: &Row, name: &str| row.cells().any(|cell| is_called(cell, name));
-    let found = rows.iter().take(MOST_TITLES).position(|row| wanted.iter().all(|name| has(row, name)));
-    found.filter(|_| choices.header != Some(false)).unwrap_or(0)
+    let mut rows = rows.iter().take(MOST_TITLES);
+    if choices.names().next().is_some() {
+        return rows.position(|row| choices.names().all(|name| has(row, name)));
+    }
+    rows.position(|row| {
+        let is_data = row.has_escapes || row.cell(0).is_some_and(is_number);
+        !is_data && KEY_AND_VALUE.iter().all(|name| has(row, name))
+    })
+}
+
+/// Whether the rows above row `at` may be pairs rather than titles. To skip them would then lose data.
+fn may_be_below_pairs(trial: &Trial, at: usize) -> bool {
+    let (above, width) = (&trial.head[..at], trial.head[at].width());
+    let is_filled = |row: &Row| row.width() == width;
+    // Releases up to 0.1.2 exported the two names without an escape, and a value may be empty.
+    let may_be_exported = |row: &Row| trial.has_form_of_export() && row.ends.len() == width;
+    above.iter().any(is_filled) && above.iter().all(|row| is_filled(row) || may_be_exported(row))
+}
+
+/// Judges by its looks whether the first row is a header.
+fn guess(trial: &Trial, choices: &Choices) -> Result<Header, Malformed> {
+    let (rows, first) = (&trial.head[..], &trial.head[0]);
+    let are_words = !first.has_escapes && first.cells().take(first.width()).all(is_word);
+    let pair = Ok(Header::None { is_doubtful: are_words && !has_digit(&first.text) });
+    if trial.has_form_of_export() && !choices.has_columns() {
+        let is_page = |row: &Row| memchr::memmem::find(&row.text, b"esker-page").is_some();
+        match order(rows, choices) {
+            // In a short file, such an order may be chance.
+            Order::Other if are_words && first.cell(0).is_some_and(is_known_name) => {
+                return Err(question(first));
+            }
+            Order::Ascending | Order::Other => return pair,
+            // The pages of a large collection break the order of an export.
+            Order::None if rows.iter().any(is_page) => return pair,
+            Order::None => {}
+        }
+    }
+    let below =
+        |at: usize| rows[1..].iter().filter_map(move |row| row.cell(at)).filter(|cell| !cell.is_empty());
+    let has_name = first.cells().enumerate().any(|(at, cell)| {
+        is_known_name(cell) && below(at).filter(|other| *other == cell).count() * 2 <= below(at).count()
+    });
+    let is_above_numbers = first.cells().enumerate().any(|(at, cell)| {
+        !cell.is_empty()
+            && !has_digit(cell)
+            && 4 * below(at).filter(|cell| has_digit(cell)).count() > 3 * below(at).count()
+    });
+    if has_name && are_words && !first.cell(0).is_some_and(has_digit) {
+        Ok(Header::At(0))
+    } else if (has_name || is_above_numbers) && !first.cells().any(is_number) {
+        Err(question(first))
+    } else {
+        pair
+    }
+}
+
+fn question(row: &Row) -> Malformed {
+    let (line, cells) = (row.line, list(row.cells()));
+    Malformed::new(format!(
+        "line {line}, {cells}, may be names or a pair; choose with --header or --no-header"
+    ))
 }
 
 /// How the keys of some rows are sorted.
@@ -103,15 +120,13 @@ fn order(rows: &[Row], choices: &Choices) -> Order {
     let keys: Vec<_> = whole_keys.map(|key| unescape(key).unwrap_or(key.into())).collect();
     let tokens: Option<Vec<u64>> = choices.token.map(|token| keys.iter().map(|key| token(key)).collect());
     let is_by_token = tokens.is_some_and(|tokens| tokens.is_sorted() || tokens.iter().rev().is_sorted());
-    match () {
-        () if keys.is_sorted() => Order::Ascending,
-        () if keys.iter().rev().is_sorted() || is_by_token => Order::Other,
-        () => Order::None,
+    if keys.is_sorted() {
+        Order::Ascending
+    } else if keys.iter().rev().is_sorted() || is_by_token {
+        Order::Other
+    } else {
+        Order::None
     }
-}
-
-pub(super) fn is_called(cell: &[u8], name: &str) -> bool {
-    cell.trim_ascii().eq_ignore_ascii_case(name.trim().as_bytes())
 }
 
 /// Whether a cell is a name that marks a header.

@@ -136,7 +136,10 @@ impl Reading {
 
     fn of_stream(text: &Text<'_>, choices: &Choices) -> Result<Reading, Unreadable> {
         let (start, is_whole) = (text.input.unread(), text.input.is_ended);
-        let lines = memchr::memrchr(b'\n', start).filter(|_| !is_whole).map_or(start, |end| &start[..=end]);
+        let lines = match memchr::memrchr(b'\n', start) {
+            Some(end) if !is_whole => &start[..=end],
+            _ => start,
+        };
         Reading::find(text, &|style| Ok(Trial::of(style, Input::new(lines), is_whole)?), true, choices)
     }
 
@@ -202,9 +205,10 @@ fn shows_its_form(seen: &[u8], choices: &Choices) -> bool {
             || matches!(line.trim_ascii_start(), [b'{' | b'[', ..])
     };
     lines.find(is_pair).is_some_and(|first| {
-        choices.is_awaited
-            || !first.split(|b| *b == b'\t').any(header::is_known_name)
-            || lines.count() >= AFTER_A_NAME
+        let may_be_header = first.split(|b| *b == b'\t').any(header::is_known_name);
+        // A title has no tab, unless a spreadsheet has filled its line with empty cells.
+        let may_be_title = !seen.starts_with(first) || first.ends_with(b"\t\n") || first.ends_with(b"\t\r\n");
+        choices.is_awaited || !(may_be_header || may_be_title) || lines.count() >= AFTER_A_NAME
     })
 }
 

@@ -52,6 +52,8 @@ pub(super) struct Row {
     pub(super) ends: Vec<(usize, Cell)>,
     /// The line in which the row begins.
     pub(super) line: u64,
+    /// Whether an escape was decoded in it.
+    pub(super) has_escapes: bool,
     pub(super) is_not_utf8: bool,
     /// Whether the row is not UTF-8 and has control characters, so that it is no text in any encoding.
     pub(super) is_binary: bool,
@@ -88,7 +90,7 @@ pub(super) struct Seen {
 
 /// Where in a row the parser is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum ParserState {
     BeforeRow,
     BeforeCell,
     InCell,
@@ -105,7 +107,7 @@ pub(super) struct Rows {
     pub(super) lines: u64,
     /// How many lines invalid rows had, beyond the first of each.
     pub(super) lost_lines: u64,
-    place: Place,
+    state: ParserState,
     cell: Cell,
     error: Option<Malformed>,
     /// Whether the row is too large. Then its rest is dropped.
@@ -118,8 +120,8 @@ const AHEAD: usize = 8;
 impl Rows {
     pub(super) fn new(style: Style) -> Rows {
         let (row, seen, cell) = Default::default();
-        let place = Place::BeforeRow;
-        Rows { style, row, seen, lines: 0, lost_lines: 0, place, cell, error: None, is_dropped: false }
+        let state = ParserState::BeforeRow;
+        Rows { style, row, seen, lines: 0, lost_lines: 0, state, cell, error: None, is_dropped: false }
     }
 
     /// Puts the next row into `self.row`, and skips blank lines. `None` if no complete row has arrived. A row that is too large is
@@ -129,12 +131,12 @@ impl Rows {
             let (taken, is_complete) = match self.line_in(input) {
                 Some(line) => (line.len(), self.read_line(line)),
                 None if input.is_full() => (self.read_part(input.unread()), false),
-                None if input.is_ended && self.place != Place::BeforeRow => (0, self.read_end()),
+                None if input.is_ended && self.state != ParserState::BeforeRow => (0, self.read_end()),
                 None => return None,
             };
             input.consume(taken);
             if is_complete {
-                self.place = Place::BeforeRow;
+                self.state = ParserState::BeforeRow;
                 if std::mem::take(&mut self.is_dropped) || self.error.is_some() {
                     self.lost_lines += self.lines - self.row.line;
                 } else if self.row.ends.len() > 1 || self.row.text.iter().any(|b| *b != b' ') {
@@ -179,7 +181,7 @@ impl Rows {
         }
         if self.split(text, text.len()) > text.len() {
             self.push(b"\n");
-        } else if self.place == Place::InQuotes {
+        } else if self.state == ParserState::InQuotes {
             self.push(&line[text.len()..]);
         } else {
             self.end_cell();
@@ -199,8 +201,8 @@ impl Rows {
 
     /// Completes the row in which the input has ended.
     fn read_end(&mut self) -> bool {
-        self.fail(match self.place {
-            Place::InQuotes => {
+        self.fail(match self.state {
+            ParserState::InQuotes => {
                 "a quote is never closed; if the file is not cut off and quotes are text, pass --raw"
             }
             _ => "the file ends after a backslash; if it is not cut off and backslashes are text, pass --raw",
@@ -211,11 +213,12 @@ impl Rows {
 
     /// Begins a row if necessary, and notes what `text`, which is about to be split, has.
     fn inspect(&mut self, text: &[u8]) {
-        if self.place == Place::BeforeRow {
+        if self.state == ParserState::BeforeRow {
             self.row.text.clear();
             self.row.ends.clear();
+            self.row.has_escapes = false;
             (self.row.line, self.row.is_not_utf8, self.row.is_binary) = (self.lines + 1, false, false);
-            self.place = Place::BeforeCell;
+            self.state = ParserState::BeforeCell;
         }
         self.row.is_not_utf8 |= std::str::from_utf8(text).is_err();
         self.row.is_binary |= self.row.is_not_utf8 && has_controls(text);
@@ -239,14 +242,14 @@ impl Rows {
         let backslash = if matches!(self.style.escapes, Escapes::Of(_)) { b'\\' } else { b'\n' };
         let mut at = 0;
         while at < until {
-            if self.place == Place::BeforeCell {
+            if self.state == ParserState::BeforeCell {
                 at += self.begin_cell(&text[at..]);
                 continue;
             }
-            let end = if self.place == Place::InQuotes { b'"' } else { self.style.separator };
+            let end = if self.state == ParserState::InQuotes { b'"' } else { self.style.separator };
             let run =
                 &text[at..memchr::memchr2(end, backslash, &text[at..until]).map_or(until, |len| at + len)];
-            if self.place != Place::AfterQuotes {
+            if self.state != ParserState::AfterQuotes {
                 self.push(run);
             } else if run.iter().any(|b| *b != b' ') {
                 self.seen.text_after_quotes = true;
@@ -265,10 +268,10 @@ impl Rows {
         let Style { separator, has_quotes, escapes, is_pair, .. } = self.style;
         let spaces = text.iter().take_while(|b| **b == b' ' && separator != b' ').count();
         if has_quotes && text.get(spaces) == Some(&b'"') {
-            (self.place, self.cell, self.seen.quoted_cells) = (Place::InQuotes, Cell::Quoted, true);
+            (self.state, self.cell, self.seen.quoted_cells) = (ParserState::InQuotes, Cell::Quoted, true);
             return spaces + 1;
         }
-        self.place = Place::InCell;
+        self.state = ParserState::InCell;
         let has_nulls = !is_pair || escapes == Escapes::Of(Dialect::Dump);
         if has_nulls && text.starts_with(NULL) && text.get(2).is_none_or(|b| *b == separator && !is_pair) {
             self.cell = Cell::Null;
@@ -284,6 +287,7 @@ impl Rows {
             ([b'\\'], Escapes::Of(Dialect::Dump)) => return 2,
             ([b'\\', ..], Escapes::Of(dialect)) => match unescape_first(text, dialect) {
                 Ok((byte, len)) => {
+                    self.row.has_escapes = true;
                     self.push(&[byte]);
                     return len;
                 }
@@ -293,7 +297,7 @@ impl Rows {
                 self.push(b"\"");
                 return 2;
             }
-            ([b'"', ..], _) => self.place = Place::AfterQuotes,
+            ([b'"', ..], _) => self.state = ParserState::AfterQuotes,
             _ if self.style.is_pair && !self.row.ends.is_empty() => {
                 self.seen.separators_in_values = true;
                 self.push(&text[..1]);
@@ -309,7 +313,7 @@ impl Rows {
         }
         match grow(&mut self.row.text, text, MAX_PAIR) {
             Ok(()) => {}
-            Err(why) if self.place == Place::InQuotes => {
+            Err(why) if self.state == ParserState::InQuotes => {
                 self.drop_row(format!("{why}; is a quote not closed?"))
             }
             Err(why) => self.drop_row(why.0),
@@ -318,7 +322,7 @@ impl Rows {
 
     fn end_cell(&mut self) {
         let cell = std::mem::take(&mut self.cell);
-        self.place = Place::BeforeCell;
+        self.state = ParserState::BeforeCell;
         if self.row.ends.len() == MAX_CELLS && !self.is_dropped {
             self.drop_row(format!("there are more than {MAX_CELLS} columns"));
         } else if !self.is_dropped {

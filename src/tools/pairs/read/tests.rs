@@ -139,6 +139,53 @@ fn all_separators_follow_the_same_rules() {
 }
 
 #[test]
+fn key_and_value_are_a_header_whatever_follows() {
+    let bodies: [&[&str]; 5] = [&[], &["x"], &["x", "y", "z"], &["c", "b", "a"], &["m", "z", "a"]];
+    for title in
+        ["", "\u{feff}", "Report\n", "Report, May\n\n", "\u{feff}Report~\n~\n", "A\nB\nC\nDate~May\n"]
+    {
+        for names in ["key~value", "KEY~VALUE", "Value~Key", "\"key\"~\"value\""] {
+            for keys in bodies {
+                let row = |key| {
+                    if names == "Value~Key" { format!("value~{key}\n") } else { format!("{key}~value\n") }
+                };
+                let rows: String = keys.iter().map(row).collect();
+                let expected = Vec::from_iter(keys.iter().map(|key| format!("{key}=value"))).join(" ");
+                for (separator, end) in [("\t", "\n"), ("\t", "\r\n"), (";", "\n")] {
+                    let text = format!("{title}{names}\n{rows}").replace('~', separator).replace('\n', end);
+                    check(&text, "", &expected);
+                    let stream = Reader::open(Trickle(text.as_bytes()), None, &Choices::default());
+                    assert_eq!(shown(stream), expected, "{text:?} as a stream");
+                }
+            }
+        }
+    }
+    check("Report\t\nkey\tvalue\nx\t1\n", "key=2 value=1", "1=x");
+    check("1,key,value\n2,a,b\n", "key=1 value=3", "1=value 2=b");
+}
+
+#[test]
+fn an_exported_pair_of_the_two_names_stays_a_pair() {
+    for names in [("key", "value"), ("KEY", "Value"), ("value", "key"), (" key ", "value\n")] {
+        for pairs in [&[names][..], &[names, ("z", "1")], &[("z", ""), names], &[names, (" ", "1")]] {
+            let mut text = Vec::new();
+            let pairs: Vec<Pair> = pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+            for (key, value) in &pairs {
+                tsv::write(key, value, &mut text);
+            }
+            for (marks, header) in [(None, None), (Some(Quoting::Escaped), None), (None, Some(false))] {
+                let choices = Choices { marks, header, ..Choices::default() };
+                for reading in [Some(Reading::of_file(|| Ok(&text[..]), &choices).unwrap()), None] {
+                    let read: Result<Vec<Pair>, _> =
+                        all(Reader::open(Trickle(&text), reading, &choices).unwrap()).collect();
+                    assert_eq!(read.as_ref(), Ok(&pairs), "{}", text.escape_ascii());
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn two_readings_get_a_question() {
     for (text, options, expected) in [
         ("user|1,Ada\nuser|2,Bob\n", "", "<…the separators `,`, `|` fit equally well…--separator…>"),
@@ -148,7 +195,7 @@ fn two_readings_get_a_question() {
         ("a:1\n", "separator=:", "a=1"),
         ("id\tpath\r\n1\tdir\\new\r\n", "", "<…--escaped or --raw…>"),
         ("a\t\"Miller, Jim\"\r\n", "", "<…--quoted…>"),
-        ("key\tvalue\nuser/1\tAda\n", "", ASKS_HEADER),
+        ("a\t\nb\t1\nkey\tvalue\n", "", ASKS_HEADER),
         // Only one reading fits these.
         ("key,value\na,x\ty\n", "", "a=x\\ty"),
         ("{3F25-04E0},x\n{3F25-04E1},y\n", "", "{3F25-04E0}=x {3F25-04E1}=y"),
@@ -244,11 +291,14 @@ fn exports_have_no_header_and_no_quotes() {
             }
         }
         let are_all_quoted = pairs.iter().all(|(key, value)| key == b"\"a b\"" && value == key);
-        for text in [&now, &first].into_iter().take(if are_all_quoted { 1 } else { 2 }) {
+        let has_names = pairs
+            .iter()
+            .any(|(key, value)| matches!((&key[..], &value[..]), (b"key", b"value") | (b"value", b"key")));
+        for text in [&now, &first].into_iter().take(if are_all_quoted || has_names { 1 } else { 2 }) {
             let mut choices = Choices { token: Some(token), ..Choices::default() };
             let reading = Reading::of_file(|| Ok(&text[..]), &choices).unwrap_or_else(|question| {
                 assert!(header::is_known_name(&pairs[0].0) && pairs.len() > 1, "{question:?}");
-                assert!(round % 3 > 0 || text.starts_with(b"key\tvalue\n"), "{question:?}");
+                assert!(round % 3 > 0, "{question:?}");
                 choices.header = Some(false);
                 Reading::of_file(|| Ok(&text[..]), &choices).unwrap()
             });

@@ -113,7 +113,7 @@ impl Trial {
 
 /// A copy of `row` with short cells.
 fn cut(row: &Row) -> Row {
-    let mut kept = Row { line: row.line, ..Row::default() };
+    let mut kept = Row { line: row.line, has_escapes: row.has_escapes, ..Row::default() };
     for (cell, (_, written)) in row.cells().zip(&row.ends) {
         kept.text.extend_from_slice(&cell[..cell.len().min(HEAD_CELL)]);
         kept.ends.push((kept.text.len(), *written));

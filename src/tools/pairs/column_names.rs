@@ -1,0 +1,9 @@
+//! The names of columns. The reader looks for them, and the writer must not write a pair that looks like them.
+
+/// The names that make a row a header, in any case and order.
+pub(super) const KEY_AND_VALUE: [&str; 2] = ["key", "value"];
+
+/// Whether `cell` is `name`, apart from case and surrounding spaces.
+pub(super) fn is_called(cell: &[u8], name: &str) -> bool {
+    cell.trim_ascii().eq_ignore_ascii_case(name.trim().as_bytes())
+}
