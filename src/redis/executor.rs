@@ -133,7 +133,7 @@ impl<H: Host> Executor<H> {
             && !is_any_write_stalled()
             && !(session.multi.is_open()
                 || session.is_tracking
-                || redis.turns.is_any_taken()
+                || redis.reservations.is_any_taken()
                 || host.has_requests())
             && matches!((&session.resume, keyspace.reach()), (Resume::Again, Reach::Local(_)))
             && host.check_rights(command, session.database).is_ok()
@@ -203,11 +203,11 @@ fn run(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
     }
 }
 
-/// Runs a command, unless it must first wait for a turn on its keys.
+/// Runs a command, unless it must first wait for a reservation on its keys.
 fn run_once(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    if context.redis.turns.is_any_taken()
+    if context.redis.reservations.is_any_taken()
         && matches!(context.session.resume, Resume::Again)
-        && let Some(wait) = context.wait_for_turns(context.command.keys_of(args))
+        && let Some(wait) = context.wait_for_reservations(context.command.keys_of(args))
     {
         return Ok(wait);
     }

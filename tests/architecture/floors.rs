@@ -161,7 +161,7 @@ const FLOORS: &[(&str, &str)] = &[
         "error_reply numbers < args reply value < keyspace scripts < collection plain < execution < \
          commands < executor",
     ),
-    ("src/redis/collection", "page < home < base < fold < tree < header < stream < export"),
+    ("src/redis/collection", "page < home < base < flush < tree < header < stream < export"),
     (
         "src/redis/scripts",
         "header limits < cache values < redis < failure < arguments < bits json msgpack patterns random \
@@ -224,7 +224,7 @@ const FLOORS: &[(&str, &str)] = &[
     (
         "src/server/keyspaces",
         "fetched responses < absent node_requests single_copy < requester < assumed key_scan pages quorum < \
-         linearizable < replicas < replicated < choice < collector",
+         linearizable < replicas < replicated < choice < page_gc",
     ),
     ("src/server/commands", "caller < causal cluster pubsub server tracking < connection < client < table"),
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),

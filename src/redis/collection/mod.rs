@@ -8,13 +8,13 @@
 //! |---|---|
 //! | `header`, `stream` | a collection and its stored form; what a stream keeps in its trees |
 //! | `tree` | a sequence of entries: the latest changes, over those in pages |
-//! | `base`, `fold`, `page` | reads pages; moves changes into them; their bytes |
+//! | `base`, `flush`, `page` | reads pages; moves changes into them; their bytes |
 //! | `home` | where pages come from, and their cache |
 //! | `export` | a collection as commands |
 
 mod base;
 mod export;
-mod fold;
+mod flush;
 mod header;
 mod home;
 mod page;

@@ -96,7 +96,7 @@ fn a_tree_is_like_a_vector_and_leaves_no_page_behind() {
                 assert_eq!(tree.put(&key, &value).unwrap(), found.ok().map(|at| model.remove(at).1));
                 model.insert(at, (key, value));
             }
-            // Long stretches without a save are folded in memory.
+            // Long stretches without a save are flushed in memory.
             if !(1000..2000).contains(&step) && below(3) == 0 {
                 collection = saved(&disk, collection);
             }

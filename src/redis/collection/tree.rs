@@ -2,7 +2,7 @@
 //!
 //! The header of a collection holds a tree as *pieces*: single entries, and runs of the entries that are in pages. A small tree has
 //! only single entries. A change edits only the pieces, so most commands write nothing but the header. Once the pieces outgrow the
-//! header, they are [folded](super::fold) into pages, and one run is left.
+//! header, they are [flushed](super::flush) into pages, and one run is left.
 //!
 //! ```text
 //!   pieces   "a"   run 0..4000   "kiwi"   run 4001..9000   "zebra"
@@ -10,7 +10,7 @@
 //! ```
 
 use super::base::{Base, Sink};
-use super::fold::{Piece, fold};
+use super::flush::{Piece, flush};
 use super::home::{Home, Layout, Room};
 use super::page::{Child, put_entry, put_varint, split, take_varint};
 use crate::error_reply::ErrorReply;
@@ -19,7 +19,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A transaction folds in memory once a tree has this many pieces, because each step looks at all of them.
+/// A transaction flushes in memory once a tree has this many pieces, because each step looks at all of them.
 const OPEN_PIECES: usize = 600;
 
 /// The same for the bytes of its buffer, which also has the entries that were removed.
@@ -178,15 +178,15 @@ impl Tree {
                 "ERR the element needs {bytes} bytes with its key and the limit is {limit}; the option max-pair-bytes sets it"
             )));
         }
-        let may_fold = !layout.is_whole();
+        let may_flush = !layout.is_whole();
         let pieces = self.cut(positions.start)..self.cut(positions.end);
         let piece = entry.map(|(key, value)| self.store(key, value));
         self.len = self.len - positions.len() + usize::from(piece.is_some());
         self.pieces.splice(pieces, piece);
         self.changes += 1;
         self.has_gained |= entry.is_some();
-        if may_fold && (self.pieces.len() > OPEN_PIECES || self.buffer.len() > OPEN_BYTES) {
-            self.fold()?;
+        if may_flush && (self.pieces.len() > OPEN_PIECES || self.buffer.len() > OPEN_BYTES) {
+            self.flush()?;
         }
         Ok(())
     }
@@ -217,8 +217,8 @@ impl Tree {
         self.pieces.len()
     }
 
-    fn fold(&mut self) -> Result<(), ErrorReply> {
-        let entries = fold(&mut self.base, &mut self.pieces, &self.buffer)?;
+    fn flush(&mut self) -> Result<(), ErrorReply> {
+        let entries = flush(&mut self.base, &mut self.pieces, &self.buffer)?;
         self.pieces = (0..entries.len()).map(|at| Piece::Entry(entries.span(at))).collect();
         self.pieces.extend(self.base.root.map(|root| Piece::Run(0..root.len)));
         self.buffer = entries.bytes;
@@ -230,7 +230,7 @@ impl Tree {
         self.buffer.len() + self.base.fresh_bytes
     }
 
-    /// Folds the tree if its header would be too large, and passes the pages that `owner` lacks to `sink`.
+    /// Flushes the tree if its header would be too large, and passes the pages that `owner` lacks to `sink`.
     pub(super) fn save(
         &mut self,
         (owner, is_copy): (&[u8], bool),
@@ -246,7 +246,7 @@ impl Tree {
         let Room { pieces, bytes: room } = if kept == 0 { layout.whole } else { layout.changes };
         let removed = self.base.root.map_or(0, |root| root.len - kept);
         if self.pieces.len() > pieces || bytes > room || removed > kept.min(REMOVED.max(pieces)) {
-            self.fold()?;
+            self.flush()?;
         }
         self.base.save(owner, is_copy, sink, changes)
     }

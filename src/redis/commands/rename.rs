@@ -69,7 +69,7 @@ fn database(context: &CommandContext<'_>, word: &[u8]) -> Result<Database, Error
     number.and_then(|number| Some((number, context.host.keyspace(number)?))).ok_or(ErrorReply::NO_DATABASE)
 }
 
-/// Copies or moves a value to another database. No lock covers two keyspaces, so the command takes a turn on both keys instead.
+/// Copies or moves a value to another database. No lock covers two keyspaces, so the command takes a reservation on both keys instead.
 fn to_database(context: &mut CommandContext<'_>, target: &Database, transfer: Transfer<'_>) -> CommandResult {
     let name = context.command.name.to_uppercase();
     let not_across = || {
@@ -85,16 +85,18 @@ fn to_database(context: &mut CommandContext<'_>, target: &Database, transfer: Tr
         (_, Some(preparation)) => return Ok(context.after(preparation)),
         (Reach::Remote(_), None) => return Err(not_across()),
         _ if context.must_wait() => return Ok(Completion::RunAgain),
-        (Reach::Local(local), None) if matches!(&context.session.resume, Resume::WithTurn(turn) if turn.covers(transfer.source)) => {
+        (Reach::Local(local), None) if matches!(&context.session.resume, Resume::WithTurn(reservation) if reservation.covers(transfer.source)) => {
             local.get(transfer.source)?.is_some()
         }
         _ => {
-            let turn = context
+            let reservation = context
                 .redis
-                .turns
+                .reservations
                 .clone()
                 .take([transfer.source, transfer.destination].into_iter().collect());
-            return Ok(Completion::Pending(Box::pin(async { Ok(Resume::WithTurn(Box::new(turn.await))) })));
+            return Ok(Completion::Pending(Box::pin(async {
+                Ok(Resume::WithTurn(Box::new(reservation.await)))
+            })));
         }
     };
     context.host.check_rights(context.command, target.0)?;

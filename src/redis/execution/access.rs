@@ -3,9 +3,9 @@
 use super::commit::{Terms, write};
 use super::context::{CommandContext, CommandResult, Completion};
 use super::multi::WatchedKeys;
+use super::reservations::Reservation;
 use super::transact::{Unwritten, conclude};
-use super::turns::Turn;
-use super::workspace::{Place, Workspace};
+use super::workspace::{Storage, Workspace};
 use crate::collection::Collection;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace};
@@ -30,8 +30,8 @@ pub(crate) struct Transfer<'k> {
 }
 
 impl<'a> CommandContext<'a> {
-    fn place(&self) -> Place<'a> {
-        Place { redis: self.redis, keyspace: self.keyspace }
+    fn storage(&self) -> Storage<'a> {
+        Storage { redis: self.redis, keyspace: self.keyspace }
     }
 
     /// The workspace, with `key` in it.
@@ -46,8 +46,8 @@ impl<'a> CommandContext<'a> {
             let is_found = self.holding(key)?.peek(key).is_some();
             self.session.effects.count(is_found);
         }
-        let place = self.place();
-        self.holding(key)?.collection(key, kind, place).cloned()
+        let storage = self.storage();
+        self.holding(key)?.collection(key, kind, storage).cloned()
     }
 
     /// `None` if the key does not exist, and `Some(None)` for a string.
@@ -72,10 +72,10 @@ impl<'a> CommandContext<'a> {
         kind: Kind,
         edit: impl FnOnce(&mut Collection, &mut Reply<'_>) -> Result<T, ErrorReply>,
     ) -> Result<T, ErrorReply> {
-        let (place, reply) = (self.place(), &mut self.reply);
+        let (storage, reply) = (self.storage(), &mut self.reply);
         let workspace = self.workspace.as_deref_mut().ok_or(ErrorReply::PANICKED)?;
         let state = |collection: &Collection| (collection.exists(), collection.len(), collection.numbers());
-        let (existed, len, numbers) = state(workspace.collection(key, kind, place)?);
+        let (existed, len, numbers) = state(workspace.collection(key, kind, storage)?);
         let (result, now) = workspace.edit_collection(key, |open| Ok((edit(open, reply)?, state(open))))?;
         match (existed, now.0) {
             (false, true) => self.notify(b'n', "new", key),
@@ -91,7 +91,7 @@ impl<'a> CommandContext<'a> {
 
     /// An empty collection, with which to [`replace`](CommandContext::replace) `key`.
     pub(crate) fn new_collection(&self, key: &[u8], kind: Kind) -> Collection {
-        Collection::new(kind, self.place().home(key, kind, &[]))
+        Collection::new(kind, self.storage().home(key, kind, &[]))
     }
 
     /// Replaces the value and the expiry of a key, or deletes it if `with` is empty. Returns whether the key existed.
@@ -141,8 +141,8 @@ impl<'a> CommandContext<'a> {
     /// Stores the value and the expiry of a key under another one. Returns `None` if there is no source, and otherwise whether the
     /// destination was free or may be replaced.
     pub(crate) fn transfer(&mut self, transfer: Transfer<'_>) -> Result<Option<bool>, ErrorReply> {
-        let (Transfer { source, destination, replaces, events }, place) = (transfer, self.place());
-        let Some(copy) = self.holding(source)?.copy_of(source, place)? else { return Ok(None) };
+        let (Transfer { source, destination, replaces, events }, storage) = (transfer, self.storage());
+        let Some(copy) = self.holding(source)?.copy_of(source, storage)? else { return Ok(None) };
         let workspace = self.holding(destination)?;
         let is_free = replaces || workspace.peek(destination).is_none();
         if is_free && source != destination {
@@ -165,7 +165,7 @@ impl<'a> CommandContext<'a> {
         self.session.database = selected;
     }
 
-    /// Like [`transfer`](CommandContext::transfer) to another local database, for a command that has a turn on both keys and no
+    /// Like [`transfer`](CommandContext::transfer) to another local database, for a command that has a reservation on both keys and no
     /// workspace. Replies whether it has done anything. The source is deleted last, so a crash may leave both keys, but never none.
     pub(crate) fn transfer_to(
         &mut self,
@@ -173,9 +173,13 @@ impl<'a> CommandContext<'a> {
         transfer: Transfer<'_>,
     ) -> CommandResult {
         let (Transfer { source, destination, mut replaces, events }, start) = (transfer, self.reply.len());
-        let (here, there) = (self.place(), Place { redis: self.redis, keyspace });
-        let terms =
-            Terms { watched: &WatchedKeys::new(), database: 0, turn: &Turn::default(), is_locked: true };
+        let (here, there) = (self.storage(), Storage { redis: self.redis, keyspace });
+        let terms = Terms {
+            watched: &WatchedKeys::new(),
+            database: 0,
+            reservation: &Reservation::default(),
+            is_locked: true,
+        };
         let _held = match here.redis.headers.lock([source, destination].into_iter()) {
             Ok(held) => held,
             Err(paused) => return conclude(self, start, Err(Unwritten::Paused(paused))),

@@ -3,10 +3,10 @@
 use super::command::{Command, Flag};
 use super::commit::{Terms, write};
 use super::multi::WatchedKeys;
+use super::reservations::Reservation;
 use super::run::Run;
 use super::transact::Unwritten;
-use super::turns::Turn;
-use super::workspace::{Place, Workspace};
+use super::workspace::{Storage, Workspace};
 use super::writes::PipelineWrites;
 use crate::args::{Args, KeptArgs};
 use crate::scripts::Stopped;
@@ -62,23 +62,27 @@ impl Batch {
     }
 
     fn write(&mut self, mut run: Run<'_>, writes: &mut PipelineWrites, output: &mut Vec<u8>) -> bool {
-        let (start, place, words) =
-            (output.len(), Place { redis: run.redis, keyspace: run.keyspace }, self.words.args());
+        let (start, storage, words) =
+            (output.len(), Storage { redis: run.redis, keyspace: run.keyspace }, self.words.args());
         let commands = || {
             self.commands.iter().map(|(command, own)| (*command, words.split_at(own.end).0.from(own.start)))
         };
-        let terms =
-            Terms { watched: &WatchedKeys::new(), database: 0, turn: &Turn::default(), is_locked: true };
+        let terms = Terms {
+            watched: &WatchedKeys::new(),
+            database: 0,
+            reservation: &Reservation::default(),
+            is_locked: true,
+        };
         let keys = commands().flat_map(|(command, args)| command.keys_of(args));
         // One by one, the commands can wait for the end of a pause.
-        let Ok(_held) = place.redis.headers.lock(keys) else { return false };
+        let Ok(_held) = storage.redis.headers.lock(keys) else { return false };
         for _ in 0..RUNS {
             let ran = commands().try_for_each(|(command, args)| {
                 let before = output.len();
                 run.step(command, args, output, start).map(|()| self.replies.push(before..output.len()))
             });
             let written = match ran {
-                Ok(()) => write(place, &mut run.workspace, terms),
+                Ok(()) => write(storage, &mut run.workspace, terms),
                 Err(Stopped::Failed(error)) => Err(Unwritten::Failed(error)),
                 Err(_) => Err(Unwritten::WatchBroken),
             };

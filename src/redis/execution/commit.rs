@@ -2,9 +2,9 @@
 
 use super::host::Host;
 use super::multi::WatchedKeys;
+use super::reservations::Reservation;
 use super::transact::{Purpose, Unwritten, locked, sorted};
-use super::turns::Turn;
-use super::workspace::{Place, Workspace};
+use super::workspace::{Storage, Workspace};
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{Keyspace, PageChanges, Transaction, by_collection};
@@ -18,7 +18,7 @@ pub(super) struct Terms<'a> {
     pub(super) database: usize,
     /// A key may have expired meanwhile if this covers it: nobody has seen that. Otherwise a script on many short-lived keys would
     /// never succeed.
-    pub(super) turn: &'a Turn,
+    pub(super) reservation: &'a Reservation,
     /// Whether the caller has held the [header locks](super::redis::Redis::headers) of the changed keys since it read them.
     pub(super) is_locked: bool,
 }
@@ -26,7 +26,7 @@ pub(super) struct Terms<'a> {
 /// Writes the changes in `workspace` if all its keys still hold the values that were read, and no watch is broken. The checks and
 /// the write are atomic.
 pub(super) fn write(
-    place: Place<'_>,
+    storage: Storage<'_>,
     workspace: &mut Workspace,
     terms: Terms<'_>,
 ) -> Result<Option<Commit>, Unwritten> {
@@ -38,27 +38,27 @@ pub(super) fn write(
     {
         return Ok(None);
     }
-    if let Some(preparation) = place.keyspace.preparation().filter(|_| workspace.has_changes()) {
+    if let Some(preparation) = storage.keyspace.preparation().filter(|_| workspace.has_changes()) {
         return Err(Unwritten::Unprepared(preparation));
     }
     // Removing elements takes memory before it frees any.
-    let unlimited = workspace.only_removes().then(|| place.keyspace.without_limit()).flatten();
-    let place = Place { keyspace: unlimited.as_ref().unwrap_or(place.keyspace), ..place };
+    let unlimited = workspace.only_removes().then(|| storage.keyspace.without_limit()).flatten();
+    let storage = Storage { keyspace: unlimited.as_ref().unwrap_or(storage.keyspace), ..storage };
     let needs_locks = !terms.is_locked && !workspace.homes.is_empty();
-    let held = needs_locks.then(|| place.redis.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
+    let held = needs_locks.then(|| storage.redis.headers.lock(workspace.changed_keys().map(|(key, _)| key)));
     let _held = held.transpose().map_err(Unwritten::Paused)?;
     let mut pages = PageChanges::default();
-    let written = match workspace.save(place, &mut pages) {
-        Ok(()) => compare_and_write(&**place.keyspace, workspace, terms),
-        Err(error) => Err(explain(&**place.keyspace, workspace, error)),
+    let written = match workspace.save(storage, &mut pages) {
+        Ok(()) => compare_and_write(&**storage.keyspace, workspace, terms),
+        Err(error) => Err(explain(&**storage.keyspace, workspace, error)),
     };
     // After an error of the store, the header may still become durable.
-    if matches!(written, Err(Unwritten::Failed(_))) && !place.keyspace.evicts() {
+    if matches!(written, Err(Unwritten::Failed(_))) && !storage.keyspace.evicts() {
         return written;
     }
     // If a removal fails, the collector finds the pages.
     let garbage = if written.is_ok() { &pages.replaced } else { &pages.written };
-    by_collection(garbage).for_each(|keys| drop(place.keyspace.remove_pages(keys)));
+    by_collection(garbage).for_each(|keys| drop(storage.keyspace.remove_pages(keys)));
     written
 }
 
@@ -71,7 +71,7 @@ fn compare_and_write(
     workspace: &Workspace,
     terms: Terms<'_>,
 ) -> Result<Option<Commit>, Unwritten> {
-    let Terms { watched, database, turn, is_locked } = terms;
+    let Terms { watched, database, reservation, is_locked } = terms;
     let watched_here =
         watched.keys().filter(|(number, _)| *number == database).map(|(_, key)| key.as_slice());
     let purpose = if is_locked && watched.is_empty() { Purpose::Command } else { Purpose::Watching };
@@ -85,7 +85,7 @@ fn compare_and_write(
                     !before.value.starts_with(MARK) && before.expires_at.is_some_and(|at| at <= now_ms())
                 })
             };
-            if !(is_same(before, now.as_ref()) || now.is_none() && turn.covers(key) && has_expired()) {
+            if !(is_same(before, now.as_ref()) || now.is_none() && reservation.covers(key) && has_expired()) {
                 return Err(Unwritten::Changed);
             }
         }

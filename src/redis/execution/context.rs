@@ -136,15 +136,18 @@ impl CommandContext<'_> {
         }
     }
 
-    /// If another client has a turn on one of `keys`, returns a completion that waits for it, and then runs the command again.
-    pub(crate) fn wait_for_turns<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Option<Completion> {
-        let turns = &self.redis.turns;
-        if !turns.is_any_taken() || matches!(self.session.resume, Resume::WithTurn(_)) {
+    /// If another client has a reservation on one of `keys`, returns a completion that waits for it, and then runs the command again.
+    pub(crate) fn wait_for_reservations<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Option<Completion> {
+        let reservations = &self.redis.reservations;
+        if !reservations.is_any_taken() || matches!(self.session.resume, Resume::WithTurn(_)) {
             return None;
         }
         let keys: Vec<&[u8]> = keys.collect();
-        keys.iter().any(|key| turns.is_taken(key)).then(|| {
-            let pass = turns.clone().pass(keys.into_iter().collect());
+        keys.iter().any(|key| reservations.is_taken(key)).then(|| {
+            let pass = reservations.clone().pass(keys.into_iter().collect());
             Completion::Pending(Box::pin(async { Ok(Resume::WithTurn(Box::new(pass.await))) }))
         })
     }

@@ -10,7 +10,7 @@
 //! - The first run is *quick*: it uses the thread of the connection, and gets little time and memory.
 //! - If that is not enough, a *long* run follows on a thread of its own, while the connection waits. At `script-time-limit` the
 //!   connection stops waiting, even if the interpreter is in a step that cannot be interrupted.
-//! - A job that other clients' writes have made run again takes a [turn](super::turns) on its keys.
+//! - A job that other clients' writes have made run again takes a [reservation](super::reservations) on its keys.
 
 use super::command::Flag;
 use super::commit::{Terms, check_all_watches, check_watches, write};
@@ -18,11 +18,11 @@ use super::context::{CommandContext, CommandResult, Completion};
 use super::host::Host;
 use super::multi::{ABORTED, Queued, WatchedKeys};
 use super::redis::{Options, Redis};
+use super::reservations::{Reservation, ReservedKeys};
 use super::run::{Ran, Run};
 use super::session::{Outcome, Resume, Session};
 use super::transact::{Purpose, Unwritten, conclude, sorted, transact};
-use super::turns::{Turn, TurnKeys};
-use super::workspace::{Place, Workspace};
+use super::workspace::{Storage, Workspace};
 use crate::args::Args;
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
@@ -41,7 +41,7 @@ const BLOCKING_BYTES: usize = 64 << 10;
 const POLL: Duration = Duration::from_millis(10);
 
 /// A job fails after this many long runs. It needs more than two only if it uses other keys each time, or if the writers ignore
-/// its turn.
+/// its reservation.
 const MOST_RUNS: usize = 8;
 
 /// The commands of a transaction, or a single command.
@@ -108,14 +108,14 @@ impl Job {
             return self.run_in_transaction(context, watched);
         }
         if watched.keys().any(|(number, _)| *number != database) {
-            // No lock covers two keyspaces, but a turn does.
+            // No lock covers two keyspaces, but a reservation does.
             let keys = self.keys(watched).collect();
             return Ok(LongJob::of(self, context).complete(std::mem::take(watched), Some(keys)));
         }
         if self.has_scripts() {
             return self.run_unlocked(context, watched);
         }
-        if let Some(wait) = context.wait_for_turns(self.keys(watched)) {
+        if let Some(wait) = context.wait_for_reservations(self.keys(watched)) {
             return Ok(wait);
         }
         let bytes: usize = self.commands.iter().map(|queued| queued.args.cost()).sum();
@@ -141,8 +141,10 @@ impl Job {
                 let (mut long, workspace) = (LongJob::of(self, context), Workspace::of(&keys, transaction)?);
                 return Err(Unwritten::Long(Box::pin(async move { long.run(workspace).await })));
             };
-            ran.workspace
-                .write_with_pages(Place { redis: context.redis, keyspace: context.keyspace }, transaction)?;
+            ran.workspace.write_with_pages(
+                Storage { redis: context.redis, keyspace: context.keyspace },
+                transaction,
+            )?;
             context.reply.encoded(&ran.outcome.reply);
             context.session.effects = ran.outcome.effects;
             Ok(())
@@ -172,11 +174,11 @@ impl Job {
             else {
                 break;
             };
-            if let Some(wait) = context.wait_for_turns(workspace.keys()) {
+            if let Some(wait) = context.wait_for_reservations(workspace.keys()) {
                 return Ok(wait);
             }
-            let terms = Terms { watched, database, turn: &Turn::default(), is_locked };
-            match write(Place { redis, keyspace: context.keyspace }, &mut workspace, terms) {
+            let terms = Terms { watched, database, reservation: &Reservation::default(), is_locked };
+            match write(Storage { redis, keyspace: context.keyspace }, &mut workspace, terms) {
                 Err(Unwritten::Changed) => contended = Some(workspace.keys().collect()),
                 Ok(commit) => {
                     context.reply.encoded(&outcome.reply);
@@ -294,8 +296,8 @@ impl LongJob {
         LongJob { job: job.clone(), redis, host, keyspace, database, resp3, is_tracking }
     }
 
-    /// Completes the command with long runs. `contended` has the keys on which the job first takes a turn.
-    fn complete(mut self, watched: WatchedKeys, contended: Option<TurnKeys>) -> Completion {
+    /// Completes the command with long runs. `contended` has the keys on which the job first takes a reservation.
+    fn complete(mut self, watched: WatchedKeys, contended: Option<ReservedKeys>) -> Completion {
         Completion::Pending(Box::pin(async move {
             let mut outcome = Outcome::default();
             match self.write(&watched, contended).await {
@@ -317,25 +319,25 @@ impl LongJob {
     async fn write(
         &mut self,
         watched: &WatchedKeys,
-        mut contended: Option<TurnKeys>,
+        mut contended: Option<ReservedKeys>,
     ) -> Result<Outcome, Unwritten> {
-        let (mut keys, mut turn) = (TurnKeys::default(), None);
+        let (mut keys, mut reservation) = (ReservedKeys::default(), None);
         for _ in 0..MOST_RUNS {
             if contended.take().is_some_and(|contended| keys.add(contended)) {
-                // Two jobs could wait for each other if they kept their turns while they wait for more keys.
-                drop(turn.take());
-                turn = Some(self.redis.turns.clone().take(keys.clone()).await);
+                // Two jobs could wait for each other if they kept their reservations while they wait for more keys.
+                drop(reservation.take());
+                reservation = Some(self.redis.reservations.clone().take(keys.clone()).await);
             }
             check_all_watches(&*self.host, watched)?;
             let Ran { mut workspace, outcome } = self.run(Workspace::default()).await?;
-            let used: TurnKeys = workspace.keys().collect();
-            let held = match turn.take() {
-                Some(turn) => turn,
-                None => self.redis.turns.clone().pass(used.clone()).await,
+            let used: ReservedKeys = workspace.keys().collect();
+            let held = match reservation.take() {
+                Some(reservation) => reservation,
+                None => self.redis.reservations.clone().pass(used.clone()).await,
             };
-            let terms = Terms { watched, database: self.database, turn: &held, is_locked: false };
+            let terms = Terms { watched, database: self.database, reservation: &held, is_locked: false };
             match self.commit(&mut workspace, terms).await {
-                Err(Unwritten::Changed) => (contended, turn) = (Some(used), Some(held)),
+                Err(Unwritten::Changed) => (contended, reservation) = (Some(used), Some(held)),
                 written => return Ok(Outcome { commit: written?, ..outcome }),
             }
         }
@@ -352,7 +354,7 @@ impl LongJob {
             let permit = self.redis.local_writes.take().await;
             let written = tokio::task::block_in_place(|| {
                 check_all_watches(&*self.host, terms.watched)?;
-                write(Place { redis: &self.redis, keyspace: &self.keyspace }, workspace, terms)
+                write(Storage { redis: &self.redis, keyspace: &self.keyspace }, workspace, terms)
             });
             drop(permit);
             match written {

@@ -10,14 +10,13 @@
 //! | `transact` | runs a transaction, on any keyspace |
 //! | `job`, `run`, `evaluate`, `workspace` | `EXEC`, scripts and commands on collections; one run of them; a script in it; their copy of the keys |
 //! | `batch`, `commit` | commands of a pipeline that share a workspace; writes one to a local keyspace |
-//! | `header_locks`, `collector` | who may write pages; removes those that no header names |
-//! | `turns`, `waiters` | who waits for a script's keys, and who for an element |
+//! | `header_locks`, `page_gc` | who may write pages; removes those that no header names |
+//! | `reservations`, `waiters` | who waits for a script's keys, and who for an element |
 
 mod access;
 mod announce;
 mod batch;
 mod blocking;
-mod collector;
 mod command;
 mod commit;
 mod context;
@@ -27,12 +26,13 @@ mod header_locks;
 mod host;
 mod job;
 mod multi;
+mod page_gc;
 mod redis;
+mod reservations;
 mod run;
 mod session;
 mod table;
 mod transact;
-mod turns;
 mod waiters;
 mod workspace;
 mod writes;
@@ -40,13 +40,13 @@ mod writes;
 pub(crate) use access::{Database, Transfer};
 pub use batch::Batch;
 pub(crate) use blocking::Wait;
-pub use collector::Collector;
 pub use command::{Command, Flag, KeySpec};
 pub use context::{CommandContext, CommandResult, Completion};
 pub use event::Event;
 pub use host::Host;
 pub(crate) use job::Job;
 pub(crate) use multi::{ABORTED, AbortReason, Queue, Watched, WatchedKeys};
+pub use page_gc::Collector;
 pub use redis::{Options, Redis};
 pub(crate) use run::Run;
 pub(crate) use session::Outcome;

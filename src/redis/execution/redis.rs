@@ -1,8 +1,8 @@
 //! [`Redis`]: what all connections share. [`Options`]: their limits.
 
 use super::header_locks::HeaderLocks;
+use super::reservations::Reservations;
 use super::table::Table;
-use super::turns::Turns;
 use super::waiters::{QueueId, Waiters};
 use crate::collection::PageCache;
 use crate::error_reply::ErrorReply;
@@ -93,7 +93,7 @@ pub struct Redis {
     pub(crate) no_pages: Arc<PageCache>,
     pub(crate) headers: Arc<HeaderLocks>,
     pub(crate) scripts: Scripts,
-    pub(crate) turns: Arc<Turns>,
+    pub(crate) reservations: Arc<Reservations>,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) scan_positions: Arc<ScanPositions>,
 }
@@ -101,7 +101,7 @@ pub struct Redis {
 impl Redis {
     /// Begins without scripts and without waiting clients.
     pub fn new(table: Table, options: Options) -> Arc<Redis> {
-        let (records_changes, headers, scripts, turns, waiters, scan_positions) = Default::default();
+        let (records_changes, headers, scripts, reservations, waiters, scan_positions) = Default::default();
         let pages = Arc::new(PageCache::new((options.max_batch_bytes / 4).min(PAGE_CACHE_BYTES)));
         Arc::new(Redis {
             no_pages: Arc::new(PageCache::new(0)),
@@ -113,7 +113,7 @@ impl Redis {
             pages,
             headers,
             scripts,
-            turns,
+            reservations,
             waiters,
             scan_positions,
         })

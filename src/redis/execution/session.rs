@@ -4,8 +4,8 @@ use super::blocking::Wait;
 use super::event::Event;
 use super::host::Host;
 use super::multi::Multi;
+use super::reservations::Reservation;
 use super::transact::Trial;
-use super::turns::Turn;
 use super::waiters::{QueueId, Waiters};
 use esker::Commit;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,8 +50,8 @@ pub enum Resume {
     Again,
     /// The command runs again, in this attempt.
     WithAttempt(Box<Trial>),
-    /// The command runs again, and holds this turn on its keys meanwhile.
-    WithTurn(Box<Turn>),
+    /// The command runs again, and holds this reservation on its keys meanwhile.
+    WithTurn(Box<Reservation>),
     /// The command has found nothing, and waits for a wake-up.
     Blocked,
     /// The command has finished.

@@ -12,7 +12,7 @@ use super::header_locks::Paused;
 use super::redis::Redis;
 use super::run::Ran;
 use super::session::{Effects, Outcome, Resume};
-use super::workspace::Place;
+use super::workspace::Storage;
 use crate::collection::PAGE_MISSING;
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{Attempt, Keyspace, Later, Reach, Remote, ThreadPermit, Transaction};
@@ -229,8 +229,8 @@ impl Trial {
         let outcome = match run.await {
             Ok(Ran { mut workspace, outcome }) => {
                 let _permit = self.wait_for_permit().await?;
-                let place = Place { redis: &self.redis, keyspace: &self.keyspace };
-                workspace.write_with_pages(place, self.attempt.transaction()).map(|()| outcome)
+                let storage = Storage { redis: &self.redis, keyspace: &self.keyspace };
+                workspace.write_with_pages(storage, self.attempt.transaction()).map(|()| outcome)
             }
             Err(error) => Err(error),
         };

@@ -115,12 +115,12 @@ impl KeyState {
 
 /// Where the collections of a workspace are stored.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct Storage<'a> {
     pub(super) redis: &'a Redis,
     pub(super) keyspace: &'a Arc<dyn Keyspace>,
 }
 
-impl Place<'_> {
+impl Storage<'_> {
     fn layout(&self) -> Layout {
         let layout = if self.keyspace.is_shared() { Layout::SHARED } else { Layout::LOCAL };
         layout.within(self.redis.options.max_pair_bytes)
@@ -268,16 +268,16 @@ impl Workspace {
         &mut self,
         key: &[u8],
         kind: Kind,
-        place: Place<'_>,
+        storage: Storage<'_>,
     ) -> Result<&Arc<Collection>, ErrorReply> {
-        self.load(key, &**place.keyspace)?;
+        self.load(key, &**storage.keyspace)?;
         let state = self.keys.get_mut(key).ok_or(ErrorReply::PANICKED)?;
         if !matches!(&state.open, Some(Open::Collection(open)) if open.kind == kind) {
             let header = state.stored.as_ref().map(|stored| stored.value.as_bytes());
             if header.is_some_and(|header| Kind::of(header) != Some(kind)) {
                 return Err(ErrorReply::WRONG_TYPE);
             }
-            let home = Arc::new(place.home(key, kind, header.unwrap_or_default()));
+            let home = Arc::new(storage.home(key, kind, header.unwrap_or_default()));
             self.homes.push(home.clone());
             let collection = match header {
                 Some(header) => Collection::open(kind, header, home)?,
@@ -316,12 +316,16 @@ impl Workspace {
     }
 
     /// Returns what a key holds with its expiry, for another key or keyspace.
-    pub(super) fn copy_of(&mut self, key: &[u8], place: Place<'_>) -> Result<Option<KeyState>, ErrorReply> {
-        self.load(key, &**place.keyspace)?;
+    pub(super) fn copy_of(
+        &mut self,
+        key: &[u8],
+        storage: Storage<'_>,
+    ) -> Result<Option<KeyState>, ErrorReply> {
+        self.load(key, &**storage.keyspace)?;
         let Some(stored) = self.encoded(key).cloned() else { return Ok(None) };
         let mut copy = KeyState { changed: true, ..KeyState::default() };
         if let Some(kind) = Kind::of(&stored.value) {
-            let mut collection = self.collection(key, kind, place)?.clone();
+            let mut collection = self.collection(key, kind, storage)?.clone();
             Arc::make_mut(&mut collection).is_copy = true;
             (copy.open, copy.is_edited) = (Some(Open::Collection(collection)), true);
         }
@@ -374,24 +378,24 @@ impl Workspace {
     /// Saves the collections, and makes all changes in the transaction of an attempt.
     pub(super) fn write_with_pages(
         &mut self,
-        place: Place<'_>,
+        storage: Storage<'_>,
         transaction: &mut dyn Transaction,
     ) -> Result<(), ErrorReply> {
         let mut pages = PageChanges::default();
-        self.save(place, &mut pages)?;
+        self.save(storage, &mut pages)?;
         transaction.add_pages(pages);
         self.write_to(transaction);
         Ok(())
     }
 
     /// Writes the new pages of the changed collections, and encodes their headers. No command may run afterwards.
-    pub(super) fn save(&mut self, place: Place<'_>, changes: &mut PageChanges) -> Result<(), ErrorReply> {
+    pub(super) fn save(&mut self, storage: Storage<'_>, changes: &mut PageChanges) -> Result<(), ErrorReply> {
         self.broken_key().map_or(Ok(()), |_| Err(PAGE_MISSING))?;
         for (key, state) in self.keys.iter_mut().filter(|(_, state)| state.is_edited) {
             if let Some(Open::Collection(open)) =
                 state.open.take_if(|open| matches!(open, Open::Collection(_)))
             {
-                let header = place.save(key, Arc::unwrap_or_clone(open), changes)?;
+                let header = storage.save(key, Arc::unwrap_or_clone(open), changes)?;
                 state.apply(
                     header.map_or(Change::Delete, |header| Change::Put(Cow::Owned(header), Expiry::Keep)),
                 );

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// The most bytes of a file that one request reads.
 pub(crate) const PIECE_BYTES: u64 = 4 << 20;
 
-/// A [`Batch`] accepts no more keys once it has this many bytes.
+/// A [`RestoreBatch`] accepts no more keys once it has this many bytes.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
 
 /// A node's description of the checkpoint that it keeps for a backup.
@@ -40,7 +40,7 @@ pub(crate) struct Announcement {
 
 /// Keys to restore.
 #[derive(prost::Message)]
-pub(crate) struct Batch {
+pub(crate) struct RestoreBatch {
     #[prost(message, repeated, tag = "1")]
     pub(crate) pairs: Vec<Pair>,
 }

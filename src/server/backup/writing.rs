@@ -3,7 +3,7 @@
 //! A batch may be sent again after a failure or an interruption. In that case the node first reads each key, and writes only the
 //! missing values. Otherwise the repeated write could become a sibling of the first one.
 
-use super::protocol::{Batch, Pair, Value};
+use super::protocol::{Pair, RestoreBatch, Value};
 use super::target;
 use crate::database::ReplicatedKeyspace;
 use crate::server::Server;
@@ -35,7 +35,7 @@ struct Writer {
 pub(crate) async fn write(
     server: &Server,
     definition: KeyspaceDefinition,
-    batch: Batch,
+    batch: RestoreBatch,
     is_repeated: bool,
 ) -> Result<(), NotWritten> {
     let writer =

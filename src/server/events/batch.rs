@@ -203,10 +203,10 @@ impl Reader<'_> {
 pub(super) const FULL_BYTES: usize = 64 << 10;
 
 /// A batch: its header, its events, and its steps with the ids of their counts.
-type Batch = (Header, Vec<Event>, Vec<(u64, Step)>);
+type EventBatch = (Header, Vec<Event>, Vec<(u64, Step)>);
 
 /// Decodes a batch. Returns `None` for another version.
-pub(super) fn decode(bytes: &[u8]) -> Result<Option<Batch>, Malformed> {
+pub(super) fn decode(bytes: &[u8]) -> Result<Option<EventBatch>, Malformed> {
     let mut reader = Reader(bytes);
     if reader.byte()? != VERSION {
         return Ok(None);

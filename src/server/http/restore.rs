@@ -2,7 +2,7 @@
 //! - `POST /restore` takes an [`Announcement`], and returns `true` if it continues an interrupted restore, else `false`.
 //! - `POST /restore/keyspace?name=NAME&conflicts=MODE` sets up a keyspace. The response gives the keyspace's number of copies,
 //!   and whether this node serves it.
-//! - `POST /restore/pairs?keyspace=NAME&repeated=false` writes a [`Batch`]. After status 503, send it with `repeated=true`.
+//! - `POST /restore/pairs?keyspace=NAME&repeated=false` writes a [`RestoreBatch`]. After status 503, send it with `repeated=true`.
 //! - `DELETE /restore` records that the restore is complete or abandoned.
 //! - `POST /restore/member?node=ID&through=HOST:PORT` gives the [`Announcement`] to another member, and
 //!   `DELETE /restore/member?node=ID` tells it of the end.
@@ -10,7 +10,7 @@
 use super::call::{Call, Query, Refused, bad_request, conflict, unavailable};
 use super::node_state::until;
 use super::port::Reply;
-use crate::backup::protocol::{Announcement, BATCH_BYTES, Batch};
+use crate::backup::protocol::{Announcement, BATCH_BYTES, RestoreBatch};
 use crate::backup::{Mark, target, writing};
 use crate::config::parse_conflicts;
 use crate::server::Server;
@@ -83,7 +83,7 @@ pub(super) async fn pairs(Call { server, query, body, .. }: Call) -> Result<Repl
         pair_bytes.saturating_mul(StoreConfig::default().max_siblings).saturating_add(2 * BATCH_BYTES);
     let too_large =
         |error| conflict(format!("cannot receive the pairs: {error}; raise `max-pair-bytes` on every node"));
-    let batch = Batch::decode(to_bytes(body, limit).await.map_err(too_large)?).map_err(malformed)?;
+    let batch = RestoreBatch::decode(to_bytes(body, limit).await.map_err(too_large)?).map_err(malformed)?;
     if !server.is_restoring.load(Ordering::Relaxed) {
         return Err(conflict("the restore was abandoned, and clients may be using the cluster"));
     }

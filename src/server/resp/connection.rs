@@ -394,7 +394,7 @@ impl Connection {
     }
 
     /// Whether the client has closed its connection during `BLPOP` or `BRPOP`. In a cluster, each attempt to pop waits for other
-    /// nodes, and any attempt may wait for a script's turn. So the attempt may find an element that was pushed after the client left.
+    /// nodes, and any attempt may wait for a script's reservation. So the attempt may find an element that was pushed after the client left.
     fn has_left_blocked(&mut self, pipeline: &mut Pipeline) -> bool {
         if !self.executor.session.has_blocked() {
             return false;

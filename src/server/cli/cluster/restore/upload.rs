@@ -2,7 +2,7 @@
 
 use super::contents::Part;
 use super::pairs::Pairs;
-use crate::backup::protocol::{BATCH_BYTES, Batch, Pair};
+use crate::backup::protocol::{BATCH_BYTES, Pair, RestoreBatch};
 use crate::cli::cluster::at::encoded;
 use crate::cli::cluster::remote::{Refusal, Remote};
 use crate::cli::failure::Failure;
@@ -63,7 +63,7 @@ impl Upload {
     pub(super) fn write(&mut self, keyspace: &str, mut pairs: Pairs<'_>) -> Result<u64, Failure> {
         let (spinner, mut keys) = (progress::spinner(keyspace), 0);
         loop {
-            let (mut batch, mut bytes) = (Batch::default(), 0);
+            let (mut batch, mut bytes) = (RestoreBatch::default(), 0);
             while batch.pairs.len() < BATCH_KEYS
                 && bytes < BATCH_BYTES
                 && let Some(pair) = pairs.next()

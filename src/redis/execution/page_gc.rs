@@ -9,7 +9,7 @@
 //!   a writer gives up [`PAGE_LEASE`] after its first page, and the collector leaves trees and pages alone for twice that time.
 
 use super::redis::Redis;
-use super::workspace::Place;
+use super::workspace::Storage;
 use crate::collection::{Collection, PAGE_MISSING};
 use crate::error_reply::ErrorReply;
 use crate::keyspace::{KeyAccess, Keyspace, PAGE_LEASE, PageKey, Reach, Remote, read, wait_for};
@@ -41,15 +41,15 @@ impl Collector {
     pub fn step(&mut self, redis: &Redis, keyspace: &Arc<dyn Keyspace>) -> Result<bool, ErrorReply> {
         let list = keyspace.list_pages(&self.from)?;
         self.seen += list.keys.len();
-        let (place, is_over) = (Place { redis, keyspace }, list.next.is_none());
+        let (storage, is_over) = (Storage { redis, keyspace }, list.next.is_none());
         self.listed.extend(list.keys);
-        (is_over || self.listed.len() >= PAGES_AT_ONCE).then(|| self.judge(place));
+        (is_over || self.listed.len() >= PAGES_AT_ONCE).then(|| self.judge(storage));
         self.from = list.next.unwrap_or_default();
         Ok(!is_over)
     }
 
-    fn judge(&mut self, place: Place<'_>) {
-        let is_local = matches!(place.keyspace.reach(), Reach::Local(_));
+    fn judge(&mut self, storage: Storage<'_>) {
+        let is_local = matches!(storage.keyspace.reach(), Reach::Local(_));
         let settled =
             if is_local { u64::MAX } else { (now_ms() / 1000).saturating_sub(2 * PAGE_LEASE.as_secs()) };
         let mut owners: BTreeMap<&[u8], Vec<(u64, u128)>> = BTreeMap::new();
@@ -59,7 +59,7 @@ impl Collector {
             }
         }
         for (owner, pages) in owners {
-            match collect(place, owner, pages) {
+            match collect(storage, owner, pages) {
                 Ok(removed) => self.removed += removed,
                 Err(error) => tracing::debug!("the pages of `{}` stay: {error}", owner.escape_ascii()),
             }
@@ -69,12 +69,12 @@ impl Collector {
 }
 
 /// Removes those of `pages` that the collection `owner` does not use, and returns their number.
-fn collect(place: Place<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> Result<usize, ErrorReply> {
+fn collect(storage: Storage<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> Result<usize, ErrorReply> {
     pages.sort_unstable();
-    let unused = match place.keyspace.reach() {
+    let unused = match storage.keyspace.reach() {
         Reach::Local(local) => {
             let held = loop {
-                match place.redis.headers.lock([owner].into_iter()) {
+                match storage.redis.headers.lock([owner].into_iter()) {
                     Ok(held) => break held,
                     Err(paused) => wait_for(paused.wait()),
                 }
@@ -86,23 +86,23 @@ fn collect(place: Place<'_>, owner: &[u8], mut pages: Vec<(u64, u128)>) -> Resul
                 false
             })?;
             drop(held);
-            unused(place, owner, header?, pages)?
+            unused(storage, owner, header?, pages)?
         }
         Reach::Remote(remote) => {
-            match unused(place, owner, wait_for(read(place.keyspace.clone(), owner.to_vec()))?, pages)? {
+            match unused(storage, owner, wait_for(read(storage.keyspace.clone(), owner.to_vec()))?, pages)? {
                 none if none.is_empty() => none,
-                some => unused(place, owner, wait_for(fence(remote, owner))?, some)?,
+                some => unused(storage, owner, wait_for(fence(remote, owner))?, some)?,
             }
         }
     };
     let keys: Vec<_> =
         unused.into_iter().map(|(tree, page)| PageKey { owner, tree, page }.encode()).collect();
-    place.keyspace.remove_pages(&keys).map(|()| keys.len())
+    storage.keyspace.remove_pages(&keys).map(|()| keys.len())
 }
 
 /// Returns those of the sorted `pages` that `header` does not lead to.
 fn unused(
-    place: Place<'_>,
+    storage: Storage<'_>,
     owner: &[u8],
     header: Option<StoredValue>,
     mut pages: Vec<(u64, u128)>,
@@ -111,7 +111,7 @@ fn unused(
         return Ok(pages);
     };
     let kind = Kind::of(&header.value).ok_or(ErrorReply::WRONG_TYPE)?;
-    let collection = Collection::open(kind, &header.value, place.home(owner, kind, &header.value))?;
+    let collection = Collection::open(kind, &header.value, storage.home(owner, kind, &header.value))?;
     let (mut is_used, mut trees) =
         (vec![false; pages.len()], pages.iter().map(|(tree, _)| *tree).collect::<Vec<_>>());
     trees.dedup();

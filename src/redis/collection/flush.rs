@@ -1,4 +1,4 @@
-//! [`fold`]: moves the changes that a header has collected into pages. It reads and rewrites only the pages that they touch.
+//! [`flush`]: moves the changes that a header has collected into pages. It reads and rewrites only the pages that they touch.
 
 use super::base::Base;
 use super::home::malformed;
@@ -22,25 +22,25 @@ impl Piece {
 }
 
 /// Makes `base` hold the entries of `pieces`. If they are few and fit into one page, `base` becomes empty, and they are returned instead.
-pub(super) fn fold(base: &mut Base, pieces: &mut [Piece], buffer: &[u8]) -> Result<Entries, ErrorReply> {
+pub(super) fn flush(base: &mut Base, pieces: &mut [Piece], buffer: &[u8]) -> Result<Entries, ErrorReply> {
     let (mut entries, mut level, root) = (Entries::default(), 0, base.root.take());
     let size = base.home.page_bytes();
     let has_runs = pieces.iter().any(|piece| matches!(piece, Piece::Run(_)));
-    let mut fold = Fold { base, pieces, buffer };
+    let mut flush = Flush { base, pieces, buffer };
     match root {
         Some(root) if has_runs => {
-            let page = fold.take(root.id, None)?;
+            let page = flush.take(root.id, None)?;
             level = page.level();
-            fold.rewrite(&page, 0..root.len, &mut entries)?;
+            flush.rewrite(&page, 0..root.len, &mut entries)?;
         }
         _ => {
-            root.map_or(Ok(()), |root| fold.release_all(root.id, None))?;
-            fold.rewrite_leaf(None, 0..0, &mut entries)?;
+            root.map_or(Ok(()), |root| flush.release_all(root.id, None))?;
+            flush.rewrite_leaf(None, 0..0, &mut entries)?;
         }
     }
     // A root with one child is replaced by that child.
     while level > 0 && entries.len() == 1 {
-        let page = fold.take(Child::of(&entries.bytes).id, Some(level))?;
+        let page = flush.take(Child::of(&entries.bytes).id, Some(level))?;
         (entries, level) = (Entries::default(), page.level());
         (0..page.len()).for_each(|at| entries.push(page.entry(at)));
     }
@@ -58,14 +58,14 @@ pub(super) fn fold(base: &mut Base, pieces: &mut [Piece], buffer: &[u8]) -> Resu
     }
 }
 
-struct Fold<'a> {
+struct Flush<'a> {
     base: &'a mut Base,
     /// The pieces that are in no page yet.
     pieces: &'a mut [Piece],
     buffer: &'a [u8],
 }
 
-impl Fold<'_> {
+impl Flush<'_> {
     /// Reads a page that is to be replaced.
     fn take(&mut self, id: u128, above: Option<u8>) -> Result<Page, ErrorReply> {
         self.base.read(id, above).inspect(|_| self.base.release(id))
