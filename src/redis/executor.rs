@@ -5,7 +5,7 @@ use crate::commands::{abort_on_error, queue};
 use crate::error_reply::ErrorReply;
 use crate::execution::{
     Batch, Command, CommandContext, CommandResult, Completion, Flag, Host, Job, PipelineWrites, QueueId,
-    Redis, Resume, Run, Session, Wait, WatchedKeys,
+    Redis, Resume, Role, Run, Session, Wait, WatchedKeys,
 };
 use crate::keyspace::{Keyspace, Reach, is_any_write_stalled};
 use crate::reply::Reply;
@@ -119,7 +119,7 @@ impl<H: Host> Executor<H> {
             command.has(Flag::Collection) && command.takes(args) && command.keys_of(args).nth(1).is_some();
         command.access.writes()
             || command.has(Flag::Eval)
-            || matches!(command.name, "exec" | "watch")
+            || command.has_role(Role::LocksKeys)
             || compares_keys
     }
 

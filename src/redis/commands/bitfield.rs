@@ -11,8 +11,13 @@ use std::ops::Range;
 
 #[rustfmt::skip]
 pub(super) static ROWS: &[Command] = &[
-    Command::new("bitfield", -2, Atomic, KeySpec::FIRST, "bitmap", "Reads and changes integers within a value.", bitfield).with(&[Flag::Collection]),
-    Command::new("bitfield_ro", -2, Read, KeySpec::FIRST, "bitmap", "Reads integers within a value.", bitfield_ro),
+    Command::new("bitfield", -2, Atomic, KeySpec::FIRST, "bitmap",
+        "Reads and changes integers within a value.",
+        bitfield)
+        .with(&[Flag::Collection]),
+    Command::new("bitfield_ro", -2, Read, KeySpec::FIRST, "bitmap",
+        "Reads integers within a value.",
+        bitfield_ro),
 ];
 
 /// An integer within a value. Its highest bit comes first.

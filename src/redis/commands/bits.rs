@@ -11,11 +11,22 @@ const FROM_SECOND: KeySpec = KeySpec { first: 2, last: -1, step: 1 };
 
 #[rustfmt::skip]
 pub(super) static ROWS: &[Command] = &[
-    Command::new("bitcount", -2, Read, KeySpec::FIRST, "bitmap", "Counts the bits that are set.", bitcount),
-    Command::new("bitop", -4, Atomic, FROM_SECOND, "bitmap", "Combines values bit by bit, and stores the result.", bitop).with(&[Flag::Collection]),
-    Command::new("bitpos", -3, Read, KeySpec::FIRST, "bitmap", "Finds the first bit that is set, or that is not.", bitpos),
-    Command::new("getbit", 3, Read, KeySpec::FIRST, "bitmap", "A bit of a value.", getbit),
-    Command::new("setbit", 4, Atomic, KeySpec::FIRST, "bitmap", "Sets a bit of a value.", setbit),
+    Command::new("bitcount", -2, Read, KeySpec::FIRST, "bitmap",
+        "Counts the bits that are set.",
+        bitcount),
+    Command::new("bitop", -4, Atomic, FROM_SECOND, "bitmap",
+        "Combines values bit by bit, and stores the result.",
+        bitop)
+        .with(&[Flag::Collection]),
+    Command::new("bitpos", -3, Read, KeySpec::FIRST, "bitmap",
+        "Finds the first bit that is set, or that is not.",
+        bitpos),
+    Command::new("getbit", 3, Read, KeySpec::FIRST, "bitmap",
+        "A bit of a value.",
+        getbit),
+    Command::new("setbit", 4, Atomic, KeySpec::FIRST, "bitmap",
+        "Sets a bit of a value.",
+        setbit),
 ];
 
 pub(super) const BAD_OFFSET: ErrorReply =

@@ -16,8 +16,15 @@ use std::ops::Range;
 
 #[rustfmt::skip]
 pub(super) static ROWS: &[Command] = &[
-    Command::new("sort", -2, Atomic, KeySpec::FIRST, "generic", "Sorts the elements of a list, set or sorted set, and may store them.", |c, a| sort(c, a, true)).with(&[Flag::Collection]).more_keys(destination),
-    Command::new("sort_ro", -2, Read, KeySpec::FIRST, "generic", "Sorts the elements of a list, set or sorted set.", |c, a| sort(c, a, false)).with(&[Flag::Collection]),
+    Command::new("sort", -2, Atomic, KeySpec::FIRST, "generic",
+        "Sorts the elements of a list, set or sorted set, and may store them.",
+        |c, a| sort(c, a, true))
+        .with(&[Flag::Collection])
+        .more_keys(destination),
+    Command::new("sort_ro", -2, Read, KeySpec::FIRST, "generic",
+        "Sorts the elements of a list, set or sorted set.",
+        |c, a| sort(c, a, false))
+        .with(&[Flag::Collection]),
 ];
 
 #[derive(Default)]

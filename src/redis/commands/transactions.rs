@@ -8,7 +8,7 @@ use crate::args::Args;
 use crate::error_reply::ErrorReply;
 use crate::execution::{
     ABORTED, AbortReason, Command, CommandContext, CommandResult, Completion, Flag, Job, Purpose, Queue,
-    Session, Watched, sorted, transact,
+    Role, Session, Watched, sorted, transact,
 };
 use crate::keyspace::{Reach, Watch};
 
@@ -48,7 +48,9 @@ pub(crate) fn abort_on_error(
     error: ErrorReply,
 ) -> ErrorReply {
     match command {
-        Some(command) if command.name == "exec" && error == ErrorReply::arity("exec") => {
+        Some(command)
+            if command.has_role(Role::RunsTransaction) && error == ErrorReply::arity(command.name) =>
+        {
             session.discard();
             let why = error.text().split_once(' ').map_or("", |(_, why)| why);
             ErrorReply::new(format!("EXECABORT Transaction discarded because of: {why}"))

@@ -54,14 +54,13 @@ impl CommandContext<'_> {
         if !self.records_changes() {
             return;
         }
-        let name = match self.command.name {
-            "incr" | "decr" | "decrby" => "incrby",
-            "setex" | "psetex" | "setnx" | "getset" | "mset" | "msetnx" => "set",
-            name => name,
-        };
-        is_new.then(|| self.record(b'n', "new", key, None));
-        self.record(b'$', name, key, None);
-        expires_at.inspect(|_| self.record(b'g', "expire", key, expires_at));
+        if is_new {
+            self.record(b'n', "new", key, None);
+        }
+        self.record(b'$', self.command.string_event, key, None);
+        if expires_at.is_some() {
+            self.record(b'g', "expire", key, expires_at);
+        }
     }
 
     /// Announces what a read-modify-write does to a key.

@@ -1,6 +1,6 @@
 //! [`Batch`]: consecutive commands of a pipeline that run on one workspace. So a header is read and written once for all of them.
 
-use super::command::{Command, Flag};
+use super::command::{Command, Flag, Role};
 use super::commit::{Terms, write};
 use super::multi::WatchedKeys;
 use super::reservations::Reservation;
@@ -42,7 +42,7 @@ impl Batch {
 
     /// Adds a command, if its reply is short and there is room.
     pub(crate) fn add(&mut self, command: &'static Command, args: Args<'_>) -> bool {
-        let has_count = args.len() > 2 && command.name.contains("pop");
+        let has_count = args.len() > 2 && command.has_role(Role::MayPop);
         let bytes = self.words.cost() + args.iter().map(<[u8]>::len).sum::<usize>();
         if !command.has(Flag::Batched) || has_count || self.len() == COMMANDS || bytes > BYTES {
             return false;

@@ -67,6 +67,32 @@ pub enum Flag {
     ReadOnlyScript,
 }
 
+/// What a command does, where code outside the command depends on it.
+///
+/// These are flags too. They are apart because programs may match on all of [`Flag`], which therefore cannot grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Role {
+    /// It removes elements and returns them, or runs commands that may. So its reply may have their only copy.
+    MayPop,
+    /// It opens a transaction.
+    BeginsTransaction,
+    /// It runs the queued commands, and so ends the transaction.
+    RunsTransaction,
+    /// It drops the queued commands, and so ends the transaction.
+    DiscardsTransaction,
+    /// It may lock keys, although its access does not write.
+    LocksKeys,
+    /// It scans the whole keyspace. A script may call it despite [`Flag::Alone`], on a thread of its own.
+    ScansInScripts,
+    /// It sends a message to subscribers. A user who may only read cannot run it.
+    Publishes,
+    /// A client may run it while it has subscriptions in RESP2.
+    ForSubscribers,
+    /// It does not use up a `CLIENT CACHING`, which then applies to the next command.
+    KeepsCaching,
+}
+
 /// The subcommand that every command with subcommands has.
 pub(super) const HELP: (&str, i64) = ("HELP", 2);
 
@@ -86,6 +112,9 @@ pub struct Command {
     pub(crate) summary: &'static str,
     pub(crate) run: fn(&mut CommandContext<'_>, Args<'_>) -> CommandResult,
     flags: &'static [Flag],
+    roles: &'static [Role],
+    /// The keyspace event for a string that the command writes.
+    pub(super) string_event: &'static str,
     pub(super) subcommands: &'static [(&'static str, i64)],
     is_alone: fn(Args<'_>, &Session) -> bool,
     pub(crate) timeout: Option<Timeout>,
@@ -113,6 +142,8 @@ impl Command {
             summary,
             run,
             flags: &[],
+            roles: &[],
+            string_event: name,
             subcommands: &[],
             is_alone: |_, _| false,
             timeout: None,
@@ -123,6 +154,16 @@ impl Command {
     /// Sets the flags.
     pub const fn with(self, flags: &'static [Flag]) -> Command {
         Command { flags, ..self }
+    }
+
+    /// Sets the roles.
+    pub const fn roles(self, roles: &'static [Role]) -> Command {
+        Command { roles, ..self }
+    }
+
+    /// Sets the keyspace event for a string that the command writes. By default that is the command's name.
+    pub(crate) const fn announces(self, string_event: &'static str) -> Command {
+        Command { string_event, ..self }
     }
 
     /// Sets the subcommands: their names in capitals, each with an arity that includes the command and the subcommand.
@@ -149,6 +190,12 @@ impl Command {
     #[inline]
     pub fn has(&self, flag: Flag) -> bool {
         self.flags.contains(&flag)
+    }
+
+    /// Whether the command has a role.
+    #[inline]
+    pub fn has_role(&self, role: Role) -> bool {
+        self.roles.contains(&role)
     }
 
     /// Whether the number of arguments is right.

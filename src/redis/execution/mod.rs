@@ -40,7 +40,7 @@ mod writes;
 pub(crate) use access::{Database, Transfer};
 pub use batch::Batch;
 pub(crate) use blocking::Wait;
-pub use command::{Command, Flag, KeySpec};
+pub use command::{Command, Flag, KeySpec, Role};
 pub use context::{CommandContext, CommandResult, Completion};
 pub use event::Event;
 pub use host::Host;

@@ -3,7 +3,7 @@
 //! An error that Redis also gives is the reply to its command, and the other commands still count, as in Redis. A limit or a
 //! [refusal](ErrorReply::Refusal) of Esker stops the run, and nothing of it is written.
 
-use super::command::{Command, Flag};
+use super::command::{Command, Flag, Role};
 use super::context::{CommandContext, Completion};
 use super::evaluate;
 use super::host::Host;
@@ -115,7 +115,7 @@ impl<'a> Run<'a> {
             Err(error) => return Ok(Err(error)),
         };
         // `KEYS` blocks the thread until a scan has ended. Only a long run has a thread of its own.
-        if command.name == "keys" && self.limits.is_quick() {
+        if command.has_role(Role::ScansInScripts) && self.limits.is_quick() {
             return Err(Stopped::Time);
         }
         for key in command.keys_of(args) {
@@ -153,7 +153,7 @@ impl<'a> Run<'a> {
         }
         self.host.check_rights(command, self.session.database)?;
         // Libraries search for their own keys in scripts.
-        match command.can_join(args, self.session) || command.name == "keys" {
+        match command.can_join(args, self.session) || command.has_role(Role::ScansInScripts) {
             true => Ok(command),
             false => Err(ErrorReply::refusal(NOT_ALLOWED)),
         }

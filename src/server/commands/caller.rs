@@ -7,7 +7,7 @@ use crate::keyspaces::{Choice, Kind, Levels, NodeRequests};
 use crate::node::View;
 use crate::server::Server;
 use esker_redis::keyspace::{KeyAccess, Keyspace};
-use esker_redis::{Command, ErrorReply, Flag, Host};
+use esker_redis::{Command, ErrorReply, Flag, Host, Role};
 use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -119,15 +119,20 @@ impl Caller {
     /// Notes that the command with this index in the table has its reply.
     #[inline]
     pub(crate) fn end_command(&mut self, command: usize, has_failed: bool) {
-        if self.caching != Caching::Unset {
-            let name = self.server.redis.table.commands().get(command).map_or("", |command| command.name);
-            self.caching = match (self.caching, name) {
-                (_, "exec" | "discard") => Caching::Unset,
-                (Caching::Transaction, _) | (_, "client") => self.caching,
-                (_, "multi") if !has_failed => Caching::Transaction,
-                _ => Caching::Unset,
-            };
+        if self.caching == Caching::Unset {
+            return;
         }
+        let command = self.server.redis.table.commands().get(command);
+        let has = |role| command.is_some_and(|command| command.has_role(role));
+        self.caching = if has(Role::RunsTransaction) || has(Role::DiscardsTransaction) {
+            Caching::Unset
+        } else if self.caching == Caching::Transaction || has(Role::KeepsCaching) {
+            self.caching
+        } else if has(Role::BeginsTransaction) && !has_failed {
+            Caching::Transaction
+        } else {
+            Caching::Unset
+        };
     }
 
     /// Refreshes `user` if the server's users have changed since the last call.
@@ -212,10 +217,7 @@ impl Host for Caller {
             };
         };
         // `PUBSUB` checks this itself, to name its subcommand.
-        if self.only_listens()
-            && !(command.name.ends_with("subscribe")
-                || matches!(command.name, "ping" | "quit" | "reset" | "pubsub"))
-        {
+        if self.only_listens() && !command.has_role(Role::ForSubscribers) {
             return Err(not_for_subscribers(command.name));
         }
         if !self.server.config.scripts && command.has(Flag::Scripting) {
@@ -223,7 +225,7 @@ impl Host for Caller {
                 "NOPERM scripts are switched off on this server by the option `scripts`",
             ));
         }
-        if user.read_only && (command.access.writes() || command.name.ends_with("publish"))
+        if user.read_only && (command.access.writes() || command.has_role(Role::Publishes))
             || !user.scripts && command.has(Flag::Scripting)
         {
             return Err(ErrorReply::new(format!(

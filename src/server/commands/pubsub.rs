@@ -5,15 +5,6 @@ use crate::events::{Counts, Family, Wanted};
 use crate::keyspaces::STOPPING;
 use esker_redis::{Args, CommandContext, CommandResult, Completion, ErrorReply, Event, Reply};
 
-/// The family of a command by its name, which without a prefix has `plain_len` letters.
-fn family(name: &[u8], plain_len: usize) -> Family {
-    match name.first().map(u8::to_ascii_lowercase) {
-        _ if name.len() == plain_len => Family::Plain,
-        Some(b'p') => Family::Pattern,
-        _ => Family::Shard,
-    }
-}
-
 /// Runs a change of the subscriptions, whose replies are in the mailbox.
 fn change(context: &mut CommandContext<'_>, change: impl FnOnce(&Caller)) -> CommandResult {
     // The events of earlier commands belong to the earlier subscriptions.
@@ -28,8 +19,7 @@ fn change(context: &mut CommandContext<'_>, change: impl FnOnce(&Caller)) -> Com
     context.reply_later(Box::pin(async { Ok(()) }), |(), _| {})
 }
 
-pub(super) fn subscribe(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    let family = family(args.get(0), "subscribe".len());
+pub(super) fn subscribe(context: &mut CommandContext<'_>, args: Args<'_>, family: Family) -> CommandResult {
     change(context, |Caller { server, client, .. }| {
         let channels = &mut server.events.state().channels;
         let names = args.from(1).iter().take_while(|_| !client.is_killed());
@@ -37,20 +27,19 @@ pub(super) fn subscribe(context: &mut CommandContext<'_>, args: Args<'_>) -> Com
     })
 }
 
-pub(super) fn unsubscribe(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    let family = family(args.get(0), "unsubscribe".len());
+pub(super) fn unsubscribe(context: &mut CommandContext<'_>, args: Args<'_>, family: Family) -> CommandResult {
     change(context, |Caller { server, client, .. }| {
         let names = args.from(1).iter().map(<[u8]>::to_vec).collect();
         server.events.state().channels.unsubscribe(&server.events.post, client, family, names);
     })
 }
 
-pub(super) fn publish(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
+pub(super) fn publish(context: &mut CommandContext<'_>, args: Args<'_>, family: Family) -> CommandResult {
     // A subscriber must find the publisher's earlier writes.
     if context.must_wait() {
         return Ok(Completion::RunAgain);
     }
-    let (channel, is_sharded) = (args.get(1), family(args.get(0), "publish".len()) == Family::Shard);
+    let (channel, is_sharded) = (args.get(1), family == Family::Shard);
     context
         .reply
         .size(Caller::of(context.host).server.events.state().channels.receivers(channel, is_sharded));

@@ -40,12 +40,21 @@ fn milliseconds(text: &[u8]) -> Result<Duration, ErrorReply> {
     u64::try_from(millis).map(Duration::from_millis).map_err(|_| ErrorReply::fixed("ERR timeout is negative"))
 }
 
+/// Which options a request may have.
+#[derive(Clone, Copy)]
+pub(super) enum Form {
+    /// Those of `XREAD`.
+    Plain,
+    /// Those of `XREADGROUP`.
+    Group,
+}
+
 impl<'a> Request<'a> {
-    fn parse(args: Args<'a>) -> Result<Request<'a>, ErrorReply> {
-        let (mut request, mut at, has_group) = (Request::default(), 1, is(args.get(0), "XREADGROUP"));
-        let only_with_group = |option| match has_group {
-            true => Ok(()),
-            false => Err(ErrorReply::new(format!(
+    fn parse(args: Args<'a>, form: Form) -> Result<Request<'a>, ErrorReply> {
+        let (mut request, mut at) = (Request::default(), 1);
+        let only_with_group = |option| match form {
+            Form::Group => Ok(()),
+            Form::Plain => Err(ErrorReply::new(format!(
                 "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
             ))),
         };
@@ -75,8 +84,8 @@ impl<'a> Request<'a> {
     }
 
     /// The request as this attempt serves it.
-    fn of(context: &CommandContext<'_>, args: Args<'a>) -> Result<Request<'a>, ErrorReply> {
-        let mut request = Request::parse(args)?;
+    fn of(context: &CommandContext<'_>, args: Args<'a>, form: Form) -> Result<Request<'a>, ErrorReply> {
+        let mut request = Request::parse(args, form)?;
         if request.count == 0 {
             request.count = if context.has_blocked() { AFTER_WAITING } else { usize::MAX };
         }
@@ -90,12 +99,12 @@ impl<'a> Request<'a> {
 }
 
 /// The indexes of the keys. There are none if the arguments are wrong.
-pub(super) fn keys(args: Args<'_>) -> Range<usize> {
-    Request::parse(args).map_or(0..0, |request| request.keys)
+pub(super) fn keys(args: Args<'_>, form: Form) -> Range<usize> {
+    Request::parse(args, form).map_or(0..0, |request| request.keys)
 }
 
-pub(super) fn timeout(args: Args<'_>) -> Result<Option<Duration>, ErrorReply> {
-    Request::parse(args).map(|request| request.timeout)
+pub(super) fn timeout(args: Args<'_>, form: Form) -> Result<Option<Duration>, ErrorReply> {
+    Request::parse(args, form).map(|request| request.timeout)
 }
 
 /// The positions of the entries after `id`.
@@ -128,7 +137,7 @@ fn reply_key(reply: &mut Reply<'_>, key: &[u8]) {
 }
 
 pub(super) fn xread(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    let request = Request::of(context, args)?;
+    let request = Request::of(context, args, Form::Plain)?;
     let (mut found, mut memo) = (Vec::new(), Vec::new());
     for (at, (key, id)) in request.streams(args).enumerate() {
         // As in Redis, a key of another type is an error only before the wait begins.
@@ -228,7 +237,7 @@ impl Delivery<'_> {
 }
 
 pub(super) fn xreadgroup(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    let request = &Request::of(context, args)?;
+    let request = &Request::of(context, args, Form::Group)?;
     let (name, consumer) =
         request.reader.ok_or(ErrorReply::fixed("ERR Missing GROUP option for XREADGROUP"))?;
     // Each key comes with the id at which its history starts, or `None` for new entries.
