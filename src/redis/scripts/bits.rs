@@ -5,54 +5,80 @@ use super::limits::Running;
 use mlua::{Lua, Table};
 use std::rc::Rc;
 
-/// The lowest 32 bits of a number, which is rounded first.
-fn bits_of(number: f64) -> i32 {
-    // A float has only 53 significant bits. `rem_euclid` returns those that are among the lowest 32 bits of the number.
-    number.round_ties_even().rem_euclid(4_294_967_296.0) as u32 as i32
-}
+/// Numbers wrap around at 2^32.
+const MODULUS: f64 = (1u64 << 32) as f64;
 
-fn bits(args: &Arguments<'_>, at: usize) -> mlua::Result<i32> {
-    args.number(at).map(bits_of)
-}
+/// The hexadecimal digits of 32 bits.
+const HEX_DIGITS: usize = 8;
+
+/// A function of the library that returns bits.
+type Operation = fn(&Arguments<'_>) -> mlua::Result<i32>;
+
+const OPERATIONS: &[(&str, Operation)] = &[
+    ("tobit", operand),
+    ("bnot", |args| Ok(!operand(args)?)),
+    ("bswap", |args| Ok(operand(args)?.swap_bytes())),
+    ("band", |args| combine_all(args, |a, b| a & b)),
+    ("bor", |args| combine_all(args, |a, b| a | b)),
+    ("bxor", |args| combine_all(args, |a, b| a ^ b)),
+    ("lshift", |args| Ok(operand(args)? << distance(args)?)),
+    ("rshift", shift_right_with_zeros),
+    ("arshift", |args| Ok(operand(args)? >> distance(args)?)),
+    ("rol", |args| Ok(operand(args)?.rotate_left(distance(args)?))),
+    ("ror", |args| Ok(operand(args)?.rotate_right(distance(args)?))),
+];
 
 pub(super) fn library(lua: &Lua, running: &Rc<Running>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
-    for (name, operation) in
-        [("tobit", (|a| a) as fn(i32) -> i32), ("bnot", |a| !a), ("bswap", |a| a.swap_bytes())]
-    {
-        table.set(name, function(lua, running, move |args| bits(args, 0).map(operation))?)?;
+    for &(name, operation) in OPERATIONS {
+        table.set(name, function(lua, running, operation)?)?;
     }
-    for (name, operation) in
-        [("band", (|a, b| a & b) as fn(i32, i32) -> i32), ("bor", |a, b| a | b), ("bxor", |a, b| a ^ b)]
-    {
-        let fold = move |args: &Arguments<'_>| {
-            (1..args.len()).try_fold(bits(args, 0)?, |result, at| Ok(operation(result, bits(args, at)?)))
-        };
-        table.set(name, function(lua, running, fold)?)?;
-    }
-    for (name, operation) in [
-        ("lshift", (|a, by| a << by) as fn(i32, u32) -> i32),
-        ("rshift", |a, by| (a as u32 >> by) as i32),
-        ("arshift", |a, by| a >> by),
-        ("rol", |a, by| a.rotate_left(by)),
-        ("ror", |a, by| a.rotate_right(by)),
-    ] {
-        let shift = move |args: &Arguments<'_>| Ok(operation(bits(args, 0)?, bits(args, 1)? as u32 & 31));
-        table.set(name, function(lua, running, shift)?)?;
-    }
-    table.set(
-        "tohex",
-        function(lua, running, |args| Ok(hexadecimal(args.number(0)?, args.optional_number(1)?)))?,
-    )?;
+    table.set("tohex", function(lua, running, to_hex)?)?;
     Ok(table)
 }
 
-/// Formats `number` in hexadecimal, and returns the last `digits` digits (8 by default). A negative `digits` selects upper case.
+/// The lowest 32 bits of a number, which is rounded first. Infinities and NaN give 0.
+fn bits_of(number: f64) -> i32 {
+    // A cast alone would saturate instead of wrapping around.
+    let wrapped = number.round_ties_even().rem_euclid(MODULUS) as u32;
+    wrapped.cast_signed()
+}
+
+/// The bits of the first argument.
+fn operand(args: &Arguments<'_>) -> mlua::Result<i32> {
+    Ok(bits_of(args.number(0)?))
+}
+
+/// The second argument of a shift or a rotation, modulo 32.
+fn distance(args: &Arguments<'_>) -> mlua::Result<u32> {
+    Ok(bits_of(args.number(1)?).cast_unsigned() % u32::BITS)
+}
+
+/// Combines the bits of one or more arguments.
+fn combine_all(args: &Arguments<'_>, combine: fn(i32, i32) -> i32) -> mlua::Result<i32> {
+    let mut result = operand(args)?;
+    for at in 1..args.len() {
+        result = combine(result, bits_of(args.number(at)?));
+    }
+    Ok(result)
+}
+
+fn shift_right_with_zeros(args: &Arguments<'_>) -> mlua::Result<i32> {
+    let shifted = operand(args)?.cast_unsigned() >> distance(args)?;
+    Ok(shifted.cast_signed())
+}
+
+fn to_hex(args: &Arguments<'_>) -> mlua::Result<String> {
+    Ok(hexadecimal(args.number(0)?, args.optional_number(1)?))
+}
+
+/// The last `digits` hexadecimal digits of `number`, or all. A negative `digits` selects upper case.
 fn hexadecimal(number: f64, digits: Option<f64>) -> String {
-    let count = digits.map_or(8, bits_of);
-    let text = format!("{:08x}", bits_of(number));
-    let text = text.get(text.len() - count.unsigned_abs().min(8) as usize..).unwrap_or_default();
-    if count < 0 { text.to_uppercase() } else { text.to_owned() }
+    let all = format!("{:0HEX_DIGITS$x}", bits_of(number));
+    let Some(digits) = digits.map(bits_of) else { return all };
+    let skipped = HEX_DIGITS.saturating_sub(digits.unsigned_abs() as usize);
+    let last = &all[skipped..];
+    if digits < 0 { last.to_uppercase() } else { last.to_owned() }
 }
 
 #[cfg(test)]
