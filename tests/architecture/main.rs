@@ -34,7 +34,11 @@ const CRATES: &[(&str, &[&str])] = &[
     ("src/rocksdb", &["esker", "esker-table", "esker-format-rocksdb", "esker-migrate"]),
     ("src/librocksdb", &["esker", "esker-rocksdb"]),
     ("src/cluster", &["esker"]),
-    ("src/server", &["esker", "esker-cluster", "esker-migrate", "esker-redis", "esker-tools"]),
+    (
+        "src/server",
+        &["esker", "esker-cluster", "esker-migrate", "esker-redis", "esker-replicated", "esker-tools"],
+    ),
+    ("src/replicated", &["esker", "esker-cluster", "esker-redis"]),
     ("src/redis", &["esker"]),
     ("src/tools", &["esker"]),
     // This example must use only published crates.

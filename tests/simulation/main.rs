@@ -8,13 +8,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
-// The server's files that `collections::server` includes look for these names.
-extern crate self as tokio;
-extern crate tokio as real_tokio;
-use collections::runtime::{self as tasks, spawn, time};
-use collections::server::{config, database, node};
-use real_tokio::{sync, task};
-
 mod atomic;
 mod budget;
 mod checkers;

@@ -4,9 +4,7 @@
 mod adoption;
 mod databases;
 mod old_expiries;
-mod receipt;
 mod replicated;
-mod rounds;
 mod sweep;
 
 pub(crate) use adoption::AdoptionProgress;
@@ -14,5 +12,4 @@ pub(crate) use databases::{Database, Databases, OpenError, ServedKeyspace};
 pub(crate) use esker_redis::value::{STRING_LIKE_COLLECTION, is_collection, now_ms};
 pub(crate) use old_expiries::ExpiryLookup;
 pub(crate) use replicated::ReplicatedKeyspace;
-pub(crate) use rounds::{Entry, HeldRound, Known, Place, Verdict, queue_for, send_round};
 pub(crate) use sweep::sweep;

@@ -3,13 +3,12 @@
 //! If the node is alone in its cluster, its store has the only copy. Then commands use the store directly, and read-modify-writes
 //! are atomic. Otherwise requests go to the node, which coordinates them.
 
-use super::receipt::Receipts;
-use super::rounds::Rounds;
 use crate::node::NodeHandle;
 use esker::{Durability, Slice};
 use esker_cluster::causality::Context;
 use esker_cluster::request::{Level, Operation, Request, Response};
 use esker_cluster::store::{Change, KeyspaceId};
+use esker_replicated::{Receipts, Rounds};
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 

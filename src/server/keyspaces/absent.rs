@@ -1,6 +1,5 @@
 //! [`Absent`]: a database to which nothing was ever written. The first write creates its keyspace.
 
-use super::fetched::{Fetched, Slot, Version};
 use crate::server::Server;
 use esker::{Commit, Slice};
 use esker_redis::ErrorReply;
@@ -9,6 +8,7 @@ use esker_redis::keyspace::{
     ScanPage, ScanPosition, Watch, Work,
 };
 use esker_redis::value::StoredValue;
+use esker_replicated::fetched::{Fetched, Slot, Version};
 use std::future::ready;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl PageSource for Absent {
 
 impl Pages for Absent {
     fn write_pages(&self, _pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
-        Err(super::responses::NO_KEYSPACE)
+        Err(esker_replicated::responses::NO_KEYSPACE)
     }
 
     fn remove_pages(&self, _keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
@@ -74,7 +74,7 @@ impl Local for Absent {
     }
 
     fn put_all(&self, _puts: &[Put<'_>]) -> Result<Option<Commit>, ErrorReply> {
-        Err(super::responses::NO_KEYSPACE)
+        Err(esker_replicated::responses::NO_KEYSPACE)
     }
 
     fn watch(&self, key: &[u8]) -> Result<Watch, ErrorReply> {

@@ -2,7 +2,7 @@
 
 use super::node_requests::NodeResponses;
 use super::requester::Requester;
-use super::responses::{failed, found, single_value, unexpected, written};
+use super::siblings::single_value;
 use crate::config::Siblings;
 use esker::Slice;
 use esker_cluster::request::{Operation, Rejection, Response};
@@ -13,6 +13,7 @@ use esker_redis::keyspace::{
     KeyCounts, ScanFilter, ScanPage, ScanPosition, cursor_bits, first_token, scan_on_thread,
 };
 use esker_redis::value::now_ms;
+use esker_replicated::responses::{failed, found, unexpected, written};
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 

@@ -6,30 +6,26 @@
 //! | absent | [`absent`] | [`absent`] |
 //! | single copy | [`single_copy`] | [`single_copy`], under the store's locks |
 //! | quorum | [`replicas`] | [`quorum`], not atomic |
-//! | linearizable | [`replicas`] | [`linearizable`], as a compare-and-set |
+//! | linearizable | [`replicas`] | [`esker_replicated::linearizable`], as a compare-and-set |
 //!
-//! [`pages`] stores the pages of large collections, and [`page_gc`] removes those that are no longer used.
+//! [`esker_replicated::pages`] stores the pages of large collections, and [`page_gc`] removes those that are no longer used.
 
 mod absent;
-mod assumed;
 mod choice;
-mod fetched;
 mod key_scan;
-mod linearizable;
 mod node_requests;
 mod page_gc;
-mod pages;
 mod quorum;
 mod replicas;
 mod replicated;
 mod requester;
-mod responses;
+mod siblings;
 mod single_copy;
 
 pub(crate) use choice::{Choice, Kind};
+pub(crate) use esker_replicated::responses::{NO_KEYSPACE, STOPPING, found};
 pub(crate) use key_scan::{first_of_slot, keys_in_slot};
 pub(crate) use node_requests::{KEEP_BUFFER, MAX_NODE_REQUESTS, NodeRequests, OUTPUT_CHUNK};
 pub(crate) use page_gc::collect_pages;
 pub(crate) use replicated::Replicated;
 pub(crate) use requester::Levels;
-pub(crate) use responses::{NO_KEYSPACE, STOPPING, found};

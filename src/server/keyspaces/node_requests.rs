@@ -17,11 +17,11 @@
 //! One command may send requests for several keys. A request may have a [`FollowUp`]: `DEL` reads a key first, and then deletes
 //! what it read.
 
-use super::responses::STOPPING;
 use crate::node::{NodeHandle, ResponseSink};
 use esker_cluster::request::{Operation, Rejection, Request, Response};
 use esker_redis::keyspace::{Outbox, Sent};
 use esker_redis::{ErrorReply, Reply};
+use esker_replicated::responses::STOPPING;
 use std::any::Any;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::future::poll_fn;

@@ -3,14 +3,15 @@
 //! They are not atomic. Each write carries the causal context of its read. So a concurrent write is kept as a sibling, unless the
 //! keyspace has the mode `last_write_wins`.
 
-use super::fetched::{Fetched, Slot, Version};
 use super::requester::Requester;
-use super::responses::{failed, found, single_value};
+use super::siblings::single_value;
 use esker::Slice;
 use esker_cluster::causality::Context;
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{Attempt, Later, Transaction};
 use esker_redis::value::now_ms;
+use esker_replicated::fetched::{Fetched, Slot, Version};
+use esker_replicated::responses::{failed, found};
 
 struct QuorumAttempt {
     requester: Requester,

@@ -4,9 +4,9 @@
 //! the same pipeline.
 
 use super::node_requests::{FollowUp, NodeRequests};
+use super::quorum;
 use super::requester::Requester;
-use super::responses::{all_written, found, single_value};
-use super::{linearizable, quorum};
+use super::siblings::single_value;
 use crate::config::Siblings;
 use esker::Slice;
 use esker_cluster::consensus::Group;
@@ -14,6 +14,8 @@ use esker_cluster::request::{Operation, Response};
 use esker_cluster::store::Change;
 use esker_redis::keyspace::{Answer, AnswerAll, Attempt, KeyAccess, Later, Outbox, Put, Remote, Sent};
 use esker_redis::{Args, ErrorReply, Reply};
+use esker_replicated::linearizable;
+use esker_replicated::responses::{all_written, found};
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -87,7 +89,7 @@ impl Remote for Replicas {
         {
             // Later writes to the group share a round as long as this one is under way.
             let round = (self.copies == Copies::Linearizable)
-                .then(|| self.requester.keyspace.rounds.of(Group::of(last.key)));
+                .then(|| self.requester.keyspace.rounds.keep_in_use(Group::of(last.key)));
             return Ok(self.requester.send_write(outbox, write(last)?, move |_, _, reply| {
                 drop(round);
                 reply.ok();
@@ -110,7 +112,7 @@ impl Remote for Replicas {
             let follow_up: FollowUp = Box::new(move |response| match response {
                 Response::Found { versions, context, .. } if !versions.is_empty() => {
                     // In a linearizable keyspace, a context would make the delete fail after a concurrent write.
-                    let context = Some(context).filter(|_| keyspace.by_consensus().is_none());
+                    let context = keyspace.by_consensus().is_none().then_some(context);
                     Ok(keyspace.request(id, Operation::Write { key, change: Change::Delete, context }, level))
                 }
                 other => Err(other),
@@ -157,7 +159,7 @@ impl Remote for Replicas {
                 requester,
                 keys,
                 access.writes(),
-                linearizable::may_pop(command),
+                linearizable::may_pop(&self.requester.server.redis.table, command),
             ))),
             Copies::Unsealed => Ok(Box::pin(async { quorum::begin_unsealed(requester, keys) })),
             _ if access == KeyAccess::Atomic => Err(ErrorReply::new(format!(

@@ -1,16 +1,15 @@
 //! [`Replicated`]: a replicated keyspace, as one connection uses it.
 
+use super::key_scan;
 use super::replicas::{Copies, Replicas};
 use super::requester::Requester;
 use super::single_copy::SingleCopy;
-use super::{key_scan, pages};
 use esker::Slice;
-use esker_cluster::store::Change;
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{
     Cleared, KeyCounts, Keyspace, Later, Matches, PageList, PageSource, Pages, Reach, Scan, ScanPage,
-    wait_for,
 };
+use esker_replicated::{Connection as _, pages};
 use std::any::Any;
 use std::sync::Arc;
 
@@ -24,8 +23,10 @@ pub(crate) struct Replicated {
 impl Replicated {
     pub(super) fn new(copies: Copies, requester: Requester) -> Replicated {
         let (keyspace, options) = (requester.keyspace.clone(), requester.server.redis.options);
-        let single_copy =
-            requester.id.filter(|_| copies == Copies::Single).map(|id| SingleCopy { keyspace, id, options });
+        let single_copy = match (copies, requester.id) {
+            (Copies::Single, Some(id)) => Some(SingleCopy { keyspace, id, options }),
+            _ => None,
+        };
         Replicated { replicas: Replicas { requester, copies }, single_copy }
     }
 
@@ -43,18 +44,16 @@ impl PageSource for Replicated {
 
 impl Pages for Replicated {
     fn write_pages(&self, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
-        let puts =
-            pages.iter().map(|(key, page)| (key, Change::Put { value: page.clone(), expires_at: None }));
         match &self.single_copy {
             Some(copy) => copy.write_pages(pages),
-            None => wait_for(pages::change(&self.replicas.requester, puts)),
+            None => pages::write(&self.replicas.requester, pages),
         }
     }
 
     fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
         match &self.single_copy {
             Some(copy) => copy.remove_pages(keys),
-            None => wait_for(pages::change(&self.replicas.requester, keys.iter().map(pages::deletion))),
+            None => pages::remove(&self.replicas.requester, keys),
         }
     }
 

@@ -1,19 +1,23 @@
 //! [`Requester`]: makes one connection's requests to a replicated keyspace.
 
 use super::node_requests::{NodeRequests, NodeResponses};
-use super::responses::{NO_KEYSPACE, all_written, unexpected};
 use crate::config::Siblings;
 use crate::database::ReplicatedKeyspace;
 use crate::server::Server;
+use crate::tasks;
 use esker::Slice;
 use esker_cluster::causality::Context;
 use esker_cluster::request::{Level, Operation, Request, Response};
-use esker_cluster::store::{Change, KeyspaceId};
+use esker_cluster::store::{Change, KeyspaceId, Store};
 use esker_redis::keyspace::{Outbox, Sent};
 use esker_redis::{ErrorReply, Reply};
+use esker_replicated::responses::{NO_KEYSPACE, all_written, unexpected};
+use esker_replicated::{Connection, Env, Receipts, Rounds};
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
 
 /// The most keys that one command may write. Each is a separate request, and all are sent at once.
 const MAX_KEYS_WRITTEN: usize = 5000;
@@ -40,11 +44,6 @@ pub(crate) struct Requester {
 impl Requester {
     pub(crate) fn id(&self) -> Result<KeyspaceId, ErrorReply> {
         self.id.ok_or(NO_KEYSPACE)
-    }
-
-    /// Whether a member may run a release before 0.1.2.
-    pub(super) fn has_old_nodes(&self) -> bool {
-        self.server.has_old_nodes.load(Ordering::Relaxed)
     }
 
     /// What a Redis command does if a key has several siblings.
@@ -116,5 +115,54 @@ impl Requester {
         let (_, acks) = all_written(self.request_all(writes).await.into_iter(), "written")?;
         self.acks.store(acks, Ordering::Relaxed);
         Ok(())
+    }
+}
+
+impl Env for Requester {
+    fn store(&self) -> impl Deref<Target = Store> {
+        self.keyspace.node.store().as_ref()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.keyspace.timeout
+    }
+
+    async fn ask(&self, keyspace: KeyspaceId, operation: Operation, timeout: Duration) -> Response {
+        let request = Request { timeout, ..self.keyspace.request(keyspace, operation, Level::Quorum) };
+        self.keyspace.node.request(request).await
+    }
+
+    fn now() -> Instant {
+        Instant::now()
+    }
+
+    async fn sleep_until(end: Instant) {
+        tokio::time::sleep_until(end.into()).await;
+    }
+
+    fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+        tasks::spawn(task);
+    }
+}
+
+impl Connection for Requester {
+    fn keyspace_id(&self) -> Result<KeyspaceId, ErrorReply> {
+        self.id()
+    }
+
+    fn rounds(&self) -> &Rounds {
+        &self.keyspace.rounds
+    }
+
+    fn receipts(&self) -> &Receipts {
+        &self.keyspace.receipts
+    }
+
+    fn has_old_nodes(&self) -> bool {
+        self.server.has_old_nodes.load(Ordering::Relaxed)
+    }
+
+    fn record_acks(&self, acks: u32) {
+        self.acks.store(acks, Ordering::Relaxed);
     }
 }

@@ -1,13 +1,13 @@
 //! [`SingleCopy`]: a replicated keyspace of which this node has the only copy. Commands use the store directly, under its locks.
 
-use super::fetched::{Fetched, Slot, Version};
-use super::responses::failed;
 use crate::database::ReplicatedKeyspace;
 use esker::{Commit, Slice};
 use esker_cluster::store::{Change, KeyspaceId, Pair, Seen, StoreFailure, Update};
 use esker_redis::keyspace::{Local, Put, Watch, Work};
 use esker_redis::value::{StoredValue, now_ms};
 use esker_redis::{Args, ErrorReply, Options};
+use esker_replicated::fetched::{Fetched, Slot, Version};
+use esker_replicated::responses::failed;
 use std::sync::Arc;
 
 /// A replicated keyspace in this node's store.

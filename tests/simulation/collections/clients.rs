@@ -3,7 +3,6 @@
 use super::model::{Command, draw, whole_reads};
 use super::order::Call;
 use super::runtime::{Runtime, on_thread};
-use super::server::receipt::Receipts;
 use super::server::{NodeHandle, Notes, ReplicatedKeyspace, Requester};
 use crate::history::{MachineId, OpId};
 use crate::schedule::COMES_BACK;
@@ -13,10 +12,11 @@ use esker_cluster::request::Response;
 use esker_redis::keyspace::{Keyspace, PAGE_LEASE};
 use esker_redis::value::{SIMULATED, Simulated};
 use esker_redis::{COMMANDS, Collector, Executor, Options, Redis, Table};
-use real_tokio::sync::oneshot::{self, error::TryRecvError};
+use esker_replicated::Receipts;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 /// The part of a process that runs commands.
 struct Server {

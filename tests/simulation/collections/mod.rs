@@ -3,15 +3,15 @@
 //! | file | purpose |
 //! |---|---|
 //! | `clients` | sends commands to the servers of machines, and records the replies |
-//! | `server` | the real commands and the server's own files for rounds and pages, on a simulated node |
+//! | `server` | the real commands, rounds and pages, on a simulated node |
 //! | `runtime` | runs the tasks of a server one at a time, in simulated time |
 //! | `model`, `order` | what each command must reply; searches for an order in which all do |
 
 mod clients;
 mod model;
 mod order;
-pub(crate) mod runtime;
-pub(crate) mod server;
+mod runtime;
+mod server;
 
 pub(crate) use clients::CollectionClients;
 pub(crate) use order::Transcript;

@@ -1,11 +1,9 @@
-//! [`Runtime`]: runs the tasks of one simulated server. It replaces tokio's tasks and timers in the server's files.
+//! [`Runtime`]: runs the tasks of one simulated server. Their timers follow the simulated time.
 //!
 //! Commands block while they wait for pages, so each runs on a thread. That thread runs only while the simulation waits for it, so
 //! the seed still determines everything.
 
 use esker_redis::value::{SIMULATED, Simulated};
-use real_tokio::sync::oneshot;
-use real_tokio::task::unconstrained;
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -15,7 +13,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use tokio::task::unconstrained;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -85,12 +84,8 @@ impl Runtime {
 }
 
 /// Starts a task.
-pub(crate) fn spawn<T: Send + 'static>(
-    task: impl Future<Output = T> + Send + 'static,
-) -> oneshot::Receiver<T> {
-    let (done, result) = oneshot::channel();
-    present(|present| present.spawned.push(Box::pin(async { drop(done.send(task.await)) })));
-    result
+pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+    present(|present| present.spawned.push(Box::pin(task)));
 }
 
 /// The thread of a task. Without further turns it unwinds.
@@ -108,8 +103,8 @@ impl Drop for Thread {
 /// Makes a task of one that may block. Its wall clock is `ahead` of the machine's.
 pub(super) fn on_thread(ahead: Duration, task: impl Future<Output = ()> + Send + 'static) -> Task {
     // `wait_for` wants a runtime. It never uses it, because `blocking` is ready whenever it returns.
-    static IDLE: LazyLock<real_tokio::runtime::Runtime> =
-        LazyLock::new(|| real_tokio::runtime::Builder::new_current_thread().build().unwrap());
+    static IDLE: LazyLock<tokio::runtime::Runtime> =
+        LazyLock::new(|| tokio::runtime::Builder::new_current_thread().build().unwrap());
     let ((waits, has_stopped), (turns, next)) = (channel(), channel());
     let run = move || {
         let _entered = IDLE.enter();
@@ -160,51 +155,21 @@ pub(super) async fn blocking<T>(future: impl Future<Output = T>) -> T {
     if LOCKSTEP.with_borrow(Option::is_some) { block_on(future) } else { future.await }
 }
 
-/// What the server's files use of `tokio::time`.
-pub(crate) mod time {
-    use super::{Duration, Poll, pin, poll_fn, present};
+/// Stands for the start of each simulation. Only differences from it are used, so its value does not matter.
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-    #[derive(Clone, Copy, PartialEq, PartialOrd)]
-    pub(crate) struct Instant(Duration);
+/// The simulated time.
+pub(super) fn now() -> Instant {
+    *START + present(|present| present.now)
+}
 
-    impl Instant {
-        pub(crate) fn now() -> Instant {
-            Instant(present(|present| present.now))
+pub(super) async fn sleep_until(end: Instant) {
+    poll_fn(|context| {
+        if now() >= end {
+            return Poll::Ready(());
         }
-
-        pub(crate) fn elapsed(self) -> Duration {
-            Instant::now().0 - self.0
-        }
-    }
-
-    impl std::ops::Add<Duration> for Instant {
-        type Output = Instant;
-
-        fn add(self, time: Duration) -> Instant {
-            Instant(self.0 + time)
-        }
-    }
-
-    impl std::ops::AddAssign<Duration> for Instant {
-        fn add_assign(&mut self, time: Duration) {
-            self.0 += time;
-        }
-    }
-
-    pub(crate) async fn timeout_at<T>(end: Instant, future: impl Future<Output = T>) -> Result<T, ()> {
-        let mut future = pin!(future);
-        poll_fn(|context| match future.as_mut().poll(context) {
-            Poll::Pending if Instant::now() >= end => Poll::Ready(Err(())),
-            Poll::Pending => {
-                present(|present| present.timers.push((end.0, context.waker().clone())));
-                Poll::Pending
-            }
-            ready => ready.map(Ok),
-        })
-        .await
-    }
-
-    pub(crate) async fn sleep(time: Duration) {
-        _ = timeout_at(Instant::now() + time, std::future::pending::<()>()).await;
-    }
+        present(|present| present.timers.push((end - *START, context.waker().clone())));
+        Poll::Pending
+    })
+    .await;
 }

@@ -1,42 +1,9 @@
 //! [`Requester`]: a linearizable keyspace on a simulated node.
 //!
-//! The server's files for attempts, rounds and pages are compiled into this package as they are. They find the stand-ins of this
-//! file under the names of the server's modules, and [`runtime`](super::runtime) under the name `tokio`.
-
-#![allow(dead_code, reason = "the server uses more of its files than the simulation does")]
-
-#[path = "../../../src/server/keyspaces/assumed.rs"]
-mod assumed;
-#[path = "../../../src/server/database/rounds.rs"]
-pub(crate) mod database;
-#[path = "../../../src/server/keyspaces/fetched.rs"]
-mod fetched;
-#[path = "../../../src/server/keyspaces/linearizable.rs"]
-mod linearizable;
-#[path = "../../../src/server/keyspaces/pages.rs"]
-mod pages;
-#[path = "../../../src/server/database/receipt.rs"]
-pub(super) mod receipt;
-#[path = "../../../src/server/keyspaces/responses.rs"]
-mod responses;
-
-pub(crate) mod config {
-    #[derive(PartialEq)]
-    pub(crate) enum Siblings {
-        Error,
-    }
-}
-
-pub(crate) mod node {
-    pub(crate) use super::NodeHandle;
-}
-
-mod requester {
-    pub(super) use super::Requester;
-}
+//! Attempts, rounds, receipts and pages are those of the server, from `esker-replicated`. This file supplies their I/O.
 
 use super::order::Headers;
-use super::runtime::{blocking, time::Instant};
+use super::runtime::{blocking, now, sleep_until, spawn};
 use crate::workload::KEYSPACE;
 use esker::{Durability, Slice};
 use esker_cluster::consensus::is_bookkeeping;
@@ -44,13 +11,14 @@ use esker_cluster::request::{AtomicKey, Condition, Level, Operation, Request, Re
 use esker_cluster::store::{Change, KeyspaceId, Store};
 use esker_redis::keyspace::*;
 use esker_redis::value::StoredValue;
-use esker_redis::{Args, ErrorReply};
-use real_tokio::sync::oneshot;
+use esker_redis::{Args, COMMANDS, ErrorReply, Table};
+use esker_replicated::{Connection, Env, Receipts, Rounds, linearizable, pages};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::time::Duration;
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Weak};
+use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A safeguard that a test takes away.
@@ -75,7 +43,7 @@ pub(super) struct Notes {
 }
 
 /// The way of a server to its node.
-pub(crate) struct NodeHandle {
+pub(super) struct NodeHandle {
     pub(super) store: Weak<Store>,
     pub(super) notes: Arc<Mutex<Notes>>,
     pub(super) flaw: Option<Flaw>,
@@ -84,10 +52,6 @@ pub(crate) struct NodeHandle {
 }
 
 impl NodeHandle {
-    fn store(&self) -> Arc<Store> {
-        self.store.upgrade().unwrap()
-    }
-
     fn notes(&self) -> MutexGuard<'_, Notes> {
         self.notes.lock().unwrap()
     }
@@ -98,7 +62,7 @@ impl NodeHandle {
         }
     }
 
-    pub(crate) async fn request(&self, mut request: Request) -> Response {
+    async fn request(&self, mut request: Request) -> Response {
         let (mut headers, mut voids_receipt) = (Vec::new(), false);
         if let Operation::Atomic { keys, .. } = &mut request.operation
             && let [AtomicKey { key, condition, .. }] = &mut keys[..]
@@ -136,55 +100,74 @@ impl NodeHandle {
 pub(super) struct ReplicatedKeyspace {
     pub(super) node: NodeHandle,
     pub(super) timeout: Duration,
-    pub(super) rounds: database::Rounds,
-    pub(super) receipts: receipt::Receipts,
-}
-
-impl ReplicatedKeyspace {
-    fn request(&self, keyspace: KeyspaceId, operation: Operation, level: Level) -> Request {
-        Request {
-            keyspace,
-            operation,
-            level,
-            sloppy: false,
-            durability: Durability::Synced,
-            timeout: self.timeout,
-        }
-    }
-
-    /// Only pages are read this way.
-    async fn get(&self, keyspace: KeyspaceId, key: Slice, level: Level) -> Response {
-        self.node.count("pages fetched", 1);
-        self.node.request(self.request(keyspace, Operation::Get { key, context: None }, level)).await
-    }
+    pub(super) rounds: Rounds,
+    pub(super) receipts: Receipts,
 }
 
 /// The keyspace, as one client uses it.
 #[derive(Clone)]
 pub(super) struct Requester {
     pub(super) keyspace: Arc<ReplicatedKeyspace>,
-    id: Option<KeyspaceId>,
-    acks: Arc<AtomicU32>,
     pub(super) headers: Arc<Mutex<Headers>>,
 }
 
 impl Requester {
     pub(super) fn new(keyspace: ReplicatedKeyspace) -> Requester {
-        Requester {
-            keyspace: Arc::new(keyspace),
-            id: Some(KEYSPACE),
-            acks: Arc::default(),
-            headers: Arc::default(),
+        Requester { keyspace: Arc::new(keyspace), headers: Arc::default() }
+    }
+}
+
+impl Env for Requester {
+    fn store(&self) -> impl Deref<Target = Store> {
+        self.keyspace.node.store.upgrade().unwrap()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.keyspace.timeout
+    }
+
+    async fn ask(&self, keyspace: KeyspaceId, operation: Operation, timeout: Duration) -> Response {
+        let node = &self.keyspace.node;
+        // Only pages are read by a get.
+        if let Operation::Get { .. } = operation {
+            node.count("pages fetched", 1);
         }
+        let (level, durability) = (Level::Quorum, Durability::Synced);
+        node.request(Request { keyspace, operation, level, sloppy: false, durability, timeout }).await
+    }
+
+    fn now() -> Instant {
+        now()
+    }
+
+    async fn sleep_until(end: Instant) {
+        sleep_until(end).await;
+    }
+
+    fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+        spawn(task);
+    }
+}
+
+impl Connection for Requester {
+    fn keyspace_id(&self) -> Result<KeyspaceId, ErrorReply> {
+        Ok(KEYSPACE)
+    }
+
+    fn rounds(&self) -> &Rounds {
+        &self.keyspace.rounds
+    }
+
+    fn receipts(&self) -> &Receipts {
+        &self.keyspace.receipts
     }
 
     fn has_old_nodes(&self) -> bool {
         false
     }
 
-    fn id(&self) -> Result<KeyspaceId, ErrorReply> {
-        Ok(KEYSPACE)
-    }
+    /// No simulated client sends `WAIT`.
+    fn record_acks(&self, _: u32) {}
 }
 
 impl PageSource for Requester {
@@ -197,13 +180,11 @@ impl PageSource for Requester {
 impl Pages for Requester {
     fn write_pages(&self, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
         self.keyspace.node.count("pages written", pages.len());
-        let puts =
-            pages.iter().map(|(key, page)| (key, Change::Put { value: page.clone(), expires_at: None }));
-        wait_for(pages::change(self, puts))
+        pages::write(self, pages)
     }
 
     fn remove_pages(&self, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
-        wait_for(pages::change(self, keys.iter().map(pages::deletion)))
+        pages::remove(self, keys)
     }
 
     /// The collector of a simulation does not wait for the lease. Only that protects a tree whose key was absent, so a tree is
@@ -269,15 +250,16 @@ impl Attempt for Timed {
             if is_skipped {
                 return Ok(None);
             }
-            Some(began.elapsed())
-                .filter(|took| took.as_millis() > 10)
-                .inspect(|took| attempt.allow_for(*took));
+            let took = now() - began;
+            if took.as_millis() > 10 {
+                attempt.allow_for(took);
+            }
             *requester.keyspace.node.joined.lock().unwrap() +=
                 usize::from(attempt.transaction().has_changes());
             let Some(attempt) = attempt.commit().await? else { return Ok(None) };
             requester.keyspace.node.count("attempts lost", 1);
             *requester.headers.lock().unwrap() = Headers::default();
-            Ok(Some(Box::new(Timed { attempt, requester, began: Instant::now(), is_skipped }) as _))
+            Ok(Some(Box::new(Timed { attempt, requester, began: now(), is_skipped }) as _))
         }))
     }
 
@@ -286,18 +268,20 @@ impl Attempt for Timed {
     }
 }
 
+static TABLE: LazyLock<Table> = LazyLock::new(|| Table::new(COMMANDS));
+
 const UNUSED: ErrorReply = ErrorReply::fixed("ERR commands on collections do not use this");
 
 #[rustfmt::skip]
 impl Remote for Requester {
     fn begin(&self, keys: &[&[u8]], access: KeyAccess, command: &str) -> Result<Later<Box<dyn Attempt>>, ErrorReply> {
         let (requester, keys) = (self.clone(), keys.iter().map(|key| Slice::copy_from(key)).collect());
-        let pops = linearizable::may_pop(command);
+        let pops = linearizable::may_pop(&TABLE, command);
         // Clients send `DEL` only in transactions.
         let is_skipped = command == "del" && self.keyspace.node.flaw == Some(Flaw::NoFence);
         Ok(Box::pin(blocking(async move {
             let attempt = linearizable::begin(requester.clone(), keys, access.writes() && !is_skipped, pops).await?;
-            Ok(Box::new(Timed { attempt, requester, began: Instant::now(), is_skipped }) as _)
+            Ok(Box::new(Timed { attempt, requester, began: now(), is_skipped }) as _)
         })))
     }
 

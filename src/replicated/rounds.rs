@@ -8,12 +8,12 @@
 //! The lock is held while other nodes are asked. So it cannot be that of a local store, which blocks a thread, and cannot be
 //! striped: a group that is unavailable would hold up others.
 
-use super::receipt::was_done;
-use crate::node::NodeHandle;
+use crate::env::Env;
+use crate::receipt::was_done;
 use esker::Slice;
 use esker_cluster::consensus::{Group, MAX_KEYS};
-use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Request, Response, Version};
-use esker_cluster::store::Change;
+use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response, Version};
+use esker_cluster::store::{Change, KeyspaceId};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -30,7 +30,7 @@ pub(crate) type Known = Arc<BTreeMap<Slice, Option<Version>>>;
 pub(crate) type HeldRound = OwnedMutexGuard<Round>;
 
 /// A place in the queue for the lock of a round.
-pub(crate) type Place = Pin<Box<dyn Future<Output = HeldRound> + Send>>;
+pub(crate) type QueuedLock = Pin<Box<dyn Future<Output = HeldRound> + Send>>;
 
 /// A key of a round.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub(crate) enum Verdict {
     /// The keys held what was assumed. If there were changes, this many replicas have them.
     Held(Option<u32>),
     /// They did not, and nothing was done. The command runs again, in the very next round.
-    Lost(Known, Place),
+    Lost(Known, QueuedLock),
     /// The round was refused, perhaps for another command. Nothing was done.
     Refused,
     Failed(Response),
@@ -66,7 +66,7 @@ pub(crate) struct Round {
     pub(crate) entries: BTreeMap<Slice, Entry>,
     /// The answer to the last round, if that was lost.
     pub(crate) known: Option<Known>,
-    /// The key of its [receipt](super::receipt), if one of the entries is that.
+    /// The key of its [receipt](crate::receipt), if one of the entries is that.
     pub(crate) receipt: Option<Slice>,
     members: Vec<oneshot::Sender<Verdict>>,
     /// The most losses that a member claims.
@@ -111,20 +111,16 @@ impl Round {
 }
 
 /// Takes a place in the queue at once, and not when it is first awaited.
-pub(crate) fn queue_for(lock: Arc<FairLock<Round>>) -> Place {
-    let mut place: Place = Box::pin(tokio::task::unconstrained(lock.lock_owned()));
+pub(crate) fn queue_for(lock: Arc<FairLock<Round>>) -> QueuedLock {
+    let mut place: QueuedLock = Box::pin(tokio::task::unconstrained(lock.lock_owned()));
     match place.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(round) => Box::pin(async { round }),
         Poll::Pending => place,
     }
 }
 
-/// Sends a round in the request that `request` makes, and tells its members the verdict.
-pub(crate) async fn send_round(
-    round: &mut HeldRound,
-    node: &NodeHandle,
-    request: impl Fn(Operation) -> Request,
-) {
+/// Sends a round, and tells its members the verdict.
+pub(crate) async fn send_round(round: &mut HeldRound, env: &impl Env, keyspace: KeyspaceId) {
     if round.is_empty() {
         return;
     }
@@ -139,11 +135,11 @@ pub(crate) async fn send_round(
         keys: entries.iter().map(key).collect(),
         losses: if writes { losses } else { 0 },
     };
-    let (mut response, is_shared) = (node.request(request(operation)).await, members.len() > 1);
+    let (mut response, is_shared) = (env.ask(keyspace, operation, env.timeout()).await, members.len() > 1);
     if let Response::Unknown { .. } = response
         && let Some(receipt) = receipt.and_then(|receipt| entries.get_key_value(&receipt))
         && let earlier = receipt.1.held.as_ref().map(|held| &held.value)
-        && let Some(is_done) = was_done(key(receipt), earlier, node, request).await
+        && let Some(is_done) = was_done(key(receipt), earlier, env, keyspace).await
     {
         response = match is_done {
             // A majority has it, but its size is not known.
@@ -173,7 +169,7 @@ pub(crate) async fn send_round(
 
 /// A round for each group that is in use.
 #[derive(Debug, Default)]
-pub(crate) struct Rounds(Mutex<Table>);
+pub struct Rounds(Mutex<Table>);
 
 #[derive(Debug, Default)]
 struct Table {
@@ -200,7 +196,13 @@ impl Rounds {
         lock
     }
 
-    pub(crate) fn is_in_use(&self, group: &Group) -> bool {
+    /// Keeps a group in use until the result is dropped.
+    pub fn keep_in_use(&self, group: Group) -> impl Send + use<> {
+        self.of(group)
+    }
+
+    /// Whether a write of the group is under way, so that another could share a round.
+    pub fn is_in_use(&self, group: &Group) -> bool {
         self.table().locks.get(group).is_some_and(|lock| lock.strong_count() > 0)
     }
 }

@@ -10,15 +10,14 @@
 //! Receipts expire, and a clock may be wrong. So an absent receipt proves nothing, and a round that has expected none can only be
 //! found done.
 
-use crate::node::NodeHandle;
+use crate::env::Env;
 use esker::Slice;
 use esker_cluster::consensus::Group;
-use esker_cluster::request::{AtomicKey, Condition, Operation, Request, Response};
-use esker_cluster::store::Change;
+use esker_cluster::request::{AtomicKey, Condition, Operation, Response};
+use esker_cluster::store::{Change, KeyspaceId};
 use esker_redis::value::now_ms;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
 /// A receipt expires after this time, which is longer than the errors of most clocks.
 const LIFETIME_MS: u64 = 3_600_000;
@@ -28,14 +27,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Issues the receipts of one writer.
 #[derive(Debug)]
-pub(crate) struct Receipts {
+pub struct Receipts {
     writer: u64,
     issued: AtomicU64,
 }
 
 impl Receipts {
     /// `writer` is a number that no other process has or had.
-    pub(crate) fn new(writer: u64) -> Receipts {
+    pub fn new(writer: u64) -> Receipts {
         Receipts { writer, issued: AtomicU64::new(0) }
     }
 
@@ -48,19 +47,19 @@ impl Receipts {
 
 /// Whether the round was done that replaces the receipt `earlier` by `receipt`. If not, it never will be. `None` if the cluster
 /// cannot tell within the timeout of a request.
-pub(super) async fn was_done(
+pub(crate) async fn was_done<E: Env>(
     mut receipt: AtomicKey,
     earlier: Option<&Slice>,
-    node: &NodeHandle,
-    request: impl Fn(Operation) -> Request,
+    env: &E,
+    keyspace: KeyspaceId,
 ) -> Option<bool> {
     let Some(Change::Put { value: number, expires_at }) = receipt.change else { return None };
-    let (void, began) = (Slice::from([&number, &b"void"[..]].concat()), Instant::now());
+    let (void, began) = (Slice::from([&number, &b"void"[..]].concat()), E::now());
     receipt.change = earlier.map(|_| Change::Put { value: void.clone(), expires_at });
     loop {
-        let mut question = request(Operation::Atomic { keys: vec![receipt.clone()], losses: 0 });
-        question.timeout = question.timeout.checked_sub(began.elapsed())?;
-        match node.request(question).await {
+        let question = Operation::Atomic { keys: vec![receipt.clone()], losses: 0 };
+        let time_left = env.timeout().checked_sub(E::now() - began)?;
+        match env.ask(keyspace, question, time_left).await {
             Response::Written { .. } => return Some(false),
             Response::Scanned { pairs, .. } => match pairs.first()?.1.last()? {
                 held if held.value == number => return Some(true),
@@ -69,7 +68,7 @@ pub(super) async fn was_done(
                 held if Some(&held.value) == earlier => receipt.condition = Condition::Holds(Some(held.dot)),
                 _ => return None,
             },
-            _ => sleep(PAUSE).await,
+            _ => E::sleep_until(E::now() + PAUSE).await,
         }
     }
 }

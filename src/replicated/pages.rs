@@ -3,12 +3,11 @@
 //! On several nodes, the pages of a collection are a group of their own on the replicas of its header. They are written by
 //! consensus, but without conditions. A page never changes, so a read may take it from this node's store.
 
-use super::requester::Requester;
-use super::responses::{failed, found, written};
-use crate::tasks;
+use crate::connection::Connection;
+use crate::responses::{failed, found, written};
 use esker::Slice;
 use esker_cluster::consensus::MAX_KEYS;
-use esker_cluster::request::{AtomicKey, Condition, Level, Operation, Rejection, Response};
+use esker_cluster::request::{AtomicKey, Condition, Operation, Rejection, Response};
 use esker_cluster::store::Change;
 use esker_redis::ErrorReply;
 use esker_redis::keyspace::{PageList, by_collection, wait_for};
@@ -27,57 +26,69 @@ const TRIES: usize = 3;
 /// How many records one step of a listing looks at.
 const LISTED_RECORDS: usize = 2000;
 
-pub(super) fn read(
-    requester: &Requester,
+/// Reads a page from this node's store or, unless that `is_only_copy`, from the replicas. Blocks the thread.
+pub fn read(
+    connection: &impl Connection,
     key: &[u8],
     is_only_copy: bool,
 ) -> Result<Option<Slice>, ErrorReply> {
-    let (keyspace, id) = (&requester.keyspace, requester.id()?);
-    match keyspace.node.store().get(id, key, now_ms()) {
+    let id = connection.keyspace_id()?;
+    let here = connection.store().get(id, key, now_ms());
+    match here {
         Ok(Some((page, _))) => Ok(Some(page)),
         here if is_only_copy => here.map(|_| None).map_err(failed),
-        _ => Ok(found(wait_for(keyspace.get(id, key.into(), Level::Quorum)))?.0.pop().map(|page| page.value)),
+        _ => {
+            let get = Operation::Get { key: key.into(), context: None };
+            let (mut versions, _) = found(wait_for(connection.ask(id, get, connection.timeout())))?;
+            Ok(versions.pop().map(|page| page.value))
+        }
     }
 }
 
-pub(super) fn list(requester: &Requester, from: &[u8]) -> Result<PageList, ErrorReply> {
-    let listed = requester
-        .keyspace
-        .node
+/// Lists some of the pages in this node's store, beginning at the position `from`.
+pub fn list(connection: &impl Connection, from: &[u8]) -> Result<PageList, ErrorReply> {
+    let listed = connection
         .store()
-        .collection_pages(requester.id()?, from, LISTED_RECORDS)
+        .collection_pages(connection.keyspace_id()?, from, LISTED_RECORDS)
         .map_err(failed)?;
     Ok(PageList { keys: listed.keys.iter().map(|key| key.to_vec()).collect(), next: listed.next })
 }
 
+/// Writes pages of one collection to their replicas. Blocks the thread.
+pub fn write(connection: &impl Connection, pages: &[(Vec<u8>, Slice)]) -> Result<(), ErrorReply> {
+    let puts = pages.iter().map(|(key, page)| (key, Change::Put { value: page.clone(), expires_at: None }));
+    wait_for(change(connection, puts))
+}
+
+/// Removes pages of one collection from their replicas. Blocks the thread.
+pub fn remove(connection: &impl Connection, keys: &[Vec<u8>]) -> Result<(), ErrorReply> {
+    wait_for(change(connection, keys.iter().map(deletion)))
+}
+
 /// Changes pages of one collection on their replicas.
-pub(super) async fn change(
-    requester: &Requester,
+async fn change(
+    connection: &impl Connection,
     pages: impl Iterator<Item = (&Vec<u8>, Change)>,
 ) -> Result<(), ErrorReply> {
     let (mut keys, mut bytes) = (Vec::new(), 0);
     for (key, change) in pages {
         let len = key.len() + if let Change::Put { value, .. } = &change { value.len() } else { 0 };
         if keys.len() == MAX_KEYS || bytes + len > REQUEST_BYTES {
-            send(requester, std::mem::take(&mut keys)).await?;
+            send(connection, std::mem::take(&mut keys)).await?;
             bytes = 0;
         }
         bytes += len;
         keys.push(AtomicKey { key: key[..].into(), condition: Condition::Any, change: Some(change) });
     }
-    send(requester, keys).await
+    send(connection, keys).await
 }
 
-async fn send(requester: &Requester, keys: Vec<AtomicKey>) -> Result<(), ErrorReply> {
-    let (keyspace, mut tries) = (&requester.keyspace, 0);
+async fn send(connection: &impl Connection, keys: Vec<AtomicKey>) -> Result<(), ErrorReply> {
+    let mut tries = 0;
     while !keys.is_empty() {
-        let request = keyspace.request(
-            requester.id()?,
-            Operation::Atomic { keys: keys.clone(), losses: 0 },
-            Level::Quorum,
-        );
+        let operation = Operation::Atomic { keys: keys.clone(), losses: 0 };
         tries += 1;
-        match keyspace.node.request(request).await {
+        match connection.ask(connection.keyspace_id()?, operation, connection.timeout()).await {
             Response::Unknown { .. } if tries < TRIES => {}
             // No header names the pages, so the command has not been done.
             Response::Unknown { acks, .. } => {
@@ -91,19 +102,19 @@ async fn send(requester: &Requester, keys: Vec<AtomicKey>) -> Result<(), ErrorRe
 }
 
 /// Removes pages in the background. If that fails, the collector finds them.
-pub(super) fn remove_later(requester: &Requester, keys: Vec<Vec<u8>>) {
+pub(crate) fn remove_later<C: Connection>(connection: &C, keys: Vec<Vec<u8>>) {
     if keys.is_empty() {
         return;
     }
-    let requester = requester.clone();
-    tasks::spawn(async move {
-        tokio::time::sleep(GRACE).await;
+    let connection = connection.clone();
+    C::spawn(async move {
+        C::sleep_until(C::now() + GRACE).await;
         for keys in by_collection(&keys).collect::<Vec<_>>() {
-            drop(change(&requester, keys.iter().map(deletion)).await);
+            drop(change(&connection, keys.iter().map(deletion)).await);
         }
     });
 }
 
-pub(super) fn deletion(key: &Vec<u8>) -> (&Vec<u8>, Change) {
+fn deletion(key: &Vec<u8>) -> (&Vec<u8>, Change) {
     (key, Change::Delete)
 }

@@ -12,7 +12,7 @@ use std::ops::DerefMut;
 
 /// Tells the writes of a key apart, for `WATCH`.
 #[derive(Clone, Debug)]
-pub(super) enum Version {
+pub enum Version {
     /// The transaction supports no watches.
     Unknown,
     /// In this node's store. The id is `None` if the keyspace does not exist yet.
@@ -23,37 +23,41 @@ pub(super) enum Version {
 
 impl Version {
     /// The version of each key in a keyspace that does not exist yet.
-    pub(super) fn unwritten() -> Version {
+    pub fn unwritten() -> Version {
         Version::Stored(None, KeyVersion::default())
     }
 }
 
 /// A key, what it held, and its change.
-pub(super) struct Slot<K> {
-    pub(super) key: K,
-    pub(super) stored: Option<StoredValue>,
-    pub(super) version: Version,
-    pub(super) change: Option<Change>,
+pub struct Slot<K> {
+    /// The key.
+    pub key: K,
+    /// Its value when it was read.
+    pub stored: Option<StoredValue>,
+    version: Version,
+    /// What the transaction writes.
+    pub change: Option<Change>,
 }
 
 impl<K: AsRef<[u8]>> Slot<K> {
-    pub(super) fn new(key: K, stored: Option<StoredValue>, version: Version) -> Slot<K> {
+    /// A key without a change.
+    pub fn new(key: K, stored: Option<StoredValue>, version: Version) -> Slot<K> {
         Slot { key, stored, version, change: None }
     }
 
     /// A key as this node's store has it.
-    pub(super) fn of_seen(key: K, keyspace: KeyspaceId, seen: &Seen) -> Slot<K> {
+    pub fn of_seen(key: K, keyspace: KeyspaceId, seen: &Seen) -> Slot<K> {
         let stored = seen.value.clone().map(|(value, expires_at)| StoredValue { value, expires_at });
         Slot::new(key, stored, Version::Stored(Some(keyspace), seen.version.clone()))
     }
 
     /// The state that a later transaction compares with its own slot of the key.
-    pub(super) fn watch(&self) -> Watch {
+    pub fn watch(&self) -> Watch {
         Box::new((self.version.clone(), self.stored.is_some()))
     }
 
     /// Refuses a change that is over the limits.
-    pub(super) fn check(&self, options: &Options) -> Result<(), ErrorReply> {
+    pub fn check(&self, options: &Options) -> Result<(), ErrorReply> {
         match &self.change {
             Some(Change::Put { value, .. }) => options.check_pair(self.key.as_ref(), value.len()),
             _ => Ok(()),
@@ -62,7 +66,7 @@ impl<K: AsRef<[u8]>> Slot<K> {
 }
 
 /// The slots of a transaction, sorted by key.
-pub(super) struct Fetched<S>(pub(super) S);
+pub struct Fetched<S>(pub S);
 
 impl<K: AsRef<[u8]>, S: DerefMut<Target = [Slot<K>]>> Fetched<S> {
     fn slot(&mut self, key: &[u8]) -> &mut Slot<K> {

@@ -12,18 +12,18 @@
 //! | `UNKNOWN …` | the write may have been done, or may still be done |
 //! | `ERR …` | the request is invalid, or the node failed |
 
-use crate::config::Siblings;
 use esker_cluster::causality;
 use esker_cluster::request::{Rejection, Response, Version};
 use esker_cluster::store::StoreFailure;
 use esker_redis::ErrorReply;
-use esker_redis::value::StoredValue;
 
-pub(crate) const NO_KEYSPACE: ErrorReply = ErrorReply::fixed(
+/// The error while the node does not know the keyspace.
+pub const NO_KEYSPACE: ErrorReply = ErrorReply::fixed(
     "CLUSTERDOWN this node is not part of a cluster yet, or its cluster does not have this keyspace; ask again later",
 );
 
-pub(crate) const STOPPING: ErrorReply =
+/// The error for a command whose answer will not come, because the server stops.
+pub const STOPPING: ErrorReply =
     ErrorReply::fixed("ERR the connection is being closed; it is unknown whether the command was executed");
 
 fn rejected(rejection: Rejection) -> ErrorReply {
@@ -39,7 +39,7 @@ fn rejected(rejection: Rejection) -> ErrorReply {
 }
 
 /// The error for a failure of this node's store.
-pub(super) fn failed(failure: StoreFailure) -> ErrorReply {
+pub fn failed(failure: StoreFailure) -> ErrorReply {
     let code = match failure {
         StoreFailure::ReadOnly(_) => "READONLY",
         StoreFailure::TooManySiblings { .. } => "SIBLINGS",
@@ -50,7 +50,7 @@ pub(super) fn failed(failure: StoreFailure) -> ErrorReply {
 }
 
 /// The error for a response that is not of the expected kind.
-pub(super) fn unexpected(response: Response) -> ErrorReply {
+pub fn unexpected(response: Response) -> ErrorReply {
     match response {
         Response::Rejected(rejection) => rejected(rejection),
         Response::Unknown { acks, why } => ErrorReply::new(format!(
@@ -61,7 +61,7 @@ pub(super) fn unexpected(response: Response) -> ErrorReply {
 }
 
 /// The values that a read found, and their causal context.
-pub(crate) fn found(response: Response) -> Result<(Vec<Version>, causality::Context), ErrorReply> {
+pub fn found(response: Response) -> Result<(Vec<Version>, causality::Context), ErrorReply> {
     match response {
         Response::Found { versions, context, .. } => Ok((versions, context)),
         other => Err(unexpected(other)),
@@ -69,32 +69,16 @@ pub(crate) fn found(response: Response) -> Result<(Vec<Version>, causality::Cont
 }
 
 /// The number of replicas that acknowledged a write.
-pub(super) fn written(response: Response) -> Result<u32, ErrorReply> {
+pub fn written(response: Response) -> Result<u32, ErrorReply> {
     match response {
         Response::Written { acks, .. } => Ok(acks),
         other => Err(unexpected(other)),
     }
 }
 
-/// Reduces a key's siblings (concurrent values) to the one value that a Redis command needs. If there are several, `siblings`
-/// decides between returning the newest and an error.
-pub(super) fn single_value(
-    versions: Vec<Version>,
-    siblings: Siblings,
-) -> Result<Option<StoredValue>, ErrorReply> {
-    if versions.len() > 1 && siblings == Siblings::Error {
-        return Err(ErrorReply::new(format!(
-            "SIBLINGS {0} the key has {0} concurrent values: EK.GET shows them, and EK.SET with its context replaces them",
-            versions.len()
-        )));
-    }
-    let newest = versions.into_iter().max_by_key(|version| version.dot.age());
-    Ok(newest.map(|version| StoredValue { value: version.value, expires_at: version.expires_at }))
-}
-
 /// Sums up the responses to the writes of one command: how many were done, and the fewest replicas that acknowledged one. If some
 /// have failed, returns the first error. `verb` says what the others have done.
-pub(super) fn all_written(
+pub fn all_written(
     responses: impl Iterator<Item = Response>,
     verb: &str,
 ) -> Result<(usize, u32), ErrorReply> {

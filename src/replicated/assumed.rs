@@ -3,9 +3,9 @@
 //! Keys are added as they are used, so a script need not declare them. A value comes from the earlier commands of the same round,
 //! from the answer to the last round, or from this node's store. Only the second is more than a guess.
 
-use super::fetched::{Fetched, Slot, Version};
-use super::requester::Requester;
-use crate::database::{Entry, HeldRound, Known};
+use crate::connection::Connection;
+use crate::fetched::{Fetched, Slot, Version};
+use crate::rounds::{Entry, HeldRound, Known};
 use esker::Slice;
 use esker_cluster::consensus::{Group, MAX_KEYS};
 use esker_cluster::request::{self, Condition};
@@ -17,12 +17,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub(super) const CROSS_SLOT: ErrorReply = ErrorReply::fixed(
+pub(crate) const CROSS_SLOT: ErrorReply = ErrorReply::fixed(
     "CROSSSLOT Keys in request don't hash to the same slot: on several nodes, keys that change together need the same hash tag, as \
      in {ada}.name and {ada}.mail",
 );
 
-pub(super) fn too_many_keys(count: usize) -> ErrorReply {
+pub(crate) fn too_many_keys(count: usize) -> ErrorReply {
     ErrorReply::new(format!(
         "ERR {count} keys of one hash tag are more than the {MAX_KEYS} that can be used in one step"
     ))
@@ -33,20 +33,20 @@ const RECEIPT_VALUE_BYTES: usize = 4 << 20;
 const RECEIPT_KEY_BYTES: usize = 32 << 10;
 
 /// The keys of an attempt.
-pub(super) struct Keys {
-    requester: Requester,
+pub(crate) struct Keys<C> {
+    connection: C,
     /// `None` once the attempt has joined it.
-    pub(super) round: Option<HeldRound>,
+    pub(crate) round: Option<HeldRound>,
     /// `None` until a script without declared keys uses one.
-    pub(super) group: Option<Group>,
+    pub(crate) group: Option<Group>,
     /// Whether the round's `known` values were read after the command began.
     knows: bool,
-    pub(super) is_confirmed: bool,
-    pub(super) entries: BTreeMap<Slice, Entry>,
-    pub(super) pages: PageChanges,
+    pub(crate) is_confirmed: bool,
+    pub(crate) entries: BTreeMap<Slice, Entry>,
+    pub(crate) pages: PageChanges,
 }
 
-impl Keys {
+impl<C: Connection> Keys<C> {
     fn slot(&mut self, key: &[u8]) -> Result<Slot<Slice>, ErrorReply> {
         let (key, round) = (Slice::copy_from(key), self.round.as_ref().ok_or(ErrorReply::PANICKED)?);
         let (now, earlier) = (now_ms(), round.entries.get(&key));
@@ -87,8 +87,12 @@ impl Keys {
 
     /// Reads `key` from the local store. The value may be stale.
     fn guess(&self, key: &Slice) -> Option<request::Version> {
-        let read = StoreOperation::Read { keyspace: self.requester.id?, key: key.clone(), bodies: true };
-        let (StoreOutcome::Set { set }, _) = self.requester.keyspace.node.store().execute(read) else {
+        let read = StoreOperation::Read {
+            keyspace: self.connection.keyspace_id().ok()?,
+            key: key.clone(),
+            bodies: true,
+        };
+        let (StoreOutcome::Set { set }, _) = self.connection.store().execute(read) else {
             return None;
         };
         let newest = set.newest().filter(|newest| newest.is_visible(now_ms()))?;
@@ -101,16 +105,16 @@ impl Keys {
 
     /// Adds a receipt if the attempt changes a collection, and returns its key. Beside a single key it costs two more rounds of
     /// consensus, which only a pop is worth.
-    pub(super) fn add_receipt(&mut self, pops: bool) -> Option<Slice> {
+    pub(crate) fn add_receipt(&mut self, pops: bool) -> Option<Slice> {
         let changed = self.entries.values().filter(|entry| entry.change.is_some());
         let bytes: usize = self.entries.values().flat_map(Entry::values).map(|value| value.len()).sum();
         let is_wanted = (pops || self.entries.len() > 1)
             && changed.flat_map(Entry::values).any(|value| is_collection(value));
         // Older releases would list the key.
-        if !is_wanted || bytes > RECEIPT_VALUE_BYTES || self.requester.has_old_nodes() {
+        if !is_wanted || bytes > RECEIPT_VALUE_BYTES || self.connection.has_old_nodes() {
             return None;
         }
-        let receipt = self.requester.keyspace.receipts.issue(self.group.as_ref()?);
+        let receipt = self.connection.receipts().issue(self.group.as_ref()?);
         let (key, change) = receipt.filter(|(key, _)| key.len() <= RECEIPT_KEY_BYTES)?;
         self.slot(&key).ok()?;
         self.entry(&key).change = Some(change);
@@ -118,7 +122,7 @@ impl Keys {
     }
 
     /// Adds a key without a condition, unless it is there.
-    pub(super) fn entry(&mut self, key: &[u8]) -> &mut Entry {
+    pub(crate) fn entry(&mut self, key: &[u8]) -> &mut Entry {
         self.entries.entry(Slice::copy_from(key)).or_insert(Entry {
             condition: Condition::Any,
             held: None,
@@ -128,25 +132,25 @@ impl Keys {
 }
 
 /// The transaction of an attempt. A long run of a script shares it.
-pub(super) struct Assumed(Arc<Mutex<Keys>>);
+pub(crate) struct Assumed<C>(Arc<Mutex<Keys<C>>>);
 
-fn locked(keys: &Mutex<Keys>) -> MutexGuard<'_, Keys> {
+fn locked<C>(keys: &Mutex<Keys<C>>) -> MutexGuard<'_, Keys<C>> {
     keys.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Assumed {
+impl<C> Assumed<C> {
     /// Begins an attempt in `round`. `answer` is that to the command's last attempt.
-    pub(super) fn new(
-        requester: Requester,
+    pub(crate) fn new(
+        connection: C,
         round: HeldRound,
         group: Option<Group>,
         answer: Option<Known>,
-    ) -> Assumed {
+    ) -> Assumed<C> {
         let knows =
             answer.zip(round.known.as_ref()).is_some_and(|(answer, known)| Arc::ptr_eq(&answer, known));
         let (round, (entries, pages)) = (Some(round), Default::default());
         Assumed(Arc::new(Mutex::new(Keys {
-            requester,
+            connection,
             round,
             group,
             knows,
@@ -156,12 +160,12 @@ impl Assumed {
         })))
     }
 
-    pub(super) fn keys(&self) -> MutexGuard<'_, Keys> {
+    pub(crate) fn keys(&self) -> MutexGuard<'_, Keys<C>> {
         locked(&self.0)
     }
 }
 
-impl Transaction for Assumed {
+impl<C: Connection> Transaction for Assumed<C> {
     fn get(&mut self, key: &[u8]) -> Result<Option<StoredValue>, ErrorReply> {
         Ok(self.keys().slot(key)?.stored)
     }
