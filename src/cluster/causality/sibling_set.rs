@@ -90,8 +90,8 @@ impl SiblingSet {
         self.siblings.binary_search_by_key(&dot, |sibling| sibling.dot).ok().map(|at| &self.siblings[at])
     }
 
-    /// Returns the context for the client that wrote `own`, after `own` was put into `set`. The context covers every write that
-    /// `set` knows, except the siblings that `own` did not replace.
+    /// Returns the context for the client that wrote `own`, after `own` was put into this set. The context covers every write
+    /// that the set knows, except the siblings that `own` did not replace.
     ///
     /// The context uses the clock of the whole set. A smaller clock that covers only `own` and what the client had seen would be
     /// wrong. Suppose that the same store accepted an earlier write W. The smaller clock would cover W, but not the values that W

@@ -1,6 +1,7 @@
 //! Suggestions for unknown options: which option was probably meant.
 
 use super::options::OPTIONS;
+use strsim::levenshtein;
 
 /// Pairs of an alternative name, often from another program, and the Esker option that it suggests. If an unknown name contains
 /// several alternative names, the first pair in this list wins.
@@ -35,7 +36,7 @@ pub(super) fn plain(name: &str) -> String {
 pub(super) fn nearest_option(name: &str) -> &'static str {
     let options = || OPTIONS.iter().map(|option| option.name).chain(["users"]);
     let plain = plain(name);
-    if let Some(close) = options().find(|option| distance(&plain, option) <= 2 && option.len() > 4) {
+    if let Some(close) = options().find(|option| levenshtein(&plain, option) <= 2 && option.len() > 4) {
         return close;
     }
     let other = OTHER_NAMES.iter().find(|(other, _)| plain.contains(other));
@@ -45,23 +46,7 @@ pub(super) fn nearest_option(name: &str) -> &'static str {
 /// Returns the entry of `names` that has the smallest edit distance to `name`.
 pub(super) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> &'a str {
     let name = plain(name);
-    names.min_by_key(|other| distance(&name, other)).unwrap_or_default()
-}
-
-/// The edit distance: how many letters must be changed, added or removed.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.chars().enumerate() {
-        let mut diagonal = i;
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(x != *y);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
+    names.min_by_key(|other| levenshtein(&name, other)).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,9 +1,17 @@
-//! [`Client`]: a small HTTP/1.1 client for the command line. It supports only the responses that a node sends.
+//! [`Client`]: a blocking HTTP/1.1 client for the command line. Each request has a connection of its own.
 
+use super::idle_timeout::IdleTimeout;
 use crate::tls::{TLS_ONLY, TrustedAuthority};
-use std::io::{self, Read, Write};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST};
+use hyper::{Request, Version};
+use hyper_util::rt::TokioIo;
+use std::error::Error;
+use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// How long connecting, each write and each read may take.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -16,7 +24,7 @@ const COMMAND_PATIENCE: Duration = Duration::from_secs(12);
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The most bytes of a response that the client reads.
-const MAX_ANSWER: u64 = 16 << 20;
+const MAX_ANSWER: usize = 16 << 20;
 
 /// The response of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,8 +37,7 @@ pub(crate) struct HttpResponse<Body = String> {
 
 type BinaryResponse = HttpResponse<Vec<u8>>;
 
-/// The bytes of a response, before they are parsed.
-type Answer = io::Result<Vec<u8>>;
+type Answer = Result<BinaryResponse, Box<dyn Error + Send + Sync>>;
 
 impl HttpResponse {
     /// Whether the node refuses the request because it does not use TLS.
@@ -40,8 +47,9 @@ impl HttpResponse {
 }
 
 const FOREIGN: &str = "the response is not that of a node";
+const CUT: &str = "the connection ended without a complete response";
 
-/// Sends requests to one node. Its errors say why there is no response.
+/// Sends requests to one node. Its errors say why there is no response. It must not be used in an async task.
 #[derive(Default)]
 pub(crate) struct Client {
     /// The HTTP address of the node.
@@ -55,55 +63,72 @@ pub(crate) struct Client {
 impl Client {
     /// Sends a request without a body, whose response is a text.
     pub(crate) fn request(&self, method: &str, path: &str) -> Result<HttpResponse, String> {
-        let read = if method == "GET" { PATIENCE } else { COMMAND_PATIENCE };
-        let HttpResponse { status, body } = response(self.send(method, path, &[], read, PATIENCE))?;
+        let patience = if method == "GET" { PATIENCE } else { COMMAND_PATIENCE };
+        let HttpResponse { status, body } =
+            self.send(method, path, &[], patience).map_err(|error| explain(&*error))?;
         Ok(HttpResponse { status, body: String::from_utf8(body).map_err(|_| FOREIGN)? })
     }
 
     /// Like [`request`](Self::request), with any bytes in the bodies of the request and the response.
     pub(crate) fn transfer(&self, method: &str, path: &str, body: &[u8]) -> Result<BinaryResponse, String> {
-        response(self.send(method, path, body, TRANSFER_PATIENCE, TRANSFER_PATIENCE))
+        self.send(method, path, body, TRANSFER_PATIENCE).map_err(|error| explain(&*error))
     }
 
-    /// Returns all that the node answers. `read` and `write` are the timeouts.
-    fn send(&self, method: &str, path: &str, body: &[u8], read: Duration, write: Duration) -> Answer {
-        let (at, length) = (&self.address, body.len());
-        let stream = connect(at)?;
+    /// Fails if no byte is sent or received for as long as `patience`.
+    fn send(&self, method: &str, path: &str, body: &[u8], patience: Duration) -> Answer {
+        let stream = connect(&self.address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(read))?;
-        stream.set_write_timeout(Some(write))?;
-        let secret = self.authorization.as_ref().map(|value| format!("Authorization: {value}\r\n"));
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {at}\r\n{}Content-Length: {length}\r\nConnection: close\r\n\r\n",
-            secret.unwrap_or_default()
-        );
-        let request = [head.as_bytes(), body].concat();
-        match &self.authority {
-            Some(authority) => exchange(authority.secure(at, stream)?, &request),
-            None => exchange(stream, &request),
+        stream.set_nonblocking(true)?;
+        let mut head = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(HOST, &self.address)
+            .header(CONTENT_LENGTH, body.len())
+            .header(CONNECTION, "close");
+        if let Some(authorization) = &self.authorization {
+            head = head.header(AUTHORIZATION, authorization);
         }
+        let request = head.body(Full::new(Bytes::copy_from_slice(body)))?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            let stream = IdleTimeout::new(tokio::net::TcpStream::from_std(stream)?, patience);
+            match &self.authority {
+                Some(authority) => exchange(authority.secure(&self.address, stream).await?, request).await,
+                None => exchange(stream, request).await,
+            }
+        })
     }
 }
 
-fn response(answer: Answer) -> Result<BinaryResponse, String> {
-    let answer = answer.map_err(|error| match error.kind() {
-        io::ErrorKind::ConnectionRefused => "nobody listens there".to_owned(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "nobody answers there in time".to_owned(),
-        _ => error.to_string(),
-    })?;
-    let is_cut = answer.is_empty() || answer.starts_with(b"HTTP/1.1 ");
-    Ok(parse(&answer).ok_or(if is_cut {
-        "the connection ended without a complete response"
-    } else {
-        FOREIGN
-    })?)
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    request: Request<Full<Bytes>>,
+) -> Answer {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    // The response reports the errors of the connection.
+    crate::tasks::spawn(async { drop(connection.await) });
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    if head.version != Version::HTTP_11 {
+        return Err(FOREIGN.into());
+    }
+    let body = Limited::new(body, MAX_ANSWER).collect().await?.to_bytes();
+    Ok(HttpResponse { status: head.status.as_u16(), body: body.into() })
 }
 
-fn exchange(mut stream: impl Read + Write, request: &[u8]) -> Answer {
-    stream.write_all(request)?;
-    let mut answer = Vec::new();
-    stream.take(MAX_ANSWER).read_to_end(&mut answer)?;
-    Ok(answer)
+/// Says why there is no response.
+fn explain(error: &(dyn Error + 'static)) -> String {
+    if let Some(error) = error.downcast_ref::<hyper::Error>() {
+        return match error.source() {
+            Some(cause) => explain(cause),
+            None if error.is_incomplete_message() => CUT.to_owned(),
+            None => FOREIGN.to_owned(),
+        };
+    }
+    match error.downcast_ref().map(io::Error::kind) {
+        Some(io::ErrorKind::ConnectionRefused) => "nobody listens there".to_owned(),
+        Some(io::ErrorKind::TimedOut) => "nobody answers there in time".to_owned(),
+        Some(io::ErrorKind::UnexpectedEof) => CUT.to_owned(),
+        _ => error.to_string(),
+    }
 }
 
 /// Resolves a name, and connects to the first of its addresses that accepts.
@@ -118,35 +143,63 @@ fn connect(at: &str) -> io::Result<TcpStream> {
     Err(refused)
 }
 
-/// Parses a response. `None` if it is incomplete or invalid.
-fn parse(answer: &[u8]) -> Option<BinaryResponse> {
-    let end = memchr::memmem::find(answer, b"\r\n\r\n")?;
-    let head = std::str::from_utf8(answer.get(..end)?).ok()?;
-    let body = answer.get(end + 4..)?;
-    let mut lines = head.split("\r\n");
-    let status = lines.next()?.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
-    for line in lines {
-        let (name, value) = line.split_once(':')?;
-        if name.eq_ignore_ascii_case("content-length") && value.trim().parse() != Ok(body.len()) {
-            return None;
-        }
-    }
-    Some(HttpResponse { status, body: body.to_vec() })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
+    fn listening() -> (TcpListener, Client) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        (listener, Client { address, ..Client::default() })
+    }
+
+    /// What the client makes of a server that sends `answer`, and closes the connection.
+    fn answered(answer: &[u8]) -> Result<BinaryResponse, String> {
+        let (listener, client) = listening();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut stream, _) = listener.accept().unwrap();
+                assert!(BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()));
+                stream.write_all(answer).unwrap();
+            });
+            client.transfer("GET", "/status", &[])
+        })
+    }
 
     #[test]
     fn incomplete_responses_are_refused() {
-        let whole = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 5\r\n\r\nnot y";
-        assert_eq!(parse(whole), Some(HttpResponse { status: 503, body: b"not y".to_vec() }));
-        for cut in 0..whole.len() {
-            assert_eq!(parse(&whole[..cut]), None, "{cut}");
+        let sized = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 5\r\n\r\nnot y";
+        // A proxy may send this.
+        let chunked =
+            b"HTTP/1.1 503 No\r\ntransfer-encoding: chunked\r\n\r\n3\r\nnot\r\n2\r\n y\r\n0\r\n\r\n";
+        for whole in [&sized[..], chunked] {
+            assert_eq!(answered(whole), Ok(HttpResponse { status: 503, body: b"not y".to_vec() }));
+            for cut in 0..whole.len() {
+                assert_eq!(answered(&whole[..cut]), Err(CUT.to_owned()), "{cut}");
+            }
         }
-        for foreign in [&b"-ERR unknown command 'GET'\r\n"[..], b"SSH-2.0-x\r\n\r\n", b"HTTP/1.1 \r\n\r\n"] {
-            assert_eq!(parse(foreign), None);
+    }
+
+    #[test]
+    fn other_protocols_are_refused() {
+        for foreign in [
+            "-ERR unknown command 'GET'\r\n",
+            "SSH-2.0-x\r\n\r\n",
+            "HTTP/1.1 \r\n\r\n",
+            "HTTP/1.0 200 OK\r\n\r\n",
+        ] {
+            assert_eq!(answered(foreign.as_bytes()), Err(FOREIGN.to_owned()), "{foreign}");
+        }
+    }
+
+    #[test]
+    fn a_silent_server_is_given_up() {
+        let (_never_accepts, client) = listening();
+        for body in [Vec::new(), vec![0; 32 << 20]] {
+            let error = client.send("POST", "/", &body, Duration::from_millis(20)).unwrap_err();
+            assert_eq!(explain(&*error), "nobody answers there in time");
         }
     }
 }

@@ -9,6 +9,7 @@ mod console;
 mod drain;
 mod exposition;
 mod forget;
+mod idle_timeout;
 mod key;
 mod keyspace;
 mod machine;

@@ -7,16 +7,18 @@ use super::files;
 use super::port::Port;
 use super::stream::{Stream, refused_by};
 use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::future::Future;
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
@@ -103,16 +105,11 @@ impl TrustedAuthority {
     }
 
     /// Performs the TLS handshake on `stream`, a connection to `address`, and returns the encrypted stream.
-    pub(crate) fn secure(
+    pub(crate) async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         address: &str,
-        mut stream: std::net::TcpStream,
-    ) -> io::Result<StreamOwned<ClientConnection, std::net::TcpStream>> {
-        let mut connection =
-            ClientConnection::new(self.0.clone(), server_name(address)?).map_err(io::Error::other)?;
-        while connection.is_handshaking() {
-            connection.complete_io(&mut stream).map_err(explained)?;
-        }
-        Ok(StreamOwned::new(connection, stream))
+        stream: S,
+    ) -> io::Result<TlsStream<S>> {
+        TlsConnector::from(self.0.clone()).connect(server_name(address)?, stream).await.map_err(explained)
     }
 }
