@@ -140,6 +140,38 @@ const FLOORS: &[(&str, &str)] = &[
         "forwarded peers < absence other_states < cluster < address copying departure forget identity < \
          data stored strangers < queue report ring_change < messages operator",
     ),
+    ("src/cluster/anti_entropy", "given_up transfers verification < comparison"),
+    ("src/cluster/causality", "dot hybrid_clock < period sibling vector_clock < context < sibling_set"),
+    ("src/cluster/consensus", "ballot < group promises tally"),
+    (
+        "src/cluster/coordinator",
+        "latency task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan write",
+    ),
+    ("src/cluster/coordinator/linearizable", "round < early proposal read"),
+    ("src/cluster/coordinator/proposer", "intent < lead < early_promises < queues"),
+    (
+        "src/cluster/formation",
+        "kept other_states < resizing shrinking < state_change < address_changes bootstrap growth join leadership < lost < next_epoch < plan",
+    ),
+    (
+        "src/cluster/membership",
+        "info progress skew < config gossip note < conflict encoding forgotten member < state < detector < receive round",
+    ),
+    ("src/cluster/message", "encoding"),
+    (
+        "src/cluster/message/encoding",
+        "limits version < fields malformed < causal checksum consensus refusal < cluster request < body < frame",
+    ),
+    ("src/cluster/rebuild", "ending known pace promises share"),
+    ("src/cluster/replica", "pending < clear < questions"),
+    ("src/cluster/request", "level < request < session"),
+    (
+        "src/cluster/ring",
+        "error token < table < encoding spread < shares < previous_rows < balancer order < placement < changes",
+    ),
+    ("src/cluster/settling", "model"),
+    ("src/cluster/store/placement", "removal"),
+    ("src/cluster/store/votes", "journal"),
     ("src/cluster/bytes", "reader writer"),
     ("src/cluster/node/report", "view < change < problems < status < health"),
     (
@@ -201,13 +233,17 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/rocksdb/store", "properties side_files updates writes < directory retention upkeep < open"),
     ("src/rocksdb/transaction", "locking_store"),
     ("src/migrate/files", "batch_record edit log < batch manifest"),
+    (
+        "src/replicated",
+        "env fetched responses < receipt < rounds < connection < assumed pages < linearizable",
+    ),
     ("src/tools", "pairs size < bench"),
     (
         "src/tools/bench",
         "choice presence process store < latency record < shape < dataset < worker < runner < workload < report < \
          session",
     ),
-    ("src/tools/pairs", "jsonl < escape < plain_text < read tsv"),
+    ("src/tools/pairs", "column_names jsonl < escape < plain_text < read tsv"),
     (
         "src/tools/pairs/read",
         "backslashes encoding input < fields file_type objects rows < trial < header < columns form < table",
@@ -218,19 +254,38 @@ const FLOORS: &[(&str, &str)] = &[
          warnings < rpc < clients < events < server < backup keyspaces < commands health < http resp < demo \
          runtime < cli",
     ),
+    ("src/server/backup", "checkpoints protocol < mark < target < writing"),
+    (
+        "src/server/cli/cluster",
+        "at document table < login plan status < adopt drain join keyspace operator remote repair < backup < restore",
+    ),
+    ("src/server/cli/cluster/backup", "description < checkpoints earlier"),
+    ("src/server/cli/cluster/restore", "joined members source < pairs < collections < contents < upload"),
+    (
+        "src/server/config",
+        "keyspaces memory notifications value < maxmemory < options < reference suggest < sources",
+    ),
+    ("src/server/demo", "client narrator processes < embedded load < scenario"),
+    ("src/server/metrics", "histogram"),
+    (
+        "src/server/node",
+        "identity notices responders traffic view < inbox < handle < pending_commits transport < driver",
+    ),
+    ("src/server/rpc", "convert limits peer < client"),
+    ("src/server/runtime", "cache descriptors listener signals store_watch users_watch"),
+    ("src/server/tls", "explain files port < credentials greeting < reload stream < connect < authority"),
     ("src/server/events", "post timers < channels < census < batch < peers < tracking < hub < expiry"),
     ("src/server/clients", "mailbox < connected < memory"),
-    ("src/server/database", "old_expiries receipt < rounds < replicated < adoption < databases < sweep"),
+    ("src/server/database", "old_expiries < replicated < adoption < databases < sweep"),
     (
         "src/server/keyspaces",
-        "fetched responses < absent node_requests single_copy < requester < assumed key_scan pages quorum < \
-         linearizable < replicas < replicated < choice < page_gc",
+        "siblings < absent node_requests single_copy < requester < key_scan quorum < replicas < replicated < choice < page_gc",
     ),
     ("src/server/commands", "caller < causal cluster pubsub server tracking < connection < client < table"),
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),
     (
         "src/server/http",
-        "client machine port recent < call console < adopt checkpoint exposition node_state permission < backup drain \
+        "idle_timeout < client machine port recent < call console < adopt checkpoint exposition node_state permission < backup drain \
          key keyspace opening operator repair restore status < forget plan < routes",
     ),
     (
