@@ -4,30 +4,22 @@
 //! Clients compare and store these texts, so the results must be the same on every machine. Parsing and addition round to the
 //! nearest number, and ties to even.
 
-use std::cmp::Ordering;
+use rustc_apfloat::ieee::X87DoubleExtended;
+use rustc_apfloat::{Float, Round, Status};
 
 /// Bits of the mantissa.
-const DIGITS: i32 = 64;
-/// Numbers of `2^MOST` and more are infinite. Numbers below `2^LEAST` are zero.
-const MOST: i32 = 16384;
-const LEAST: i32 = -16446;
-/// `parse` rejects a text of this length or longer.
+const MANTISSA_BITS: i32 = 64;
+/// `parse` rejects a text of this length or longer. No finite number has so many digits before its point.
 const LONGEST: usize = 5 << 10;
 /// Decimal places that are shown.
 const PLACES: usize = 17;
 
-/// A number: `digits · 2^exponent`. The highest bit of `digits` is set, unless the number is 0 or infinite.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct LongDouble {
-    negative: bool,
-    digits: u64,
-    exponent: i32,
-    infinite: bool,
-}
+/// A number, or an infinity.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
-    pub(super) const ZERO: LongDouble =
-        LongDouble { negative: false, digits: 0, exponent: 0, infinite: false };
+    pub(super) const ZERO: LongDouble = LongDouble(X87DoubleExtended::ZERO);
 
     /// Parses all of a text as `strtold` does. `None` if it is not a number, if the number is too large, or if it is not 0 but
     /// rounds to 0.
@@ -35,304 +27,69 @@ impl LongDouble {
         if text.len() >= LONGEST {
             return None;
         }
-        let (negative, rest) = match text {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            rest => (false, rest),
+        let text = std::str::from_utf8(text).ok()?.to_ascii_lowercase();
+        let magnitude = match without_sign(&text) {
+            "inf" | "infinity" => X87DoubleExtended::INFINITY,
+            finite => parse_finite(finite)?,
         };
-        if rest.eq_ignore_ascii_case(b"inf") || rest.eq_ignore_ascii_case(b"infinity") {
-            return Some(LongDouble { negative, infinite: true, ..LongDouble::ZERO });
-        }
-        let number = match rest {
-            [b'0', b'x' | b'X', rest @ ..] => parse_hexadecimal(rest)?,
-            rest => parse_decimal(rest)?,
-        };
-        Some(LongDouble { negative, ..number })
+        Some(LongDouble(if text.starts_with('-') { -magnitude } else { magnitude }))
     }
 
+    /// Also true for the sum of opposite infinities.
     pub(super) fn is_infinite(&self) -> bool {
-        self.infinite
+        !self.0.is_finite()
     }
 
     /// The sum, which is infinite on overflow.
     pub(super) fn plus(self, other: LongDouble) -> LongDouble {
-        if self.infinite || other.infinite {
-            return LongDouble { infinite: true, ..self };
-        }
-        let (large, small) = if self.size() >= other.size() { (self, other) } else { (other, self) };
-        if small.digits == 0 {
-            return large;
-        }
-        // The sum has 62 more bits than the larger number. Lower bits of the smaller number are lost. Rounding only needs to know
-        // whether any lost bit was set, so the lowest bit records that (a sticky bit).
-        let distance = (large.exponent - small.exponent).unsigned_abs();
-        let (high, low) = (u128::from(large.digits) << 62, u128::from(small.digits) << 62);
-        let shifted = low.checked_shr(distance).unwrap_or(0);
-        let lost = distance >= 128 || shifted << distance != low;
-        let low = shifted | u128::from(lost);
-        let sum = if large.negative == small.negative { high + low } else { high - low };
-        LongDouble { negative: large.negative, ..nearest(sum, large.exponent - 62, false) }
+        LongDouble((self.0 + other.0).value)
     }
 
-    fn size(&self) -> (bool, i32, u64) {
-        (self.digits != 0, if self.digits == 0 { 0 } else { self.exponent }, self.digits)
-    }
-
-    /// Formats the number with 17 decimal places, without zeros at the end.
+    /// Formats a finite number with 17 decimal places, without zeros at the end.
     pub(super) fn show(&self) -> String {
-        let text = if self.exponent >= 0 {
-            Natural::from(u128::from(self.digits)).shifted(self.exponent.unsigned_abs()).decimal()
+        let (magnitude, mut exponent) = (self.0.abs(), 0);
+        let mantissa = magnitude.frexp(&mut exponent).scalbn(MANTISSA_BITS).to_u128(128).value;
+        let text = if exponent >= MANTISSA_BITS {
+            // An integer. This width and precision ask for all its digits, without an exponent.
+            format!("{magnitude:LONGEST$.LONGEST$}")
         } else {
-            // `scaled` has at most 64 + 57 bits. Shifting it by the exponent and rounding gives the number times 10^17, as an
-            // integer.
-            let scaled = u128::from(self.digits) * 10u128.pow(PLACES as u32);
-            let down = self.exponent.unsigned_abs();
-            let whole = match down {
-                0..128 => {
-                    let (whole, rest) = (scaled >> down, scaled & ((1 << down) - 1));
-                    let half = 1 << (down - 1);
-                    let up = rest > half || rest == half && whole & 1 == 1;
-                    whole + u128::from(up)
-                }
-                _ => 0,
-            };
-            let digits = format!("{whole:0width$}", width = PLACES + 1);
-            let (before, behind) = digits.split_at(digits.len() - PLACES);
-            let behind = behind.trim_end_matches('0');
-            if behind.is_empty() { before.to_owned() } else { format!("{before}.{behind}") }
+            show_fraction(mantissa, MANTISSA_BITS.abs_diff(exponent))
         };
-        if self.negative && text != "0" { format!("-{text}") } else { text }
+        if self.0.is_negative() && text != "0" { format!("-{text}") } else { text }
     }
 }
 
-/// Rounds `bits · 2^exponent` to the nearest `LongDouble`. `more` means that nonzero digits below `bits` were dropped.
-fn nearest(bits: u128, exponent: i32, more: bool) -> LongDouble {
-    if bits == 0 {
-        return LongDouble::ZERO;
-    }
-    let length = 128 - bits.leading_zeros() as i32;
-    let surplus = length - DIGITS;
-    if surplus <= 0 {
-        return limited(LongDouble {
-            digits: (bits as u64) << -surplus,
-            exponent: exponent + surplus,
-            ..LongDouble::ZERO
-        });
-    }
-    let (kept, rest, half) = (bits >> surplus, bits & ((1 << surplus) - 1), 1 << (surplus - 1));
-    let up = rest > half || rest == half && (more || kept & 1 == 1);
-    let (kept, exponent) = (kept + u128::from(up), exponent + surplus);
-    // Rounding up may have carried over to the next power of two, which needs one more bit.
-    let (kept, exponent) = if kept >> DIGITS == 1 { (kept >> 1, exponent + 1) } else { (kept, exponent) };
-    limited(LongDouble { digits: kept as u64, exponent, ..LongDouble::ZERO })
+fn without_sign(text: &str) -> &str {
+    text.strip_prefix(['+', '-']).unwrap_or(text)
 }
 
-fn limited(number: LongDouble) -> LongDouble {
-    match number.exponent + DIGITS {
-        top if top > MOST => LongDouble { infinite: true, ..LongDouble::ZERO },
-        top if top <= LEAST => LongDouble::ZERO,
-        _ => number,
-    }
-}
-
-/// Parses the exponent that follows `e` or `p`.
-fn parse_exponent(text: &[u8]) -> Option<i64> {
-    let (negative, digits) = match text {
-        [b'-', rest @ ..] => (true, rest),
-        [b'+', rest @ ..] => (false, rest),
-        rest => (false, rest),
-    };
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
+/// Parses a number in lower case without a sign. Checks the grammar itself, because that of the library is not that of C.
+fn parse_finite(text: &str) -> Option<X87DoubleExtended> {
+    let (prefix, radix, marker) = if text.starts_with("0x") { ("0x", 16, 'p') } else { ("", 10, 'e') };
+    let (mantissa, exponent) = text.split_once(marker).unwrap_or((text, "0"));
+    let are_digits = |text: &str, radix| !text.is_empty() && text.chars().all(|c| c.is_digit(radix));
+    if !are_digits(&mantissa[prefix.len()..].replacen('.', "", 1), radix)
+        || !are_digits(without_sign(exponent), 10)
+    {
         return None;
     }
-    // Larger exponents give infinity or zero anyway.
-    let size = digits.iter().fold(0i64, |sum, digit| (sum * 10 + i64::from(digit - b'0')).min(1_000_000));
-    Some(if negative { -size } else { size })
+    let complete = format!("{mantissa}{marker}{exponent}");
+    let parsed = X87DoubleExtended::from_str_r(&complete, Round::NearestTiesToEven).ok()?;
+    let has_vanished = parsed.value.is_zero() && parsed.status != Status::OK;
+    (parsed.value.is_finite() && !has_vanished).then_some(parsed.value)
 }
 
-/// Parses the digits before an exponent. Also returns how many are after the point.
-fn parse_digits(text: &[u8], radix: u32) -> Option<(Vec<u32>, i64)> {
-    let (mut digits, mut places) = (Vec::with_capacity(text.len()), None);
-    for &byte in text {
-        match char::from(byte).to_digit(radix) {
-            Some(digit) => {
-                digits.push(digit);
-                places = places.map(|places| places + 1);
-            }
-            None if byte == b'.' && places.is_none() => places = Some(0),
-            None => return None,
-        }
-    }
-    (!digits.is_empty()).then_some((digits, places.unwrap_or(0)))
-}
-
-/// `None` if the number overflowed, or was rounded to 0 although a digit is not 0.
-fn or_none(number: LongDouble, digits: &[u32]) -> Option<LongDouble> {
-    let vanished = number == LongDouble::ZERO && digits.iter().any(|digit| *digit != 0);
-    (!vanished && !number.infinite).then_some(number)
-}
-
-fn parse_hexadecimal(text: &[u8]) -> Option<LongDouble> {
-    let end = text.iter().position(|byte| byte.eq_ignore_ascii_case(&b'p'));
-    let (digits, exponent) = match end {
-        Some(end) => (text.get(..end)?, parse_exponent(text.get(end + 1..)?)?),
-        None => (text, 0),
-    };
-    let (digits, places) = parse_digits(digits, 16)?;
-    let start = digits.iter().position(|digit| *digit != 0).unwrap_or(digits.len());
-    // 31 hexadecimal digits fit into 128 bits. For the digits after them, rounding needs to know only whether one is not 0.
-    let (first, rest) = digits.get(start..)?.split_at((digits.len() - start).min(31));
-    let bits = first.iter().fold(0u128, |bits, digit| bits << 4 | u128::from(*digit));
-    let exponent = (exponent - 4 * places + 4 * rest.len() as i64).clamp(-2_000_000, 2_000_000);
-    or_none(nearest(bits, exponent as i32, rest.iter().any(|digit| *digit != 0)), &digits)
-}
-
-fn parse_decimal(text: &[u8]) -> Option<LongDouble> {
-    let end = text.iter().position(|byte| byte.eq_ignore_ascii_case(&b'e'));
-    let (digits, exponent) = match end {
-        Some(end) => (text.get(..end)?, parse_exponent(text.get(end + 1..)?)?),
-        None => (text, 0),
-    };
-    let (digits, places) = parse_digits(digits, 10)?;
-    let start = digits.iter().position(|digit| *digit != 0).unwrap_or(digits.len());
-    let significant = digits.get(start..)?;
-    let exponent = exponent - places;
-    // How many decimal digits are before the point.
-    let size = exponent + significant.len() as i64;
-    if significant.is_empty() {
-        return Some(LongDouble::ZERO);
-    }
-    if !(-5000..=5000).contains(&size) {
-        return None;
-    }
-    if significant.len() <= 19 && (-18..=0).contains(&exponent) {
-        // The common case: both parts fit into 128 bits.
-        let number = significant.iter().fold(0u128, |number, digit| number * 10 + u128::from(*digit));
-        let up = number.leading_zeros();
-        let (number, divisor) = (number << up, 10u128.pow(exponent.unsigned_abs() as u32));
-        return Some(nearest(number / divisor, -(up as i32), number % divisor != 0));
-    }
-    let mut number = Natural::default();
-    significant.iter().for_each(|digit| number.append(10, *digit));
-    if exponent >= 0 {
-        (0..exponent).for_each(|_| number.append(10, 0));
-        let (bits, down, more) = number.top();
-        return or_none(nearest(bits, down, more), &digits);
-    }
-    let mut divisor = Natural::from(1);
-    (exponent..0).for_each(|_| divisor.append(10, 0));
-    or_none(quotient(number, divisor), &digits)
-}
-
-/// Divides `number` by `divisor`, and rounds to the nearest `LongDouble`.
-fn quotient(number: Natural, divisor: Natural) -> LongDouble {
-    // Shifted so that the quotient has 66 or 67 bits.
-    let up = DIGITS + 2 - (number.length() as i32 - divisor.length() as i32);
-    let (mut rest, divisor) = match up {
-        0.. => (number.shifted(up.unsigned_abs()), divisor),
-        _ => (number, divisor.shifted(up.unsigned_abs())),
-    };
-    let mut bits = 0u128;
-    for place in (0..=DIGITS as u32 + 3).rev() {
-        let part = divisor.clone().shifted(place);
-        if rest.compare(&part) != Ordering::Less {
-            rest.subtract(&part);
-            bits |= 1 << place;
-        }
-    }
-    nearest(bits, -up, rest.length() > 0)
-}
-
-/// An unsigned integer of any size: 32-bit digits, least significant first. The most significant digit is never 0.
-#[derive(Clone, Debug, Default)]
-struct Natural(Vec<u32>);
-
-impl From<u128> for Natural {
-    fn from(number: u128) -> Natural {
-        let mut parts = Natural((0..4).map(|part| (number >> (32 * part)) as u32).collect());
-        parts.trim();
-        parts
-    }
-}
-
-impl Natural {
-    fn trim(&mut self) {
-        while self.0.last() == Some(&0) {
-            self.0.pop();
-        }
-    }
-
-    /// Returns the number of significant bits.
-    fn length(&self) -> usize {
-        self.0.last().map_or(0, |last| self.0.len() * 32 - last.leading_zeros() as usize)
-    }
-
-    /// Multiplies by the radix and adds a digit.
-    fn append(&mut self, radix: u32, digit: u32) {
-        let mut carry = u64::from(digit);
-        for part in &mut self.0 {
-            carry += u64::from(*part) * u64::from(radix);
-            *part = carry as u32;
-            carry >>= 32;
-        }
-        if carry > 0 {
-            self.0.push(carry as u32);
-        }
-    }
-
-    /// Shifts left.
-    fn shifted(mut self, by: u32) -> Natural {
-        let (parts, bits) = (by as usize / 32, by % 32);
-        if bits > 0 {
-            self.append(1 << bits, 0);
-        }
-        if !self.0.is_empty() {
-            self.0.splice(0..0, std::iter::repeat_n(0, parts));
-        }
-        self
-    }
-
-    fn compare(&self, other: &Natural) -> Ordering {
-        self.0.len().cmp(&other.0.len()).then_with(|| self.0.iter().rev().cmp(other.0.iter().rev()))
-    }
-
-    /// Subtracts `other`, which must not be larger than `self`.
-    fn subtract(&mut self, other: &Natural) {
-        let mut borrow = 0i64;
-        for (at, part) in self.0.iter_mut().enumerate() {
-            let difference = i64::from(*part) - i64::from(other.0.get(at).copied().unwrap_or(0)) + borrow;
-            *part = difference as u32;
-            borrow = difference >> 32;
-        }
-        self.trim();
-    }
-
-    /// Returns the highest bits (at most 128), the exponent of the power of two that scales them, and whether any lower bit is
-    /// set.
-    fn top(&self) -> (u128, i32, bool) {
-        let below = self.0.len().saturating_sub(4);
-        let (low, high) = self.0.split_at(below);
-        let bits = high.iter().rev().fold(0u128, |bits, part| bits << 32 | u128::from(*part));
-        (bits, below as i32 * 32, low.iter().any(|part| *part != 0))
-    }
-
-    fn decimal(mut self) -> String {
-        const NINE_DIGITS: u64 = 1_000_000_000;
-        let mut groups = Vec::new();
-        while !self.0.is_empty() {
-            let mut rest = 0u64;
-            for part in self.0.iter_mut().rev() {
-                let number = rest << 32 | u64::from(*part);
-                *part = (number / NINE_DIGITS) as u32;
-                rest = number % NINE_DIGITS;
-            }
-            self.trim();
-            groups.push(rest);
-        }
-        let mut text = groups.pop().unwrap_or(0).to_string();
-        groups.iter().rev().for_each(|group| text += &format!("{group:09}"));
-        text
-    }
+/// Formats `mantissa / 2^shift`. The library rounds only to significant digits, and not to decimal places.
+fn show_fraction(mantissa: u128, shift: u32) -> String {
+    // This has at most 64 + 57 bits.
+    let scaled = mantissa * 10u128.pow(PLACES as u32);
+    let Some(truncated) = scaled.checked_shr(shift) else { return "0".to_owned() };
+    let (rest, half) = (scaled - (truncated << shift), 1 << (shift - 1));
+    let rounds_up = rest > half || rest == half && truncated % 2 == 1;
+    let digits = format!("{:0width$}", truncated + u128::from(rounds_up), width = PLACES + 1);
+    let (whole, places) = digits.split_at(digits.len() - PLACES);
+    let places = places.trim_end_matches('0');
+    if places.is_empty() { whole.to_owned() } else { format!("{whole}.{places}") }
 }
 
 #[cfg(test)]
@@ -350,6 +107,12 @@ mod tests {
         for (a, b, expected) in SUMS {
             assert_eq!(sum(a, b).as_deref(), *expected, "{a} + {b}");
         }
+    }
+
+    #[test]
+    fn half_of_the_smallest_number_rounds_to_zero_and_is_refused() {
+        assert_eq!(sum("0x1p-16446", "1"), None);
+        assert_eq!(sum("0x1.1p-16446", "1").as_deref(), Some("1"));
     }
 
     const SUMS: &[(&str, &str, Option<&str>)] = &[
