@@ -239,11 +239,10 @@ impl ClusterView {
     fn replicas_of(&self, partition: Partition, copies: Copies) -> KeyReplicas {
         let row = |ring: &Ring, count| ring.first_replicas(partition, count).collect();
         let ring: Vec<NodeId> = self.ring.as_ref().map(|ring| row(ring, copies.ring)).unwrap_or_default();
-        let previous = match self.is_moving() {
-            true => self.changed_ring().map(|other| row(other, copies.other)),
-            false => {
-                self.former_ring.as_ref().filter(|_| !self.is_decided).map(|ring| row(ring, copies.former))
-            }
+        let previous = if self.is_moving() {
+            self.changed_ring().map(|other| row(other, copies.other))
+        } else {
+            self.former_ring.as_ref().filter(|_| !self.is_decided).map(|ring| row(ring, copies.former))
         };
         let counts = |previous: &Vec<NodeId>| *previous != ring && !self.ignores_previous;
         KeyReplicas { previous: previous.filter(counts), ring }
@@ -283,7 +282,9 @@ impl ClusterView {
         if !self.is_moving() {
             return;
         }
-        if let Some(resize) = self.resize.filter(|_| next.resize.is_none()) {
+        if let Some(resize) = self.resize
+            && next.resize.is_none()
+        {
             let holds = |keyspace: &&KeyspaceDefinition| keyspace.id == resize.keyspace;
             let count = |keyspaces: &[KeyspaceDefinition]| keyspaces.iter().find(holds).map(|k| k.replicas);
             let (mine, now) = (count(&self.keyspaces), count(&next.keyspaces));

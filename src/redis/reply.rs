@@ -39,11 +39,12 @@ impl<'a> Reply<'a> {
     /// Refuses a reply that has become too long.
     pub(crate) fn check_size(&self) -> Result<(), ErrorReply> {
         let (start, limit) = self.room;
-        match self.out.len().saturating_sub(start) > limit {
-            true => Err(ErrorReply::refusal(format!(
+        if self.out.len().saturating_sub(start) > limit {
+            Err(ErrorReply::refusal(format!(
                 "ERR the answer takes more than the {limit} bytes that client-output-limit allows; ask for a part, or use a scan"
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 

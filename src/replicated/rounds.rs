@@ -141,10 +141,11 @@ pub(crate) async fn send_round(round: &mut HeldRound, env: &impl Env, keyspace: 
         && let earlier = receipt.1.held.as_ref().map(|held| &held.value)
         && let Some(is_done) = was_done(key(receipt), earlier, env, keyspace).await
     {
-        response = match is_done {
+        response = if is_done {
             // A majority has it, but its size is not known.
-            true => Response::Written { context: Default::default(), acks: 1, fallbacks: 0 },
-            false => Response::Scanned { pairs: Vec::new(), next: None },
+            Response::Written { context: Default::default(), acks: 1, fallbacks: 0 }
+        } else {
+            Response::Scanned { pairs: Vec::new(), next: None }
         };
     }
     if let Response::Scanned { pairs, .. } = &response {

@@ -32,16 +32,13 @@ pub(crate) fn warnings(config: &Config, addresses: &Addresses) -> Vec<String> {
     let open: Vec<String> = open.map(|address| address.to_string()).collect();
     if !open.is_empty() && config.password.is_none() && config.users.is_empty() {
         let open = open.join(", ");
-        warnings.push(match config.protected_mode {
-            false => format!(
-                "there is no password: whoever reaches {open} may read and change everything; set `password` \
-                 (ESKER_PASSWORD), or `protected-mode` to refuse clients of other machines"
-            ),
-            true => format!(
+        warnings.push(if config.protected_mode { format!(
                 "there is no password, and `protected-mode` refuses clients of other machines at {open}; set `password` \
                  (ESKER_PASSWORD) to let them in"
-            ),
-        });
+            ) } else { format!(
+                "there is no password: whoever reaches {open} may read and change everything; set `password` \
+                 (ESKER_PASSWORD), or `protected-mode` to refuse clients of other machines"
+            ) });
     }
     warnings
 }

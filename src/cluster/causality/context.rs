@@ -122,9 +122,12 @@ impl Context {
         clock.truncate(Context::MAX_ENTRIES, |_| false);
         let mut bounded = Context::new(clock, self.exceptions.clone());
         while let Some(&first_left_out) = bounded.exceptions.get(Context::MAX_ENTRIES) {
-            let lower = |dot: &Dot| match dot.actor == first_left_out.actor {
-                true => Dot { counter: dot.counter.min(first_left_out.counter - 1), ..*dot },
-                false => *dot,
+            let lower = |dot: &Dot| {
+                if dot.actor == first_left_out.actor {
+                    Dot { counter: dot.counter.min(first_left_out.counter - 1), ..*dot }
+                } else {
+                    *dot
+                }
             };
             let clock = bounded.clock.entries().iter().map(lower).filter(|dot| dot.counter > 0).collect();
             bounded = Context::new(clock, bounded.exceptions);

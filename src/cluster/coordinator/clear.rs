@@ -79,9 +79,10 @@ impl Task for ClearTask {
         let is_enough = self.coverage.is_met(env.view);
         let acks = self.coverage.answered.len() as u32;
         if self.deleting {
-            let response = match is_enough {
-                true => Response::Written { context: Context::default(), acks, fallbacks: 0 },
-                false => Response::Unknown { acks, why: self.coverage.last_refusal.clone() },
+            let response = if is_enough {
+                Response::Written { context: Context::default(), acks, fallbacks: 0 }
+            } else {
+                Response::Unknown { acks, why: self.coverage.last_refusal.clone() }
             };
             return env.finish(response);
         }

@@ -103,9 +103,10 @@ impl Task for ForwardTask {
             env.shared.latencies.record_overdue(node);
         }
         let why = "the replica that had the write did not answer in time".to_owned();
-        let response = match self.request.operation.is_write() {
-            true => Response::Unknown { acks: 0, why },
-            false => Response::Rejected(Rejection::Timeout { have: 0, need: 1 }),
+        let response = if self.request.operation.is_write() {
+            Response::Unknown { acks: 0, why }
+        } else {
+            Response::Rejected(Rejection::Timeout { have: 0, need: 1 })
         };
         env.finish(response)
     }

@@ -159,9 +159,10 @@ impl ReadTask {
             self.ask_another(env);
             return Progress::Waiting;
         }
-        let behind: Vec<NodeId> = match protected!(env.config, ReadRepair) {
-            true => self.answers.iter().filter(|(_, set)| !self.has_all(set)).map(|(id, _)| *id).collect(),
-            false => Vec::new(),
+        let behind: Vec<NodeId> = if protected!(env.config, ReadRepair) {
+            self.answers.iter().filter(|(_, set)| !self.has_all(set)).map(|(id, _)| *id).collect()
+        } else {
+            Vec::new()
         };
         if !self.has_values(!behind.is_empty(), env) {
             return self.fetch(env);

@@ -189,9 +189,10 @@ impl WriteTask {
             return;
         }
         self.waiting.push(me);
-        let mut fallbacks: Vec<NodeId> = match self.request.sloppy {
-            true => env.view.fallbacks(self.request.keyspace, &self.key),
-            false => Vec::new(),
+        let mut fallbacks: Vec<NodeId> = if self.request.sloppy {
+            env.view.fallbacks(self.request.keyspace, &self.key)
+        } else {
+            Vec::new()
         };
         fallbacks.retain(|&node| node != me && env.view.is_writable(node));
         fallbacks.reverse();
@@ -361,10 +362,13 @@ impl Task for WriteTask {
         if let Some(catch_up) = &mut self.catch_up {
             return match catch_up.on_reply(node, reply, env.me()) {
                 // The joined answers need the durability of the write, because they become part of the same record.
-                CatchUpState::Found(set) => match self.send(env.me(), set, self.stands_in_for(), env) {
-                    true => Progress::Waiting,
-                    false => self.reject_unknown_writes(env),
-                },
+                CatchUpState::Found(set) => {
+                    if self.send(env.me(), set, self.stands_in_for(), env) {
+                        Progress::Waiting
+                    } else {
+                        self.reject_unknown_writes(env)
+                    }
+                }
                 CatchUpState::Waiting => Progress::Waiting,
                 CatchUpState::Complete => {
                     self.catch_up = None;
@@ -376,9 +380,10 @@ impl Task for WriteTask {
         }
         match reply {
             Reply::VersionCreated(set, context) => {
-                self.context = match protected!(env.config, SeenContexts) {
-                    true => context,
-                    false => Context::from(set.clock().clone()),
+                self.context = if protected!(env.config, SeenContexts) {
+                    context
+                } else {
+                    Context::from(set.clock().clone())
                 };
                 self.replicate(set, env);
                 self.advance(env)

@@ -165,13 +165,10 @@ impl Bootstrap {
             format!("{other} {what}")
         });
         let said: Vec<String> = said.collect();
-        let advice = match self.was_member {
-            true => {
-                "It was a member of a cluster, and starts no new one: set `join` to a member, or start it with an empty directory"
-            }
-            false => {
-                "Start one node without `join`, or give all the same list, with the address of each as the others reach it"
-            }
+        let advice = if self.was_member {
+            "It was a member of a cluster, and starts no new one: set `join` to a member, or start it with an empty directory"
+        } else {
+            "Start one node without `join`, or give all the same list, with the address of each as the others reach it"
         };
         let said = if said.is_empty() { "it knows no address".to_owned() } else { said.join("; ") };
         format!("this node asks to join and is of no cluster yet: {said}. {advice}")

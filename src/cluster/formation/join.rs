@@ -86,7 +86,9 @@ impl Formation {
 
     /// Passes a request to join on to the leader, if another node leads. The leader answers the joining node directly.
     pub(crate) fn pass_to_leader(&self, info: MemberInfo, reply_to: Address, out: &mut Outbox<'_>) {
-        if let Some(leader) = self.acting_address(out.sender.me).filter(|_| !self.acts(out.sender.me)) {
+        if let Some(leader) = self.acting_address(out.sender.me)
+            && !self.acts(out.sender.me)
+        {
             out.pass_on(&leader, reply_to, Message::Join(info));
         }
     }

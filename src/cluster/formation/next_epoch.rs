@@ -55,9 +55,10 @@ pub(super) fn next_epoch(
         StateChange::Wanted(Forget(node)) => {
             let is_needed = !state.can_remove(*node);
             state = (!is_needed || down.contains(node)).then(|| lost::forget(state, *node))??;
-            inform(match is_needed {
-                true => format!("the member {node} is gone for good"),
-                false => format!("the member {node} was taken out of the cluster"),
+            inform(if is_needed {
+                format!("the member {node} is gone for good")
+            } else {
+                format!("the member {node} was taken out of the cluster")
             });
         }
         StateChange::Admit => {
@@ -107,7 +108,9 @@ pub(super) fn join(state: &mut ClusterState, joining: MemberRecord, absent: &BTr
     }
     // A known address with a new id is a node whose data directory was emptied.
     state.members.retain(|member| !is_known(member));
-    if let Some(ring) = state.ring.as_ref().filter(|_| state.moves_partitions()) {
+    if let Some(ring) = state.ring.as_ref()
+        && state.moves_partitions()
+    {
         state.other_ring = Some(ring.with_share(ring_member(&joining)).ok()?.sparing(ring, absent));
     }
     state.members.push(joining);

@@ -178,9 +178,10 @@ fn ring_without(mut state: ClusterState, node: NodeId, down: &BTreeSet<NodeId>) 
         // The leader hands over to another member before it leaves.
         state.founder = state.members.iter().map(|member| member.id).find(|id| *id != node)?;
     }
-    match state.can_shrink() {
-        true => without(state, node)?.ring.filter(|_| down.is_empty()),
-        false => Step::Begin(node).apply(state, down)?.0.other_ring,
+    if state.can_shrink() {
+        without(state, node)?.ring.filter(|_| down.is_empty())
+    } else {
+        Step::Begin(node).apply(state, down)?.0.other_ring
     }
 }
 

@@ -116,9 +116,10 @@ fn set_mode(state: &mut ClusterState, at: usize, mode: ConflictMode) -> String {
     if let Some(resize) = state.resize.take_if(|resize| resize.keyspace == id) {
         state.resize = (resize.other_replicas != replicas).then_some(Resize { next_mode: None, ..resize });
     }
-    match mode == before {
-        true => format!("the keyspace `{name}` keeps its conflict mode"),
-        false => format!("the keyspace `{name}` resolves concurrent writes by another rule from now on"),
+    if mode == before {
+        format!("the keyspace `{name}` keeps its conflict mode")
+    } else {
+        format!("the keyspace `{name}` resolves concurrent writes by another rule from now on")
     }
 }
 

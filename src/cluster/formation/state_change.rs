@@ -133,14 +133,15 @@ pub(super) fn remove_down_members(state: &mut ClusterState, down: &[NodeId], out
         state.members.iter().cloned().partition(|member| down.contains(&member.id));
     let enough = can_begin_with(there.len(), state.members.len(), state.replicas);
     for MemberRecord { id, peer_address, .. } in gone {
-        let what = match enough {
-            true => format!(
+        let what = if enough {
+            format!(
                 "the first write came while the member {id} at {peer_address} was down: the cluster goes on without it"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "the first write came while the member {id} at {peer_address} was down. It has its part of all keys: start it \
                  again at that address, with its directory or an empty one"
-            ),
+            )
         };
         out.notice(Notice::Warning(what));
     }

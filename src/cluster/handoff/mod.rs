@@ -218,9 +218,10 @@ impl Handoff {
         delivery.asked_at = out.now.monotonic;
         for Hint { key, stamp, set } in hints {
             let question = out.question(Component::Handoff);
-            let message = match protected!(config, MergedHints) {
-                true => Message::known(question, key.keyspace, key.key.clone(), set, false),
-                false => as_new_write(question, &key, &set, view),
+            let message = if protected!(config, MergedHints) {
+                Message::known(question, key.keyspace, key.key.clone(), set, false)
+            } else {
+                as_new_write(question, &key, &set, view)
             };
             delivery.sent.insert(question, (key, stamp));
             out.send(address, message);

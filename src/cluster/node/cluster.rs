@@ -167,7 +167,9 @@ impl Cluster {
     /// Compares this node's clock with the others, checks whether a majority can be reached, and finds the absent members.
     pub(super) fn tick(&mut self, out: &mut Outbox<'_>) {
         let lead = self.peers.clock_lead();
-        if let Some(lead) = lead.filter(|_| self.view.clock_lead.is_none()) {
+        if let Some(lead) = lead
+            && self.view.clock_lead.is_none()
+        {
             out.notice(Notice::Warning(wrong_clock(lead)));
         }
         self.view.clock_lead = lead;

@@ -49,12 +49,9 @@ impl Copying {
             return false;
         }
         let rebuild = self.rebuild.get_or_insert_with(|| {
-            out.notice(match joins {
-                true => Notice::Info("this node joins a cluster with data, and copies it".to_owned()),
-                false => Notice::Warning(
+            out.notice(if joins { Notice::Info("this node joins a cluster with data, and copies it".to_owned()) } else { Notice::Warning(
                     "this store lost data, or cannot prove that it did not: it is pulled from the other replicas".to_owned(),
-                ),
-            });
+                ) });
             match cluster.state().filter(|_| joins) {
                 Some(state) => Rebuild::of_new(state, view),
                 None => Rebuild::begin(view),

@@ -197,7 +197,8 @@ impl Data {
             && view.ring.is_some()
             && !view.address_mismatch
             && said != self.replica.clear_digest(out)
-            && let Some(address) = view.address(from).filter(|_| from != view.me)
+            && let Some(address) = view.address(from)
+            && from != view.me
         {
             self.replica.tell_cleared(address, out);
         }

@@ -147,9 +147,12 @@ fn partitions_at_risk(
     is_ready: bool,
 ) -> (BTreeSet<u32>, BTreeSet<u32>) {
     let is_lost = |node: &NodeId| gone.contains(node) || !state.is_member(*node);
-    let is_rebuilding = |node: &NodeId| match *node == cluster.view.me {
-        true => !is_ready,
-        false => cluster.peers.info(*node).is_some_and(|info| !info.status.ready),
+    let is_rebuilding = |node: &NodeId| {
+        if *node == cluster.view.me {
+            !is_ready
+        } else {
+            cluster.peers.info(*node).is_some_and(|info| !info.status.ready)
+        }
     };
     let lacks_quorum = |group: &[NodeId]| {
         let lacking = group.iter().filter(|node| is_lost(node) || is_rebuilding(node));

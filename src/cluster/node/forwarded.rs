@@ -23,7 +23,9 @@ impl ForwardedWrites {
     /// Records a write. Returns false if it has arrived before.
     pub(super) fn insert(&mut self, from: &Address, question: QuestionId, now: Duration) -> bool {
         let is_new = self.taken.insert((from.clone(), question));
-        self.by_age.extend(is_new.then(|| (now, (from.clone(), question))));
+        if is_new {
+            self.by_age.push_back((now, (from.clone(), question)));
+        }
         is_new
     }
 

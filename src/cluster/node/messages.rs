@@ -22,9 +22,10 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(120);
 impl Node {
     pub(super) fn receive(&mut self, now: Moment, envelope: Envelope, effects: &mut Vec<Effect>) {
         let (cluster, out) = (&mut self.cluster, &mut self.sender.outbox(now, effects));
-        let screened = match envelope.cluster == out.sender.cluster && envelope.cluster != 0 {
-            true => Some(envelope),
-            false => self.strangers.screen(envelope, cluster, &mut self.identity, out),
+        let screened = if envelope.cluster == out.sender.cluster && envelope.cluster != 0 {
+            Some(envelope)
+        } else {
+            self.strangers.screen(envelope, cluster, &mut self.identity, out)
         };
         let Some(Envelope { cluster: theirs, from, reply_to, message }) = screened else { return };
         if self.identity.is_blocked_by_isolation(&message) {

@@ -113,9 +113,10 @@ impl Node {
     /// Keeps this node in the cluster after all. The request is handled with the next event. If partitions have begun to move,
     /// repeat it until [`ClusterState::leaving`] no longer names this node.
     pub fn cancel_drain(&mut self) {
-        match self.cluster.view.leaving == Some(self.cluster.view.me) {
-            true => self.forget_one(self.cluster.view.me),
-            false => self.departure.draining &= self.sender.stopped.is_some(),
+        if self.cluster.view.leaving == Some(self.cluster.view.me) {
+            self.forget_one(self.cluster.view.me)
+        } else {
+            self.departure.draining &= self.sender.stopped.is_some()
         }
     }
 }

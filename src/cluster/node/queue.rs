@@ -52,7 +52,9 @@ impl Queue {
 
     /// Records that the member `from` knew of no sealed ring when it got `probe`.
     pub(super) fn on_not_sealed(&mut self, from: NodeId, probe: u64) {
-        self.unsealed.extend((probe == self.probe).then_some(from));
+        if probe == self.probe {
+            self.unsealed.insert(from);
+        }
     }
 
     pub(super) fn reject_all(self, why: &str, out: &mut Outbox<'_>) {

@@ -131,7 +131,9 @@ impl Node {
             }
             (None, _) => {}
         }
-        if let Some(conflict) = self.identity.open_conflict.take().filter(|_| out.sender.stopped.is_none()) {
+        if let Some(conflict) = self.identity.open_conflict.take()
+            && out.sender.stopped.is_none()
+        {
             self.identity.on_conflict(&conflict, cluster, &mut self.data.replica, out);
         }
     }

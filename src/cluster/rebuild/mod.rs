@@ -401,7 +401,9 @@ impl SourceProgress {
         out: &mut Outbox<'_>,
     ) -> Option<Message> {
         let known = self.known.take_if(|known| known.is_ready());
-        if let Some(gained) = self.gained.as_ref().filter(|_| known.is_none()) {
+        if let Some(gained) = self.gained.as_ref()
+            && known.is_none()
+        {
             let leaves = next_leaves(gained, keyspace, &self.from).take(RANGES.min(records as usize));
             self.known.get_or_insert_with(|| Known::ask(keyspace, leaves, view, out));
             return None;

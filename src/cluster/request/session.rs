@@ -97,9 +97,10 @@ impl PendingToken {
             return token;
         };
         let (clock, settled) = (context.clock(), context.clock().watermark());
-        match token.has_room_for(key) {
-            true => token.seen.entry(key).or_default().join(clock),
-            false => token.quorum_until = token.quorum_until.max(clock.max_counter()),
+        if token.has_room_for(key) {
+            token.seen.entry(key).or_default().join(clock)
+        } else {
+            token.quorum_until = token.quorum_until.max(clock.max_counter())
         }
         token.seen.retain(|_, clock| {
             clock.drop_up_to(settled);

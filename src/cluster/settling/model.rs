@@ -197,9 +197,10 @@ impl Settling {
                 if prepared <= replica.verified || replica.verifying.is_some() {
                     return None;
                 }
-                match self.verifies {
-                    true => replica.verifying = Some((prepared, Vec::new())),
-                    false => replica.verified = prepared,
+                if self.verifies {
+                    replica.verifying = Some((prepared, Vec::new()))
+                } else {
+                    replica.verified = prepared
                 }
             }
             Step::Compare { replica, other } => {

@@ -60,7 +60,9 @@ pub fn flush(context: &mut CommandContext<'_>, databases: Vec<(usize, Arc<dyn Ke
     let (pause, mut events) =
         (databases.iter().any(is_local).then(|| context.redis.headers.pause()), Vec::new());
     for (database, keyspace) in databases {
-        events.extend(context.records_changes().then_some(Event::Cleared { database }));
+        if context.records_changes() {
+            events.push(Event::Cleared { database });
+        }
         match keyspace.clear()? {
             Cleared::Now(commit) => last = commit.or(last),
             Cleared::Later(clear) => others.push(clear),

@@ -70,11 +70,12 @@ pub(super) fn multi(context: &mut CommandContext<'_>, _args: Args<'_>) -> Comman
     }
     let database = context.session.database;
     let mut others = context.session.multi.watched.iter().filter(|((of, _), _)| *of != database);
-    let possible = match others.any(|(_, watched)| watched.is_shared || context.keyspace.is_shared()) {
-        true => Err(ErrorReply::fixed(
+    let possible = if others.any(|(_, watched)| watched.is_shared || context.keyspace.is_shared()) {
+        Err(ErrorReply::fixed(
             "ERR the keys that are watched are of another database, which needs a single node; SELECT that one, or UNWATCH",
-        )),
-        false => context.keyspace.check_atomic("multi", WITHOUT),
+        ))
+    } else {
+        context.keyspace.check_atomic("multi", WITHOUT)
     };
     let aborted = possible.is_err().then_some(AbortReason::NotSupported);
     context.session.multi.queue = Some(Box::new(Queue { aborted, ..Queue::default() }));

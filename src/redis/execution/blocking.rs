@@ -46,9 +46,10 @@ impl Wait {
 
     /// Waits until the next attempt is due.
     pub(crate) async fn next_attempt(&self) {
-        let pause = match self.has_old_nodes && self.waiter.is_first() {
-            true => (self.began.elapsed() / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE),
-            false => IDLE_PAUSE,
+        let pause = if self.has_old_nodes && self.waiter.is_first() {
+            (self.began.elapsed() / 8).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+        } else {
+            IDLE_PAUSE
         };
         let due = Instant::now() + pause;
         let _ =

@@ -210,9 +210,10 @@ impl Command {
 
     /// Returns the arguments in `args` that are keys. If a script's number of keys is invalid, there are none.
     pub(crate) fn keys_of<'a>(&self, args: Args<'a>) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        let KeySpec { first, last, step } = match self.has(Flag::Eval) {
-            true => KeySpec { first: 3, last: 2 + key_count(args).unwrap_or(0) as i64, step: 1 },
-            false => self.keys,
+        let KeySpec { first, last, step } = if self.has(Flag::Eval) {
+            KeySpec { first: 3, last: 2 + key_count(args).unwrap_or(0) as i64, step: 1 }
+        } else {
+            self.keys
         };
         let last = if last < 0 { args.len() as i64 + last } else { last };
         let indexes = (first..=last).step_by(usize::try_from(step.max(1)).unwrap_or(1));
@@ -237,9 +238,10 @@ impl Command {
                 "ERR unknown subcommand '{given}'. Try {command} HELP."
             )));
         };
-        match fits(args, *arity) {
-            true => Ok(Some(name)),
-            false => Err(ErrorReply::arity(&format!("{}|{}", self.name, name.to_lowercase()))),
+        if fits(args, *arity) {
+            Ok(Some(name))
+        } else {
+            Err(ErrorReply::arity(&format!("{}|{}", self.name, name.to_lowercase())))
         }
     }
 }

@@ -38,7 +38,9 @@ pub(super) fn write(
     {
         return Ok(None);
     }
-    if let Some(preparation) = storage.keyspace.preparation().filter(|_| workspace.has_changes()) {
+    if let Some(preparation) = storage.keyspace.preparation()
+        && workspace.has_changes()
+    {
         return Err(Unwritten::Unprepared(preparation));
     }
     // Removing elements takes memory before it frees any.

@@ -98,9 +98,10 @@ impl CommandContext<'_> {
 
     /// Waits for the [preparation](Keyspace::preparation) of a keyspace, and runs the command again.
     pub fn after(&self, preparation: Later<()>) -> Completion {
-        match self.host.has_requests() {
-            true => Completion::RunAgain,
-            false => Completion::Pending(Box::pin(async { preparation.await.map(|()| Resume::Again) })),
+        if self.host.has_requests() {
+            Completion::RunAgain
+        } else {
+            Completion::Pending(Box::pin(async { preparation.await.map(|()| Resume::Again) }))
         }
     }
 

@@ -101,7 +101,9 @@ impl Job {
         let (keyspace, database) = (context.keyspace, context.session.database);
         let possible = keyspace.check_atomic(context.command.name, "use a plain keyspace or a single node");
         possible.map_err(|error| if self.is_transaction { ABORTED } else { error })?;
-        if let Some(preparation) = keyspace.preparation().filter(|_| self.is_transaction) {
+        if let Some(preparation) = keyspace.preparation()
+            && self.is_transaction
+        {
             return Ok(context.after(preparation));
         }
         if let Reach::Remote(_) = keyspace.reach() {
@@ -120,9 +122,12 @@ impl Job {
         }
         let bytes: usize = self.commands.iter().map(|queued| queued.args.cost()).sum();
         let permit = if bytes > BLOCKING_BYTES { context.redis.local_writes.try_take() } else { None };
-        let mut run = || match self.has(Flag::Collection) {
-            true => self.run_unlocked(context, watched),
-            false => self.run_in_transaction(context, watched),
+        let mut run = || {
+            if self.has(Flag::Collection) {
+                self.run_unlocked(context, watched)
+            } else {
+                self.run_in_transaction(context, watched)
+            }
         };
         if permit.is_some() { tokio::task::block_in_place(run) } else { run() }
     }

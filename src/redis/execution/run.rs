@@ -153,9 +153,10 @@ impl<'a> Run<'a> {
         }
         self.host.check_rights(command, self.session.database)?;
         // Libraries search for their own keys in scripts.
-        match command.can_join(args, self.session) || command.has_role(Role::ScansInScripts) {
-            true => Ok(command),
-            false => Err(ErrorReply::refusal(NOT_ALLOWED)),
+        if command.can_join(args, self.session) || command.has_role(Role::ScansInScripts) {
+            Ok(command)
+        } else {
+            Err(ErrorReply::refusal(NOT_ALLOWED))
         }
     }
 
@@ -201,9 +202,10 @@ impl<'a> Run<'a> {
 
     /// Stops a run that has read and written too much.
     fn check_size(&self) -> Result<(), Stopped> {
-        match self.read_bytes + self.workspace.changed_bytes() > self.redis.options.max_batch_bytes {
-            true => Err(Stopped::LargeBatch { has_read: self.read_bytes > 0 }),
-            false => Ok(()),
+        if self.read_bytes + self.workspace.changed_bytes() > self.redis.options.max_batch_bytes {
+            Err(Stopped::LargeBatch { has_read: self.read_bytes > 0 })
+        } else {
+            Ok(())
         }
     }
 }

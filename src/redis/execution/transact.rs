@@ -141,7 +141,9 @@ pub(super) fn conclude(
 
 /// Waits for the first attempt, and runs the command again.
 fn begin(context: &CommandContext<'_>, remote: &dyn Remote, keys: &[&[u8]]) -> CommandResult {
-    if let Some(preparation) = context.keyspace.preparation().filter(|_| context.access.writes()) {
+    if let Some(preparation) = context.keyspace.preparation()
+        && context.access.writes()
+    {
         return Ok(context.after(preparation));
     }
     let (attempt, keyspace) =

@@ -166,7 +166,9 @@ impl Storage<'_> {
         }
         let mut sink = |key: Vec<u8>, page: Slice| {
             options.check_pair(&key, 0)?;
-            written.extend((written.len() < REMEMBERED_PAGES).then(|| key.clone()));
+            if written.len() < REMEMBERED_PAGES {
+                written.push(key.clone());
+            }
             bytes += key.len() + page.len();
             pages.push((key, page));
             if pages.len() < PAGES_AT_ONCE.0 && bytes < PAGES_AT_ONCE.1 {

@@ -94,7 +94,9 @@ impl PlainKeyspace {
         blocking(self, move |plain| {
             let mut keys = Vec::new();
             scan::visit(&plain.data, &[], &mut |at| {
-                keys.extend((keys.len() < most && is_wanted(at.key())).then(|| at.key().to_vec()));
+                if keys.len() < most && is_wanted(at.key()) {
+                    keys.push(at.key().to_vec());
+                }
                 keys.len() < most
             })?;
             Ok(keys)

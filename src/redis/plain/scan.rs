@@ -12,10 +12,11 @@ pub(super) fn visit(
     let mut cursor = data.cursor_with(&ReadOptions::new().fill_cache(false))?;
     let mut more = cursor.seek(from)?;
     while more {
-        more = match is_page(cursor.key()) {
+        more = if is_page(cursor.key()) {
             // The prefix ends with a zero byte.
-            true => cursor.seek([&PAGE_PREFIX[..PAGE_PREFIX.len() - 1], &[1]].concat())?,
-            false => visit(&cursor) && cursor.next()?,
+            cursor.seek([&PAGE_PREFIX[..PAGE_PREFIX.len() - 1], &[1]].concat())?
+        } else {
+            visit(&cursor) && cursor.next()?
         };
     }
     Ok(())

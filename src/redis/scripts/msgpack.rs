@@ -80,9 +80,10 @@ impl Writer<'_> {
 
     /// Writes `number` in the first form that holds it. `mark` has `width` bytes, and each following mark has twice as many.
     fn shortest(&mut self, mark: u8, width: usize, number: u64) {
-        match width < 8 && number >> (8 * width) != 0 {
-            true => self.shortest(mark + 1, 2 * width, number),
-            false => self.marked(mark, width, number),
+        if width < 8 && number >> (8 * width) != 0 {
+            self.shortest(mark + 1, 2 * width, number)
+        } else {
+            self.marked(mark, width, number)
         }
     }
 

@@ -144,7 +144,9 @@ fn pack(args: &Arguments<'_>) -> mlua::Result<LuaString> {
                 let part = string.get(..if size == 0 { string.len() } else { size });
                 // Redis blames the argument after it.
                 out.extend_from_slice(part.ok_or_else(|| args.bad(at + 1, "string too short"))?);
-                out.extend((item == Item::Terminated).then_some(0));
+                if item == Item::Terminated {
+                    out.push(0);
+                }
             }
             Item::Setting(letter) => format.set(args, letter)?,
         }

@@ -61,8 +61,9 @@ pub(crate) fn type_name(value: &[u8]) -> &'static str {
 
 /// Refuses a string that would be read as a collection.
 pub(crate) fn refuse_collection(value: &[u8]) -> Result<(), ErrorReply> {
-    match is_collection(value) {
-        true => Err(ErrorReply::refusal(format!("ERR {STRING_LIKE_COLLECTION}"))),
-        false => Ok(()),
+    if is_collection(value) {
+        Err(ErrorReply::refusal(format!("ERR {STRING_LIKE_COLLECTION}")))
+    } else {
+        Ok(())
     }
 }

@@ -35,9 +35,10 @@ impl Compact {
         db.close()?;
         spinner.finish_and_clear();
         let after = disk_bytes(&self.location.db);
-        finish_with(match self.json {
-            true => serde_json::json!({ "disk_bytes_before": before, "disk_bytes_after": after }).to_string(),
-            false => format!("{} on disk before, {} after", human_size(before), human_size(after)),
+        finish_with(if self.json {
+            serde_json::json!({ "disk_bytes_before": before, "disk_bytes_after": after }).to_string()
+        } else {
+            format!("{} on disk before, {} after", human_size(before), human_size(after))
         })
     }
 }

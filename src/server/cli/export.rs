@@ -92,9 +92,11 @@ impl Export {
         export.notes().iter().for_each(|note| say(&format!("note: {note}")));
         let ExportReport { keyspaces, pairs, tables, .. } =
             progress::counting("exporting", |progress| export.write(&self.dest, progress))?;
-        finish_with(match self.json {
-            true => serde_json::json!({ "keyspaces": keyspaces, "pairs": pairs, "tables": tables, "losses": losses }).to_string(),
-            false => format!("{pairs} pairs of {} keyspaces in {tables} tables of {engine}", keyspaces.len()),
+        finish_with(if self.json {
+            serde_json::json!({ "keyspaces": keyspaces, "pairs": pairs, "tables": tables, "losses": losses })
+                .to_string()
+        } else {
+            format!("{pairs} pairs of {} keyspaces in {tables} tables of {engine}", keyspaces.len())
         })
     }
 }

@@ -65,14 +65,11 @@ pub(super) fn sentence_on_others(others: &[u64]) -> String {
 
 /// Opens a directory of backups.
 pub(super) fn open(path: &Path) -> Result<Backups, Failure> {
-    Backups::open(path).map_err(|error| match path.join("BACKUP").is_file() {
-        true => Failure::new(format!(
+    Backups::open(path).map_err(|error| if path.join("BACKUP").is_file() { Failure::new(format!(
             "{} has one backup of a cluster, made by an earlier release; `esker cluster restore` restores it or, with --dry-run, \
              verifies it, and the next `esker cluster backup` makes it generation 1",
             path.display()
-        )),
-        false => error.into(),
-    })
+        )) } else { error.into() })
 }
 
 /// Converts an error about backups. For corruption, leaves out the usual advice to repair the store.

@@ -55,12 +55,16 @@ impl Import {
             say(&format!("note: `{name}` was rewritten, because it has blob files or merge operands"));
         }
         let engine = source.engine().to_string();
-        finish_with(match self.json {
-            true => serde_json::json!({
+        finish_with(if self.json {
+            serde_json::json!({
                 "engine": engine, "keyspaces": keyspaces, "rewritten": rewritten, "pairs": pairs, "tables": tables, "unread_tables": unread_tables,
             })
-            .to_string(),
-            false => format!("{} keyspaces of {engine}: {tables} tables attached, {pairs} pairs rewritten", keyspaces.len()),
+            .to_string()
+        } else {
+            format!(
+                "{} keyspaces of {engine}: {tables} tables attached, {pairs} pairs rewritten",
+                keyspaces.len()
+            )
         })
     }
 }

@@ -38,11 +38,10 @@ impl Restore {
         let restored = restored.map_err(plain)?;
         spinner.finish_and_clear();
         let Generation { number, created_millis, store, .. } = &restored;
-        finish_with(match self.json {
-            true => described(&restored).to_string(),
-            false => {
-                format!("restored generation {number}: {} as of {}", store.display(), utc(*created_millis))
-            }
+        finish_with(if self.json {
+            described(&restored).to_string()
+        } else {
+            format!("restored generation {number}: {} as of {}", store.display(), utc(*created_millis))
         })
     }
 }

@@ -120,7 +120,9 @@ pub(super) fn tracking(context: &mut CommandContext<'_>, args: Args<'_>) -> Comm
             })));
         }
         prefixes.extend(options.prefixes.iter().map(|prefix| prefix.to_vec()));
-        prefixes.extend((options.broadcast && options.prefixes.is_empty()).then(Vec::new));
+        if options.broadcast && options.prefixes.is_empty() {
+            prefixes.insert(Vec::new());
+        }
         let (Options { redirect, ignores_own, .. }, client) = (options, caller.client.clone());
         events.start_tracking(Tracker { client, mode, redirect, is_broken: false, ignores_own, prefixes });
         caller.tracking = Some(mode);

@@ -414,7 +414,9 @@ impl Events {
             // The key was written again before its timer was handled.
             self.changed(state, key, (b'x', "expired"), None, all);
         }
-        if let Some(at) = expires_at.filter(|_| state.times_all) {
+        if let Some(at) = expires_at
+            && state.times_all
+        {
             state.timers.set(key, at.saturating_add(1), true);
         } else if !state.times_all || matches!(name, "new" | "del" | "persist" | "rename_from" | "move_from")
         {

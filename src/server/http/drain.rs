@@ -23,7 +23,9 @@ pub(super) async fn drain(Call { server, is_post, query, .. }: Call) -> Result<V
     }
     must_stay(&server, &state, id).map_or(Ok(()), |why| Err(conflict(why)))?;
     let is_leaving = status.draining || state.leaving() == Some(id);
-    if let Some(why) = too_few_copies(&state, id, &query).filter(|_| !is_leaving) {
+    if let Some(why) = too_few_copies(&state, id, &query)
+        && !is_leaving
+    {
         return Err(conflict(why));
     }
     // The cluster can remove a member without data directly. Repeat that request on every call, even a `GET`, until the member is
@@ -57,9 +59,10 @@ pub(super) async fn let_stay(server: &Server, id: NodeId) -> Result<String, Refu
     if !until(server, &is_over).await {
         return Err(conflict("it waits for a majority of the members; ask again"));
     }
-    match server.node.cluster_state().is_some_and(|state| state.is_member(id)) {
-        true => Ok(format!("the member {id} stays in the cluster")),
-        false => Err(not_found(format!("the cluster has no member {id}: it has left already"))),
+    if server.node.cluster_state().is_some_and(|state| state.is_member(id)) {
+        Ok(format!("the member {id} stays in the cluster"))
+    } else {
+        Err(not_found(format!("the cluster has no member {id}: it has left already")))
     }
 }
 

@@ -119,9 +119,10 @@ fn text(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
-            match letter.is_control() && !matches!(letter, '\n' | '\t') {
-                true => text += &escaped(letter.to_string().as_bytes()),
-                false => text.push(letter),
+            if letter.is_control() && !matches!(letter, '\n' | '\t') {
+                text += &escaped(letter.to_string().as_bytes())
+            } else {
+                text.push(letter)
             }
         }
         text += &escaped(chunk.invalid());

@@ -48,9 +48,10 @@ pub(super) async fn end(Call { server, .. }: Call) -> Result<Reply, Refused> {
 
 /// The address that a member advertises may lead to another node, even to one of another cluster.
 fn check_member(server: &Server, query: &Query) -> Result<(), Refused> {
-    match query.get("node") == server.node.view().id.to_string() {
-        true => Ok(()),
-        false => Err(conflict("another node answers at its address; check its `advertise-http`")),
+    if query.get("node") == server.node.view().id.to_string() {
+        Ok(())
+    } else {
+        Err(conflict("another node answers at its address; check its `advertise-http`"))
     }
 }
 
@@ -91,8 +92,7 @@ pub(super) async fn pairs(Call { server, query, body, .. }: Call) -> Result<Repl
     let missing = || conflict(format!("the cluster has no keyspace `{name}`"));
     let definition = server.node.keyspace(&name).ok_or_else(missing)?;
     let written = writing::write(&server, definition, batch, query.get("repeated") != "false").await;
-    written.map(|()| Reply::default()).map_err(|failed| match failed.is_temporary {
-        true => unavailable(failed.why),
-        false => conflict(failed.why),
-    })
+    written
+        .map(|()| Reply::default())
+        .map_err(|failed| if failed.is_temporary { unavailable(failed.why) } else { conflict(failed.why) })
 }

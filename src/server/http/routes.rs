@@ -118,7 +118,9 @@ async fn respond(
 ) -> Response<Body> {
     let (head, body) = request.into_parts();
     let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
-    if let Some(file) = console::file(head.uri.path()).filter(|_| method == "GET") {
+    if let Some(file) = console::file(head.uri.path())
+        && method == "GET"
+    {
         return file.response(StatusCode::OK, &head.method);
     }
     let is_it = |(methods, path, _): &&Route| *path == head.uri.path() && methods.contains(&method);

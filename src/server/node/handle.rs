@@ -215,9 +215,10 @@ impl NodeHandle {
         let is_it = |keyspace: &KeyspaceDefinition| {
             keyspace.id == request.keyspace && keyspace.mode == ConflictMode::Linearizable
         };
-        match self.cluster_state().is_some_and(|state| state.keyspaces.iter().any(is_it)) {
-            true => token.unused(),
-            false => token.apply(request),
+        if self.cluster_state().is_some_and(|state| state.keyspaces.iter().any(is_it)) {
+            token.unused()
+        } else {
+            token.apply(request)
         }
     }
 

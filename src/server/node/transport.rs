@@ -93,7 +93,9 @@ impl Transport {
     /// Queues a batch of events for an address.
     pub(super) fn send_events(&mut self, to: &str, batch: &Bytes) {
         self.open(to);
-        if let Some(peer) = self.peers.get(to).filter(|_| batch.len() <= FRAME_MAX) {
+        if let Some(peer) = self.peers.get(to)
+            && batch.len() <= FRAME_MAX
+        {
             peer.queue.push_events(batch);
         }
     }

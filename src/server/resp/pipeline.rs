@@ -191,9 +191,10 @@ impl Pipeline {
     /// Runs the batch. If it cannot run as one, goes back to its first request.
     fn finish_batch(&mut self, executor: &mut Executor<Caller>) {
         let count = self.batch.len();
-        match executor.finish(&mut self.batch, &mut self.writes, &mut self.output) {
-            true => self.answered += count as u64,
-            false => (self.start, self.unbatched, self.parser) = (self.batch_start, count, Parser::default()),
+        if executor.finish(&mut self.batch, &mut self.writes, &mut self.output) {
+            self.answered += count as u64
+        } else {
+            (self.start, self.unbatched, self.parser) = (self.batch_start, count, Parser::default())
         }
     }
 

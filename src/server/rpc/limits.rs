@@ -44,7 +44,9 @@ impl CallMemory {
 
     fn clear(&self) {
         let bytes = self.bytes.swap(0, Ordering::Relaxed);
-        if let Some(memory) = self.memory.as_ref().filter(|_| bytes > 0) {
+        if let Some(memory) = self.memory.as_ref()
+            && bytes > 0
+        {
             memory.give_back(bytes);
         }
     }

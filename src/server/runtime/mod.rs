@@ -200,11 +200,12 @@ fn lines(Addresses { resp, peer, http }: Addresses, config: &Config) -> [String;
     let curl = authority.map_or_else(|| "http".to_owned(), |file| format!("--cacert {file} https"));
     [
         format!("resp  {resp}  redis-cli{cli}{} -p {}", host_flag(resp), resp.port()),
-        match config.is_cache() {
-            true => format!(
+        if config.is_cache() {
+            format!(
                 "peer  {peer}  closed: with `maxmemory`, the server takes no other nodes and no gRPC clients"
-            ),
-            false => format!("peer  {peer}  esker serve --data DIR --join {peer}"),
+            )
+        } else {
+            format!("peer  {peer}  esker serve --data DIR --join {peer}")
         },
         format!("http  {http}  curl {curl}://{http}/status"),
         format!("console  {scheme}://{}/", config.advertise_http.as_ref().unwrap_or(&local)),

@@ -170,10 +170,11 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
         let mut file = options.write(true).create_new(true).open(&unfinished)?;
         file.write_all(text.as_bytes())?;
-        match cfg!(target_vendor = "apple") {
+        if cfg!(target_vendor = "apple") {
             // This keeps the length, and syncs the file also on volumes that lack `F_FULLFSYNC`.
-            true => LocalEnv.truncate(&unfinished, text.len() as u64)?,
-            false => file.sync_all()?,
+            LocalEnv.truncate(&unfinished, text.len() as u64)?
+        } else {
+            file.sync_all()?
         }
         drop(file);
         LocalEnv.rename(&unfinished, path)

@@ -84,7 +84,9 @@ impl FileWatch {
 
     fn remind(&mut self) {
         let expires = self.tls.problems().into_iter().find(|problem| problem.kind == "certificate_expires");
-        if let Some(problem) = expires.filter(|_| self.reminded.is_none_or(|last| last.elapsed() >= REMIND)) {
+        if let Some(problem) = expires
+            && self.reminded.is_none_or(|last| last.elapsed() >= REMIND)
+        {
             self.reminded = Some(Instant::now());
             tracing::warn!("{}", problem.text);
         }

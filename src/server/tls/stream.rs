@@ -174,7 +174,9 @@ fn read_records(
 pub(super) fn refused_by(node: Option<&str>, error: io::Error) -> io::Error {
     let is_of_tls = tls_error(&error).is_some();
     let error = explained(error);
-    if let Some(node) = node.filter(|_| is_of_tls) {
+    if let Some(node) = node
+        && is_of_tls
+    {
         warn_once(format!("the node at {node} cannot be reached: {error}"));
     }
     error

@@ -116,9 +116,10 @@ impl<'a> Worker<'a> {
     pub(super) fn seek(&mut self, cursor: &mut Cursor, number: u64) -> Result<()> {
         let expected = self.data.tracked.as_ref().and_then(|tracked| tracked.present.first_from(number));
         self.data.shape.key(number, &mut self.key);
-        let found = match cursor.seek(&self.key)? {
-            true => self.data.check_entry(cursor.key(), cursor.value(), number)?,
-            false => None,
+        let found = if cursor.seek(&self.key)? {
+            self.data.check_entry(cursor.key(), cursor.value(), number)?
+        } else {
+            None
         };
         if found.is_some_and(|found| found < number) {
             return wrong(format!("a seek to record {number} returned an earlier one"));

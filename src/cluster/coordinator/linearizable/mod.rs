@@ -26,9 +26,10 @@ use round::Round;
 pub(super) fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
     let intent = Intent::of(request, env.now())?;
     let round = Round::new(&intent, env)?;
-    match env.may_forward() && !intent.is_write() {
-        true => Ok(Box::new(VoteReadTask::begin(intent, round, env))),
-        false => propose(intent, env),
+    if env.may_forward() && !intent.is_write() {
+        Ok(Box::new(VoteReadTask::begin(intent, round, env)))
+    } else {
+        propose(intent, env)
     }
 }
 
@@ -36,9 +37,12 @@ pub(super) fn begin(request: Request, env: &mut TaskEnv<'_, '_>) -> Begun {
 fn propose(intent: Intent, env: &mut TaskEnv<'_, '_>) -> Begun {
     let me = env.me();
     let mut candidates = env.view.replicas(intent.keyspace(), intent.group.key()).into_all();
-    candidates.retain(|&node| match node == me {
-        true => env.may_create_versions,
-        false => env.may_forward() && env.view.is_readable(node) && env.view.is_writable(node),
+    candidates.retain(|&node| {
+        if node == me {
+            env.may_create_versions
+        } else {
+            env.may_forward() && env.view.is_readable(node) && env.view.is_writable(node)
+        }
     });
     if *candidates.first().ok_or_else(cannot_propose)? == me {
         return Ok(Box::new(ProposalTask::begin(intent, env)));

@@ -236,9 +236,10 @@ impl ProposalTask {
             .chain(env.view.next_replicas(keyspace, group.key()))
             .filter(|node| *node != me)
         {
-            match round.voters.contains(&node) {
-                true => round.ask(node, Vote::Accept { ballot, writes: writes.clone(), expected: None }, env),
-                false => copy_to(node, &self.intent, ballot, writes, env),
+            if round.voters.contains(&node) {
+                round.ask(node, Vote::Accept { ballot, writes: writes.clone(), expected: None }, env)
+            } else {
+                copy_to(node, &self.intent, ballot, writes, env)
             }
         }
         self.wait_for_round(env)

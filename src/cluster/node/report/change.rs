@@ -16,9 +16,12 @@ pub(super) fn ring_change(seen: &NodeView<'_>) -> Option<String> {
 pub(super) fn awaited(seen: &NodeView<'_>) -> Option<(NodeId, &'static str)> {
     let (view, membership) = (seen.view, seen.cluster.peers.list.as_ref()?);
     let present = || view.members.keys().copied().filter(|node| !view.absent.contains(node));
-    let has_done_its_part = |node| match node == view.me {
-        true => seen.has_done_its_part,
-        false => membership.note(node).is_some_and(|note| note.compared == view.epoch),
+    let has_done_its_part = |node| {
+        if node == view.me {
+            seen.has_done_its_part
+        } else {
+            membership.note(node).is_some_and(|note| note.compared == view.epoch)
+        }
     };
     let is_shared = view.is_moving() || view.copied_change().is_some();
     let reasons: [(&str, &dyn Fn(NodeId) -> bool); 6] = [
@@ -49,9 +52,10 @@ fn change_text(seen: &NodeView<'_>) -> Option<String> {
     let is_silent =
         |node| seen.cluster.peers.list.as_ref().is_some_and(|membership| membership.note(node).is_none());
     if let Some(node) = seen.view.leaving {
-        return Some(match seen.view.is_copying {
-            true => format!("node {node} leaves, and the others copy its part of the data"),
-            false => format!("node {node} leaves, and the replicas compare the keys that the others got"),
+        return Some(if seen.view.is_copying {
+            format!("node {node} leaves, and the others copy its part of the data")
+        } else {
+            format!("node {node} leaves, and the replicas compare the keys that the others got")
         });
     }
     if let Some(resize) = seen.view.resize {

@@ -20,7 +20,9 @@ impl NodeStatus {
         if self.sealed && !self.open && self.had_majority {
             return Err("a majority of the members has not said yet that it knows the sealed ring".to_owned());
         }
-        if let Some(why) = self.away.as_ref().filter(|_| !self.ready) {
+        if let Some(why) = self.away.as_ref()
+            && !self.ready
+        {
             return Err(why.clone());
         }
         if self.sealed && !self.ready {

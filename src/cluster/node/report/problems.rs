@@ -85,7 +85,9 @@ pub(in crate::node) fn problems(seen: &NodeView<'_>, level: Level) -> Vec<Proble
         of("other_cluster", Warning, seen.strangers.foreign_join_text(seen.sender.cluster)),
     ];
     let mut problems: Vec<Problem> = own.into_iter().flatten().collect();
-    if let Some(state) = seen.cluster.state().filter(|_| seen.sender.stopped.is_none()) {
+    if let Some(state) = seen.cluster.state()
+        && seen.sender.stopped.is_none()
+    {
         problems.extend(failing_requests(seen, level));
         problems.extend(unheard(seen));
         // A joining node may only wait for its answer, which takes a majority. So it is not advised to forget it with the others.
@@ -188,9 +190,10 @@ fn down_members(
     let (is, it) = if nodes.len() == 1 { ("is", "it") } else { ("are", "them") };
     let risks = (!nodes.is_empty())
         .then(|| cost_of_forgetting(seen.cluster, state, &nodes, seen.data.replica.ready).risks)?;
-    let (flag, caution) = match risks.is_empty() {
-        true => ("", String::new()),
-        false => (" --force", format!(". But know that {}", risks.join("; "))),
+    let (flag, caution) = if risks.is_empty() {
+        ("", String::new())
+    } else {
+        (" --force", format!(". But know that {}", risks.join("; ")))
     };
     let text = format!(
         "{} {is} down: start {it}, with an empty directory if the disk is lost. If a node is gone for good, forget it: \
@@ -279,7 +282,9 @@ fn few_copies(seen: &NodeView<'_>, state: &ClusterState, level: Level) -> Vec<Pr
                 least * dcs.len(),
                 name = keyspace.name
             );
-            problems.extend((share > 0).then(|| Problem::new("few_local_copies", Severity::Warning, text)));
+            if share > 0 {
+                problems.push(Problem::new("few_local_copies", Severity::Warning, text));
+            }
         }
     }
     problems

@@ -220,14 +220,14 @@ fn member_statuses(seen: &NodeView<'_>) -> Vec<MemberStatus> {
             hints_for_it: hints.get(&member.id).copied().unwrap_or(0),
             hints_kept: info.map_or(0, |info| info.status.hints_waiting),
             skew_millis: membership.and_then(|membership| membership.skew_ms(member.id)),
-            copying: match is_me {
-                true => seen.data.copying.progress,
-                false => seen
-                    .cluster
+            copying: if is_me {
+                seen.data.copying.progress
+            } else {
+                seen.cluster
                     .peers
                     .note(member.id)
                     .and_then(|note| note.copying)
-                    .filter(|_| seen.view.is_reachable(member.id)),
+                    .filter(|_| seen.view.is_reachable(member.id))
             },
         }
     };

@@ -113,7 +113,9 @@ impl Records {
     /// Checks a write with the context `seen` in causal mode. Fails if the write would leave too many siblings. Also fails if
     /// `seen` has an exception (a write that the client has not seen) that this store does not know.
     pub(crate) fn check_siblings(&self, set: &SiblingSet, seen: &Context, mode: ConflictMode) -> Result<()> {
-        if let Some(missing) = set.unknown_to(seen).filter(|_| mode == ConflictMode::Causal) {
+        if let Some(missing) = set.unknown_to(seen)
+            && mode == ConflictMode::Causal
+        {
             return Err(StoreFailure::BehindContext { missing });
         }
         let staying = set.siblings().iter().filter(|old| !seen.covers(old.dot)).count();

@@ -74,9 +74,10 @@ impl Placement {
         let gained = self.gain(&next, gained)?;
         let mut batch = WriteBatch::new();
         self.engine.node.put_to(&mut batch, CLUSTER_KEY, &bytes);
-        match gained.is_kept() {
-            true => self.engine.node.put_to(&mut batch, GAINED_KEY, gained.encode()),
-            false => self.engine.node.delete_to(&mut batch, GAINED_KEY),
+        if gained.is_kept() {
+            self.engine.node.put_to(&mut batch, GAINED_KEY, gained.encode())
+        } else {
+            self.engine.node.delete_to(&mut batch, GAINED_KEY)
         };
         Registry::put_to(&self.engine.node, &mut batch, &next);
         self.engine.db.write_with(&batch, unlimited(Durability::Synced)).map_err(failure::of_write)?;

@@ -100,9 +100,10 @@ pub(super) fn batch_with(bodies: &Keyspace, cleared: Option<&SiblingSet>, untidy
         // Opening the store reads these keys. The deletes keep those reads from reaching a damaged table.
         bodies.delete_to(&mut batch, CLEARED);
     }
-    match untidy && cleared.is_some() {
-        true => bodies.put_to(&mut batch, UNTIDY, b""),
-        false => bodies.delete_to(&mut batch, UNTIDY),
+    if untidy && cleared.is_some() {
+        bodies.put_to(&mut batch, UNTIDY, b"")
+    } else {
+        bodies.delete_to(&mut batch, UNTIDY)
     };
     batch
 }

@@ -28,9 +28,10 @@ pub(super) fn all(
     values: bool,
 ) -> CommandResult {
     let (hash, reply) = (context.view(args.get(1), Kind::Hash)?, &mut context.reply);
-    match fields && values {
-        true => reply.map(hash.len()),
-        false => reply.array(hash.len()),
+    if fields && values {
+        reply.map(hash.len())
+    } else {
+        reply.array(hash.len())
     }
     hash.main.visit(0..hash.len(), false, &mut |field, value| {
         if fields {

@@ -100,9 +100,10 @@ fn move_element(context: &mut CommandContext<'_>, args: Args<'_>, from: End, to:
     if !can_pop(context, source, Kind::List)? {
         context.found_nothing(Vec::new());
         // Redis answers a timeout with a null array, although an element is not an array.
-        match context.may_block() {
-            true => context.reply.null_array(),
-            false => context.reply.null(),
+        if context.may_block() {
+            context.reply.null_array()
+        } else {
+            context.reply.null()
         }
         return Ok(Completion::Done);
     }

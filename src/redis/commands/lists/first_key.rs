@@ -79,9 +79,10 @@ impl<'a> Pop<'a> {
         let keys = at_least(args.get(at), 1, "ERR numkeys should be greater than 0")?;
         let (keys, rest) = args.from(at + 1).split_at(keys);
         let end = End::parse(rest.get(0), ends)?;
-        let (count, used) = match rest.len() >= 3 && is(rest.get(1), "COUNT") {
-            true => (at_least(rest.get(2), 1, "ERR count should be greater than 0")?, 3),
-            false => (1, 1),
+        let (count, used) = if rest.len() >= 3 && is(rest.get(1), "COUNT") {
+            (at_least(rest.get(2), 1, "ERR count should be greater than 0")?, 3)
+        } else {
+            (1, 1)
         };
         if rest.len() > used {
             return Err(ErrorReply::SYNTAX);

@@ -35,12 +35,13 @@ impl Allowance {
 
     /// Refuses the command if it may not hold `more` bytes besides those that are counted.
     pub(crate) fn check(&self, more: usize) -> Result<(), ErrorReply> {
-        match self.used + more <= self.limit {
-            true => Ok(()),
-            false => Err(ErrorReply::refusal(format!(
+        if self.used + more <= self.limit {
+            Ok(())
+        } else {
+            Err(ErrorReply::refusal(format!(
                 "ERR the command needs more memory than the {} bytes that {}; nothing was done",
                 self.limit, self.source
-            ))),
+            )))
         }
     }
 }

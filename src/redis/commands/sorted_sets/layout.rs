@@ -76,9 +76,12 @@ impl Span {
         if self.len() == other.len() {
             other.remove_range(self.positions.clone())?;
         } else {
-            walked.visit(self.positions.clone(), false, &mut |key, value| match self.is_by_member {
-                true => other.remove(&side_key(value, key)).map(|_| true),
-                false => other.remove(member_of(key)).map(|_| true),
+            walked.visit(self.positions.clone(), false, &mut |key, value| {
+                if self.is_by_member {
+                    other.remove(&side_key(value, key)).map(|_| true)
+                } else {
+                    other.remove(member_of(key)).map(|_| true)
+                }
             })?;
         }
         walked.remove_range(self.positions)

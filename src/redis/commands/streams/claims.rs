@@ -106,9 +106,10 @@ impl<'a> Claim<'a> {
         let pending =
             Pending { id, consumer: self.consumer.to_vec(), delivered_at: self.delivered_at, deliveries };
         group.assign(&mut stream.side, &pending)?;
-        match self.is_brief {
-            true => reply_id(reply, id),
-            false => reply_entry(reply, id, Some(&fields))?,
+        if self.is_brief {
+            reply_id(reply, id)
+        } else {
+            reply_entry(reply, id, Some(&fields))?
         }
         reply.check_size().map(|()| Fate::Claimed)
     }

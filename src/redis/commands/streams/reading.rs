@@ -157,7 +157,9 @@ pub(super) fn xread(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
         };
         memo.extend(id.key());
         let positions = first(after(&stream, id)?, request.count);
-        found.extend((!positions.is_empty()).then_some((key, stream, positions)));
+        if !positions.is_empty() {
+            found.push((key, stream, positions));
+        }
     }
     reply_streams(context, found.len(), memo);
     for (key, stream, positions) in found {
@@ -173,9 +175,12 @@ fn open_group(context: &mut CommandContext<'_>, key: &[u8], name: &[u8]) -> Resu
     if has_blocked && context.kind_of(key)? != Some(Some(Kind::Stream)) {
         return Err(ErrorReply::fixed("UNBLOCKED the stream key no longer exists"));
     }
-    Group::find(&context.view(key, Kind::Stream)?.side, name)?.ok_or_else(|| match has_blocked {
-        true => ErrorReply::fixed("NOGROUP the consumer group this client was blocked on no longer exists"),
-        false => no_group(key, name, " in XREADGROUP with GROUP option"),
+    Group::find(&context.view(key, Kind::Stream)?.side, name)?.ok_or_else(|| {
+        if has_blocked {
+            ErrorReply::fixed("NOGROUP the consumer group this client was blocked on no longer exists")
+        } else {
+            no_group(key, name, " in XREADGROUP with GROUP option")
+        }
     })
 }
 

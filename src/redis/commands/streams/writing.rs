@@ -106,9 +106,10 @@ impl Options {
         }
         let at = usize::from(rest.len() > 1 && matches!(rest.get(0), b"~" | b"="));
         self.is_approximate = rest.get(0) == b"~";
-        self.keep = Some(match is(word, "MAXLEN") {
-            true => Keep::Newest(not_negative("MAXLEN", rest.get(at))?),
-            false => Keep::From(ids::exact(rest.get(at))?),
+        self.keep = Some(if is(word, "MAXLEN") {
+            Keep::Newest(not_negative("MAXLEN", rest.get(at))?)
+        } else {
+            Keep::From(ids::exact(rest.get(at))?)
         });
         Ok(rest.from(at + 1))
     }

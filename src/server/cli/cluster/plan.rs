@@ -93,8 +93,9 @@ fn duration(seconds: u64, bytes_per_second: u64, has_new: bool) -> String {
         _ => format!("{} hours", seconds.div_ceil(3600)),
     };
     // Only a new node copies at full speed.
-    match has_new {
-        true => format!("about {time} at {} a second", human_size(bytes_per_second)),
-        false => format!("about {time}"),
+    if has_new {
+        format!("about {time} at {} a second", human_size(bytes_per_second))
+    } else {
+        format!("about {time}")
     }
 }

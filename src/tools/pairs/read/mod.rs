@@ -283,7 +283,9 @@ impl<'a> Reader<'a> {
             Records::Table(table) => table.describe(),
             Records::Objects(..) => (Some("JSON".to_owned()), Vec::new()),
         };
-        notes.extend((self.nulls > 0).then(|| format!("{} values were NULL and are empty now", self.nulls)));
+        if self.nulls > 0 {
+            notes.push(format!("{} values were NULL and are empty now", self.nulls));
+        }
         let mut text = String::new();
         if form.is_some() || !self.text.wrapping.is_empty() {
             let form = form.as_deref().unwrap_or("tab-separated text");

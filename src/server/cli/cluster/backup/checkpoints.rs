@@ -88,7 +88,9 @@ impl Drop for Checkpoint {
 /// Returns the members of the cluster, if it is fit for a backup.
 pub(super) fn members(login: &Login, leniency: Leniency) -> Result<Vec<(NodeId, Remote)>, Failure> {
     let node = &login.at.status()?["node"];
-    if let Some(change) = node["ring_change"].as_str().filter(|_| leniency != Leniency::Forced) {
+    if let Some(change) = node["ring_change"].as_str()
+        && leniency != Leniency::Forced
+    {
         return Err(Failure::new(format!(
             "the cluster is changing: {change}. Make the backup when that is done. {OR_FORCE}"
         )));
@@ -126,7 +128,9 @@ pub(super) fn make(
         if listing.lacks_data { &mut cluster.unready } else { &mut cluster.ready }.insert(*node);
     }
     let losses = cluster.losses();
-    if let Some(loss) = losses.first().filter(|_| leniency != Leniency::Forced) {
+    if let Some(loss) = losses.first()
+        && leniency != Leniency::Forced
+    {
         return Err(Failure::new(format!("{missing}. So {loss}. {again}. {OR_FORCE}")));
     }
     if !missing.is_empty() {

@@ -55,13 +55,10 @@ impl Description {
     pub(super) fn complete(&self, backup: ClusterBackup, began_millis: u64) -> Result<BackupReport, Failure> {
         let _spinner = progress::spinner("verifying");
         let completed = backup.complete(self.state.cluster, began_millis, self.is_partial(), &self.encode());
-        completed.map_err(|error| match error.is_corruption() {
-            true => Failure::new(format!(
+        completed.map_err(|error| if error.is_corruption() { Failure::new(format!(
                 "the copy of a node is damaged ({error}). If this happens again, that node's own file is damaged: stop the node, and \
                  check it with `esker verify`"
-            )),
-            false => error.into(),
-        })
+            )) } else { error.into() })
     }
 
     /// The members that the backup does not include.

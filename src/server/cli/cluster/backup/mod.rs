@@ -82,16 +82,17 @@ impl Backup {
             "generation": number, "nodes": nodes.len(), "missing": cluster.missing(), "partial": is_partial, "bytes": bytes,
             "copied_bytes": report.copied_bytes, "removed": kept.removed, "others": kept.others,
         });
-        finish_with(match self.json {
-            true => json.to_string(),
-            false => format!(
+        finish_with(if self.json {
+            json.to_string()
+        } else {
+            format!(
                 "{} has a verified backup of {} of {} nodes as generation {number}: {}, of which {} were copied{kept}",
                 self.destination.display(),
                 nodes.len(),
                 cluster.state.members.len(),
                 human_size(*bytes),
                 human_size(report.copied_bytes)
-            ),
+            )
         })
     }
 }
