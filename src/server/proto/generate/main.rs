@@ -3,7 +3,7 @@
 //! The generated files are committed, so that a build of Esker needs none of the crates that make them:
 //!
 //! ```text
-//! src/server/proto/generate/run                                              write them, and their checksums for CI
+//! cargo run --manifest-path src/server/proto/generate/Cargo.toml             write them
 //! cargo run --manifest-path src/server/proto/generate/Cargo.toml -- --check  fail if they are not what would be written
 //! ```
 
