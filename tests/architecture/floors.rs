@@ -145,33 +145,34 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/cluster/consensus", "ballot < group promises tally"),
     (
         "src/cluster/coordinator",
-        "latency task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan write",
+        "latency task_id < proposer < task < catch_up coverage forward heal read < clear linearizable scan \
+         write",
     ),
     ("src/cluster/coordinator/linearizable", "round < early proposal read"),
     ("src/cluster/coordinator/proposer", "intent < lead < early_promises < queues"),
     (
         "src/cluster/formation",
-        "kept other_states < resizing shrinking < state_change < address_changes bootstrap growth join leadership < lost < next_epoch < plan",
+        "kept other_states < resizing shrinking < state_change < address_changes bootstrap growth join \
+         leadership < lost < next_epoch < plan",
     ),
     (
         "src/cluster/membership",
-        "info progress skew < config gossip note < conflict encoding forgotten member < state < detector < receive round",
+        "info progress skew < config gossip note < conflict encoding forgotten member < state < detector < \
+         receive round",
     ),
-    ("src/cluster/message", "encoding"),
     (
         "src/cluster/message/encoding",
-        "limits version < fields malformed < causal checksum consensus refusal < cluster request < body < frame",
+        "limits version < fields malformed < causal checksum consensus refusal < cluster request < body < \
+         frame",
     ),
     ("src/cluster/rebuild", "ending known pace promises share"),
     ("src/cluster/replica", "pending < clear < questions"),
     ("src/cluster/request", "level < request < session"),
     (
         "src/cluster/ring",
-        "error token < table < encoding spread < shares < previous_rows < balancer order < placement < changes",
+        "error token < table < encoding spread < shares < previous_rows < balancer order < placement < \
+         changes",
     ),
-    ("src/cluster/settling", "model"),
-    ("src/cluster/store/placement", "removal"),
-    ("src/cluster/store/votes", "journal"),
     ("src/cluster/bytes", "reader writer"),
     ("src/cluster/node/report", "view < change < problems < status < health"),
     (
@@ -198,6 +199,12 @@ const FLOORS: &[(&str, &str)] = &[
         "src/redis/scripts",
         "header limits < cache values < redis < failure < arguments < bits json msgpack patterns random \
          structs < interpreter",
+    ),
+    (
+        "src/redis/execution",
+        "event header_locks reservations waiters writes < blocking < \
+         command+context+evaluate+host+multi+redis+run+session+table+transact+workspace < \
+         announce commit page_gc < access batch job",
     ),
     ("src/redis/scripts/json", "settings < reader < library"),
     ("src/redis/value", "list stored < change kind"),
@@ -257,7 +264,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/backup", "checkpoints protocol < mark < target < writing"),
     (
         "src/server/cli/cluster",
-        "at document table < login plan status < adopt drain join keyspace operator remote repair < backup < restore",
+        "at document table < login plan status < adopt drain join keyspace operator remote repair < backup \
+         < restore",
     ),
     ("src/server/cli/cluster/backup", "description < checkpoints earlier"),
     ("src/server/cli/cluster/restore", "joined members source < pairs < collections < contents < upload"),
@@ -266,7 +274,6 @@ const FLOORS: &[(&str, &str)] = &[
         "keyspaces memory notifications value < maxmemory < options < reference suggest < sources",
     ),
     ("src/server/demo", "client narrator processes < embedded load < scenario"),
-    ("src/server/metrics", "histogram"),
     (
         "src/server/node",
         "identity notices responders traffic view < inbox < handle < pending_commits transport < driver",
@@ -279,7 +286,8 @@ const FLOORS: &[(&str, &str)] = &[
     ("src/server/database", "old_expiries < replicated < adoption < databases < sweep"),
     (
         "src/server/keyspaces",
-        "siblings < absent node_requests single_copy < requester < key_scan quorum < replicas < replicated < choice < page_gc",
+        "siblings < absent node_requests single_copy < requester < key_scan quorum < replicas < replicated \
+         < choice < page_gc",
     ),
     ("src/server/commands", "caller < causal cluster pubsub server tracking < connection < client < table"),
     ("src/server/resp", "parse < fuzz pipeline < connection < listener"),

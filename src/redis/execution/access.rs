@@ -165,8 +165,9 @@ impl<'a> CommandContext<'a> {
         self.session.database = selected;
     }
 
-    /// Like [`transfer`](CommandContext::transfer) to another local database, for a command that has a reservation on both keys and no
-    /// workspace. Replies whether it has done anything. The source is deleted last, so a crash may leave both keys, but never none.
+    /// Like [`transfer`](CommandContext::transfer) to another local database, for a command that has a reservation on
+    /// both keys and no workspace. Replies whether it has done anything. The source is deleted last, so a crash may
+    /// leave both keys, but never none.
     pub(crate) fn transfer_to(
         &mut self,
         (database, keyspace): &Database,

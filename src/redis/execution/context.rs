@@ -137,7 +137,8 @@ impl CommandContext<'_> {
         }
     }
 
-    /// If another client has a reservation on one of `keys`, returns a completion that waits for it, and then runs the command again.
+    /// If another client has a reservation on one of `keys`, returns a completion that waits for it, and then runs the
+    /// command again.
     pub(crate) fn wait_for_reservations<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,

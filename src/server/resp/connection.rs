@@ -393,8 +393,9 @@ impl Connection {
         None
     }
 
-    /// Whether the client has closed its connection during `BLPOP` or `BRPOP`. In a cluster, each attempt to pop waits for other
-    /// nodes, and any attempt may wait for a script's reservation. So the attempt may find an element that was pushed after the client left.
+    /// Whether the client has closed its connection during `BLPOP` or `BRPOP`. In a cluster, each attempt to pop waits
+    /// for other nodes, and any attempt may wait for a script's reservation. So the attempt may find an element that
+    /// was pushed after the client left.
     fn has_left_blocked(&mut self, pipeline: &mut Pipeline) -> bool {
         if !self.executor.session.has_blocked() {
             return false;
