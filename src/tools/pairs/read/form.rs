@@ -7,7 +7,7 @@ use super::super::Malformed;
 use super::super::column_names::is_called;
 use super::super::escape::Dialect;
 use super::header::{self, Header};
-use super::rows::{Escapes, Style};
+use super::rows::{Cell, Escapes, Style};
 use super::trial::Trial;
 use super::{Choices, FormName, Quoting, Unreadable, list};
 
@@ -134,8 +134,10 @@ fn with_tabs(
     // `scan` escapes the quotes of cells that look like these.
     let are_evident =
         (quotes.are_doubled || quotes.opened == quotes.cells) && !(is_export && quotes.are_unclosed);
+    let has_quoted_names = header::row_with_names(&quoted.head, choices)
+        .is_some_and(|at| quoted.head[at].ends[0].1 == Cell::Quoted);
     let fits_too = quoted.misfit(0) == plain.misfit(0);
-    if quoted.misfit(0) < plain.misfit(0) || fits_too && are_evident {
+    if quoted.misfit(0) < plain.misfit(0) || fits_too && (are_evident || has_quoted_names) {
         return Ok((quoted, None));
     }
     if !(is_export || is_dump || quoted.seen.text_after_quotes) {
