@@ -155,6 +155,7 @@ impl Packing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use esker_table::random::Random;
 
     /// Packs entries of about `entry` bytes into blocks that compress to `percent` of their size. Returns
     /// where the blocks lie.
@@ -169,15 +170,14 @@ mod tests {
         vary: u64,
         blocks: usize,
     ) -> (Vec<(u64, u64)>, usize) {
-        let (mut offset, mut found, mut bodies, mut random) = (0, Vec::new(), 0, 1u64);
+        let (mut offset, mut found, mut bodies, mut random) = (0, Vec::new(), 0, Random::new(1));
         for _ in 0..blocks {
             packing.plan(offset);
             let mut body = 32 + entry;
             while !packing.is_full(body, body + entry) {
                 body += entry;
             }
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            let thousandths = 1000 + (random >> 33) % (2 * vary + 1) - vary;
+            let thousandths = 1000 + random.below(2 * vary + 1) - vary;
             let stored = body as u64 * percent * thousandths / 100_000 + AROUND;
             packing.learn(body, stored as u32);
             bodies += body;

@@ -14,7 +14,6 @@
 
 mod model;
 mod promises;
-mod random;
 mod sources;
 mod subject;
 

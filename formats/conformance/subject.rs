@@ -1,7 +1,7 @@
 //! [`Subject`]: the format under test. Also the tables that the suite writes, with generated entries.
 
-use crate::random::Random;
 use esker_table::key::{self, Kind};
+use esker_table::random::Random;
 use esker_table::{
     BlockSource, Capabilities, RangeTombstone, TableFormat, TableReader, TableSummary, TableWriter, Trailer,
     WriteOptions,
@@ -196,6 +196,12 @@ pub(crate) fn stride() -> usize {
     1
 }
 
+/// Up to `max` bytes, each below `alphabet`.
+pub(crate) fn random_bytes(random: &mut Random, max: usize, alphabet: usize) -> Vec<u8> {
+    let len = random.index(max + 1);
+    (0..len).map(|_| random.index(alphabet) as u8).collect()
+}
+
 fn named(name: &'static str, mut entries: Vec<Entry>) -> Content {
     entries.sort_by(|a, b| key::compare(&a.key, a.trailer, &b.key, b.trailer));
     entries.dedup_by(|b, a| a.key == b.key && a.trailer == b.trailer);
@@ -255,10 +261,10 @@ fn sequence(n: u64) -> Vec<Entry> {
 
 fn random_entries(random: &mut Random, n: usize, max: usize, alphabet: usize) -> Vec<Entry> {
     let entry = |_| {
-        let (key, seqno) = (random.bytes(max, alphabet), 1 + random.below(1000) as u64);
-        match random.below(5) {
+        let (key, seqno) = (random_bytes(random, max, alphabet), 1 + random.index(1000) as u64);
+        match random.index(5) {
             0 => delete(&key, seqno),
-            _ => put(&key, seqno, &random.bytes(40, 256)),
+            _ => put(&key, seqno, &random_bytes(random, 40, 256)),
         }
     };
     (0..n).map(entry).collect()
@@ -266,9 +272,9 @@ fn random_entries(random: &mut Random, n: usize, max: usize, alphabet: usize) ->
 
 fn long_common_parts(random: &mut Random) -> Vec<Entry> {
     let entry = |i: u64| {
-        let group = random.below(9);
-        let key = format!("{}/{group}/{:0>60}/{}", "common".repeat(9), group, random.below(500));
-        put(key.as_bytes(), i + 1, &random.bytes(10, 256))
+        let group = random.index(9);
+        let key = format!("{}/{group}/{:0>60}/{}", "common".repeat(9), group, random.index(500));
+        put(key.as_bytes(), i + 1, &random_bytes(random, 10, 256))
     };
     (0..1500).map(entry).collect()
 }

@@ -31,6 +31,8 @@ mod format_id;
 pub mod key;
 pub mod layout;
 pub mod properties;
+#[doc(hidden)]
+pub mod random;
 pub mod range_tombstone;
 pub mod reader;
 pub mod slice;

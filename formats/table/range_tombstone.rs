@@ -244,6 +244,7 @@ impl FromIterator<RangeTombstone> for Fragments {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Random;
 
     fn t(start: &str, end: &str, seqno: SeqNo) -> RangeTombstone {
         RangeTombstone { start: start.into(), end: end.into(), seqno }
@@ -296,18 +297,13 @@ mod tests {
 
     #[test]
     fn fragments_agree_with_the_tombstones() {
-        // A small linear congruential generator keeps this test free of dependencies.
-        let mut state = 1u64;
-        let mut random = |n: u64| {
-            state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-            (state >> 33) % n
-        };
+        let mut random = Random::new(1);
         for _ in 0..200 {
-            let tombstones: Vec<_> = (0..random(12))
+            let tombstones: Vec<_> = (0..random.below(12))
                 .map(|_| RangeTombstone {
-                    start: vec![random(20) as u8],
-                    end: vec![random(20) as u8],
-                    seqno: random(8),
+                    start: vec![random.below(20) as u8],
+                    end: vec![random.below(20) as u8],
+                    seqno: random.below(8),
                 })
                 .collect();
             let f = Fragments::new(tombstones.clone());
@@ -328,7 +324,7 @@ mod tests {
                     span.start.is_none_or(|s| s <= &[key][..]) && span.end.is_none_or(|e| e > &[key][..])
                 );
             }
-            let readers: Vec<SeqNo> = (0..7).filter(|_| random(3) == 0).collect();
+            let readers: Vec<SeqNo> = (0..7).filter(|_| random.below(3) == 0).collect();
             let least = Fragments::seen_by(f.ranges(), &readers);
             for pair in least.as_slice().windows(2) {
                 assert!(

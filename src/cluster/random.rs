@@ -1,26 +1,22 @@
 //! [`Random`]: a seeded random number generator, so that a run can be repeated.
 //!
-//! The generator is SplitMix64. It is not suitable for secrets.
+//! The bits come from the engine's SplitMix64. They are not suitable for secrets.
 
 /// A pseudo-random number generator.
 #[derive(Clone, Debug)]
 pub struct Random {
-    state: u64,
+    bits: esker::random::Random,
 }
 
 impl Random {
     /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Random {
-        Random { state: seed }
+        Random { bits: esker::random::Random::new(seed) }
     }
 
     /// The next number, from the whole range.
     pub fn next_u64(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.bits.next_u64()
     }
 
     /// A number below `n`, or 0 if `n` is 0. The bias is at most `n` in 2^64.

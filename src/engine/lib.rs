@@ -74,6 +74,8 @@ pub use batch::WriteBatch;
 pub use error::{Error, Result};
 pub use esker_table::Slice;
 pub use esker_table::key::{MAX_KEY_LEN, MAX_VALUE_LEN};
+#[doc(hidden)]
+pub use esker_table::random;
 pub use expiry::Expiry;
 #[doc(inline)]
 pub use options::{Durability, KeyspaceOptions};

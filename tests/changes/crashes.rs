@@ -5,6 +5,7 @@
 
 use super::builder;
 use esker::operator::Append;
+use esker::random::Random;
 use esker::testing::{CrashMode, Fault, SimEnv};
 use esker::{Change, ChangeKind, Db, Durability, Keyspace, KeyspaceOptions, Result, WriteBatch};
 use esker_test_depth::by_depth;
@@ -132,18 +133,15 @@ fn transact(db: &Db, keyspace: &Keyspace, key: u8, value: &[u8]) -> Result<()> {
 }
 
 /// Writes and reads in an order that the seed decides, up to the first error.
-fn run(env: &SimEnv, reader: &mut Reader, mut seed: u64) -> Result<()> {
-    let mut draw = |below: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (seed >> 33) % below
-    };
+fn run(env: &SimEnv, reader: &mut Reader, seed: u64) -> Result<()> {
+    let mut random = Random::new(seed);
     let mut db = builder(env).open("store")?;
     db.create_keyspace("cache", KeyspaceOptions::new().log(false))?;
     reader.catch_up(&db)?;
     for step in 0..70 {
-        let keyspace = logged(&db, LOGGED[draw(2) as usize])?;
-        let (key, value) = ([b'a' + draw(20) as u8], vec![step; draw(1500) as usize]);
-        match draw(24) {
+        let keyspace = logged(&db, LOGGED[random.below(2) as usize])?;
+        let (key, value) = ([b'a' + random.below(20) as u8], vec![step; random.below(1500) as usize]);
+        match random.below(24) {
             0 | 1 => keyspace.flush()?,
             2 => db.flush()?,
             3 => drop(

@@ -1,26 +1,17 @@
 //! Feeds with a filter give what the log has, at no cost while their keys do not change. Feeds begin where they are asked to.
 
 use super::{builder, fill, kept, lines, open};
+use esker::random::Random;
 use esker::testing::{Op, SimEnv, steps};
 use esker::{Change, ChangeKind, Changes, Db, Durability, Error, Eviction, KeyspaceOptions, WriteBatch};
 use std::time::Duration;
-
-/// Random numbers: a seed, and how many were drawn.
-struct Random(u64, u64);
-
-impl Random {
-    fn below(&mut self, n: usize) -> usize {
-        self.1 += 1;
-        (xxhash_rust::xxh3::xxh3_64_with_seed(&self.1.to_le_bytes(), self.0) % n as u64) as usize
-    }
-}
 
 fn drain(feed: &mut Changes) -> Vec<Vec<Change>> {
     std::iter::from_fn(|| feed.try_next().unwrap()).map(|batch| batch.changes).collect()
 }
 
 fn random_key(random: &mut Random) -> Vec<u8> {
-    (0..random.below(4)).map(|_| b'a' + random.below(2) as u8).collect()
+    (0..random.index(4)).map(|_| b'a' + random.index(2) as u8).collect()
 }
 
 /// The batches from `since` on, without the changes that do not concern a prefix of the default keyspace.
@@ -39,15 +30,15 @@ fn filtered(all: &[Vec<Change>], since: u64, prefix: &[u8]) -> Vec<Vec<Change>> 
 #[test]
 fn watches_give_what_a_whole_feed_gives_however_seldom_they_are_read() {
     for seed in 0..12 {
-        let (env, mut random) = (SimEnv::new(), Random(seed, 0));
+        let (env, mut random) = (SimEnv::new(), Random::new(seed));
         let db = builder(&env).segment_bytes(64 << 10).open("store").unwrap();
         let cache = db.create_keyspace("cache", KeyspaceOptions::new().log(false)).unwrap();
         let other = db.create_keyspace("other", KeyspaceOptions::new()).unwrap();
         let (mut whole, mut all) = (db.changes(1).unwrap(), Vec::new());
         let mut watches: Vec<(Changes, u64, Vec<u8>, Vec<_>)> = Vec::new();
         for _ in 0..400 {
-            let (key, which) = (random_key(&mut random), random.below(watches.len().max(1)));
-            match random.below(40) {
+            let (key, which) = (random_key(&mut random), random.index(watches.len().max(1)));
+            match random.index(40) {
                 0 => drop(db.ingest(|writer| writer.put(&key, "")).unwrap()),
                 1 => drop(other.ingest(|writer| writer.put(&key, "")).unwrap()),
                 2..=4 => cache.put(key, "").unwrap(),
@@ -60,15 +51,15 @@ fn watches_give_what_a_whole_feed_gives_however_seldom_they_are_read() {
                 8..=11 if !watches.is_empty() => {
                     let (feed, _, _, got) = &mut watches[which];
                     let batches = std::iter::from_fn(|| feed.try_next().unwrap());
-                    got.extend(batches.take(1 << random.below(8)).map(|batch| batch.changes));
+                    got.extend(batches.take(1 << random.index(8)).map(|batch| batch.changes));
                 }
                 12..=15 => all.extend(drain(&mut whole)),
                 _ => {
                     let mut batch = WriteBatch::new();
-                    for _ in 0..=random.below(3) {
+                    for _ in 0..=random.index(3) {
                         let (key, value) =
-                            (random_key(&mut random), vec![7; [0, 9, 900, 50_000][random.below(4)]]);
-                        match random.below(8) {
+                            (random_key(&mut random), vec![7; [0, 9, 900, 50_000][random.index(4)]]);
+                        match random.index(8) {
                             0 => batch.delete_range(key, random_key(&mut random)),
                             1 => batch.delete(key),
                             2 => other.put_to(&mut batch, key, value),

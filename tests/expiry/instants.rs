@@ -4,12 +4,12 @@
 //! restarts. Readers are the present, snapshots and cursors of any age, and copies of the store. `ESKER_SEED=n` runs one seed.
 
 use esker::operator::{Append, MergeOperator};
+use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{
     Backups, Cursor, Db, Durability, Env, Keyspace, KeyspaceOptions, ReadOptions, Snapshot, WriteBatch,
 };
 use esker_test_depth::by_depth;
-use esker_tests::bytes::Random;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +109,7 @@ impl World {
         let operator: Arc<dyn MergeOperator> = if seed % 4 < 2 { Arc::new(Append) } else { Arc::new(Apart) };
         let db = open(&env, &operator, "/store", false);
         let options =
-            KeyspaceOptions::new().compaction(crate::strategies()[random.below(3)]).block_bytes(256);
+            KeyspaceOptions::new().compaction(crate::strategies()[random.index(3)]).block_bytes(256);
         NAMES.iter().for_each(|name| drop(db.create_keyspace(name, options.clone()).unwrap()));
         let (models, snapshots, cursors) = Default::default();
         let mut world = World { random, env, operator, db, models, snapshots, cursors };
@@ -126,7 +126,7 @@ impl World {
     }
 
     fn change_ttl(&mut self, which: usize) {
-        let ttl = TTLS[self.random.below(3)];
+        let ttl = TTLS[self.random.index(3)];
         let options = KeyspaceOptions::new();
         let options = ttl.map_or(options.clone().no_ttl(), |ttl| options.ttl(Duration::from_millis(ttl)));
         self.keyspace(which).set_options(options).unwrap();
@@ -140,13 +140,13 @@ impl World {
     /// Writes one batch to both keyspaces.
     fn write(&mut self) {
         let (mut batch, now) = (WriteBatch::new(), self.env.now_millis());
-        let keys = [2, KEYS][self.random.below(2)];
-        for _ in 0..[1, 3, 40][self.random.below(3)] {
-            let (which, key) = (self.random.below(2), key(self.random.below(keys)));
+        let keys = [2, KEYS][self.random.index(2)];
+        for _ in 0..[1, 3, 40][self.random.index(3)] {
+            let (which, key) = (self.random.index(2), key(self.random.index(keys)));
             let (keyspace, model) = (self.keyspace(which), &mut self.models[which]);
-            let bytes = format!("{};", self.random.below(10_000)).into_bytes();
+            let bytes = format!("{};", self.random.index(10_000)).into_bytes();
             let mut part = Part { bytes: bytes.clone(), since: model.ttl.map(|_| now), expires_at: u64::MAX };
-            match self.random.below(40) {
+            match self.random.index(40) {
                 0 => {
                     keyspace.delete_range_to(&mut batch, &key..);
                     model.keys.split_off(&key);
@@ -160,7 +160,7 @@ impl World {
                     model.keys.insert(key, vec![part]);
                 }
                 _ if which == 0 => {
-                    let life = self.random.below(12) as u64 * TICK;
+                    let life = self.random.index(12) as u64 * TICK;
                     keyspace.put_expiring_to(&mut batch, &key, bytes, Duration::from_millis(life));
                     part.expires_at = now + life;
                     model.keys.insert(key, vec![part]);
@@ -176,13 +176,13 @@ impl World {
 
     fn check_store(&mut self, db: &Db) {
         for (name, expected) in NAMES.iter().zip(self.now()) {
-            check(&db.keyspace(name).unwrap(), &ReadOptions::new(), &expected, self.random.below(2) == 0);
+            check(&db.keyspace(name).unwrap(), &ReadOptions::new(), &expected, self.random.index(2) == 0);
         }
     }
 
     fn check_readers(&mut self, which: usize) {
         self.check_store(&self.db.clone());
-        let forward = self.random.below(2) == 0;
+        let forward = self.random.index(2) == 0;
         for (snapshot, then) in &self.snapshots {
             check(&self.keyspace(which), &ReadOptions::new().snapshot(snapshot), &then[which], forward);
         }
@@ -191,34 +191,34 @@ impl World {
 
     /// Ends the program or kills it. Some time later, one program reads the store, and then another opens it for writing.
     fn restart(&mut self) {
-        if self.random.below(2) == 0 {
+        if self.random.index(2) == 0 {
             self.db.clone().close().unwrap();
         }
         self.env = self.env.kill();
         (self.snapshots, self.cursors) = Default::default();
-        self.env.advance(Duration::from_millis(self.random.below(6) as u64 * TICK));
+        self.env.advance(Duration::from_millis(self.random.index(6) as u64 * TICK));
         self.check_store(&open(&self.env, &self.operator, "/store", true));
         self.db = open(&self.env, &self.operator, "/store", false);
     }
 
     /// Reads a checkpoint or a restored backup some time after it was made.
     fn copy(&mut self, path: &str) {
-        if self.random.below(2) == 0 {
+        if self.random.index(2) == 0 {
             self.db.checkpoint(path).unwrap();
         } else {
             self.db.backup("/backups").unwrap();
             Backups::open_in(Arc::new(self.env.clone()), "/backups").unwrap().restore(None, path).unwrap();
         }
-        self.env.advance(Duration::from_millis(self.random.below(6) as u64 * TICK));
-        let read_only = self.random.below(2) == 0;
+        self.env.advance(Duration::from_millis(self.random.index(6) as u64 * TICK));
+        let read_only = self.random.index(2) == 0;
         self.check_store(&open(&self.env, &self.operator, path, read_only));
     }
 
     fn step(&mut self, number: usize) {
-        let which = self.random.below(2);
-        match self.random.below(100) {
+        let which = self.random.index(2);
+        match self.random.index(100) {
             0..=29 => self.write(),
-            30..=49 => self.env.advance(Duration::from_millis(self.random.below(4) as u64 * TICK)),
+            30..=49 => self.env.advance(Duration::from_millis(self.random.index(4) as u64 * TICK)),
             50..=59 => self.check_readers(which),
             60..=68 => self.keyspace(which).flush().unwrap(),
             69..=78 => crate::settle(&self.db),
@@ -228,7 +228,7 @@ impl World {
                 self.snapshots.push((self.db.snapshot(), now));
             }
             88..=91 if !self.snapshots.is_empty() => {
-                self.snapshots.swap_remove(self.random.below(self.snapshots.len()));
+                self.snapshots.swap_remove(self.random.index(self.snapshots.len()));
             }
             92..=93 => {
                 self.cursors = vec![(self.keyspace(which).cursor().unwrap(), self.now()[which].clone())]

@@ -1,8 +1,8 @@
 //! Entries with an expiry of their own: their space comes back, and hooks see their values. The suite `model` checks the answers.
 
+use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{CompactionFilter, CompactionStrategy, Db, Env, FilterDecision, KeyspaceOptions};
-use esker_tests::bytes::Random;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 

@@ -7,8 +7,8 @@
 
 mod seeds;
 
-use esker_tests::bytes::Random;
 use esker_tests::{fuzz, fuzz_server};
+use esker::random::Random;
 use std::path::PathBuf;
 
 /// The number of changed copies that are tried for each seed. For `db_operations`, a sixth of it.
@@ -32,17 +32,17 @@ fn read(target: &str) -> Vec<(String, Vec<u8>)> {
 /// A copy with a few bytes changed, left out or doubled.
 fn changed(seed: &[u8], random: &mut Random) -> Vec<u8> {
     let mut bytes = seed.to_vec();
-    for _ in 0..1 + random.below(3) {
+    for _ in 0..1 + random.index(3) {
         if bytes.is_empty() {
-            bytes.push(random.below(256) as u8);
+            bytes.push(random.index(256) as u8);
         }
-        let at = random.below(bytes.len());
-        match random.below(4) {
-            0 => bytes[at] ^= 1 << random.below(8),
-            1 => bytes[at] = [0, 1, 0x7f, 0x80, 0xff][random.below(5)],
-            2 => drop(bytes.drain(at..(at + 1 + random.below(8)).min(bytes.len()))),
+        let at = random.index(bytes.len());
+        match random.index(4) {
+            0 => bytes[at] ^= 1 << random.index(8),
+            1 => bytes[at] = [0, 1, 0x7f, 0x80, 0xff][random.index(5)],
+            2 => drop(bytes.drain(at..(at + 1 + random.index(8)).min(bytes.len()))),
             _ => {
-                let piece = bytes[at..(at + 1 + random.below(16)).min(bytes.len())].to_vec();
+                let piece = bytes[at..(at + 1 + random.index(16)).min(bytes.len())].to_vec();
                 bytes.splice(at..at, piece);
             }
         }

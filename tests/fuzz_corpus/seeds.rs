@@ -1,6 +1,7 @@
 //! The seed corpus: small, and real. Tables, logs and MANIFESTs come from a store that is written here; operations from
 //! arbitrary bytes; messages between nodes from the generator of `esker-cluster`'s own tests.
 
+use esker::random::Random;
 use esker::testing::{SimEnv, payloads};
 use esker::{Db, Durability, Env, KeyspaceOptions, MIN_MEMORY_BUDGET, WriteBatch};
 use esker_cluster::causality::{Actor, Context, ContextKey, Dot};
@@ -10,7 +11,6 @@ use esker_format_block::{BlockFormat, DictFormat};
 use esker_format_plain::PlainFormat;
 use esker_table::codec::Compression;
 use esker_table::{BlockSource, Kind, RawBlock, ReadOptions, Run, TableFormat, Trailer, WriteOptions};
-use esker_tests::bytes::Random;
 use esker_tests::fuzz::join;
 use esker_tests::fuzz_server::{CONTEXT_KEY, CONTEXT_KEYSPACE};
 use std::path::Path;

@@ -6,13 +6,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
+use esker::random::Random;
 use esker::{CompactionStrategy, Db, KeyspaceOptions, TableIo};
 use esker_cluster::message::Message;
 use esker_cluster::message::encoding::testing::{KINDS, envelope};
 use esker_cluster::message::encoding::{decode, encode};
 use esker_table::codec::checksum::crc32c;
 use esker_test_depth::by_depth;
-use esker_tests::bytes::Random;
 use esker_tests::counting::{Counting, held};
 use std::sync::Mutex;
 
@@ -175,10 +175,10 @@ fn reading_a_message_takes_a_small_multiple_of_its_bytes() {
         for round in 0..400 {
             let mut changed = message(kind, round % 20);
             // Writes a large number at a random place after the header, where it can hit a length or a count.
-            let at = 30 + random.below(changed.len() - 30);
+            let at = 30 + random.index(changed.len() - 30);
             let lie = [&b"\xff\xff\xff\xff\x0f"[..], b"\xff\xff\xff\x1f", b"\xff\xff\x03", b"\xff\x07"]
-                [random.below(4)];
-            changed.splice(at..at + random.below(2), lie.iter().copied());
+                [random.index(4)];
+            changed.splice(at..at + random.index(2), lie.iter().copied());
             let changed = sealed(changed);
             let taken = held(|| drop(decode(&changed)));
             assert!(taken < 64 * changed.len() + 1024, "{taken} bytes for {} of kind {kind}", changed.len());

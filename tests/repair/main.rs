@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "what cannot go on has failed")]
 
+use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{
     CompactionStrategy, Db, Durability, Error, KeyspaceOptions, RepairOptions, RepairReport, WriteBatch,
@@ -17,26 +18,10 @@ const KEYSPACES: [&str; 2] = ["default", "users"];
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Numbers that depend only on the seed (xorshift64*).
-struct Dice(u64);
-
-impl Dice {
-    fn new(seed: u64) -> Dice {
-        Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
-    }
-
-    /// One value in twenty is so long that it goes to a value table.
-    fn value(&mut self) -> Vec<u8> {
-        let (byte, len) = (self.below(256) as u8, self.below(200) as usize);
-        vec![byte; if len < 10 { 9000 } else { len }]
-    }
-
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % n
-    }
+/// One value in twenty is so long that it goes to a value table.
+fn random_value(random: &mut Random) -> Vec<u8> {
+    let (byte, len) = (random.below(256) as u8, random.index(200));
+    vec![byte; if len < 10 { 9000 } else { len }]
 }
 
 /// A store after a long random life, and what it should show.
@@ -66,29 +51,29 @@ impl Life {
             content: KEYSPACES.iter().map(|name| (*name, Content::new())).collect(),
             history: KEYSPACES.iter().map(|name| (*name, BTreeMap::new())).collect(),
         };
-        let mut dice = Dice::new(seed);
+        let mut random = Random::new(seed);
         for part in 0..3 {
             let db = open(&life.env);
             if part == 0 {
                 db.create_keyspace(KEYSPACES[1], KeyspaceOptions::new()).unwrap();
             }
             for _ in 0..600 {
-                life.step(&db, &mut dice);
+                life.step(&db, &mut random);
             }
             db.close().unwrap();
         }
         life
     }
 
-    fn step(&mut self, db: &Db, dice: &mut Dice) {
-        let name = KEYSPACES[dice.below(2) as usize];
+    fn step(&mut self, db: &Db, random: &mut Random) {
+        let name = KEYSPACES[random.below(2) as usize];
         let keyspace = db.keyspace(name).unwrap();
-        let key = |dice: &mut Dice| format!("key{:04}", dice.below(1500)).into_bytes();
-        match dice.below(100) {
+        let key = |random: &mut Random| format!("key{:04}", random.below(1500)).into_bytes();
+        match random.below(100) {
             0..80 => {
                 let mut batch = WriteBatch::new();
-                for _ in 0..1 + dice.below(4) {
-                    let (key, value) = (key(dice), dice.value());
+                for _ in 0..1 + random.below(4) {
+                    let (key, value) = (key(random), random_value(random));
                     keyspace.put_to(&mut batch, &key, &value);
                     self.history.get_mut(name).unwrap().entry(key.clone()).or_default().insert(value.clone());
                     self.content.get_mut(name).unwrap().insert(key, value);
@@ -96,22 +81,22 @@ impl Life {
                 db.write_with(&batch, WriteOptions::new(Durability::Synced)).unwrap();
             }
             80..90 => {
-                let key = key(dice);
+                let key = key(random);
                 keyspace.delete(&key).unwrap();
                 self.content.get_mut(name).unwrap().remove(&key);
             }
             90..92 => {
-                let start = key(dice);
+                let start = key(random);
                 let end = [&start[..], b"~"].concat();
                 keyspace.delete_range(&start[..]..&end[..]).unwrap();
                 self.content.get_mut(name).unwrap().retain(|k, _| k < &start || k >= &end);
             }
             92..95 => keyspace.flush().unwrap(),
             95..97 => {
-                let first = dice.below(1500);
-                let value = dice.value();
+                let first = random.below(1500);
+                let value = random_value(random);
                 let keys: Vec<Vec<u8>> =
-                    (first..first + dice.below(80)).map(|i| format!("key{i:04}").into_bytes()).collect();
+                    (first..first + random.below(80)).map(|i| format!("key{i:04}").into_bytes()).collect();
                 keyspace.ingest(|writer| keys.iter().try_for_each(|key| writer.put(key, &value))).unwrap();
                 for key in keys {
                     self.history.get_mut(name).unwrap().entry(key.clone()).or_default().insert(value.clone());
@@ -204,26 +189,26 @@ fn whatever_one_file_suffers_the_rest_is_kept() {
     let (mut tried, mut lossless, mut reported) = (0, 0, 0);
     for seed in 11..14 {
         let life = Life::new(seed);
-        let mut dice = Dice::new(seed);
+        let mut random = Random::new(seed);
         assert_eq!(life.check(&life.copy(), "undamaged"), 0);
         for round in 0..40 {
             let env = life.copy();
             let victims = files(&env, |path| !path.ends_with("LOCK"));
-            let (path, len) = &victims[dice.below(victims.len() as u64) as usize];
-            let what = match dice.below(6) {
+            let (path, len) = &victims[random.below(victims.len() as u64) as usize];
+            let what = match random.below(6) {
                 0 => {
                     remove(&env, path);
                     format!("seed {seed}.{round}: {path} removed")
                 }
                 1 if *len > 0 => {
-                    let cut = dice.below(*len);
+                    let cut = random.below(*len);
                     let whole = env.read_file(path).unwrap();
                     env.write_file(path, &whole[..cut as usize]).unwrap();
                     format!("seed {seed}.{round}: {path} cut at {cut} of {len}")
                 }
                 _ if *len > 0 => {
-                    let at = dice.below(*len);
-                    env.flip(path, at, 1 << dice.below(8)).unwrap();
+                    let at = random.below(*len);
+                    env.flip(path, at, 1 << random.below(8)).unwrap();
                     format!("seed {seed}.{round}: {path} flipped at {at} of {len}")
                 }
                 _ => continue,

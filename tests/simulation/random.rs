@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-/// A random number generator (SplitMix64).
+/// The engine's generator, with the draws that schedules need.
 #[derive(Clone, Debug)]
-pub(crate) struct Random(u64);
+pub(crate) struct Random(esker::random::Random);
 
 impl Random {
     pub(crate) fn new(seed: u64) -> Random {
-        let mut random = Random(seed ^ 0x5bd1_e995_9d1c_a3e5);
+        let mut random = Random(esker::random::Random::new(seed ^ 0x5bd1_e995_9d1c_a3e5));
         random.next();
         random
     }
@@ -20,21 +20,17 @@ impl Random {
     }
 
     pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// A number below `n`, or 0 if `n` is 0.
     pub(crate) fn below(&mut self, n: u64) -> u64 {
-        if n == 0 { 0 } else { self.next() % n }
+        self.0.below(n)
     }
 
     /// A random index of a list with `len` items.
     pub(crate) fn index(&mut self, len: usize) -> usize {
-        self.below(len as u64) as usize
+        self.0.index(len)
     }
 
     /// True with this probability in 1000.

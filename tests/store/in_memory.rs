@@ -37,13 +37,13 @@ fn used(db: &Db) -> u64 {
 
 /// Writes a random batch, directly or in a transaction, and applies it to the model unless the store is full.
 fn write_something(db: &Db, model: &mut Map, step: u64) {
-    let dice = |n: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&n.to_le_bytes(), step);
+    let random = |n: u64| xxhash_rust::xxh3::xxh3_64_with_seed(&n.to_le_bytes(), step);
     let (mut batch, tx) = (WriteBatch::new(), db.begin());
     let mut undo = Vec::new();
-    for n in (0..=dice(0) % 3).map(|op| 10 + op * 10) {
-        let number = (dice(n) % 600) as u16;
-        let (key, value) = (number.to_be_bytes().to_vec(), noise(dice(n), dice(n + 1) % 1500));
-        let (last, new) = match dice(n + 2) % 40 {
+    for n in (0..=random(0) % 3).map(|op| 10 + op * 10) {
+        let number = (random(n) % 600) as u16;
+        let (key, value) = (number.to_be_bytes().to_vec(), noise(random(n), random(n + 1) % 1500));
+        let (last, new) = match random(n + 2) % 40 {
             0 => {
                 let end = (number + 20).to_be_bytes();
                 tx.delete_range(&key[..]..&end[..]).map(|()| batch.delete_range(&key, end)).unwrap();
@@ -64,7 +64,7 @@ fn write_something(db: &Db, model: &mut Map, step: u64) {
         }
         model.extend(new.map(|value| (key, value)));
     }
-    match if dice(1).is_multiple_of(2) { tx.commit() } else { db.write(batch, Durability::Synced) } {
+    match if random(1).is_multiple_of(2) { tx.commit() } else { db.write(batch, Durability::Synced) } {
         Err(Error::Full { .. }) => {
             for (old, key) in undo.into_iter().rev() {
                 model.remove(&key);

@@ -1,12 +1,12 @@
 //! Long values lie in value tables. They are written once, their space comes back, and every feature sees them whole.
 
 use esker::operator::Append;
+use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{
     Backups, ByLevel, CompactionFilter, CompactionStrategy, Compression, Db, Env, Error, FilterDecision,
     KeyspaceOptions, RepairOptions,
 };
-use esker_tests::bytes::Random;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,7 +142,7 @@ fn space_stays_within_its_bounds_while_written_and_at_rest() {
     for strategy in [LEVELED, CompactionStrategy::default(), CompactionStrategy::tiered()] {
         let mut store = Store::filled(KeyspaceOptions::new().compaction(strategy));
         for _ in 0..3 * KEYS {
-            let number = store.random.below(KEYS as usize) as u32;
+            let number = store.random.index(KEYS as usize) as u32;
             store.put(number);
             let dead = store.db.stats().keyspaces[0].dead_value_bytes;
             assert!(dead * 4 <= (store.table_bytes() - dead) * 3, "{strategy}: {dead} dead bytes");

@@ -2,10 +2,10 @@
 
 use crate::ordered_key as key;
 use esker::options::{CompactionStrategy, TableIo};
+use esker::random::Random;
 use esker::tools::{Backups, RepairOptions, repair};
 use esker::{Db, Durability, Error, Keyspace, KeyspaceOptions, Readable, Writable, WriteBatch};
 use esker_test_depth::by_depth;
-use esker_tests::bytes::Random;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -78,14 +78,14 @@ fn write_forever(dir: &Path) -> ! {
     let mut random = Random::new(next);
     loop {
         // The largest batches pass the log by.
-        let count = if random.below(3000) == 0 { 3 * KEYS } else { 1 + random.below(5) as u64 };
+        let count = if random.index(3000) == 0 { 3 * KEYS } else { 1 + random.index(5) as u64 };
         write(
             &store,
             next..next + count,
-            if random.below(50) == 0 { Durability::Synced } else { Durability::Buffered },
+            if random.index(50) == 0 { Durability::Synced } else { Durability::Buffered },
         );
         next += count;
-        match random.below(2000) {
+        match random.index(2000) {
             0 => store.1.compact(..).unwrap(),
             1 => store.0.flush().unwrap(),
             _ => {}
@@ -168,7 +168,7 @@ fn four_readers_see_prefixes_beside_a_writer_that_is_killed() {
     let began = Instant::now();
     while began.elapsed().as_secs() < seconds {
         let mut writer = Process::start(dir.path(), "writer");
-        std::thread::sleep(Duration::from_millis(random.below(seconds.min(10) as usize * 400) as u64));
+        std::thread::sleep(Duration::from_millis(random.index(seconds.min(10) as usize * 400) as u64));
         assert!(writer.is_running() && readers.iter_mut().all(Process::is_running));
         kills += 1;
         if kills % 4 == 0 {

@@ -1,5 +1,6 @@
 //! An idle store frees the space of deleted data, and then writes nothing more. The clock is simulated.
 
+use esker::random::Random;
 use esker::testing::SimEnv;
 use esker::{Background, CompactionStrategy, Db, KeyspaceOptions};
 use std::sync::Arc;
@@ -31,15 +32,9 @@ fn size(env: &SimEnv) -> u64 {
 
 /// Writes values that do not compress.
 fn fill(db: &Db, seed: u64) {
-    let mut x = seed;
+    let mut random = Random::new(seed);
     for i in 0..KEYS {
-        let value: Vec<u8> = (0..VALUE)
-            .map(|_| {
-                x = x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                (x >> 56) as u8
-            })
-            .collect();
-        db.put(i.to_be_bytes(), value).unwrap();
+        db.put(i.to_be_bytes(), random.bytes(VALUE)).unwrap();
     }
 }
 

@@ -1,9 +1,9 @@
 //! Typed keyspaces: the order of keys, ranges over their first parts, and what happens with wrong types.
 
 use esker::operator::{Append, CheckedCounter, Counter, MergeOperator, Set};
+use esker::random::Random;
 use esker::typed::{AsKey, Json, Key, Numeric, TypedChange, Value};
 use esker::{Db, Durability, Error, KeyspaceOptions, Readable, Typed, WriteBatch};
-use esker_tests::bytes::Random;
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -14,14 +14,14 @@ use std::time::Duration;
 
 /// Numbers near the places where a byte carries over or a sign changes.
 fn edgy(random: &mut Random) -> u64 {
-    let near = [0, 1 << random.below(64), u64::MAX, random.next_u64()][random.below(4)];
-    near.wrapping_add(random.below(3) as u64).wrapping_sub(1)
+    let near = [0, 1 << random.index(64), u64::MAX, random.next_u64()][random.index(4)];
+    near.wrapping_add(random.index(3) as u64).wrapping_sub(1)
 }
 
 /// Short strings of the bytes that the encoding treats specially. A few are longer than a key that needs no allocation.
 fn bytes(random: &mut Random) -> Vec<u8> {
-    let len = if random.below(20) == 0 { 40 + random.below(120) } else { random.below(4) };
-    (0..len).map(|_| [0, 0, 1, 0xfe, 0xff][random.below(5)]).collect()
+    let len = if random.index(20) == 0 { 40 + random.index(120) } else { random.index(4) };
+    (0..len).map(|_| [0, 0, 1, 0xfe, 0xff][random.index(5)]).collect()
 }
 
 fn text(random: &mut Random) -> String {
@@ -45,7 +45,7 @@ fn check_order<K: Key + Debug>(mut make: impl FnMut(&mut Random) -> K, compare: 
 fn encoded_keys_sort_as_their_values_do() {
     macro_rules! numbers {
         ($($number:ty),*) => {$(
-            check_order(|random| (u128::from(edgy(random)) << (64 * random.below(2))) as $number, Ord::cmp);
+            check_order(|random| (u128::from(edgy(random)) << (64 * random.index(2))) as $number, Ord::cmp);
         )*};
     }
     numbers!(u8, u16, u32, u64, u128, i8, i16, i32, i64, i128, usize, isize);
@@ -60,18 +60,18 @@ fn encoded_keys_sort_as_their_values_do() {
     check_order(bytes, Ord::cmp);
     check_order(text, Ord::cmp);
     check_order(|random| (bytes(random), bytes(random)), Ord::cmp);
-    check_order(|random| (text(random), edgy(random) as i8, random.below(2) == 0), Ord::cmp);
+    check_order(|random| (text(random), edgy(random) as i8, random.index(2) == 0), Ord::cmp);
     check_order(|random| ((bytes(random), text(random)), [edgy(random) as u8; 2], bytes(random)), Ord::cmp);
 }
 
 type Triple = (Vec<u8>, u8, Vec<u8>);
 
 fn triple(random: &mut Random) -> Triple {
-    (bytes(random), [0, 1, 0xff][random.below(3)], bytes(random))
+    (bytes(random), [0, 1, 0xff][random.index(3)], bytes(random))
 }
 
 fn bound<T>(random: &mut Random, end: T) -> Bound<T> {
-    match random.below(5) {
+    match random.index(5) {
         0 => Unbounded,
         1 | 2 => Included(end),
         _ => Excluded(end),

@@ -2,9 +2,9 @@
 //! every run.
 
 use crate::campaign::{Campaign, check};
+use esker::random::Random;
 use esker::testing::{CrashMode, Fault};
 use esker_test_depth::by_depth;
-use esker_tests::bytes::Random;
 use esker_tests::op::{Case, Failure, Op, Reopen, Trouble};
 use esker_tests::tally::Tally;
 
@@ -40,7 +40,7 @@ fn sweep(seed: u64) -> Result<Tally, String> {
             Failure { trouble: Trouble::At(u32::MAX.into(), Fault::Io), then: Reopen::Kill, again: None };
         let calls = check(&failing(&case, at, harmless))?.of("file system calls under a threat");
         let chosen = (0..calls).step_by(1 + calls as usize / MOST_CALLS);
-        for failure in chosen.flat_map(failures).filter(|_| random.below(one_in) == 0) {
+        for failure in chosen.flat_map(failures).filter(|_| random.index(one_in) == 0) {
             total.add(&check(&failing(&case, at, failure))?);
         }
     }
@@ -68,13 +68,13 @@ fn failures(call: u64) -> Vec<Failure> {
         Trouble::From(call, Fault::NoSpace),
     ];
     let errors =
-        errors.map(|trouble| (trouble, [Reopen::Drop, ends[random.below(ends.len())]][random.below(2)]));
+        errors.map(|trouble| (trouble, [Reopen::Drop, ends[random.index(ends.len())]][random.index(2)]));
     stops
         .chain(errors)
         .map(|(trouble, then)| Failure {
             trouble,
             then,
-            again: Some((random.below(64) as u64, modes[random.below(modes.len())])),
+            again: Some((random.index(64) as u64, modes[random.index(modes.len())])),
         })
         .collect()
 }

@@ -2,10 +2,10 @@
 //! checker must accept as serializable. Changes of single keys run on eight threads too, without power losses.
 //! `ESKER_TRANSACTIONS=1000000` sets the number of transactions, which scales each test.
 
+use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::{Background, Db, Durability, Keyspace, Slice, Transaction, TransactionOptions};
 use esker_test_depth::by_depth;
-use esker_tests::bytes::Random;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -48,7 +48,7 @@ fn in_threads(seed: u64, count: u64, each: impl Fn(u64, &mut Random) + Sync) {
 
 /// Sometimes lets other threads run between the reads and the commit, so that transactions overlap on any machine.
 fn dawdle(random: &mut Random) {
-    if random.below(4) == 0 {
+    if random.index(4) == 0 {
         std::thread::yield_now();
     }
 }
@@ -115,7 +115,7 @@ fn a_bank_keeps_its_sum() {
     let transfer = |db: &Db, options, n: u64, random: &mut Random| {
         let banks = banks(db);
         let [from, to] =
-            [(); 2].map(|()| (&banks[random.below(2)], [random.below(usize::from(ACCOUNTS / 2)) as u8]));
+            [(); 2].map(|()| (&banks[random.index(2)], [random.index(usize::from(ACCOUNTS / 2)) as u8]));
         let done: esker::Result<()> = db.transaction_with(options, |tx| {
             if n % 16 == 1 {
                 assert_eq!(sum(tx, &banks)?, 100 * i64::from(ACCOUNTS));
@@ -129,7 +129,7 @@ fn a_bank_keeps_its_sum() {
                 }
             };
             let balance = amount(read(from)?);
-            let moved = balance.min(1 + random.below(60) as i64);
+            let moved = balance.min(1 + random.index(60) as i64);
             tx.put_in(from.0, from.1, (balance - moved).to_be_bytes())?;
             dawdle(random);
             tx.put_in(to.0, to.1, (amount(read(to)?) + moved).to_be_bytes())?;
@@ -151,7 +151,7 @@ fn a_bank_keeps_its_sum() {
 fn one_or_two_doctors_are_always_on_call() {
     let start = |db: &Db| (0..3u8).for_each(|ward| db.put([ward, 0], "").unwrap());
     let change = |db: &Db, options, _, random: &mut Random| {
-        let (ward, doctor, leaving) = (random.below(3) as u8, random.below(200) as u8, random.below(2));
+        let (ward, doctor, leaving) = (random.index(3) as u8, random.index(200) as u8, random.index(2));
         let done: esker::Result<()> = db.transaction_with(options, |tx| {
             let on_call = tx.prefix([ward]).collect::<esker::Result<Vec<_>>>()?;
             dawdle(random);
@@ -292,7 +292,7 @@ impl Round {
             return None;
         }
         record.writes.push(key);
-        if had_value && random.below(4) == 0 {
+        if had_value && random.index(4) == 0 {
             record.deletes.push(key);
             return None;
         }
@@ -314,7 +314,7 @@ impl Round {
         let single = (other, writer(value?.as_deref()));
         record.reads.push(single);
         for read @ (key, found) in [record.reads[0], single] {
-            if random.below(2) == 0 || record.writes.contains(&key) {
+            if random.index(2) == 0 || record.writes.contains(&key) {
                 continue;
             }
             match self.change(id, read, &mut record, random) {
@@ -340,7 +340,7 @@ impl Round {
     /// Runs and records the transaction that has the number `n + 1`.
     fn run(&self, db: &Db, options: TransactionOptions, n: u64, random: &mut Random) {
         let window = (n % (transactions() / ROUNDS) / STAY) as u32;
-        let (id, keys) = (n + 1, [(); 2].map(|()| window + random.below(WINDOW) as u32));
+        let (id, keys) = (n + 1, [(); 2].map(|()| window + random.index(WINDOW) as u32));
         // An update cannot choose its durability.
         let record = if n.is_multiple_of(8) && options.durability != Some(Durability::Synced) {
             self.update(db, id, keys[0], random)

@@ -4,11 +4,11 @@
 //! finds determine everything else that it must find. This shows partial batches, lost writes, and differences between two
 //! reads of one snapshot.
 
+use esker::random::Random;
 use esker::{
     Builder, CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, Snapshot, WriteBatch,
     WriteOptions,
 };
-use esker_tests::bytes::Random;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -43,20 +43,20 @@ fn count_key(writer: usize) -> Vec<u8> {
 /// The operations in batch number `count` of a writer, from 1 on. The same arguments always give the same batch.
 fn actions(seed: u64, writer: usize, count: u64) -> Vec<Action> {
     let mut random = Random::new(seed ^ (writer as u64) << 40 ^ count << 8);
-    let key = |random: &mut Random| format!("{writer}/key/{:03}", random.below(150)).into_bytes();
-    let mut actions: Vec<Action> = (0..1 + random.below(5))
+    let key = |random: &mut Random| format!("{writer}/key/{:03}", random.index(150)).into_bytes();
+    let mut actions: Vec<Action> = (0..1 + random.index(5))
         .map(|_| {
-            let (keyspace, first) = (random.below(NAMES.len()), key(&mut random));
-            match random.below(16) {
+            let (keyspace, first) = (random.index(NAMES.len()), key(&mut random));
+            match random.index(16) {
                 0 => {
                     let mut last = first.clone();
-                    last.push(b'0' + random.below(3) as u8);
+                    last.push(b'0' + random.index(3) as u8);
                     DeleteRange(keyspace, first, last)
                 }
                 1 => DeleteRange(keyspace, first, key(&mut random)),
                 2..=4 => Delete(keyspace, first),
                 _ => {
-                    let len = [20, 100, 1000][random.below(3)];
+                    let len = [20, 100, 1000][random.index(3)];
                     let mut value = format!("{writer} at {count} ").into_bytes();
                     value.extend(random.bytes(len));
                     Put(keyspace, first, value)
@@ -181,10 +181,10 @@ impl Shared {
                     }
                 };
             }
-            let synced = random.below(32) == 0;
+            let synced = random.index(32) == 0;
             let durability = if synced { Durability::Synced } else { Durability::Buffered };
-            let options = WriteOptions::new(durability).no_stall(random.below(2) == 0);
-            if random.below(3) == 0 {
+            let options = WriteOptions::new(durability).no_stall(random.index(2) == 0);
+            if random.index(3) == 0 {
                 let commit = match self.db.submit(&batch, options) {
                     Err(Error::Busy { .. }) if options.no_stall => {
                         self.db.submit(&batch, options.no_stall(false))
@@ -192,7 +192,7 @@ impl Shared {
                     other => other,
                 };
                 let commit = commit.expect("submit");
-                if random.below(2) == 0 {
+                if random.index(2) == 0 {
                     let called = self.called.clone();
                     self.wanted.fetch_add(1, Ordering::Relaxed);
                     commit.on_done(move |done| {
@@ -245,10 +245,10 @@ impl Shared {
 
     fn check_snapshot(&self, snapshot: &Snapshot, model: &Model, random: &mut Random) {
         for keyspace in 0..NAMES.len() {
-            let found = self.content(snapshot, keyspace, random.below(3));
+            let found = self.content(snapshot, keyspace, random.index(3));
             model.check(keyspace, &found, "a snapshot");
             for _ in 0..20 {
-                let key = format!("{}/key/{:03}", random.below(WRITERS), random.below(150)).into_bytes();
+                let key = format!("{}/key/{:03}", random.index(WRITERS), random.index(150)).into_bytes();
                 let got = snapshot.get_in(&self.keyspaces[keyspace], &key).expect("get");
                 assert_eq!(got.as_deref(), found.get(&key).map(Vec::as_slice), "a get in a snapshot");
             }
@@ -267,12 +267,12 @@ impl Shared {
             model.advance(self.seed, counts);
             self.check_snapshot(&snapshot, &model, &mut random);
             if kept.len() == KEPT {
-                let (snapshot, model): (Snapshot, Model) = kept.remove(random.below(KEPT));
+                let (snapshot, model): (Snapshot, Model) = kept.remove(random.index(KEPT));
                 self.check_snapshot(&snapshot, &model, &mut random);
             }
             kept.push((snapshot, model.clone()));
             // A scan without a snapshot also sees a single state of its keyspace.
-            let keyspace = random.below(NAMES.len());
+            let keyspace = random.index(NAMES.len());
             let found = collect(self.keyspaces[keyspace].range(..));
             let mut then = model.clone();
             then.advance(self.seed, counts_in(&found));
@@ -286,8 +286,8 @@ impl Shared {
         let (mut model, mut rounds) = (Model::default(), 0);
         while self.is_written() {
             rounds += 1;
-            let handle = &self.keyspaces[random.below(NAMES.len())];
-            match random.below(6) {
+            let handle = &self.keyspaces[random.index(NAMES.len())];
+            match random.index(6) {
                 0 => self.db.flush().expect("flush"),
                 1 => handle.flush().expect("flush"),
                 2 => handle.compact(..).expect("compact"),

@@ -1,6 +1,6 @@
 //! Keys, values, ranges and writes. No two drawn values are equal, except empty ones. So a wrong result shows from which moment it is.
 
-use crate::bytes::Random;
+use esker::random::Random;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::{Arc, LazyLock};
@@ -53,7 +53,7 @@ impl Value {
         if number.is_multiple_of(2) {
             bytes.extend_from_slice(&vec![b'.'; len]);
         } else {
-            let start = Random::new(number.into()).below(NOISE.len() - len);
+            let start = Random::new(number.into()).index(NOISE.len() - len);
             bytes.extend_from_slice(&NOISE[start..start + len]);
         }
         Value { number, bytes: bytes[..len].into() }

@@ -3,13 +3,14 @@
 //! Each case first draws a subset of the operations, routes, edits and sizes, and then uses only those. With all of them in every
 //! case, frequent operations would undo the states that rare ones need: a sync leaves nothing for a power loss to take.
 
-use crate::bytes::{Bytes, Random};
+use crate::bytes::Bytes;
 use crate::data::{Edit, KEYSPACES, Key, Span, Value, Write};
 use crate::op::{
     At, Case, Failure, Family, How, Load, Move, Op, Reopen, Route, Then, Trouble, Update, Waits,
 };
 use crate::settings::{KeyspaceChoice, StoreChoice};
 use esker::MAX_KEY_LEN;
+use esker::random::Random;
 use esker::testing::{CrashMode, Fault};
 use std::ops::Bound;
 
@@ -139,14 +140,14 @@ impl Case {
     /// The case for a seed. Some have real threads or a small disk, which would not suit a fuzzer.
     pub fn of_seed(seed: u64) -> Case {
         let mut random = Random::new(seed);
-        let len = [600, 1200, 1200, 2000, 2000, 2000, 4000, 10_000][random.below(8)];
+        let len = [600, 1200, 1200, 2000, 2000, 2000, 4000, 10_000][random.index(8)];
         // Small disks take long, so they come at fixed intervals. Then a short run has one of each kind, and no more.
         let (crowds, fills) = (seed.is_multiple_of(64), seed % 64 == 1);
-        let has_threads = random.below(12) == 0 && !crowds && !fills;
+        let has_threads = random.index(12) == 0 && !crowds && !fills;
         let mut case = Draw::new(&random.bytes(len), has_threads).case();
         if crowds || fills {
             case.ops.insert(
-                random.below(case.ops.len()),
+                random.index(case.ops.len()),
                 Draw::new(&random.bytes(100), false).small_disk(crowds),
             );
         }

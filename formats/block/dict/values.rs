@@ -314,29 +314,24 @@ fn put_step(out: &mut [u8], text: &[u8], literals: usize, matched: usize, addres
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A pseudo-random number below `below`.
-    fn draw(seed: &mut u64, below: usize) -> usize {
-        *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (*seed >> 33) as usize % below
-    }
+    use esker_table::random::Random;
 
     /// A value of noise, of parts of `dictionary`, and of repetitions at many distances.
-    fn mixture(seed: &mut u64, dictionary: &[u8]) -> Vec<u8> {
-        let longest = [20, 300, LONGEST + 1][draw(seed, 3)];
-        let (len, mut value) = (draw(seed, longest), Vec::new());
+    fn mixture(random: &mut Random, dictionary: &[u8]) -> Vec<u8> {
+        let longest = [20, 300, LONGEST + 1][random.index(3)];
+        let (len, mut value) = (random.index(longest), Vec::new());
         while value.len() < len {
-            let (longest, farthest) = ([8, 40, 300][draw(seed, 3)], [9, 40, LONGEST][draw(seed, 3)]);
-            let n = 1 + draw(seed, longest);
-            match draw(seed, 3) {
+            let (longest, farthest) = ([8, 40, 300][random.index(3)], [9, 40, LONGEST][random.index(3)]);
+            let n = 1 + random.index(longest);
+            match random.index(3) {
                 0 if !dictionary.is_empty() => {
-                    value.extend(dictionary.iter().skip(draw(seed, dictionary.len())).take(n))
+                    value.extend(dictionary.iter().skip(random.index(dictionary.len())).take(n))
                 }
                 1 if !value.is_empty() => {
-                    let distance = 1 + draw(seed, value.len().min(farthest));
+                    let distance = 1 + random.index(value.len().min(farthest));
                     (0..n).for_each(|_| value.push(value[value.len() - distance]));
                 }
-                _ => value.extend((0..n).map(|_| draw(seed, 256) as u8)),
+                _ => value.extend((0..n).map(|_| random.index(256) as u8)),
             }
         }
         value.truncate(len);
@@ -352,19 +347,20 @@ mod tests {
 
     #[test]
     fn values_come_back_and_damage_is_no_panic() {
-        let (mut seed, mut encoder, mut sizes, mut refused) = (1, Encoder::new(), (0, 0), 0);
+        let (mut random, mut encoder, mut sizes, mut refused) = (Random::new(1), Encoder::new(), (0, 0), 0);
         for _ in 0..2000 {
             encoder.clear();
-            encoder.learn(&mixture(&mut seed, &[]));
-            let (value, mut body) = (mixture(&mut seed, encoder.dictionary()), encoder.dictionary().to_vec());
+            encoder.learn(&mixture(&mut random, &[]));
+            let (value, mut body) =
+                (mixture(&mut random, encoder.dictionary()), encoder.dictionary().to_vec());
             let known = body.len();
             encoder.encode(&value, &mut body);
             assert!(body.len() - known <= value.len() + 1);
             assert!(decode(&body, known).unwrap() == value);
             sizes = (sizes.0 + body.len() - known, sizes.1 + value.len());
             if !value.is_empty() {
-                let at = known + draw(&mut seed, (body.len() - known).min(20));
-                body[at] = draw(&mut seed, 256) as u8;
+                let at = known + random.index((body.len() - known).min(20));
+                body[at] = random.index(256) as u8;
                 refused += usize::from(decode(&body, known).is_none());
             }
         }

@@ -8,6 +8,7 @@ use esker_format_block::BlockFormat;
 use esker_table::codec::Compression;
 use esker_table::key::{Kind, MAX_SEQNO};
 use esker_table::layout::stored;
+use esker_table::random::Random;
 use esker_table::{
     BlockCache, BlockSource, ByteSource, CachedBlock, LookupKey, ReadOptions, Run, Slice, TableFormat,
     TableReader, Trailer, Verify, WriteOptions,
@@ -237,14 +238,13 @@ fn in_pages(file: &[u8]) -> (usize, u64) {
 }
 
 /// Values that compress to about half their size.
-struct Values(u64);
+struct Values(Random);
 
 impl Values {
     fn next(&mut self, len: usize) -> Vec<u8> {
         let mut value = vec![0; len];
         for byte in &mut value[len / 2..] {
-            self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            *byte = (self.0 >> 56) as u8;
+            *byte = self.0.next_u64() as u8;
         }
         value
     }
@@ -254,7 +254,7 @@ impl Values {
 fn table_of(lengths: &[usize], options: &WriteOptions) -> Vec<u8> {
     let out = Shared::default();
     let mut writer = BlockFormat::new().writer(Box::new(out.clone()), options).unwrap();
-    let mut values = Values(1);
+    let mut values = Values(Random::new(1));
     for i in 0..20_000 {
         let value = values.next(lengths[i as usize % lengths.len()]);
         writer.add(&key(i), Trailer::new(1, Kind::Put), &value).unwrap();
@@ -298,7 +298,7 @@ fn what_is_copied_lies_within_pages() {
         let reader = BlockFormat::new().open(BlockSource::from_memory(&source[..])).unwrap();
         let out = Shared::default();
         let mut writer = BlockFormat::new().writer(Box::new(out.clone()), &fit_pages).unwrap();
-        let (mut values, mut copied, mut i) = (Values(1), 0, 0);
+        let (mut values, mut copied, mut i) = (Values(Random::new(1)), 0, 0);
         while i < 20_000 {
             let value = values.next(100);
             let trailer = Trailer::new(1, Kind::Put);

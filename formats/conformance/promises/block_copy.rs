@@ -2,10 +2,10 @@
 //! entries can be mixed.
 
 use crate::model::{ask_everything, lower_bound};
-use crate::random::Random;
 use crate::sources;
 use crate::subject::{Content, Shared, Subject};
 use esker_table::key::MAX_SEQNO;
+use esker_table::random::Random;
 use esker_table::{ReadOptions, TableError, TableReader, Trailer};
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ fn copy(
     let (mut i, mut copied) = (0, 0);
     while let Some(entry) = content.entries.get(i) {
         let raw = reader.raw_block_at(&entry.key, entry.trailer).expect("an intact table");
-        let raw = raw.filter(|_| random.below(10) < copied_of_ten);
+        let raw = raw.filter(|_| random.index(10) < copied_of_ten);
         if let Some(raw) = raw {
             let end = lower_bound(&content.entries, &raw.last_key, raw.last_trailer) + 1;
             assert_eq!(raw.first_key, entry.key);

@@ -2,9 +2,9 @@
 //! to the first and last entry, and steps in both directions, including past either end and back.
 
 use crate::model::{entries_of, lower_bound};
-use crate::random::Random;
 use crate::sources;
-use crate::subject::{Entry, Subject, stride};
+use crate::subject::{Entry, Subject, random_bytes, stride};
+use esker_table::random::Random;
 use esker_table::{ReadOptions, Result, Run, TableCursor, Trailer};
 
 pub(crate) fn check(subject: &Subject<'_>) {
@@ -36,8 +36,8 @@ impl Walk<'_> {
     fn run(mut self, random: &mut Random) -> Result<()> {
         self.position(random)?;
         for _ in 0..400 / stride() {
-            let want = [1, 2, 5, 40, 1000][random.below(5)];
-            match random.below(6) {
+            let want = [1, 2, 5, 40, 1000][random.index(5)];
+            match random.index(6) {
                 0 => self.position(random)?,
                 1..=3 => {
                     let from = self.window.end;
@@ -55,10 +55,10 @@ impl Walk<'_> {
     }
 
     fn position(&mut self, random: &mut Random) -> Result<()> {
-        let want = [1, 3, 20][random.below(3)];
+        let want = [1, 3, 20][random.index(3)];
         let (key, trailer) = self.target(random);
         let bound = lower_bound(self.entries, &key, trailer);
-        match random.below(8) {
+        match random.index(8) {
             0 => {
                 self.cursor.first(&mut self.run, want)?;
                 self.forwards(0, want, "first");
@@ -81,20 +81,20 @@ impl Walk<'_> {
 
     /// Picks a random seek target, usually at or near an existing entry's key and trailer.
     fn target(&self, random: &mut Random) -> (Vec<u8>, Trailer) {
-        if self.entries.is_empty() || random.below(10) == 0 {
-            return (random.bytes(12, 256), Trailer(random.next()));
+        if self.entries.is_empty() || random.index(10) == 0 {
+            return (random_bytes(random, 12, 256), Trailer(random.next_u64()));
         }
-        let entry = &self.entries[random.below(self.entries.len())];
+        let entry = &self.entries[random.index(self.entries.len())];
         let mut key = entry.key.clone();
-        let trailer = match random.below(5) {
+        let trailer = match random.index(5) {
             0 => Trailer::FIRST,
             1 => Trailer::LAST,
             2 => Trailer(entry.trailer.0 + 1),
             3 => Trailer(entry.trailer.0 - 1),
             _ => entry.trailer,
         };
-        match random.below(6) {
-            0 => key.push(random.below(2) as u8),
+        match random.index(6) {
+            0 => key.push(random.index(2) as u8),
             1 => drop(key.pop()),
             2 => {
                 if let Some(last) = key.last_mut() {

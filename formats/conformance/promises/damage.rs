@@ -2,10 +2,10 @@
 //! causes a panic or a wrong value. Opening arbitrary bytes may fail only with these two errors. Unfinished tables do not open.
 
 use crate::model::{ask_each, assert_typed};
-use crate::random::Random;
 use crate::sources::{self, NEVER};
-use crate::subject::{Content, Shared, Subject, stride};
+use crate::subject::{Content, Shared, Subject, random_bytes, stride};
 use esker_table::footer::{BODY_LEN, Features, Footer};
+use esker_table::random::Random;
 use esker_table::{BlockSource, FormatId, ReadOptions, Result, Verify};
 
 /// Prints what was done to the file if a check panics.
@@ -39,7 +39,7 @@ pub(crate) fn flips(subject: &Subject<'_>) {
     let written = subject.write(&content);
     let mut random = Random::new(3);
     for at in (0..written.bytes.len()).step_by(byte_stride()) {
-        for pattern in [0xff, 1 << random.below(8)] {
+        for pattern in [0xff, 1 << random.index(8)] {
             let _context = Context(format!("byte {at} was changed by {pattern:#04x}"));
             let mut bytes = written.bytes.clone();
             bytes[at] ^= pattern;
@@ -54,7 +54,7 @@ pub(crate) fn arbitrary(subject: &Subject<'_>) {
     for seed in 0..500 {
         let _context = Context(format!("arbitrary bytes of seed {seed}"));
         let mut random = Random::new(seed);
-        let mut bytes = random.bytes(3000, 256);
+        let mut bytes = random_bytes(&mut random, 3000, 256);
         if seed % 2 == 0 {
             bytes.extend_from_slice(tail);
         }
@@ -90,7 +90,7 @@ pub(crate) fn foreign(subject: &Subject<'_>) {
     });
     let mut random = Random::new(5);
     let arbitrary: Vec<Vec<u8>> =
-        (0..70).map(|len| (0..len).map(|_| random.next() as u8).collect()).collect();
+        (0..70).map(|len| (0..len).map(|_| random.next_u64() as u8).collect()).collect();
     for tail in tails.chain(arbitrary) {
         assert!(!subject.format.recognizes(&tail), "the format takes {tail:x?} for one of its tables");
     }

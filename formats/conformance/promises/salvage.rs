@@ -1,9 +1,9 @@
 //! If the format supports salvage, it recovers every entry of an intact file. From a damaged file, it returns only
 //! entries that were really written.
 
-use crate::random::Random;
 use crate::sources::{self, NEVER};
 use crate::subject::{Content, Entry, Subject, stride};
+use esker_table::random::Random;
 use esker_table::{BlockSource, Result, key};
 
 pub(crate) fn check(subject: &Subject<'_>) {
@@ -23,7 +23,7 @@ fn damaged(subject: &Subject<'_>, content: &Content) {
     let mut random = Random::new(6);
     for at in (0..written.bytes.len()).step_by(7 * stride()) {
         let mut bytes = written.bytes.clone();
-        bytes[at] ^= 1 << random.below(8);
+        bytes[at] ^= 1 << random.index(8);
         bytes.truncate(if at % 3 == 0 { at } else { bytes.len() });
         match salvage(subject, sources::positioned(&bytes, NEVER)) {
             Ok(found) => {

@@ -190,23 +190,18 @@ unsafe fn copy_match(to: *mut u8, offset: usize, n: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A pseudo-random number below `below`.
-    fn draw(seed: &mut u64, below: usize) -> usize {
-        *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (*seed >> 33) as usize % below
-    }
+    use crate::random::Random;
 
     /// Generates `len` bytes with repetitions of many distances and lengths, to exercise every case of the decoder.
-    fn repetitive(seed: &mut u64, len: usize) -> Vec<u8> {
+    fn repetitive(random: &mut Random, len: usize) -> Vec<u8> {
         let mut bytes: Vec<u8> = Vec::new();
         while bytes.len() < len {
-            let (longest, farthest) = ([8, 30, 300][draw(seed, 3)], [9, 20, 5000][draw(seed, 3)]);
-            let n = 1 + draw(seed, longest);
-            if bytes.is_empty() || draw(seed, 2) == 0 {
-                bytes.extend((0..n).map(|_| draw(seed, 256) as u8));
+            let (longest, farthest) = ([8, 30, 300][random.index(3)], [9, 20, 5000][random.index(3)]);
+            let n = 1 + random.index(longest);
+            if bytes.is_empty() || random.index(2) == 0 {
+                bytes.extend((0..n).map(|_| random.index(256) as u8));
             } else {
-                let distance = 1 + draw(seed, bytes.len().min(farthest));
+                let distance = 1 + random.index(bytes.len().min(farthest));
                 (0..n).for_each(|_| bytes.push(bytes[bytes.len() - distance]));
             }
         }
@@ -228,13 +223,13 @@ mod tests {
 
     #[test]
     fn what_lz4_flex_wrote_is_decoded_in_one_go_and_in_several() {
-        let mut seed = 1;
+        let mut random = Random::new(1);
         for _ in 0..ROUNDS {
-            let len = 1 + draw(&mut seed, 6000);
-            let plain = repetitive(&mut seed, len);
+            let len = 1 + random.index(6000);
+            let plain = repetitive(&mut random, len);
             let stored = lz4_flex::block::compress(&plain);
             assert!(decode(&stored, len, &[]).unwrap() == plain);
-            let mut targets: Vec<usize> = (0..4).map(|_| draw(&mut seed, len)).collect();
+            let mut targets: Vec<usize> = (0..4).map(|_| random.index(len)).collect();
             targets.sort_unstable();
             assert!(decode(&stored, len, &targets).unwrap() == plain);
             let (mut out, mut lz4) = (Growing::with_capacity(len), Lz4::new(&stored));
@@ -245,19 +240,19 @@ mod tests {
 
     #[test]
     fn what_is_damaged_is_told_or_decodes_as_lz4_flex_does() {
-        let (mut seed, mut refused) = (2, 0);
+        let (mut random, mut refused) = (Random::new(2), 0);
         for _ in 0..ROUNDS {
-            let len = 1 + draw(&mut seed, 3000);
-            let plain = repetitive(&mut seed, len);
+            let len = 1 + random.index(3000);
+            let plain = repetitive(&mut random, len);
             let mut stored = lz4_flex::block::compress(&plain);
-            for _ in 0..1 + draw(&mut seed, 3) {
-                let at = draw(&mut seed, stored.len());
-                stored[at] = [0, 255, 15, 240, draw(&mut seed, 256) as u8][draw(&mut seed, 5)];
+            for _ in 0..1 + random.index(3) {
+                let at = random.index(stored.len());
+                stored[at] = [0, 255, 15, 240, random.index(256) as u8][random.index(5)];
             }
-            if draw(&mut seed, 3) == 0 {
-                stored.truncate(draw(&mut seed, stored.len()));
+            if random.index(3) == 0 {
+                stored.truncate(random.index(stored.len()));
             }
-            let capacity = (len + draw(&mut seed, 3)).saturating_sub(1);
+            let capacity = (len + random.index(3)).saturating_sub(1);
             match decode(&stored, capacity, &[]) {
                 Ok(bytes) => assert!(lz4_flex::block::decompress(&stored, capacity).unwrap() == bytes),
                 Err(_) => {

@@ -5,6 +5,7 @@ use super::*;
 use crate::manifest::FileMeta;
 use esker_table::Kind;
 use esker_table::RangeTombstone;
+use esker_table::random::Random;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -71,15 +72,6 @@ fn read(layers: &[(&Entries, &Fragments)], key: &[u8], snapshot: SeqNo) -> Optio
     Some(newest.2.clone())
 }
 
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % n
-    }
-}
-
 /// Random entries with sequence numbers from `seqnos`, each used at most once.
 fn scatter(random: &mut Random, seqnos: std::ops::Range<u64>) -> (Entries, Vec<RangeTombstone>) {
     let mut entries = Entries::default();
@@ -103,7 +95,7 @@ fn scatter(random: &mut Random, seqnos: std::ops::Range<u64>) -> (Entries, Vec<R
 #[test]
 fn readers_see_the_same_before_and_after() {
     for seed in 0..3000u64 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let oldest = 1 + random.below(10);
         let (below, below_tombstones) = match random.below(3) {
             0 => (Entries::default(), Vec::new()),
@@ -166,7 +158,7 @@ fn readers_see_the_same_before_and_after() {
 #[test]
 fn what_expired_may_go_and_nothing_else_changes() {
     for seed in 0..3000u64 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let oldest = 1 + random.below(10);
         let (below, _) = scatter(&mut random, 1..oldest);
         let (entries, tombstones) = scatter(&mut random, oldest..40);
@@ -375,7 +367,7 @@ fn a_counter_is_folded_stripe_by_stripe() {
 #[test]
 fn folding_in_any_grouping_gives_the_same_sum() {
     for seed in 0..300 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut expected: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         let mut entries: Vec<(Vec<u8>, Trailer, Vec<u8>)> = (1..=30u64)
             .map(|seqno| {

@@ -238,6 +238,7 @@ impl WritableFile for MappedLog {
 #[cfg(not(loom))]
 mod tests {
     use super::*;
+    use esker_table::random::Random;
     use std::fs::{self, OpenOptions};
 
     fn log() -> (tempfile::TempDir, std::path::PathBuf, MappedLog) {
@@ -250,24 +251,18 @@ mod tests {
     /// A small window. The first test writes more than fits into it.
     const SMALL: usize = 2 * PIECE;
 
-    /// A pseudo-random number below `below`.
-    fn draw(seed: &mut u64, below: u64) -> u64 {
-        *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (*seed >> 33) % below
-    }
-
     #[test]
     fn what_is_appended_is_in_the_file_at_once_and_zeros_follow() {
         let (_dir, path, log) = log();
-        let (mut expected, mut seed) = (Vec::new(), 7);
+        let (mut expected, mut random) = (Vec::new(), Random::new(7));
         for step in 0..3000u64 {
-            let longest = [40, 300, 5000, 100_000][draw(&mut seed, 40).saturating_sub(36) as usize];
-            let bytes: Vec<u8> = (0..draw(&mut seed, longest)).map(|i| (step + i) as u8 | 1).collect();
+            let longest = [40, 300, 5000, 100_000][random.below(40).saturating_sub(36) as usize];
+            let bytes: Vec<u8> = (0..random.below(longest)).map(|i| (step + i) as u8 | 1).collect();
             log.append(&bytes).unwrap();
             expected.extend_from_slice(&bytes);
             if step % 250 == 100 {
                 let len = expected.len() as u64;
-                log.reserve(len, len + draw(&mut seed, 200_000)).unwrap();
+                log.reserve(len, len + random.below(200_000)).unwrap();
                 log.sync().unwrap();
             }
             if step % 100 == 0 {

@@ -4,6 +4,7 @@ use super::Eviction;
 use crate::manifest::KeyspaceId;
 use crate::metrics::step;
 use esker_table::SeqNo;
+use esker_table::random::Random;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 
@@ -89,7 +90,7 @@ pub(super) struct Ledger {
     pub(super) expanding: BTreeSet<KeyspaceId>,
     /// A logical clock that ticks at each use of any key.
     clock: u64,
-    dice: u64,
+    random: Random,
     /// The time of the last [`expire`](Ledger::expire).
     pub(super) now_millis: u64,
     /// The bytes of all keys.
@@ -279,16 +280,8 @@ impl Ledger {
     }
 
     fn lowest_sample(&mut self, rank: impl Fn(&TrackedKey) -> (u8, u64)) -> Option<KeyId> {
-        let places = [(); SAMPLES].map(|()| self.roll() % self.entries.len().max(1));
+        let places = [(); SAMPLES].map(|()| self.random.index(self.entries.len()));
         let samples = places.iter().filter_map(|&place| self.entries.get(place));
         samples.min_by_key(|entry| rank(entry)).map(|entry| entry.id)
-    }
-
-    /// A random number (SplitMix64).
-    fn roll(&mut self) -> usize {
-        self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.dice ^ (self.dice >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) as usize
     }
 }

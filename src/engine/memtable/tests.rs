@@ -3,42 +3,23 @@
 use super::*;
 use esker_table::Kind;
 use esker_table::key::MAX_SEQNO;
+use esker_table::random::Random;
 use esker_table::{Fragments, RangeTombstone, Slice};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
-/// A small random number generator (xorshift), so that a seed identifies a failing case.
-struct Random(u64);
+/// Returns a random key. The keys share prefixes of every length, and may be prefixes of each other, contain 0x00 and
+/// 0xff, or be empty.
+fn random_key(random: &mut Random) -> Vec<u8> {
+    let len = random.index(12);
+    (0..len).map(|_| random.pick(&[0, b'a', b'b', 0xff])).collect()
+}
 
-impl Random {
-    fn new(seed: u64) -> Random {
-        Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0.wrapping_mul(0x2545_f491_4f6c_dd1d)
-    }
-
-    fn below(&mut self, n: u64) -> u64 {
-        (self.next() >> 16) % n
-    }
-
-    /// Returns a random key. The keys share prefixes of every length, and may be prefixes of each other, contain 0x00 and
-    /// 0xff, or be empty.
-    fn key(&mut self) -> Vec<u8> {
-        let len = self.below(12) as usize;
-        (0..len).map(|_| [0, b'a', b'b', 0xff][self.below(4) as usize]).collect()
-    }
-
-    fn value(&mut self) -> Vec<u8> {
-        let len = if self.below(50) == 0 { self.below(5000) } else { self.below(40) };
-        (0..len).map(|_| self.next() as u8).collect()
-    }
+fn random_value(random: &mut Random) -> Vec<u8> {
+    let len = if random.one_in(50) { random.index(5000) } else { random.index(40) };
+    random.bytes(len)
 }
 
 type Model = BTreeMap<(Vec<u8>, Reverse<Trailer>), Vec<u8>>;
@@ -50,8 +31,8 @@ fn filled(seed: u64, count: u64) -> (Arc<Memtable>, Model) {
     let mut bounds = 0;
     for seqno in 1..=count {
         let kind = if random.below(4) == 0 { Kind::Delete } else { Kind::Put };
-        let key = random.key();
-        let value = if kind == Kind::Put { random.value() } else { Vec::new() };
+        let key = random_key(&mut random);
+        let value = if kind == Kind::Put { random_value(&mut random) } else { Vec::new() };
         let trailer = Trailer::new(seqno, kind);
         let bound = entry_bound(key.len(), value.len());
         assert!(memtable.try_reserve(bound));
@@ -74,7 +55,7 @@ fn lookups_agree_with_the_model_at_every_snapshot() {
         assert_eq!((memtable.entries(), memtable.max_seqno()), (count, count));
         let mut random = Random::new(seed ^ 77);
         for _ in 0..1000 {
-            let (key, snapshot) = (random.key(), random.below(count + 2));
+            let (key, snapshot) = (random_key(&mut random), random.below(count + 2));
             let from = (key.clone(), Reverse(Trailer::lookup(snapshot)));
             let expected = model.range(from..).next().filter(|((k, _), _)| *k == key);
             let found = memtable.get(&LookupKey::new(&key, snapshot));
@@ -99,7 +80,8 @@ fn cursors_agree_with_the_model_both_ways() {
         // The position in the model. `None` means no position.
         let mut at: Option<usize> = None;
         for _ in 0..3000 {
-            let target = (random.key(), Reverse(Trailer::lookup(random.below(all.len() as u64 + 2))));
+            let target =
+                (random_key(&mut random), Reverse(Trailer::lookup(random.below(all.len() as u64 + 2))));
             let bound = all.partition_point(|(key, _)| **key < target);
             let valid = match random.below(12) {
                 0 => {
@@ -463,7 +445,7 @@ fn the_entries_between_two_keys_are_estimated() {
         let mut random = Random::new(7);
         let memtable = Memtable::new(64 << 20);
         let mut keys: Vec<u64> =
-            (0..100_000).map(|i| if ascending { i << 20 } else { random.next() }).collect();
+            (0..100_000).map(|i| if ascending { i << 20 } else { random.next_u64() }).collect();
         for (key, seqno) in keys.iter().zip(1..) {
             memtable.insert(&key.to_be_bytes(), Trailer::new(seqno, Kind::Put), b"v");
         }

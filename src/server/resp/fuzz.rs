@@ -46,6 +46,7 @@ pub fn fuzz_requests(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::fuzz_requests;
+    use esker::random::Random;
 
     #[test]
     fn splitting_does_not_change_how_requests_are_parsed() {
@@ -65,12 +66,11 @@ mod tests {
             b"-",
             b"\x00",
         ];
-        let mut random = 0x9e37_79b9_7f4a_7c15u64;
+        let mut random = Random::new(1);
         for _ in 0..5000 {
             let mut bytes = Vec::new();
-            for _ in 0..random % 12 + 1 {
-                random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-                bytes.extend_from_slice(PARTS[(random >> 33) as usize % PARTS.len()]);
+            for _ in 0..random.below(12) + 1 {
+                bytes.extend_from_slice(PARTS[random.index(PARTS.len())]);
             }
             fuzz_requests(&bytes);
         }

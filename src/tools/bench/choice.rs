@@ -5,11 +5,8 @@
 pub struct Random(u64);
 
 /// Mixes the bits of a number (the finalizer of SplitMix64). Different numbers give different results.
-pub fn mix(mut x: u64) -> u64 {
-    x = x.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    x ^ (x >> 31)
+pub fn mix(x: u64) -> u64 {
+    esker::random::Random::new(x).next_u64()
 }
 
 impl Random {

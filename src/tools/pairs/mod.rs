@@ -43,6 +43,7 @@ impl std::error::Error for Malformed {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use esker::random::Random;
 
     /// Difficult byte strings, and pseudo-random combinations of them.
     fn samples() -> Vec<Vec<u8>> {
@@ -77,18 +78,16 @@ mod tests {
         .iter()
         .map(|b| b.to_vec())
         .collect();
-        let mut state = 0x9e37_79b9_7f4a_7c15_u64;
+        let mut random = Random::new(1);
         for _ in 0..400 {
             let mut bytes = Vec::new();
-            for _ in 0..state % 23 {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                match state >> 62 {
-                    0 => bytes.push((state >> 40) as u8),
-                    1 => bytes.push(b"\t\n\r\\xtn0\"\"{:,; N"[(state >> 40) as usize % 16]),
+            for _ in 0..random.below(23) {
+                match random.below(4) {
+                    0 => bytes.push(random.next_u64() as u8),
+                    1 => bytes.push(b"\t\n\r\\xtn0\"\"{:,; N"[random.index(16)]),
                     _ => bytes.extend_from_slice("a\u{7f}\u{85}\u{e9}\u{4e2d}".as_bytes()),
                 }
             }
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(99);
             all.push(bytes);
         }
         all

@@ -11,13 +11,13 @@ mod reads;
 mod single_key;
 
 use esker::operator::{Append, MergeOperator};
+use esker::random::Random;
 use esker::testing::{CrashMode, SimEnv};
 use esker::{
     ByLevel, CompactionStrategy, Db, Durability, Env, Error, Isolation, Keyspace, KeyspaceOptions,
     RepairOptions, Snapshot, Transaction, TransactionOptions, Writable, WriteBatch,
 };
 use esker_test_depth::by_depth;
-use esker_tests::bytes::Random;
 use model::{EXPIRING, Footprint, MERGED, State, Write, key, millis};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -110,14 +110,14 @@ fn open_store(
 impl World {
     fn new(seed: u64) -> World {
         let mut random = Random::new(seed);
-        let compaction = match random.below(3) {
+        let compaction = match random.index(3) {
             0 => CompactionStrategy::Tiered { runs: 3, max_space_amp_percent: 400 },
             n => CompactionStrategy::Leveled { l0_trigger: n + 1, ratio: 2, table_bytes: 4096 },
         };
-        let format = ByLevel::all(["dict", "plain"][random.below(2)].to_owned());
+        let format = ByLevel::all(["dict", "plain"][random.index(2)].to_owned());
         let options = KeyspaceOptions::new().compaction(compaction).block_bytes(256).format(format);
         let operator: Arc<dyn MergeOperator> =
-            if random.below(2) == 0 { Arc::new(Append) } else { Arc::new(Apart) };
+            if random.index(2) == 0 { Arc::new(Append) } else { Arc::new(Apart) };
         let env = SimEnv::new();
         let (db, keyspaces) = open_store(&env, &options, &operator);
         let (states, (log, committed, snapshots, open)) = (vec![State::default()], Default::default());
@@ -160,14 +160,14 @@ impl World {
     }
 
     fn step(&mut self, tally: &mut Tally) {
-        let keyspace = self.random.below(2);
-        match self.random.below(223) {
+        let keyspace = self.random.index(2);
+        match self.random.index(223) {
             0..=39 => {
-                let writes: Vec<Write> = (0..=self.random.below(3)).map(|_| self.any_write()).collect();
+                let writes: Vec<Write> = (0..=self.random.index(3)).map(|_| self.any_write()).collect();
                 self.write(&writes);
             }
             40..=43 => {
-                let hot = key(self.random.below(3));
+                let hot = key(self.random.index(3));
                 self.write(&(0..20u8).map(|n| Write::Merge(hot.clone(), vec![b'A' + n])).collect::<Vec<_>>());
             }
             44..=69 => self.check_reads(keyspace),
@@ -175,15 +175,15 @@ impl World {
             160..=169 => self.keyspaces[keyspace].flush().unwrap(),
             170..=179 => drop(self.db.step_background().unwrap()),
             180 => self.keyspaces[keyspace].compact(..).unwrap(),
-            181..=185 => self.env.advance(Duration::from_millis(self.random.below(40) as u64)),
+            181..=185 => self.env.advance(Duration::from_millis(self.random.index(40) as u64)),
             186..=189 => {
                 self.snapshots.push((self.db.snapshot(), self.state().clone(), self.env.now_millis()))
             }
             190..=194 if !self.snapshots.is_empty() => {
-                self.snapshots.swap_remove(self.random.below(self.snapshots.len()));
+                self.snapshots.swap_remove(self.random.index(self.snapshots.len()));
             }
             195..=197 => {
-                let key = key(self.random.below(model::KEYS));
+                let key = key(self.random.index(model::KEYS));
                 self.keyspaces[keyspace].ingest(|writer| writer.put(&key, "ingested")).unwrap();
                 self.written(&[Write::Put(keyspace, key, b"ingested".to_vec(), None)]);
             }
@@ -229,15 +229,15 @@ impl World {
     }
 
     fn step_transaction(&mut self, tally: &mut Tally) {
-        let which = self.random.below(3);
+        let which = self.random.index(3);
         if which >= self.open.len() {
-            let is_serializable = self.random.below(4) > 0;
+            let is_serializable = self.random.index(4) > 0;
             self.open.push(self.begin(is_serializable));
             return;
         }
         let mut open = self.open.swap_remove(which);
-        match self.random.below(22) {
-            20 if self.random.below(2) == 0 => self.check_all_in(&mut open),
+        match self.random.index(22) {
+            20 if self.random.index(2) == 0 => self.check_all_in(&mut open),
             20 | 21 => self.spill(&mut open),
             0..=3 => self.get_in(&mut open),
             4..=6 => self.scan_in(&mut open),
@@ -375,8 +375,8 @@ impl World {
     /// Kills the process or cuts the power, and opens the store again. Sometimes it is repaired without its MANIFEST first.
     fn crash(&mut self, tally: &mut Tally) {
         tally.compactions += self.db.stats().compactions;
-        let (is_kill, mode) = (self.random.below(2) == 0, CrashMode::Subset(self.random.next_u64()));
-        let is_repaired = is_kill && self.random.below(2) == 0 && !self.log.iter().any(Write::is_ingested);
+        let (is_kill, mode) = (self.random.index(2) == 0, CrashMode::Subset(self.random.next_u64()));
+        let is_repaired = is_kill && self.random.index(2) == 0 && !self.log.iter().any(Write::is_ingested);
         if is_repaired {
             self.write(&[Write::Put(EXPIRING, key(0), b"names the keyspace".to_vec(), None)]);
             self.keyspaces[EXPIRING].flush().unwrap();

@@ -1,7 +1,7 @@
 //! The writes of the test, and the maps that they make.
 
+use esker::random::Random;
 use esker::{Keyspace, Transaction, Typed, Writable, WriteBatch};
-use esker_tests::bytes::Random;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -45,8 +45,8 @@ impl Footprint {
     }
 
     pub(super) fn random(random: &mut Random, keyspace: usize) -> Footprint {
-        let start = random.below(KEYS);
-        Footprint { keyspace, start: key(start), end: key(start + 1 + random.below(8)) }
+        let start = random.index(KEYS);
+        Footprint { keyspace, start: key(start), end: key(start + 1 + random.index(8)) }
     }
 
     pub(super) fn meets(&self, other: &Footprint) -> bool {
@@ -65,14 +65,14 @@ pub(super) enum Write {
 impl Write {
     /// No two values or operands are equal, because they begin with `stamp`.
     pub(super) fn random(random: &mut Random, stamp: u32, now: u64) -> Write {
-        let (keyspace, key) = (random.below(2), key(random.below(KEYS)));
-        let value = format!("{stamp}{};", ".".repeat([0, 0, 30, 300][random.below(4)])).into_bytes();
-        match random.below(20) {
+        let (keyspace, key) = (random.index(2), key(random.index(KEYS)));
+        let value = format!("{stamp}{};", ".".repeat([0, 0, 30, 300][random.index(4)])).into_bytes();
+        match random.index(20) {
             0 => Write::DeleteRange(Footprint::random(random, keyspace)),
             1..=2 => Write::Delete(keyspace, key),
             3..=6 => Write::Put(keyspace, key, value, None),
             _ if keyspace == MERGED => Write::Merge(key, value),
-            _ => Write::Put(keyspace, key, value, Some(now - 5 + random.below(150) as u64)),
+            _ => Write::Put(keyspace, key, value, Some(now - 5 + random.index(150) as u64)),
         }
     }
 

@@ -37,7 +37,7 @@ impl World {
                 assert_eq!(walk(&snapshot.keyspace(keyspace), false), state.scan(&all, *instant));
             }
         }
-        if self.random.below(4) == 0 {
+        if self.random.index(4) == 0 {
             reader.earlier = Some((reader.db.snapshot(), self.state().clone(), self.env.now_millis()));
         }
         self.reader = Some(reader);

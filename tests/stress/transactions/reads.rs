@@ -2,8 +2,8 @@
 
 use super::model::{Footprint, Found, KEYS, State, Write, key};
 use super::{Open, World};
+use esker::random::Random;
 use esker::{Readable, Typed, env::Env, scope::Seek};
-use esker_tests::bytes::Random;
 use std::collections::VecDeque;
 use std::time::SystemTime;
 
@@ -22,24 +22,24 @@ pub(super) fn walk(keyspace: &impl Readable, forward: bool) -> Vec<Found> {
 
 /// Reads a whole keyspace in several ways.
 fn check_all(keyspace: impl Readable, expected: &[Found], random: &mut Random) {
-    assert_eq!(walk(&keyspace, random.below(2) == 0), expected);
+    assert_eq!(walk(&keyspace, random.index(2) == 0), expected);
     assert_eq!(keyspace.len().unwrap(), expected.len() as u64);
     // A cursor that changes its direction.
     let mut cursor = keyspace.cursor().unwrap();
-    let mut place = random.below(expected.len().max(1));
+    let mut place = random.index(expected.len().max(1));
     let mut is_valid = expected.get(place).is_some_and(|(key, ..)| cursor.seek_for_prev(key).unwrap());
     for _ in 0..8 {
         assert_eq!(is_valid, place < expected.len());
         let Some((key, value, expiry)) = expected.get(place) else { break };
         assert_eq!((cursor.key(), cursor.value(), cursor.expires_at()), (&key[..], &value[..], *expiry));
-        (is_valid, place) = match random.below(2) {
+        (is_valid, place) = match random.index(2) {
             0 => (cursor.next().unwrap(), place + 1),
             _ => (cursor.prev().unwrap(), place.wrapping_sub(1)),
         };
     }
     drop(cursor);
     let typed = Typed::<Vec<u8>, Vec<u8>, _>::assume(keyspace);
-    for key in [key(random.below(3)), key(random.below(KEYS))] {
+    for key in [key(random.index(3)), key(random.index(KEYS))] {
         let found = typed.get_expiring(&key).unwrap().map(|(value, expiry)| (key.clone(), value, expiry));
         assert_eq!(found.as_ref(), expected.iter().find(|found| found.0 == key));
     }
@@ -49,7 +49,7 @@ impl World {
     pub(super) fn check_reads(&mut self, number: usize) {
         let (mut random, all, keyspace) =
             (Random::new(self.random.next_u64()), Footprint::all(number), &self.keyspaces[number]);
-        match self.snapshots.get(random.below(self.snapshots.len() + 1)) {
+        match self.snapshots.get(random.index(self.snapshots.len() + 1)) {
             Some((snapshot, state, instant)) => {
                 check_all(snapshot.keyspace(keyspace), &state.scan(&all, *instant), &mut random)
             }
@@ -58,7 +58,7 @@ impl World {
     }
 
     pub(super) fn check_all_in(&mut self, open: &mut Open) {
-        let all = Footprint::all(self.random.below(2));
+        let all = Footprint::all(self.random.index(2));
         let expected = self.seen_by(open).scan(&all, open.instant);
         expected.iter().for_each(|found| note_expiry(&mut open.first_expiry, Some(found)));
         check_all(open.transaction.keyspace(&self.keyspaces[all.keyspace]), &expected, &mut self.random);
@@ -86,7 +86,7 @@ impl World {
     }
 
     pub(super) fn get_in(&mut self, open: &mut Open) {
-        let read = Footprint::of_key(self.random.below(2), &key(self.random.below(KEYS)));
+        let read = Footprint::of_key(self.random.index(2), &key(self.random.index(KEYS)));
         let expected = self.seen_by(open).scan(&read, open.instant).pop();
         note_expiry(&mut open.first_expiry, expected.as_ref());
         let found =
@@ -97,13 +97,13 @@ impl World {
 
     /// Takes some entries from both ends of a range. The transaction may write in between.
     pub(super) fn scan_in(&mut self, open: &mut Open) {
-        let keyspace = self.random.below(2);
+        let keyspace = self.random.index(2);
         let whole = Footprint::random(&mut self.random, keyspace);
         let mut left = VecDeque::from(self.seen_by(open).scan(&whole, open.instant));
         let mut range = open.transaction.keyspace(&self.keyspaces[keyspace]).range(&whole.start..&whole.end);
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
-        for _ in 0..=self.random.below(5) {
-            let forward = self.random.below(2) == 0;
+        for _ in 0..=self.random.index(5) {
+            let forward = self.random.index(2) == 0;
             let (found, expected) =
                 if forward { (range.next(), left.pop_front()) } else { (range.next_back(), left.pop_back()) };
             note_expiry(&mut open.first_expiry, expected.as_ref());
@@ -114,7 +114,7 @@ impl World {
                 Some((key, _)) => Footprint { start: key, ..whole.clone() },
                 None => whole.clone(),
             });
-            if self.random.below(4) == 0 {
+            if self.random.index(4) == 0 {
                 writes.push(self.any_write());
                 writes[writes.len() - 1].add_in(&self.keyspaces, &open.transaction);
             }

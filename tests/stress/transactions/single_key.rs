@@ -7,19 +7,19 @@ use esker::Env;
 impl World {
     /// Tries to change a key. The change must succeed exactly if the key has the expected value, and must keep the expiry.
     pub(super) fn swap(&mut self, keyspace: usize, tally: &mut Tally) {
-        let key = key(self.random.below(KEYS));
+        let key = key(self.random.index(KEYS));
         let found = self.state().scan(&Footprint::of_key(keyspace, &key), self.env.now_millis()).pop();
         let (current, expiry) = found.map(|(_, value, expiry)| (value, expiry)).unzip();
-        let expected = match self.random.below(4) {
+        let expected = match self.random.index(4) {
             0 => None,
             1 => Some(b"never written".to_vec()),
             _ => current.clone(),
         };
         self.stamp += 1;
-        let new = (self.random.below(4) > 0).then(|| format!("{};", self.stamp).into_bytes());
+        let new = (self.random.index(4) > 0).then(|| format!("{};", self.stamp).into_bytes());
         let (stored, is_expected) = (&self.keyspaces[keyspace], expected == current);
         match (&expected, &new) {
-            (None, Some(new)) if self.random.below(2) == 0 => {
+            (None, Some(new)) if self.random.index(2) == 0 => {
                 assert_eq!(stored.insert_if_absent(&key, new).unwrap(), is_expected);
             }
             _ => {

@@ -3,11 +3,11 @@
 use super::World;
 use super::failures::tolerate;
 use super::halt::{Check, ensure, ok};
-use crate::bytes::Random;
 use crate::data::{Edit, Key, Span, Write};
 use crate::op::{How, Reopen, Variant};
 use crate::settings::StoreChoice;
 use crate::tally::count;
+use esker::random::Random;
 use esker::{CompactionStrategy, MIN_MEMORY_BUDGET};
 
 /// The free space at the beginning, beside as much as the store takes already. Many times the memory budget.
@@ -25,7 +25,7 @@ impl World {
             count("crowded disks", 1);
             let (keys, mut random) = (ROOM * percent / 100 / len, Random::new(world.number.into()));
             for put in 0..3 * keys {
-                let index = if put < keys { put } else { random.below(keys) };
+                let index = if put < keys { put } else { random.index(keys) };
                 ok(
                     format_args!("put {put} of {keys} keys that take {percent} % of the disk"),
                     world.put_slowly(keyspace, index, len),

@@ -1,13 +1,13 @@
 //! The algebra of sibling sets, tested on states that replicas can reach.
 
 use super::super::*;
-use super::Dice;
+use crate::Random;
 use esker::Slice;
 use std::collections::BTreeSet;
 
 /// Replicas of one key that put and join at random. Counters are unique across all replicas.
 struct World {
-    dice: Dice,
+    random: Random,
     replicas: Vec<SiblingSet>,
     mode: ConflictMode,
     limit: usize,
@@ -19,7 +19,14 @@ struct World {
 impl World {
     fn new(seed: u64, mode: ConflictMode, limit: usize) -> World {
         let replicas = vec![SiblingSet::new(); 4];
-        World { dice: Dice(seed), replicas, mode, limit, counter: 0, reached: vec![SiblingSet::new()] }
+        World {
+            random: Random::new(seed),
+            replicas,
+            mode,
+            limit,
+            counter: 0,
+            reached: vec![SiblingSet::new()],
+        }
     }
 
     fn put(&mut self, at: usize, seen: &VectorClock) -> Dot {
@@ -32,9 +39,9 @@ impl World {
                 floor.max(set.clock().max_counter()).max(seen.max_counter())
             }
         };
-        self.counter = self.counter.max(floor) + 1 + self.dice.below(3);
+        self.counter = self.counter.max(floor) + 1 + self.random.below(3);
         let dot = Dot { actor, counter: self.counter };
-        let sibling = match self.dice.below(4) {
+        let sibling = match self.random.below(4) {
             0 => Sibling::tombstone(dot),
             _ => Sibling::value(dot, Slice::copy_from(&self.counter.to_le_bytes()), None),
         };
@@ -44,15 +51,15 @@ impl World {
     }
 
     fn step(&mut self) {
-        let at = self.dice.below(4) as usize;
-        match self.dice.below(3) {
+        let at = self.random.below(4) as usize;
+        match self.random.below(3) {
             0 => {
-                let from = self.dice.below(self.reached.len() as u64) as usize;
+                let from = self.random.below(self.reached.len() as u64) as usize;
                 let other = self.reached[from].clone();
                 self.replicas[at].join(&other, self.mode);
             }
             blind => {
-                let from = self.dice.below(self.reached.len() as u64) as usize;
+                let from = self.random.below(self.reached.len() as u64) as usize;
                 let seen = if blind == 1 { self.replicas[at].clock() } else { self.reached[from].clock() };
                 let seen = seen.clone();
                 self.put(at, &seen);
@@ -82,7 +89,7 @@ fn joins_commute_associate_and_are_idempotent() {
                 let mut world = World::new(seed, mode, limit);
                 (0..25).for_each(|_| world.step());
                 for _ in 0..60 {
-                    let mut any = || world.dice.below(world.reached.len() as u64) as usize;
+                    let mut any = || world.random.below(world.reached.len() as u64) as usize;
                     let [a, b, c] = [any(), any(), any()].map(|at| &world.reached[at]);
                     let ab = joined(a, b, mode);
                     assert_eq!(ab, joined(b, a, mode), "seed {seed}, limit {limit}");
@@ -107,9 +114,9 @@ fn no_value_is_lost_and_none_returns() {
         let mut world = World::new(seed, ConflictMode::Causal, usize::MAX);
         let (mut written, mut replaced): (BTreeSet<Dot>, BTreeSet<Dot>) = Default::default();
         for _ in 0..40 {
-            let at = world.dice.below(4) as usize;
-            let from = world.dice.below(world.reached.len() as u64) as usize;
-            if world.dice.below(2) == 0 {
+            let at = world.random.below(4) as usize;
+            let from = world.random.below(world.reached.len() as u64) as usize;
+            if world.random.below(2) == 0 {
                 let other = world.reached[from].clone();
                 world.replicas[at].join(&other, world.mode);
             } else {
@@ -135,10 +142,10 @@ fn a_key_has_no_more_siblings_than_concurrent_writers() {
     for seed in 0..100 {
         let mut world = World::new(seed, ConflictMode::Causal, usize::MAX);
         for _ in 0..20 {
-            let writers = 1 + world.dice.below(4) as usize;
+            let writers = 1 + world.random.below(4) as usize;
             let seen: Vec<VectorClock> = (0..writers).map(|_| world.replicas[0].clock().clone()).collect();
             for seen in &seen {
-                let at = world.dice.below(4) as usize;
+                let at = world.random.below(4) as usize;
                 world.put(at, seen);
             }
             let all = world.replicas.iter().fold(SiblingSet::new(), |all, set| joined(&all, set, world.mode));
@@ -154,7 +161,7 @@ fn last_write_wins_keeps_one_and_the_last() {
         let mut world = World::new(seed, ConflictMode::LastWriteWins, 3);
         let mut last = None;
         for _ in 0..30 {
-            let at = world.dice.below(4) as usize;
+            let at = world.random.below(4) as usize;
             let dot = world.put(at, &VectorClock::new());
             last = last.max(Some(dot.age()));
             assert_eq!(world.replicas[at].siblings().len(), 1);

@@ -2,7 +2,7 @@
 //! complete histories.
 
 use super::super::*;
-use super::Dice;
+use crate::Random;
 use esker::Slice;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ struct Client {
 }
 
 struct World {
-    dice: Dice,
+    random: Random,
     /// The sibling set of each replica, and every write that the replica has learned of.
     replicas: Vec<(SiblingSet, History)>,
     clients: Vec<Client>,
@@ -36,7 +36,7 @@ impl World {
         let replicas = vec![(SiblingSet::new(), History::new()); REPLICAS as usize];
         let clients = vec![Client::default(); 3];
         let (written, replaced) = (BTreeMap::new(), History::new());
-        World { dice: Dice(seed), replicas, clients, written, replaced, behind: 0 }
+        World { random: Random::new(seed), replicas, clients, written, replaced, behind: 0 }
     }
 
     fn join(&mut self, at: usize, from: usize) {
@@ -78,11 +78,11 @@ impl World {
     }
 
     fn step(&mut self) {
-        let (client, at) = (self.dice.below(3) as usize, self.dice.below(REPLICAS) as usize);
-        match self.dice.below(10) {
+        let (client, at) = (self.random.below(3) as usize, self.random.below(REPLICAS) as usize);
+        match self.random.below(10) {
             0 => self.read(client, at),
             1..=3 => {
-                let from = self.dice.below(REPLICAS) as usize;
+                let from = self.random.below(REPLICAS) as usize;
                 self.join(at, from);
             }
             _ => self.put(client, at),

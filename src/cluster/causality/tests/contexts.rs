@@ -1,7 +1,7 @@
 //! The encodings of contexts.
 
 use super::super::*;
-use super::Dice;
+use crate::Random;
 
 fn key() -> ContextKey {
     ContextKey::new(7, b"key")
@@ -9,9 +9,9 @@ fn key() -> ContextKey {
 
 #[test]
 fn contexts_round_trip_as_bytes_and_as_text() {
-    let mut dice = Dice(1);
+    let mut random = Random::new(1);
     for (entries, beside) in [(0, 0), (1, 0), (1, 3), (2, 2), (5, 0), (40, 32), (255, 255)] {
-        let context = some(&mut dice, entries, beside);
+        let context = some(&mut random, entries, beside);
         assert_eq!(Context::from_bytes(&context.to_bytes(key()), key()), Ok(context.clone()));
         assert_eq!(Context::from_text(&context.to_text(key()), key()), Ok(context));
     }
@@ -26,9 +26,9 @@ fn contexts_round_trip_as_bytes_and_as_text() {
 /// A context that does not fit its encoded form covers less after decoding, never more.
 #[test]
 fn a_truncated_context_never_covers_more() {
-    let mut dice = Dice(5);
+    let mut random = Random::new(5);
     for (entries, beside) in [(300, 0), (3, 256), (3, 700), (300, 700), (1, 1000)] {
-        let mut context = some(&mut dice, entries, beside);
+        let mut context = some(&mut random, entries, beside);
         if beside == 700 {
             let mut clock = context.clock().clone();
             clock.raise_watermark(1 << 30);
@@ -45,11 +45,13 @@ fn a_truncated_context_never_covers_more() {
 }
 
 /// Returns a random context with `entries` actors and up to `beside` exceptions.
-fn some(dice: &mut Dice, entries: u64, beside: u64) -> Context {
-    let high = |dice: &mut Dice| (1 << 31) + dice.below(1 << 31);
-    let clock = (0..entries).map(|i| Dot { actor: Actor(977 + i * 977), counter: high(dice) }).collect();
-    let exception =
-        |_| Dot { actor: Actor(977 + dice.below(entries.max(1)) * 977), counter: 1 + dice.below(1 << 31) };
+fn some(random: &mut Random, entries: u64, beside: u64) -> Context {
+    let high = |random: &mut Random| (1 << 31) + random.below(1 << 31);
+    let clock = (0..entries).map(|i| Dot { actor: Actor(977 + i * 977), counter: high(random) }).collect();
+    let exception = |_| Dot {
+        actor: Actor(977 + random.below(entries.max(1)) * 977),
+        counter: 1 + random.below(1 << 31),
+    };
     Context::new(clock, (0..beside).map(exception).collect())
 }
 
@@ -58,7 +60,7 @@ fn some(dice: &mut Dice, entries: u64, beside: u64) -> Context {
 #[test]
 fn the_context_of_another_key_is_refused() {
     for entries in [0, 1, 3] {
-        let context = some(&mut Dice(entries), entries, entries);
+        let context = some(&mut Random::new(entries), entries, entries);
         let (bytes, text) = (context.to_bytes(key()), context.to_text(key()));
         for (keyspace, key) in [(7, "kez"), (7, "ke"), (7, ""), (8, "key"), (0, "key"), (7 << 8, "key")] {
             let other = ContextKey::new(keyspace, key.as_bytes());
@@ -70,7 +72,7 @@ fn the_context_of_another_key_is_refused() {
 
 #[test]
 fn malformed_contexts_are_rejected() {
-    let context = some(&mut Dice(8), 3, 2);
+    let context = some(&mut Random::new(8), 3, 2);
     let bytes = context.to_bytes(key());
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
@@ -80,9 +82,9 @@ fn malformed_contexts_are_rejected() {
     for cut in 0..bytes.len() {
         assert_eq!(Context::from_bytes(&bytes[..cut], key()), Err(MalformedContext));
     }
-    let mut dice = Dice(2);
+    let mut random = Random::new(2);
     for _ in 0..5_000 {
-        let noise: Vec<u8> = (0..dice.below(60)).map(|_| dice.below(256) as u8).collect();
+        let noise: Vec<u8> = (0..random.below(60)).map(|_| random.below(256) as u8).collect();
         assert_eq!(Context::from_bytes(&noise, key()), Err(MalformedContext));
         let text: String = noise.iter().map(|&b| char::from(b)).collect();
         assert_eq!(Context::from_text(&text, key()), Err(MalformedContext));

@@ -225,6 +225,7 @@ fn siblings<'a>(reader: &mut Reader<'a>, mut visit: impl FnMut(Found)) -> Option
 mod tests {
     use super::super::{HeadRecord, encode};
     use super::*;
+    use crate::Random;
     use crate::causality::{Content, Sibling, SiblingSet};
 
     const NOW: u64 = 1000;
@@ -251,11 +252,8 @@ mod tests {
 
     #[test]
     fn newest_agrees_with_a_full_decode() {
-        let mut seed = 7u64;
-        let mut dice = |n: u64| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (seed >> 33) % n
-        };
+        let mut random = Random::new(7);
+        let mut dice = |n: u64| random.below(n);
         let (mut here, mut separate, mut none) = (0, 0, 0);
         for _ in 0..3000 {
             let siblings: Vec<Sibling> = (0..dice(5)).map(|_| sibling(&mut dice)).collect();

@@ -1,6 +1,7 @@
 //! Separate values, which are stored outside the record, exist exactly as long as a sibling refers to them.
 
 use super::*;
+use crate::Random;
 use crate::causality::Body;
 
 /// Checks that there is one separate value for each sibling that refers to one.
@@ -18,26 +19,26 @@ pub(super) fn assert_no_leak(store: &Store) {
 fn separate_values_neither_leak_nor_go_missing() {
     let envs = [SimEnv::new(), SimEnv::new()];
     let mut stores: Vec<Store> = envs.iter().zip(1..).map(|(env, entropy)| open(env, entropy)).collect();
-    let mut dice = Dice(11);
+    let mut random = Random::new(11);
     for round in 0..600u64 {
-        let at = dice.below(2) as usize;
-        let key = format!("k{}", dice.below(10));
-        let length = if dice.below(2) == 0 { 3 } else { 16 + dice.below(40) as usize };
-        let change = match dice.below(6) {
+        let at = random.below(2) as usize;
+        let key = format!("k{}", random.below(10));
+        let length = if random.below(2) == 0 { 3 } else { 16 + random.below(40) as usize };
+        let change = match random.below(6) {
             0 => Change::Delete,
             _ => put(&format!("{round:0length$}")),
         };
-        let seen = match dice.below(3) {
+        let seen = match random.below(3) {
             0 => None,
             1 => Some(Context::default()),
             _ => Some(context(&read(&stores[1 - at], &key))),
         };
         try_mint(&stores[at], CAUSAL, &key, change, seen, Copy::Own);
-        if dice.below(2) == 0 {
+        if random.below(2) == 0 {
             let set = read(&stores[at], &key);
             join(&stores[1 - at], &key, &set);
         }
-        if dice.below(50) == 0 {
+        if random.below(50) == 0 {
             settle(&stores[at]);
             let other = stores.remove(at);
             other.close().unwrap();

@@ -1,6 +1,7 @@
 //! Damage: an unreadable record never counts as missing.
 
 use super::*;
+use crate::Random;
 use crate::ring::Token;
 
 fn unreadable(outcome: StoreOutcome) -> bool {
@@ -21,11 +22,11 @@ fn flipped_bits_in_tables_are_unreadable_and_never_not_found() {
     let tables: Vec<(String, u64)> =
         env.files().into_iter().filter(|(name, _)| name.ends_with(".sst")).collect();
     assert!(tables.len() >= 2, "{tables:?}");
-    let (mut refused, mut dice) = (0, Dice(4));
+    let (mut refused, mut random) = (0, Random::new(4));
     for (name, len) in &tables {
         for _ in 0..12 {
             let copy = env.kill();
-            copy.flip(name, dice.below(*len), 1 << dice.below(8)).unwrap();
+            copy.flip(name, random.below(*len), 1 << random.below(8)).unwrap();
             let Ok(store) = Store::open("node", config(&copy), HERE, 2, NOW) else { continue };
             for key in &keys {
                 let outcome = try_read(&store, CAUSAL, key, true);

@@ -3,6 +3,7 @@
 use super::super::digests::Parts;
 use super::super::watermark::PrevFold;
 use super::*;
+use crate::Random;
 use crate::ring::Token;
 use esker::{Db, KeyspaceOptions};
 
@@ -52,19 +53,19 @@ fn keys(store: &Store) -> Vec<KeyDigest> {
 fn digests_are_those_of_the_records_whatever_happens_to_the_files() {
     let (env, other_env) = (SimEnv::new(), SimEnv::new());
     let (mut store, other) = (open(&env, 1), open(&other_env, 2));
-    let mut dice = Dice(11);
+    let mut random = Random::new(11);
     let mut differed = 0;
     for round in 0..400u64 {
-        let key = format!("k{}", dice.below(30));
-        let change = match dice.below(5) {
+        let key = format!("k{}", random.below(30));
+        let change = match random.below(5) {
             0 => Change::Delete,
-            1 => Change::Put { value: "x".into(), expires_at: Some(NOW + dice.below(1 << 40)) },
+            1 => Change::Put { value: "x".into(), expires_at: Some(NOW + random.below(1 << 40)) },
             _ => put(&format!("value {round}")),
         };
-        let seen = (dice.below(3) == 0).then(Context::default);
-        try_mint(if dice.below(2) == 0 { &store } else { &other }, CAUSAL, &key, change, seen, Copy::Own);
+        let seen = (random.below(3) == 0).then(Context::default);
+        try_mint(if random.below(2) == 0 { &store } else { &other }, CAUSAL, &key, change, seen, Copy::Own);
         let heads = store.db().keyspace("causal.heads").unwrap();
-        match dice.below(30) {
+        match random.below(30) {
             0 | 1 => heads.flush().unwrap(),
             2 => heads.compact(..).unwrap(),
             3 => {

@@ -3,6 +3,7 @@
 
 use super::super::record::HeadRecord;
 use super::*;
+use crate::Random;
 use crate::causality::Dot;
 use crate::ring::Token;
 
@@ -47,17 +48,17 @@ fn prev_is_what_was_replaced_and_folding_keeps_the_oldest() {
 fn after_a_full_compaction_no_record_replaces_anything() {
     let env = SimEnv::new();
     let mut store = open(&env, 1);
-    let mut dice = Dice(5);
+    let mut random = Random::new(5);
     for round in 0..300u64 {
-        let key = format!("k{}", dice.below(12));
-        let seen = (dice.below(3) == 0).then(Context::default);
-        let change = if dice.below(5) == 0 { Change::Delete } else { put(&format!("value {round}")) };
+        let key = format!("k{}", random.below(12));
+        let seen = (random.below(3) == 0).then(Context::default);
+        let change = if random.below(5) == 0 { Change::Delete } else { put(&format!("value {round}")) };
         let before: Vec<Dot> = read(&store, &key).siblings().iter().map(|sibling| sibling.dot).collect();
         if !matches!(try_mint(&store, CAUSAL, &key, change, seen, Copy::Own).0, StoreOutcome::Failed(_)) {
             assert_eq!(replaced(&store, &key), before);
         }
         let heads = store.db().keyspace("causal.heads").unwrap();
-        match dice.below(40) {
+        match random.below(40) {
             0..=2 => heads.flush().unwrap(),
             3 => settle(&store),
             4 => {

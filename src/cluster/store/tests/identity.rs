@@ -2,6 +2,7 @@
 //! lost writes, it takes a new actor.
 
 use super::*;
+use crate::Random;
 use crate::causality::{HybridClock, LEASE_MILLIS, millis_of};
 use crate::store::replicated::registry;
 use esker::Env as _;
@@ -382,9 +383,9 @@ fn identity_bytes_round_trip_and_garbage_is_refused() {
     for cut in 0..bytes.len() {
         assert_eq!(Identity::decode(&bytes[..cut]), None);
     }
-    let mut dice = Dice(3);
+    let mut random = Random::new(3);
     for _ in 0..2000 {
-        let noise: Vec<u8> = (0..dice.below(80)).map(|_| dice.below(256) as u8).collect();
+        let noise: Vec<u8> = (0..random.below(80)).map(|_| random.below(256) as u8).collect();
         let _ = Identity::decode(&noise);
         let _ = registry::decode(&noise);
     }

@@ -136,16 +136,6 @@ pub(super) fn values(set: &SiblingSet) -> Vec<String> {
     values
 }
 
-/// Random numbers from a seed.
-pub(super) struct Dice(pub(super) u64);
-
-impl Dice {
-    pub(super) fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % n
-    }
-}
-
 /// Returns the context of `set` after encoding and decoding it, as if a client had passed it back.
 pub(super) fn context(set: &SiblingSet) -> Context {
     let key = ContextKey::new(0, b"key");

@@ -3,28 +3,32 @@
 use super::super::hints::hint_record::{CopyWriter, HintRecord};
 use super::super::record::{self, HeadRecord, ReplacedDot};
 use super::*;
+use crate::Random;
 use crate::causality::{Actor, Dot};
 
-fn random_record(dice: &mut Dice) -> HeadRecord {
-    let dot = |dice: &mut Dice| Dot { actor: Actor(dice.below(4) * 1_000), counter: 1 + dice.below(1 << 30) };
-    let clock = (0..dice.below(4)).map(|_| dot(dice)).collect();
-    let siblings = (0..dice.below(5)).map(|_| {
-        let expires_at = (dice.below(3) == 0).then(|| dice.below(1 << 31));
-        match dice.below(4) {
-            0 => Sibling::tombstone(dot(dice)),
+fn random_record(random: &mut Random) -> HeadRecord {
+    let dot = |random: &mut Random| Dot {
+        actor: Actor(random.below(4) * 1_000),
+        counter: 1 + random.below(1 << 30),
+    };
+    let clock = (0..random.below(4)).map(|_| dot(random)).collect();
+    let siblings = (0..random.below(5)).map(|_| {
+        let expires_at = (random.below(3) == 0).then(|| random.below(1 << 31));
+        match random.below(4) {
+            0 => Sibling::tombstone(dot(random)),
             _ => Sibling::value(
-                dot(dice),
-                vec![dice.below(256) as u8; dice.below(40) as usize].into(),
+                dot(random),
+                vec![random.below(256) as u8; random.below(40) as usize].into(),
                 expires_at,
             ),
         }
     });
     let set = SiblingSet::from_parts(clock, siblings.collect());
-    let mut prev: Vec<ReplacedDot> = (0..dice.below(4))
+    let mut prev: Vec<ReplacedDot> = (0..random.below(4))
         .map(|_| {
-            let tombstone = dice.below(3) == 0;
-            let expires_at = (!tombstone && dice.below(2) == 0).then(|| dice.below(1 << 40));
-            ReplacedDot { dot: dot(dice), tombstone, expires_at }
+            let tombstone = random.below(3) == 0;
+            let expires_at = (!tombstone && random.below(2) == 0).then(|| random.below(1 << 40));
+            ReplacedDot { dot: dot(random), tombstone, expires_at }
         })
         .collect();
     prev.sort_by_key(|replaced| replaced.dot);
@@ -40,9 +44,9 @@ fn bytes_of(record: &HeadRecord) -> Vec<u8> {
 
 #[test]
 fn records_round_trip_and_have_one_encoding() {
-    let mut dice = Dice(1);
+    let mut random = Random::new(1);
     for _ in 0..3000 {
-        let record = random_record(&mut dice);
+        let record = random_record(&mut random);
         let bytes = Slice::from(bytes_of(&record));
         let decoded = HeadRecord::decode(&bytes).unwrap();
         assert_eq!(decoded, record);
@@ -58,9 +62,9 @@ fn records_round_trip_and_have_one_encoding() {
 
 #[test]
 fn truncated_and_extended_records_are_rejected() {
-    let mut dice = Dice(2);
+    let mut random = Random::new(2);
     for _ in 0..300 {
-        let mut bytes = bytes_of(&random_record(&mut dice));
+        let mut bytes = bytes_of(&random_record(&mut random));
         for cut in 0..bytes.len() {
             assert!(HeadRecord::decode(&Slice::copy_from(&bytes[..cut])).is_err(), "{cut} of {bytes:?}");
         }
@@ -71,9 +75,9 @@ fn truncated_and_extended_records_are_rejected() {
 
 #[test]
 fn damaged_and_random_bytes_never_panic() {
-    let mut dice = Dice(3);
+    let mut random = Random::new(3);
     for _ in 0..300 {
-        let bytes = bytes_of(&random_record(&mut dice));
+        let bytes = bytes_of(&random_record(&mut random));
         for at in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[at / 8] ^= 1 << (at % 8);
@@ -84,7 +88,7 @@ fn damaged_and_random_bytes_never_panic() {
         }
     }
     for _ in 0..20_000 {
-        let mut noise: Vec<u8> = (0..dice.below(60)).map(|_| dice.below(256) as u8).collect();
+        let mut noise: Vec<u8> = (0..random.below(60)).map(|_| random.below(256) as u8).collect();
         noise.insert(0, 1);
         let _ = HeadRecord::decode(&Slice::from(noise.clone()));
         let _ = HintRecord::decode(&Slice::from(noise));
@@ -128,15 +132,15 @@ fn the_layout_of_version_1_stays_as_it_is() {
 
 #[test]
 fn hints_round_trip() {
-    let mut dice = Dice(4);
+    let mut random = Random::new(4);
     for _ in 0..1000 {
         let hint = HintRecord {
-            stamp: dice.below(1 << 31),
+            stamp: random.below(1 << 31),
             millis: NOW,
-            marker: dice.below(2) == 0,
-            writer: (dice.below(2) == 0)
-                .then(|| CopyWriter { store: Actor(dice.below(9)), actor: Actor(dice.below(9)) }),
-            copy: random_record(&mut dice).set,
+            marker: random.below(2) == 0,
+            writer: (random.below(2) == 0)
+                .then(|| CopyWriter { store: Actor(random.below(9)), actor: Actor(random.below(9)) }),
+            copy: random_record(&mut random).set,
         };
         let bytes = Slice::from(hint.encode());
         assert_eq!(HintRecord::decode(&bytes).unwrap(), hint);

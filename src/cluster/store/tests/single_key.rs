@@ -1,6 +1,7 @@
 //! Reads and updates without a coordinator.
 
 use super::*;
+use crate::Random;
 use esker::LocalEnv;
 use esker::testing::CrashMode;
 
@@ -112,7 +113,7 @@ fn pairs_are_written_together_and_the_last_of_a_key_counts() {
 fn removed_keys_leave_nothing_and_are_not_counted() {
     let store = open(&SimEnv::new(), 1);
     let durability = Durability::Buffered;
-    let mut dice = Dice(5);
+    let mut random = Random::new(5);
     let walked = |wall: u64| {
         let (mut from, mut keys) = (Vec::new(), Vec::new());
         loop {
@@ -125,9 +126,9 @@ fn removed_keys_leave_nothing_and_are_not_counted() {
         }
     };
     for round in 0..2000u64 {
-        let key = format!("k{}", dice.below(60));
-        let expires_at = (dice.below(3) == 0).then(|| NOW + dice.below(4000));
-        match dice.below(7) {
+        let key = format!("k{}", random.below(60));
+        let expires_at = (random.below(3) == 0).then(|| NOW + random.below(4000));
+        match random.below(7) {
             0..=1 => {
                 store
                     .update(CAUSAL, key.as_bytes(), NOW + round, durability, |_, _| (Update::Delete, ()))

@@ -255,6 +255,7 @@ mod tests {
     use super::super::sketch::{Sketch, leveled, numbers, table};
     use super::*;
     use crate::compaction::{Pick, Reason};
+    use esker_table::random::Random;
     use std::collections::{BTreeMap, BTreeSet};
 
     #[test]
@@ -370,13 +371,12 @@ mod tests {
         let strategy = options.compaction;
         let mut simulation =
             Simulation { sketch: Sketch::with_options(options), keys: BTreeMap::new(), next: 1, written: 0 };
-        let mut state = 7u64;
+        let mut random = Random::new(7);
         let flushes = 1500;
         for _ in 0..flushes {
             let mut keys = BTreeSet::new();
             while keys.len() < 100 {
-                state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-                keys.insert(((state >> 33) % 40_000) as u32);
+                keys.insert(random.below(40_000) as u32);
             }
             simulation.add(0, None, keys);
             simulation.settle();

@@ -1,9 +1,10 @@
 //! Tests of the time to live: old entries go, young ones stay, and no older version reappears.
 
-use super::store::{Random, Store};
+use super::store::Store;
 use crate::compaction::{Choice, Reason};
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
+use esker_table::random::Random;
 use esker_test_depth::by_depth;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +29,7 @@ fn the_young_stay_the_old_go_and_nothing_older_comes_back() {
     for (i, options) in all().into_iter().enumerate() {
         for seed in 0..by_depth(1, 4) {
             let what = format!("strategy {i}, seed {seed}");
-            let mut random = Random(seed);
+            let mut random = Random::new(seed);
             let mut store = Store::new(options.clone());
             let mut newest: BTreeMap<String, Option<u64>> = BTreeMap::new();
             for round in 0..by_depth(70, 120) {

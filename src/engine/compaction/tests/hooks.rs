@@ -1,8 +1,9 @@
 //! Tests of realistic hooks: a folded counter, a collected digest, and values that expire.
 
-use super::store::{Random, Store};
+use super::store::Store;
 use crate::hook::{Collector, CollectorFactory, CompactionFilter, FilterDecision, Fold, Folded, Shadow};
 use crate::options::{CompactionStrategy, KeyspaceOptions};
+use esker_table::random::Random;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,7 +46,7 @@ impl Fold for Counter {
 #[test]
 fn increments_written_blindly_become_one_sum() {
     let mut store = Store::new(small().fold(Arc::new(Counter)));
-    let mut random = Random(5);
+    let mut random = Random::new(5);
     let mut expected: BTreeMap<String, i64> = BTreeMap::new();
     for _ in 0..60 {
         for _ in 0..200 {
@@ -99,7 +100,7 @@ impl CollectorFactory for Digest {
 #[test]
 fn digests_of_all_tables_add_up_to_the_digest_of_the_store() {
     let mut store = Store::new(small().collector(Arc::new(Digest)));
-    let mut random = Random(9);
+    let mut random = Random::new(9);
     let mut newest: BTreeMap<String, (u64, Option<String>)> = BTreeMap::new();
     for round in 0..40 {
         for _ in 0..150 {

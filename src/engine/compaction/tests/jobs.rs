@@ -1,13 +1,14 @@
 //! Tests of flushes and compactions. Most of them check that reads return the same results afterwards and that no unknown
 //! files remain.
 
-use super::store::{Random, Store};
+use super::store::Store;
 use crate::Error;
 use crate::compaction::{Choice, Reason};
 use crate::fs::simulated::Fault;
 use crate::options::{ByLevel, CompactionStrategy, KeyspaceOptions};
 use esker_format_block::BlockFormat;
 use esker_table::codec::Compression;
+use esker_table::random::Random;
 use esker_table::{
     BlockSource, Capabilities, FormatId, RangeTombstone, TableError, TableFormat, TableReader, TableSummary,
     TableWriter, Trailer, WriteOptions,
@@ -25,7 +26,7 @@ fn leveled(table_bytes: u64) -> KeyspaceOptions {
 /// Compares random writes, snapshots, flushes and compactions with the model.
 fn against_the_model(options: &KeyspaceOptions, seeds: std::ops::Range<u64>) {
     for seed in seeds {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut store = Store::new(options.clone());
         let keys = 20 + random.below(200);
         for round in 0..40 {
@@ -105,7 +106,7 @@ fn tiered_keeps_every_answer() {
 fn changing_the_strategy_keeps_every_answer() {
     let strategies = [leveled(1500).compaction, CompactionStrategy::tiered()];
     for seed in 300..303 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut store = Store::new(leveled(1500));
         for round in 0..30 {
             store.options.compaction = strategies[random.below(2) as usize];
@@ -329,7 +330,7 @@ fn flushes_get_their_turn() {
 #[test]
 fn the_space_of_deleted_entries_comes_back_unasked() {
     for strategy in [leveled(20_000).compaction, CompactionStrategy::tiered()] {
-        let mut random = Random(3);
+        let mut random = Random::new(3);
         let mut store = Store::new(leveled(20_000).compaction(strategy));
         for i in 0..5000 {
             let noise: String = (0..40).map(|_| char::from(b'a' + random.below(26) as u8)).collect();
@@ -356,7 +357,7 @@ fn the_space_of_deleted_entries_comes_back_unasked() {
 #[test]
 fn a_flush_in_the_middle_of_a_merge_stays_above_it() {
     for strategy in [leveled(1500).compaction, CompactionStrategy::tiered()] {
-        let mut random = Random(77);
+        let mut random = Random::new(77);
         let mut store = Store::new(leveled(1500).compaction(strategy));
         for round in 0..by_depth(12, 40) {
             for step in 0..100 {
@@ -444,7 +445,7 @@ fn what_a_format_cannot_hold_is_kept_beside_it() {
         if at_top == "block" {
             options.format = ByLevel::levels(["block".to_owned(), "bare".to_owned()]);
         }
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut store = Store::with_format(options, Arc::new(Bare(BlockFormat::new())));
         let mut kept = 0;
         for round in 0..30 {

@@ -48,15 +48,6 @@ pub(super) struct Store {
     pub(super) blocks_copied: u64,
 }
 
-pub(super) struct Random(pub(super) u64);
-
-impl Random {
-    pub(super) fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % n
-    }
-}
-
 impl Store {
     pub(super) fn new(options: KeyspaceOptions) -> Store {
         Store::with_formats(options, vec![Arc::new(BlockFormat::new()), Arc::new(DictFormat::new())])

@@ -1,6 +1,7 @@
 //! What a crash leaves on the disk.
 
 use super::disk::{Disk, File, SECTOR};
+use esker_table::random::Random;
 
 /// What a power loss does to data and names that were never synced. Synced data always stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,44 +18,21 @@ pub enum CrashMode {
     TornLast(u64),
 }
 
-/// A small random number generator (SplitMix64).
-#[derive(Clone, Debug)]
-pub(super) struct Dice(u64);
-
-impl Dice {
-    pub(super) fn new(seed: u64) -> Dice {
-        Dice(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// A number below `n`, which must not be 0.
-    pub(super) fn below(&mut self, n: u64) -> u64 {
-        self.next() % n
-    }
-}
-
 /// The disk after a power loss.
 pub(super) fn after_power_loss(disk: &Disk, mode: CrashMode) -> Disk {
-    let mut dice = Dice::new(match mode {
+    let mut random = Random::new(match mode {
         CrashMode::Subset(seed) | CrashMode::TornLast(seed) => seed,
         _ => 0,
     });
     // Each unsynced sector or name change survives with a probability of `survivors` / 8. The probability varies: if it were
     // always one half, a crash would almost never lose just one piece of many.
-    let survivors = [1, 4, 4, 7][dice.below(4) as usize];
+    let survivors = [1, 4, 4, 7][random.below(4) as usize];
     let mut disk = disk.clone();
     for change in std::mem::take(&mut disk.pending) {
         let kept = match mode {
             CrashMode::LoseAll => false,
             CrashMode::KeepAll | CrashMode::TornLast(_) => true,
-            CrashMode::Subset(_) => dice.below(8) < survivors,
+            CrashMode::Subset(_) => random.below(8) < survivors,
         };
         if kept {
             disk.apply(&change);
@@ -70,8 +48,8 @@ pub(super) fn after_power_loss(disk: &Disk, mode: CrashMode) -> Disk {
         let content = match mode {
             CrashMode::LoseAll => file.durable.clone(),
             CrashMode::KeepAll => file.kept(),
-            CrashMode::Subset(_) => subset(file, survivors, &mut dice),
-            CrashMode::TornLast(_) => torn(file, &mut dice),
+            CrashMode::Subset(_) => subset(file, survivors, &mut random),
+            CrashMode::TornLast(_) => torn(file, &mut random),
         };
         file.settle(content);
         file.forget_handles();
@@ -87,20 +65,20 @@ pub(super) fn after_kill(disk: &Disk) -> Disk {
     disk
 }
 
-fn subset(file: &File, survivors: u64, dice: &mut Dice) -> Vec<u8> {
+fn subset(file: &File, survivors: u64, random: &mut Random) -> Vec<u8> {
     let (old, new) = (&file.durable, file.kept());
     if *old == new {
         return new;
     }
     let (short, long) = (old.len().min(new.len()), old.len().max(new.len()));
-    let len = match dice.below(4) {
+    let len = match random.below(4) {
         0 => old.len(),
-        1 => short + dice.below((long - short + 1) as u64) as usize,
+        1 => short + random.below((long - short + 1) as u64) as usize,
         _ => new.len(),
     };
     let mut content = vec![0; len];
     for start in (0..len).step_by(SECTOR) {
-        let source = if dice.below(8) < survivors { &new } else { old };
+        let source = if random.below(8) < survivors { &new } else { old };
         let end = (start + SECTOR).min(len).min(source.len());
         if start < end {
             content[start..end].copy_from_slice(&source[start..end]);
@@ -109,17 +87,17 @@ fn subset(file: &File, survivors: u64, dice: &mut Dice) -> Vec<u8> {
     content
 }
 
-fn torn(file: &File, dice: &mut Dice) -> Vec<u8> {
+fn torn(file: &File, random: &mut Random) -> Vec<u8> {
     let (old, mut new) = (&file.durable, file.kept());
     if *old == new || new.is_empty() {
         return new;
     }
     let last = (new.len() - 1) / SECTOR * SECTOR;
-    let cut = last + dice.below((new.len() - last) as u64) as usize;
+    let cut = last + random.below((new.len() - last) as u64) as usize;
     for (at, byte) in new.iter_mut().enumerate().skip(cut) {
         *byte = old.get(at).copied().unwrap_or(0);
     }
-    if dice.below(2) == 0 {
+    if random.below(2) == 0 {
         // The new length is lost too.
         new.truncate(cut.max(old.len()));
     }

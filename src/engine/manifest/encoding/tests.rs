@@ -4,6 +4,7 @@ use super::super::file_meta::tests::table;
 use super::*;
 use crate::options::{ByLevel, Chosen, CompactionStrategy, KeyspaceOptions};
 use esker_table::codec::Compression;
+use esker_table::random::Random;
 use std::time::Duration;
 
 fn bytes(edit: &VersionEdit) -> Vec<u8> {
@@ -150,13 +151,12 @@ fn no_flipped_bit_panics_or_decodes_to_the_same_edit() {
 
 #[test]
 fn seeded_garbage_never_panics() {
-    let mut state = 0x9e37_79b9_7f4a_7c15u64;
+    let mut random = Random::new(1);
     for round in 0..20_000 {
         let mut garbage = if round % 2 == 0 { bytes(&everything()) } else { vec![0; 64] };
         for _ in 0..1 + round % 7 {
-            state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-            let at = (state >> 33) as usize % garbage.len();
-            garbage[at] = (state >> 56) as u8;
+            let at = random.index(garbage.len());
+            garbage[at] = random.next_u64() as u8;
         }
         let _ = decode(&garbage);
     }

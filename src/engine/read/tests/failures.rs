@@ -4,10 +4,11 @@ use super::history::{history, layout, model, pairs};
 use super::scans::{deep, empty_memtable};
 use crate::manifest::Version;
 use crate::read::{Bounds, Cursor, Range, ReadOptions, ReadPoint, ReadState};
-use crate::tables::testing::{Random, TestTables, TinyFormat};
+use crate::tables::testing::{TestTables, TinyFormat};
 use esker_format_block::BlockFormat;
 use esker_table::LookupKey;
 use esker_table::key::MAX_SEQNO;
+use esker_table::random::Random;
 use std::sync::Arc;
 
 #[test]

@@ -3,9 +3,9 @@
 
 use crate::fs::simulated::SimEnv;
 use crate::read::Bounds;
-use crate::tables::testing::Random;
 use crate::{Cursor, Db, Keyspace, Range, ReadOptions, Snapshot};
 use esker_table::SeqNo;
+use esker_table::random::Random;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -4,8 +4,9 @@
 use crate::manifest::{FileMeta, Level, SortedRun, Version};
 use crate::memtable::Memtable;
 use crate::read::{Bounds, ReadState};
-use crate::tables::testing::{Entries, Random, TestTables};
+use crate::tables::testing::{Entries, TestTables};
 use esker_table::key::compare;
+use esker_table::random::Random;
 use esker_table::{Kind, RangeTombstone, SeqNo, Trailer};
 use std::collections::BTreeMap;
 use std::ops::Bound;

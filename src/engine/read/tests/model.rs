@@ -3,10 +3,11 @@
 
 use super::history::{History, Op, Pairs, bounds, history, key, layout, model, pairs, single_run};
 use crate::read::{Bounds, Cursor, MergeCursor, Range, ReadOptions, ReadPoint, ReadState, Source};
-use crate::tables::testing::{Random, TestTables, TinyFormat};
+use crate::tables::testing::{TestTables, TinyFormat};
 use esker_format_block::BlockFormat;
 use esker_format_plain::PlainFormat;
 use esker_table::key::compare;
+use esker_table::random::Random;
 use esker_table::{LookupKey, TableFormat};
 use esker_test_depth::by_depth;
 use std::sync::Arc;

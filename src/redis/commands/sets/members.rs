@@ -1,12 +1,12 @@
 //! Commands on the members of one set. Hashes and sorted sets share those that take a [`Kind`].
 
-use super::sampling::Dice;
 use crate::args::Args;
 use crate::collection::{Collection, Kind};
 use crate::commands::lists::first_key::pop_count;
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
+use esker::random::Random;
 use std::ops::Range;
 
 /// `SCARD`, `HLEN` and `ZCARD`.
@@ -112,7 +112,7 @@ pub(super) fn smove(context: &mut CommandContext<'_>, args: Args<'_>) -> Command
 }
 
 pub(super) fn spop(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandResult {
-    let (count, mut dice) = (pop_count(args)?, Dice::new(context));
+    let (count, mut random) = (pop_count(args)?, Random::new(context.random()));
     let popped = context.edit(args.get(1), Kind::Set, |set, reply| {
         let popped = count.unwrap_or(1).min(set.len());
         match count {
@@ -123,7 +123,7 @@ pub(super) fn spop(context: &mut CommandContext<'_>, args: Args<'_>) -> CommandR
         // A whole set goes in one turn, and any other count member by member.
         let (turns, width) = if popped == set.len() { (popped.min(1), popped) } else { (popped, 1) };
         for _ in 0..turns {
-            let at = dice.below(set.len() - width + 1);
+            let at = random.index(set.len() - width + 1);
             write_members(set, at..at + width, reply)?;
             set.main.remove_range(at..at + width)?;
         }

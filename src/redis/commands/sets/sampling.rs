@@ -5,23 +5,8 @@ use crate::collection::{Kind, score_of};
 use crate::error_reply::ErrorReply;
 use crate::execution::{CommandContext, CommandResult, Completion};
 use crate::reply::Reply;
+use esker::random::Random;
 use std::collections::HashMap;
-use xxhash_rust::xxh3::xxh3_64;
-
-/// Random numbers that can be drawn while the context is borrowed.
-pub(super) struct Dice(u64);
-
-impl Dice {
-    pub(super) fn new(context: &mut CommandContext<'_>) -> Dice {
-        Dice(context.random())
-    }
-
-    /// A number from 0 up to, but without, `bound`.
-    pub(super) fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(1);
-        ((u128::from(xxh3_64(&self.0.to_le_bytes())) * bound as u128) >> 64) as usize
-    }
-}
 
 /// Writes the header for `count` members. If each has a value, RESP3 has an array of pairs, and RESP2 a flat one.
 pub(crate) fn begin_members(reply: &mut Reply<'_>, count: usize, with_values: bool) {
@@ -59,7 +44,7 @@ fn parse(args: Args<'_>, kind: Kind) -> Result<(i64, bool), ErrorReply> {
 pub(crate) fn random_members(context: &mut CommandContext<'_>, args: Args<'_>, kind: Kind) -> CommandResult {
     let has_count = args.len() > 2;
     let (count, with_values) = if has_count { parse(args, kind)? } else { (-1, false) };
-    let (collection, mut dice) = (context.view(args.get(1), kind)?, Dice::new(context));
+    let (collection, mut random) = (context.view(args.get(1), kind)?, Random::new(context.random()));
     let (len, repeats, reply) = (collection.len(), count < 0, &mut context.reply);
     let count = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX / 2);
     let count = if repeats && len > 0 { count } else { count.min(len) };
@@ -93,9 +78,9 @@ pub(crate) fn random_members(context: &mut CommandContext<'_>, args: Args<'_>, k
     let mut moved = HashMap::new();
     for step in 0..count {
         let at = if repeats {
-            dice.below(len)
+            random.index(len)
         } else {
-            let (drawn, first) = (step + dice.below(len - step), moved.remove(&step).unwrap_or(step));
+            let (drawn, first) = (step + random.index(len - step), moved.remove(&step).unwrap_or(step));
             if drawn == step { first } else { moved.insert(drawn, first).unwrap_or(drawn) }
         };
         write(at..at + 1)?;

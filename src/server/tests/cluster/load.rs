@@ -4,6 +4,7 @@ use super::cluster::Cluster;
 use super::connection::{Answer, Connection};
 use super::history::{History, Operation, Outcome, elements};
 use super::is_full;
+use esker::random::Random;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -50,7 +51,7 @@ struct Client {
     at: usize,
     connection: Option<Connection>,
     history: Arc<History>,
-    random: u64,
+    random: Random,
     count: u64,
     pace: Duration,
 }
@@ -67,7 +68,7 @@ impl Load {
                 at: number,
                 connection: None,
                 history: history.clone(),
-                random: number as u64 + 1,
+                random: Random::new(number as u64),
                 count: 0,
                 pace: Duration::from_millis(2) + super::pause(),
             };
@@ -107,14 +108,8 @@ fn outcome_of(error: &str) -> Outcome {
 }
 
 impl Client {
-    fn random(&mut self, below: u64) -> u64 {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) % below
-    }
-
     fn turn(&mut self) {
-        match self.random(4) {
+        match self.random.below(4) {
             0 => self.set(),
             1 => self.get(),
             _ => self.add(),
@@ -157,7 +152,7 @@ impl Client {
 
     /// A key that no other client writes.
     fn own_key(&mut self) -> String {
-        let place = self.random(8);
+        let place = self.random.below(8);
         format!("own-{}-{place}", self.number)
     }
 
@@ -187,7 +182,7 @@ impl Client {
     fn add(&mut self) {
         self.count += 1;
         let mine = format!("{}.{}", self.number, self.count);
-        let mut key = format!("set-{}", self.random(SETS));
+        let mut key = format!("set-{}", self.random.below(SETS));
         let call = self.history.now();
         let (context, mut value) = loop {
             let Ok(Answer::List(found)) = self.ask(&[b"EK.GET", key.as_bytes()]) else { return };

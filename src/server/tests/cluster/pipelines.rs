@@ -2,18 +2,9 @@
 
 use super::cluster::Cluster;
 use super::connection::{Answer, request};
+use esker::random::Random;
 use esker_test_depth::by_depth;
 use std::time::Duration;
-
-/// A seeded generator of random numbers.
-struct Dice(u64);
-
-impl Dice {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % n
-    }
-}
 
 /// The expected reply.
 enum Expected {
@@ -25,7 +16,7 @@ enum Expected {
 #[test]
 fn pipelines_are_answered_in_order_and_see_their_own_writes() {
     let cluster = Cluster::start(3);
-    let mut dice = Dice(11);
+    let mut random = Random::new(11);
     for (round, node) in cluster.nodes.iter().cycle().take(by_depth(3, 9)).enumerate() {
         let mut values: Vec<Option<String>> = vec![None; 12];
         let (mut bytes, mut expected) = (Vec::new(), Vec::new());
@@ -40,9 +31,9 @@ fn pipelines_are_answered_in_order_and_see_their_own_writes() {
             None => Answer::Nothing,
         };
         for number in 0..by_depth(400, 1200) {
-            let which = dice.below(12) as usize;
+            let which = random.below(12) as usize;
             let (key, value) = (format!("{round}-{which}"), format!("v{number}"));
-            match dice.below(13) {
+            match random.below(13) {
                 0..=3 => {
                     say(&["SET", &key, &value], ok());
                     values[which] = Some(value);
@@ -53,7 +44,7 @@ fn pipelines_are_answered_in_order_and_see_their_own_writes() {
                     let next = (which + 1) % 12;
                     let mut gone = i64::from(values[which].take().is_some());
                     let other = format!("{round}-{next}");
-                    let words: &[&str] = match dice.below(2) {
+                    let words: &[&str] = match random.below(2) {
                         0 => &["DEL", &key],
                         _ => {
                             gone += i64::from(values[next].take().is_some());

@@ -3,18 +3,14 @@
 use super::cluster::Cluster;
 use super::connection::{Answer, Connection, request};
 use super::is_full;
+use esker::random::Random;
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 /// Random bytes.
 fn noise(len: usize, seed: u64) -> Vec<u8> {
-    let mut state = seed;
-    let mut next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) as u8
-    };
-    (0..len).map(|_| next()).collect()
+    Random::new(seed).bytes(len)
 }
 
 /// Sends bytes and disconnects. The node may close the connection first.

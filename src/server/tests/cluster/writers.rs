@@ -5,6 +5,7 @@
 //! missing.
 
 use super::connection::{Answer, Connection};
+use esker::random::Random;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -93,8 +94,13 @@ impl Writers {
         let start = |number: usize| {
             let keys = (number..keys).step_by(clients).map(|key| (key, 0, 0)).collect();
             let seen = Seen { keys, ..Seen::default() };
-            let mut client =
-                Client { shared: shared.clone(), at: number, connection: None, random: number as u64, seen };
+            let mut client = Client {
+                shared: shared.clone(),
+                at: number,
+                connection: None,
+                random: Random::new(number as u64),
+                seen,
+            };
             std::thread::spawn(move || {
                 while !client.shared.stops.load(Ordering::Relaxed) {
                     client.turn();
@@ -145,16 +151,15 @@ struct Client {
     /// The index of the node that the client uses, modulo the number of nodes.
     at: usize,
     connection: Option<Connection>,
-    random: u64,
+    random: Random,
     seen: Seen,
 }
 
 impl Client {
     /// Writes one of the client's keys, or reads it.
     fn turn(&mut self) {
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let place = (self.random >> 33) as usize % self.seen.keys.len();
-        if self.random >> 62 == 0 { self.read(place) } else { self.write(place) }
+        let place = self.random.index(self.seen.keys.len());
+        if self.random.one_in(4) { self.read(place) } else { self.write(place) }
     }
 
     fn write(&mut self, place: usize) {

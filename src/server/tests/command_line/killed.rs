@@ -3,22 +3,12 @@
 //! `ESKER_KILLS` sets the number of kills (5 by default), and `ESKER_SEED` the seed.
 
 use crate::process::{Scratch, command, esker};
+use esker::random::Random;
 use esker_test_depth::by_depth;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
 use std::sync::mpsc::channel;
 use std::time::{Duration, SystemTime};
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % bound
-    }
-}
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().map_or(default, |v| v.parse().unwrap())
@@ -49,7 +39,7 @@ fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     let clock = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos() as u64;
     let seed = number("ESKER_SEED", clock) | 1;
     println!("seed {seed}, {kills} kills");
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     let scratch = Scratch::new();
     let db = scratch.db();
     // How many pairs of each round were acknowledged.

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, request};
 use crate::process::Server;
+use esker::random::Random;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -141,18 +142,15 @@ fn invalid_bytes_close_the_connection_on_every_port() {
         let answered = answer_to(TcpStream::connect(server.resp).unwrap(), bytes);
         assert_eq!(String::from_utf8_lossy(&answered), answer);
     }
-    let mut random = 88172645463325252u64;
+    let mut random = Random::new(1);
     for round in 0..60 {
         let bytes: Vec<u8> = (0..(round * 97 + 1))
             .map(|_| {
-                random ^= random << 13;
-                random ^= random >> 7;
-                random ^= random << 17;
                 // Half of the time, pick a byte that is significant to the parser.
-                if random & 1 == 0 {
-                    b"*$\r\n0123456789-\"' GETSET"[random as usize / 2 % 23]
+                if random.one_in(2) {
+                    random.pick(b"*$\r\n0123456789-\"' GETSET")
                 } else {
-                    random as u8
+                    random.next_u64() as u8
                 }
             })
             .collect();

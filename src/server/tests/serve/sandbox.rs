@@ -6,8 +6,8 @@
 use crate::client::{Client, request};
 use crate::http::get;
 use crate::process::Server;
-use crate::redis::Dice;
 use crate::scripts::{eval, play};
+use esker::random::Random;
 use esker_test_depth::by_depth;
 use std::time::{Duration, Instant};
 
@@ -157,12 +157,12 @@ fn every_function_survives_random_extreme_arguments() {
     for seed in
         0..std::env::var("ESKER_SANDBOX_ROUNDS").map_or(by_depth(1, 4), |rounds| rounds.parse().unwrap())
     {
-        let mut dice = Dice::new(seed);
+        let mut random = Random::new(seed);
         for function in &functions {
-            let arguments: Vec<&str> = (0..=dice.below(4)).map(|_| dice.of(&extremes)).collect();
+            let arguments: Vec<&str> = (0..=random.index(4)).map(|_| random.pick(&extremes)).collect();
             let call = format!("pcall({function}, {})", arguments.join(", "));
             let call =
-                if dice.below(4) == 0 { format!("coroutine.wrap(function() {call} end)()") } else { call };
+                if random.index(4) == 0 { format!("coroutine.wrap(function() {call} end)()") } else { call };
             survive(&mut client, &format!("{call} return {{ok = 'done'}}"));
         }
     }

@@ -3,6 +3,7 @@
 
 use crate::client::{Client, request};
 use crate::process::Server;
+use esker::random::Random;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -237,13 +238,9 @@ impl Small {
 fn a_lone_node_that_has_filled_its_disk_restarts_and_deletes() {
     let dir = tempfile::tempdir().unwrap();
     let Some(_small) = Small::mount(&dir) else { return };
-    let mut state = 1u64;
-    let mut noise = std::iter::repeat_with(|| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 56) as u8
-    });
+    let mut random = Random::new(1);
     let mut set = |client: &mut Client, i: u32| {
-        client.ask(&[b"SET", format!("k{i}").as_bytes(), &Vec::from_iter(noise.by_ref().take(50_000))])
+        client.ask(&[b"SET", format!("k{i}").as_bytes(), &random.bytes(50_000)])
     };
     let server = Server::start(&dir, &[]);
     let mut client = server.client();

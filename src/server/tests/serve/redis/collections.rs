@@ -7,9 +7,10 @@ use super::generated::quoted;
 use super::notifications::Listeners;
 use super::pair::{Pair, agree, describe, words};
 use super::population::{Population, TAG, sizes};
-use super::requests::{Dice, Request};
+use super::requests::Request;
 use super::server::Redis;
 use crate::process::Server;
+use esker::random::Random;
 use std::collections::BTreeSet;
 
 /// The steps of a sequence. A step has up to a dozen requests.
@@ -23,7 +24,7 @@ type Outcome = Result<(), String>;
 
 struct Sequence {
     pair: Pair,
-    dice: Dice,
+    random: Random,
     family: &'static Family,
     population: Population,
     is_cluster: bool,
@@ -33,23 +34,23 @@ struct Sequence {
 
 /// Runs the sequence of a seed. Any 72 seeds in a row have each family with each size.
 pub(super) fn sequence(redis: &Redis, esker: [&Server; 2], seed: u64) -> Outcome {
-    let (mut dice, is_cluster) = (Dice::new(seed), esker[0].resp != esker[1].resp);
+    let (mut random, is_cluster) = (Random::new(seed), esker[0].resp != esker[1].resp);
     let (family, sizes) = (FAMILIES[seed as usize % FAMILIES.len()], sizes(is_cluster));
     let size = sizes[seed as usize % sizes.len()];
-    let pair = Pair::new(redis, esker, dice.below(2) == 1);
+    let pair = Pair::new(redis, esker, random.index(2) == 1);
     // Events of different nodes have no common order.
-    let listeners = (dice.below(3) > 0 && !is_cluster).then(|| Listeners::new(redis, esker[0]));
+    let listeners = (random.index(3) > 0 && !is_cluster).then(|| Listeners::new(redis, esker[0]));
     let mut sequence =
-        Sequence { pair, dice, family, population: Population::new(size), is_cluster, listeners };
+        Sequence { pair, random, family, population: Population::new(size), is_cluster, listeners };
     sequence.run().map_err(|difference| sequence.pair.report(seed, &format!("{size:?} {difference}")))
 }
 
 /// The commands that the sequences send.
 pub(super) fn names() -> BTreeSet<String> {
-    let (mut dice, mut population) = (Dice::new(0), Population::new(sizes(false)[0]));
+    let (mut random, mut population) = (Random::new(0), Population::new(sizes(false)[0]));
     let shapes = FAMILIES.iter().flat_map(|family| [family.shapes, family.followed]).flatten();
     let requests =
-        shapes.flat_map(|shape| [shape; 100]).flat_map(|shape| population.requests(&mut dice, shape));
+        shapes.flat_map(|shape| [shape; 100]).flat_map(|shape| population.requests(&mut random, shape));
     requests.map(|request| answers::name(&request)).collect()
 }
 
@@ -105,7 +106,7 @@ impl Sequence {
 
     /// Sends the requests of a template one by one.
     fn play(&mut self, shape: &str) -> Outcome {
-        let requests = self.population.requests(&mut self.dice, shape);
+        let requests = self.population.requests(&mut self.random, shape);
         requests.chunks(1).try_for_each(|request| self.send(0, request))
     }
 
@@ -114,8 +115,8 @@ impl Sequence {
     }
 
     fn step(&mut self) -> Outcome {
-        let (client, many) = (self.dice.below(2), 2 + self.dice.below(8));
-        match self.dice.below(20) {
+        let (client, many) = (self.random.index(2), 2 + self.random.index(8));
+        match self.random.index(20) {
             0..3 => {
                 let requests = self.draw(many);
                 self.send(client, &requests)
@@ -133,7 +134,7 @@ impl Sequence {
             }
             9..12 if !self.family.followed.is_empty() => self.follow(client),
             12 if !self.is_cluster && many < 5 => {
-                let shape = self.dice.of(TRAVELS);
+                let shape = self.random.pick(TRAVELS);
                 self.play(shape)
             }
             _ => self.draw(3).chunks(1).try_for_each(|request| self.send(client, request)),
@@ -144,9 +145,9 @@ impl Sequence {
     fn draw(&mut self, count: usize) -> Vec<Request> {
         let mut all = Vec::new();
         for _ in 0..count {
-            let shapes = if self.dice.below(7) == 0 { ANY_TYPE } else { self.family.shapes };
-            let shape = self.dice.of(shapes);
-            let mut requests = self.population.requests(&mut self.dice, shape);
+            let shapes = if self.random.index(7) == 0 { ANY_TYPE } else { self.family.shapes };
+            let shape = self.random.pick(shapes);
+            let mut requests = self.population.requests(&mut self.random, shape);
             self.spoil(requests.last_mut().unwrap());
             if !self.is_cluster || requests.iter().all(|request| self.suits_a_cluster(request)) {
                 all.extend(requests);
@@ -157,11 +158,11 @@ impl Sequence {
 
     /// Sometimes removes, adds or replaces a word.
     fn spoil(&mut self, request: &mut Request) {
-        let at = 1 + self.dice.below(request.len() - 1);
+        let at = 1 + self.random.index(request.len() - 1);
         // Without their count or their pattern, these have a random reply.
         let is_fragile =
             forms::is_random(request) || request[0].starts_with(b"sort") || request[0].ends_with(b"scan");
-        match self.dice.below(40) {
+        match self.random.index(40) {
             0 if !is_fragile => drop(request.pop()),
             1 => request.push(key("junk")),
             2 if !is_fragile && !request[at].starts_with(TAG.as_bytes()) => request[at] = key("junk"),
@@ -184,7 +185,7 @@ impl Sequence {
         let mut requests = self.draw(count);
         // Redis refuses `BLOCK` in a script, and Esker ignores it.
         requests.retain(|request| !request.contains(&b"BLOCK".to_vec()));
-        let mut script = format!("redis.setresp({}) local all = {{}}", 2 + self.dice.below(2));
+        let mut script = format!("redis.setresp({}) local all = {{}}", 2 + self.random.index(2));
         let mut arguments = Request::new();
         for request in &requests {
             let (name, first) = (quoted(&request[0]), arguments.len() + 1);
@@ -212,8 +213,8 @@ impl Sequence {
 
     /// Runs a scan to its end, or checks a random reply against the collection in Redis.
     fn follow(&mut self, client: usize) -> Outcome {
-        let shape = self.dice.of(self.family.followed);
-        let request = self.population.requests(&mut self.dice, shape).remove(0);
+        let shape = self.random.pick(self.family.followed);
+        let request = self.population.requests(&mut self.random, shape).remove(0);
         self.pair.note(client, "", std::slice::from_ref(&request));
         if !forms::is_random(&request) {
             let [redis, esker] = self.pair.connections(client).map(|server| scan(server, request.clone()));

@@ -1,6 +1,7 @@
 //! Random scripts, which must give the same replies in Redis and Esker.
 
-use super::requests::{Dice, LIST_KEYS, Request, list_request};
+use super::requests::{LIST_KEYS, Request, list_request};
+use esker::random::Random;
 
 /// Writes bytes as a string of Lua.
 pub(super) fn quoted(bytes: &[u8]) -> String {
@@ -13,9 +14,9 @@ fn eval(script: &str) -> Request {
 }
 
 /// A script that calls many commands on a few lists and strings, and returns all their replies.
-pub(super) fn commands(dice: &mut Dice) -> Request {
+pub(super) fn commands(random: &mut Random) -> Request {
     let calls = (0..30).map(|_| {
-        let words: Vec<String> = list_request(dice).iter().map(|word| quoted(word)).collect();
+        let words: Vec<String> = list_request(random).iter().map(|word| quoted(word)).collect();
         format!("redis.pcall({})", words.join(", "))
     });
     eval(&format!("return {{{}}}", calls.collect::<Vec<_>>().join(", ")))
@@ -57,11 +58,11 @@ const JSON: &[&str] = &[
 ];
 
 /// A script that decodes random texts with random settings, and encodes the results.
-pub(super) fn json(dice: &mut Dice) -> Request {
-    let texts =
-        (0..30).map(|_| quoted((0..=dice.below(5)).map(|_| dice.of(JSON)).collect::<String>().as_bytes()));
+pub(super) fn json(random: &mut Random) -> Request {
+    let texts = (0..30)
+        .map(|_| quoted((0..=random.index(5)).map(|_| random.pick(JSON)).collect::<String>().as_bytes()));
     let texts = texts.collect::<Vec<_>>().join(", ");
-    let (takes, shows) = (dice.of(&["true", "'off'"]), dice.of(&["true", "false", "'null'"]));
+    let (takes, shows) = (random.pick(&["true", "'off'"]), random.pick(&["true", "false", "'null'"]));
     eval(&format!(
         "local json, all = cjson.new(), {{}}
         json.decode_invalid_numbers({takes}) json.encode_invalid_numbers({shows}) json.decode_max_depth({})
@@ -69,7 +70,7 @@ pub(super) fn json(dice: &mut Dice) -> Request {
             all[#all + 1] = {{text, pcall(function() return json.encode(json.decode(text)) end)}}
         end
         return all",
-        1 + dice.below(3)
+        1 + random.index(3)
     ))
 }
 
@@ -95,16 +96,16 @@ const FUNCTIONS: &[&str] = &[
 ];
 
 /// A script that calls functions with ordinary and with wrong arguments. It returns their results, or only that they failed.
-pub(super) fn functions(dice: &mut Dice) -> Request {
+pub(super) fn functions(random: &mut Random) -> Request {
     let calls = (0..30).map(|_| {
-        let mut kinds = dice.of(FUNCTIONS).split(' ');
-        let (function, count) = (kinds.next().unwrap(), 1 + dice.below(8));
+        let mut kinds = random.pick(FUNCTIONS).split(' ');
+        let (function, count) = (kinds.next().unwrap(), 1 + random.index(8));
         let arguments = kinds.take(count).map(|kind| match kind {
             // Esker takes nil for the digits of `bit.tohex`, and Redis does not.
-            _ if dice.below(12) == 0 && function != "bit.tohex" => dice.of(&["nil", "true", "'x'"]),
+            _ if random.index(12) == 0 && function != "bit.tohex" => random.pick(&["nil", "true", "'x'"]),
             "T" => "list",
-            "S" => dice.of(&["''", "'a'", "'ab ab'", "'%d%s'", "'(a)(b)'", "'%w*'", "'%2'", "5"]),
-            _ => dice.of(&["0", "1", "2", "3", "-1", "7", "2.5", "'2'", "65"]),
+            "S" => random.pick(&["''", "'a'", "'ab ab'", "'%d%s'", "'(a)(b)'", "'%w*'", "'%2'", "5"]),
+            _ => random.pick(&["0", "1", "2", "3", "-1", "7", "2.5", "'2'", "65"]),
         });
         let arguments = arguments.collect::<Vec<_>>().join(", ");
         format!("(function(list) return show(list, pcall({function}, {arguments})) end)({{3, 1, 2}})")
@@ -112,7 +113,7 @@ pub(super) fn functions(dice: &mut Dice) -> Request {
     let calls = calls.collect::<Vec<_>>().join(",\n");
     let show =
         "local function show(list, ok, ...) return ok and {select('#', ...), {...}, list} or 'failed' end";
-    eval(&format!("math.randomseed({}) {show} return {{{calls}}}", dice.below(1000)))
+    eval(&format!("math.randomseed({}) {show} return {{{calls}}}", random.index(1000)))
 }
 
 /// Shows the results of a call with their types, or its error without the position and the function's name.
@@ -129,58 +130,61 @@ const SHOW: &str = r"
     local function try(call) return select(2, pcall(function() return results(call()) end)) end";
 
 /// A script that returns the results of 40 expressions.
-fn tries(dice: &mut Dice, expression: fn(&mut Dice) -> String) -> Request {
+fn tries(random: &mut Random, expression: fn(&mut Random) -> String) -> Request {
     // In a tail call, a function does not know its name.
-    let calls = (0..40)
-        .map(|_| format!("try(function() return (function(...) return ... end)({}) end)", expression(dice)));
+    let calls = (0..40).map(|_| {
+        format!("try(function() return (function(...) return ... end)({}) end)", expression(random))
+    });
     eval(&format!("{SHOW} return {{{}}}", calls.collect::<Vec<_>>().join(",\n")))
 }
 
 /// A number near a power of two, or one that is not whole.
-fn number(dice: &mut Dice) -> String {
-    match dice.below(5) {
-        0 => dice.of(&["0", "0.5", "-0.1", "1e300", "1/0", "-1/0", "1e-40", "'12'"]).to_owned(),
+fn number(random: &mut Random) -> String {
+    match random.index(5) {
+        0 => random.pick(&["0", "0.5", "-0.1", "1e300", "1/0", "-1/0", "1e-40", "'12'"]).to_owned(),
         _ => {
-            let power = dice.of(&["0", "4", "5", "7", "8", "15", "16", "31", "32", "53", "62"]);
-            format!("{}2^{power} + {}", dice.of(&["", "-"]), dice.of(&["0", "1", "-1"]))
+            let power = random.pick(&["0", "4", "5", "7", "8", "15", "16", "31", "32", "53", "62"]);
+            format!("{}2^{power} + {}", random.pick(&["", "-"]), random.pick(&["0", "1", "-1"]))
         }
     }
 }
 
-fn value(dice: &mut Dice, depth: usize) -> String {
-    let size = dice.of(&["0", "1", "15", "16", "31", "32", "255", "256"]);
-    match dice.below(if depth < 3 { 9 } else { 6 }) {
-        0..3 => number(dice),
+fn value(random: &mut Random, depth: usize) -> String {
+    let size = random.pick(&["0", "1", "15", "16", "31", "32", "255", "256"]);
+    match random.index(if depth < 3 { 9 } else { 6 }) {
+        0..3 => number(random),
         3 => format!("('x'):rep({size})"),
-        4 => dice.of(&["nil", "true", "false", "cjson.null", "type", "'\\0\\255'"]).to_owned(),
+        4 => random.pick(&["nil", "true", "false", "cjson.null", "type", "'\\0\\255'"]).to_owned(),
         5 => format!("{{('x'):rep({size}):byte(1, -1)}}"),
         _ => {
-            let keys = if dice.below(2) == 0 {
+            let keys = if random.index(2) == 0 {
                 &[""][..]
             } else {
                 &["", "a = ", "[2] = ", "[0] = ", "[1.5] = ", "[true] = "]
             };
-            let fields = (0..dice.below(4)).map(|_| format!("{}{}", dice.of(keys), value(dice, depth + 1)));
+            let fields =
+                (0..random.index(4)).map(|_| format!("{}{}", random.pick(keys), value(random, depth + 1)));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
     }
 }
 
 /// A script that packs random values, and unpacks them and random bytes.
-pub(super) fn msgpack(dice: &mut Dice) -> Request {
-    tries(dice, |dice| {
-        let packed = format!("cmsgpack.pack({}, {})", value(dice, 0), value(dice, 2));
-        let byte = |dice: &mut Dice| match dice.below(4) {
-            0 => 0xc0 + dice.below(32) as u8,
-            1 => [0x81, 0x91, 0x92, 0xa1, 0xff][dice.below(5)],
-            _ => dice.below(3) as u8,
+pub(super) fn msgpack(random: &mut Random) -> Request {
+    tries(random, |random| {
+        let packed = format!("cmsgpack.pack({}, {})", value(random, 0), value(random, 2));
+        let byte = |random: &mut Random| match random.index(4) {
+            0 => 0xc0 + random.index(32) as u8,
+            1 => [0x81, 0x91, 0x92, 0xa1, 0xff][random.index(5)],
+            _ => random.index(3) as u8,
         };
-        let random = quoted(&(0..dice.below(14)).map(|_| byte(dice)).collect::<Vec<_>>());
-        let (input, small) = (dice.of(&[packed.as_str(), &random]), ["0", "0", "1", "2", "3", "-1", "nil"]);
-        match dice.below(5) {
+        let noise = quoted(&(0..random.index(14)).map(|_| byte(random)).collect::<Vec<_>>());
+        let (input, small) =
+            (random.pick(&[packed.as_str(), &noise]), ["0", "0", "1", "2", "3", "-1", "nil"]);
+        match random.index(5) {
             0 => packed,
-            1 => format!("cmsgpack.unpack_one({input}, {})", dice.of(&small)),
-            2 => format!("cmsgpack.unpack_limit({input}, {}, {})", dice.of(&small), dice.of(&small)),
+            1 => format!("cmsgpack.unpack_one({input}, {})", random.pick(&small)),
+            2 => format!("cmsgpack.unpack_limit({input}, {}, {})", random.pick(&small), random.pick(&small)),
             _ => format!("cmsgpack.unpack({input})"),
         }
     })
@@ -192,26 +196,27 @@ const FORMATS: &[&str] = &[
 ];
 
 /// A script that packs and unpacks with random formats.
-pub(super) fn structs(dice: &mut Dice) -> Request {
-    tries(dice, |dice| {
-        let mut format: String = (0..dice.below(5)).map(|_| dice.of(FORMATS)).collect();
-        if dice.below(10) == 0 {
-            format += dice.of(&["y", "?", "!3", "i33", "i0", "c99999999999"]);
+pub(super) fn structs(random: &mut Random) -> Request {
+    tries(random, |random| {
+        let mut format: String = (0..random.index(5)).map(|_| random.pick(FORMATS)).collect();
+        if random.index(10) == 0 {
+            format += random.pick(&["y", "?", "!3", "i33", "i0", "c99999999999"]);
         }
-        match dice.below(5) {
+        match random.index(5) {
             0 => format!("struct.size('{format}')"),
             1 | 2 => {
-                let values: String = (0..2 + dice.below(4)).map(|_| format!(", {}", number(dice))).collect();
+                let values: String =
+                    (0..2 + random.index(4)).map(|_| format!(", {}", number(random))).collect();
                 // C does not define the integer of such a number.
                 format!("struct.pack('{format}'{})", values.replace("1e300", "'ab'").replace("1/0", "3"))
             }
             _ => {
                 let data: Vec<u8> =
-                    (0..dice.below(40)).map(|_| [0, 1, 2, b'3', 0x80, 0xfe][dice.below(6)]).collect();
+                    (0..random.index(40)).map(|_| [0, 1, 2, b'3', 0x80, 0xfe][random.index(6)]).collect();
                 format!(
                     "struct.unpack('{format}', {}{})",
                     quoted(&data),
-                    dice.of(&["", "", ", 2", ", 5", ", 0", ", 50"])
+                    random.pick(&["", "", ", 2", ", 5", ", 0", ", 50"])
                 )
             }
         }

@@ -20,9 +20,9 @@ mod subscribers;
 
 use crate::process::Server;
 use answers::Connection;
+use esker::random::Random;
 use esker_test_depth::by_depth;
 use pair::{Pair, words};
-pub(crate) use requests::Dice;
 use requests::{SHAPES, request};
 use server::Redis;
 use std::collections::BTreeSet;
@@ -49,13 +49,13 @@ fn redis() -> Option<Redis> {
 
 /// Runs a sequence, and then compares all remaining keys.
 fn sequence(redis: &Redis, esker: &Server, seed: u64) -> Result<(), String> {
-    let mut dice = Dice::new(seed);
+    let mut random = Random::new(seed);
     let mut pair = Pair::new(redis, [esker; 2], seed % 2 == 1);
     let fail = |pair: &Pair, difference: String| Err(pair.report(seed, &difference));
     pair.play(0, &words("FLUSHALL"));
     for _ in 0..LENGTH {
-        let client = usize::from(dice.below(4) == 0);
-        let mut request = request(&mut dice);
+        let client = usize::from(random.index(4) == 0);
+        let mut request = request(&mut random);
         let name = answers::name(&request);
         let names_database =
             name == "move" || name == "copy" && request.iter().any(|word| word.eq_ignore_ascii_case(b"db"));
@@ -185,9 +185,9 @@ fn commands_on_collections_take_the_same_numbers_of_arguments() {
 /// Runs a random sequence of list requests for each seed. After each sequence, compares the lists in the two servers.
 fn compare_lists(esker: [&Server; 2], redis: &Redis, seeds: impl Iterator<Item = u64>) {
     for seed in seeds {
-        let (mut dice, mut pair) = (Dice::new(seed), Pair::new(redis, esker, seed % 2 == 1));
+        let (mut random, mut pair) = (Random::new(seed), Pair::new(redis, esker, seed % 2 == 1));
         let mut requests = vec![(0, words("FLUSHALL"))];
-        requests.extend((0..LENGTH).map(|_| (dice.below(2), requests::list_request(&mut dice))));
+        requests.extend((0..LENGTH).map(|_| (random.index(2), requests::list_request(&mut random))));
         requests.extend(["DISCARD", "SCAN 0 TYPE list", "SCAN 0 TYPE string"].map(|line| (0, words(line))));
         let difference = requests.iter().find_map(|(client, request)| pair.play(*client, request));
         if let Some(difference) =
@@ -227,7 +227,7 @@ fn random_scripts_get_the_same_replies_and_count_the_same_hits() {
     let dir = tempfile::tempdir().unwrap();
     let esker = Server::start(&dir, &FLAGS);
     for seed in 0..rounds() / 2 {
-        let (mut dice, mut pair) = (Dice::new(seed), Pair::new(&redis, [&esker; 2], seed % 2 == 1));
+        let (mut random, mut pair) = (Random::new(seed), Pair::new(&redis, [&esker; 2], seed % 2 == 1));
         let mut requests = vec![words("FLUSHALL"), words("CONFIG RESETSTAT")];
         requests.extend(
             [
@@ -238,9 +238,9 @@ fn random_scripts_get_the_same_replies_and_count_the_same_hits() {
                 generated::msgpack,
                 generated::structs,
             ]
-            .map(|make| make(&mut dice)),
+            .map(|make| make(&mut random)),
         );
-        requests.extend((0..20).map(|_| requests::list_request(&mut dice)).chain([words("DISCARD")]));
+        requests.extend((0..20).map(|_| requests::list_request(&mut random)).chain([words("DISCARD")]));
         let difference = requests.iter().find_map(|request| {
             let script = String::from_utf8_lossy(request.get(1).unwrap_or(&request[0]));
             Some(format!(

@@ -1,7 +1,8 @@
 //! [`Population`]: the members of the collections in one sequence, and the words of templates that depend on them.
 
 use super::families::PHRASES;
-use super::requests::{Dice, FRACTIONS, NUMBERS, Request, VALUES, expand};
+use super::requests::{FRACTIONS, NUMBERS, Request, VALUES, expand};
+use esker::random::Random;
 use std::ops::Range;
 
 /// The hash tag of all keys.
@@ -58,20 +59,20 @@ impl Population {
     }
 
     /// Returns the requests of a template.
-    pub(super) fn requests(&mut self, dice: &mut Dice, shape: &str) -> Vec<Request> {
+    pub(super) fn requests(&mut self, random: &mut Random, shape: &str) -> Vec<Request> {
         let mut words = Request::new();
-        self.fill(dice, &shape.replace(';', " ;"), &mut words);
+        self.fill(random, &shape.replace(';', " ;"), &mut words);
         words.split(|word| word == b";").map(<[_]>::to_vec).collect()
     }
 
-    fn fill(&mut self, dice: &mut Dice, shape: &str, out: &mut Request) {
-        expand(dice, shape, &mut |dice, word| {
+    fn fill(&mut self, random: &mut Random, shape: &str, out: &mut Request) {
+        expand(random, shape, &mut |random, word| {
             if let Some((_, phrase)) = PHRASES.iter().find(|(name, _)| *name == word) {
-                self.fill(dice, phrase, out);
+                self.fill(random, phrase, out);
             } else if let Some(key) = word.strip_prefix('@') {
                 out.push(text(format!("{TAG}{key}")));
             } else if word.starts_with('$') && word != "$" {
-                out.extend(self.several(dice, word).unwrap_or_else(|| vec![self.one(dice, word)]));
+                out.extend(self.several(random, word).unwrap_or_else(|| vec![self.one(random, word)]));
             } else {
                 out.push(text(word));
             }
@@ -86,50 +87,50 @@ impl Population {
         })
     }
 
-    fn value(&self, dice: &mut Dice) -> Vec<u8> {
+    fn value(&self, random: &mut Random) -> Vec<u8> {
         match self.members {
-            Members::Long if dice.below(3) == 0 => vec![b'a' + dice.below(26) as u8; dice.below(9000)],
-            _ => dice.of(VALUES).to_vec(),
+            Members::Long if random.index(3) == 0 => vec![b'a' + random.index(26) as u8; random.index(9000)],
+            _ => random.pick(VALUES).to_vec(),
         }
     }
 
     /// The number of a member. It is often near an end, and may be beyond the last.
-    fn number(&self, dice: &mut Dice) -> usize {
-        match dice.below(4) {
-            0 => dice.below(4),
-            1 => (self.count + 2).saturating_sub(dice.below(6)),
-            _ => dice.below(self.count + 2),
+    fn number(&self, random: &mut Random) -> usize {
+        match random.index(4) {
+            0 => random.index(4),
+            1 => (self.count + 2).saturating_sub(random.index(6)),
+            _ => random.index(self.count + 2),
         }
     }
 
     /// The numbers of a few neighbours, or of enough to fill several pages.
-    fn run(&self, dice: &mut Dice) -> Range<usize> {
-        let (start, most) = (self.number(dice), [4, 4, self.count / 8 + 4][dice.below(3)]);
-        start..start + 1 + dice.below(most)
+    fn run(&self, random: &mut Random) -> Range<usize> {
+        let (start, most) = (self.number(random), [4, 4, self.count / 8 + 4][random.index(3)]);
+        start..start + 1 + random.index(most)
     }
 
-    fn one(&mut self, dice: &mut Dice, word: &str) -> Vec<u8> {
-        let number = self.number(dice);
+    fn one(&mut self, random: &mut Random, word: &str) -> Vec<u8> {
+        let number = self.number(random);
         match word {
-            "$member" if dice.below(40) == 0 => dice.of(&[&b""[..], b"\xff\x00\r\n", b"-1.5"]).to_vec(),
+            "$member" if random.index(40) == 0 => random.pick(&[&b""[..], b"\xff\x00\r\n", b"-1.5"]).to_vec(),
             "$member" => self.member(number),
             "$closed" => [b"[", &self.member(number)[..]].concat(),
             "$open" => [b"(", &self.member(number)[..]].concat(),
-            "$value" => self.value(dice),
-            "$edge" => dice.of(NUMBERS).to_vec(),
-            "$fraction" => dice.of(FRACTIONS).to_vec(),
+            "$value" => self.value(random),
+            "$edge" => random.pick(NUMBERS).to_vec(),
+            "$fraction" => random.pick(FRACTIONS).to_vec(),
             "$natural" => text(number),
-            "$index" => text(if dice.below(2) == 0 { number as i64 } else { -1 - number as i64 }),
-            "$most" => text((self.count + 2).saturating_sub(self.run(dice).len()).max(1)),
+            "$index" => text(if random.index(2) == 0 { number as i64 } else { -1 - number as i64 }),
+            "$most" => text((self.count + 2).saturating_sub(self.run(random).len()).max(1)),
             "$third" => text(self.count / 3 + 1),
             "$place" => text(score(number)),
             "$open_place" => text(format!("({}", score(number))),
-            "$entry" => text(entry(if dice.below(6) == 0 { self.newest } else { number })),
+            "$entry" => text(entry(if random.index(6) == 0 { self.newest } else { number })),
             "$open_entry" => text(format!("({}", entry(number))),
-            "$early" => text(entry(self.run(dice).len())),
+            "$early" => text(entry(self.run(random).len())),
             "$time" => text(FIRST_TIME + number / 3),
             "$next" | "$next_time" => {
-                self.newest += 1 + dice.below(3);
+                self.newest += 1 + random.index(3);
                 let with_any_sequence = format!("{}-*", FIRST_TIME + self.newest / 3);
                 text(if word == "$next" { entry(self.newest) } else { with_any_sequence })
             }
@@ -145,23 +146,25 @@ impl Population {
     }
 
     /// The words for a run of members, or for its two ends.
-    fn several(&self, dice: &mut Dice, word: &str) -> Option<Request> {
+    fn several(&self, random: &mut Random, word: &str) -> Option<Request> {
         let (name, with) = word.split_once("_with_").unwrap_or((word, ""));
-        let run = if name == "$part" { self.part.clone() } else { self.run(dice) };
+        let run = if name == "$part" { self.part.clone() } else { self.run(random) };
         let ends = if name.ends_with("_down") { [run.end, run.start] } else { [run.start, run.end] };
-        let entry_of = |dice: &mut Dice, number| match with {
-            "values" => vec![self.member(number), self.value(dice)],
+        let entry_of = |random: &mut Random, number| match with {
+            "values" => vec![self.member(number), self.value(random)],
             // The order of the scores is not that of the members.
-            "scores" => vec![text(score(number * 7 % (self.count + 1) + dice.below(2))), self.member(number)],
+            "scores" => {
+                vec![text(score(number * 7 % (self.count + 1) + random.index(2))), self.member(number)]
+            }
             "zeros" => vec![text(0), self.member(number)],
             _ => vec![self.member(number)],
         };
         Some(match name.trim_end_matches("_down") {
-            "$part" | "$members" => run.flat_map(|number| entry_of(dice, number)).collect(),
+            "$part" | "$members" => run.flat_map(|number| entry_of(random, number)).collect(),
             "$entries" => run.map(|number| text(entry(number))).collect(),
             "$indexes" => vec![text(run.start), text(run.end - 1)],
-            "$places" => ends.map(|end| text(format!("{}{}", dice.of(&["", "("]), score(end)))).to_vec(),
-            "$words" => ends.map(|end| [dice.of(&[b"[", b"("]), &self.member(end)[..]].concat()).to_vec(),
+            "$places" => ends.map(|end| text(format!("{}{}", random.pick(&["", "("]), score(end)))).to_vec(),
+            "$words" => ends.map(|end| [random.pick(&[b"[", b"("]), &self.member(end)[..]].concat()).to_vec(),
             _ => return None,
         })
     }

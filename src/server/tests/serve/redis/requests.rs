@@ -1,24 +1,8 @@
 //! Random requests for every command, some with invalid arguments.
 
+use esker::random::Random;
+
 pub(super) type Request = Vec<Vec<u8>>;
-
-/// A seeded generator of random numbers.
-pub(crate) struct Dice(u64);
-
-impl Dice {
-    pub(crate) fn new(seed: u64) -> Dice {
-        Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5851_f42d_4c95_7f2d)
-    }
-
-    pub(crate) fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % n
-    }
-
-    pub(crate) fn of<'a, T: ?Sized>(&mut self, list: &[&'a T]) -> &'a T {
-        list[self.below(list.len())]
-    }
-}
 
 /// There are few keys, so that requests affect each other.
 pub(super) const KEYS: &[&[u8]] = &[b"a", b"b", b"c", b"user:1", b"", b"\x00\r\n\xff", b"A"];
@@ -267,19 +251,19 @@ const LIST_SHAPES: &[&str] = &[
 pub(super) const LIST_KEYS: &[&[u8]] = &[b"{l}a", b"{l}b", b"{l}c"];
 
 /// Returns the next request on lists.
-pub(super) fn list_request(dice: &mut Dice) -> Request {
+pub(super) fn list_request(random: &mut Random) -> Request {
     let mut request = Request::new();
-    let shape = dice.of(LIST_SHAPES);
-    fill(dice, shape, &mut request);
+    let shape = random.pick(LIST_SHAPES);
+    fill(random, shape, &mut request);
     request
 }
 
 /// Returns the next request.
-pub(super) fn request(dice: &mut Dice) -> Request {
+pub(super) fn request(random: &mut Random) -> Request {
     let mut request = Request::new();
-    let shape = dice.of(SHAPES);
-    fill(dice, shape, &mut request);
-    match dice.below(60) {
+    let shape = random.pick(SHAPES);
+    fill(random, shape, &mut request);
+    match random.index(60) {
         0 => drop(request.pop().filter(|_| request.len() > 1)),
         1 => request.push(b"more".to_vec()),
         _ => {}
@@ -288,7 +272,7 @@ pub(super) fn request(dice: &mut Dice) -> Request {
         request.push(b"PING".to_vec());
     }
     // The case of commands and options does not matter.
-    if dice.below(3) == 0 {
+    if random.index(3) == 0 {
         request[0].make_ascii_uppercase();
     }
     request
@@ -306,14 +290,14 @@ fn split_outside(text: &str, mark: u8) -> Option<(&str, &str)> {
 }
 
 /// Passes the words of a template to `take`. `{a|b}` is one of the choices, `{a|b}?` is one or none, and `{a|b}*` is up to three.
-pub(super) fn expand(dice: &mut Dice, shape: &str, take: &mut dyn FnMut(&mut Dice, &str)) {
+pub(super) fn expand(random: &mut Random, shape: &str, take: &mut dyn FnMut(&mut Random, &str)) {
     let mut rest = shape;
     while !rest.is_empty() {
         let item;
         (item, rest) = split_outside(rest, b' ').unwrap_or((rest, ""));
         let Some((mut group, suffix)) = item.strip_prefix('{').and_then(|group| group.rsplit_once('}'))
         else {
-            take(dice, item);
+            take(random, item);
             continue;
         };
         let mut choices = Vec::new();
@@ -323,31 +307,31 @@ pub(super) fn expand(dice: &mut Dice, shape: &str, take: &mut dyn FnMut(&mut Dic
         }
         choices.push(group);
         let times = match suffix {
-            "*" => dice.below(4),
-            "?" => dice.below(2),
+            "*" => random.index(4),
+            "?" => random.index(2),
             _ => 1,
         };
         for _ in 0..times {
-            let choice = dice.of(&choices);
-            expand(dice, choice, take);
+            let choice = random.pick(&choices);
+            expand(random, choice, take);
         }
     }
 }
 
 /// Appends the words of a template.
-fn fill(dice: &mut Dice, shape: &str, out: &mut Request) {
-    expand(dice, shape, &mut |dice, word| {
+fn fill(random: &mut Random, shape: &str, out: &mut Request) {
+    expand(random, shape, &mut |random, word| {
         out.push(match word {
-            "K" => dice.of(KEYS).to_vec(),
-            "L" => dice.of(LIST_KEYS).to_vec(),
-            "E" => dice.of(&["x", "y", "1", ""]).into(),
-            "I" => (dice.below(13) as i64 - 6).to_string().into(),
-            "V" => dice.of(VALUES).to_vec(),
-            "N" => dice.of(NUMBERS).to_vec(),
-            "F" => dice.of(FRACTIONS).to_vec(),
-            "S" => dice.of(SPANS).to_vec(),
-            "T" => dice.of(TIMES).to_vec(),
-            word if dice.below(8) == 0 => word.to_lowercase().into_bytes(),
+            "K" => random.pick(KEYS).to_vec(),
+            "L" => random.pick(LIST_KEYS).to_vec(),
+            "E" => random.pick(&["x", "y", "1", ""]).into(),
+            "I" => (random.index(13) as i64 - 6).to_string().into(),
+            "V" => random.pick(VALUES).to_vec(),
+            "N" => random.pick(NUMBERS).to_vec(),
+            "F" => random.pick(FRACTIONS).to_vec(),
+            "S" => random.pick(SPANS).to_vec(),
+            "T" => random.pick(TIMES).to_vec(),
+            word if random.index(8) == 0 => word.to_lowercase().into_bytes(),
             word => word.as_bytes().to_vec(),
         });
     });

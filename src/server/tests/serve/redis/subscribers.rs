@@ -2,9 +2,10 @@
 
 use super::answers::{self, Connection, parts};
 use super::pair::{Pair, describe, words};
-use super::requests::{Dice, Request, expand};
+use super::requests::{Request, expand};
 use super::server::Redis;
 use crate::process::Server;
+use esker::random::Random;
 
 const STEPS: usize = 80;
 
@@ -29,20 +30,20 @@ const PATTERNS: &[&[u8]] = &[b"*", b"a*", b"?", b"[^a]*", b"a\\*", b"a"];
 
 /// Runs the sequence of a seed. Returns a description of the first difference.
 pub(super) fn sequence(redis: &Redis, esker: &Server, seed: u64) -> Result<(), String> {
-    let (mut dice, mut pair) = (Dice::new(seed), Pair::new(redis, [esker; 2], seed % 2 == 1));
-    let mut requests: Vec<_> = (0..STEPS).map(|_| (dice.below(2), request(&mut dice))).collect();
+    let (mut random, mut pair) = (Random::new(seed), Pair::new(redis, [esker; 2], seed % 2 == 1));
+    let mut requests: Vec<_> = (0..STEPS).map(|_| (random.index(2), request(&mut random))).collect();
     // A server may notice a closed connection only after the next sequence has begun.
     requests.extend([0, 1].map(|client| (client, words("reset"))));
     let outcome = requests.iter().try_for_each(|(client, request)| play(&mut pair, *client, request));
     outcome.map_err(|difference| pair.report(seed, &difference))
 }
 
-fn request(dice: &mut Dice) -> Request {
-    let (shape, mut request) = (dice.of(SHAPES), Request::new());
-    expand(dice, shape, &mut |dice, word| {
+fn request(random: &mut Random) -> Request {
+    let (shape, mut request) = (random.pick(SHAPES), Request::new());
+    expand(random, shape, &mut |random, word| {
         request.push(match word {
-            "C" => dice.of(CHANNELS).to_vec(),
-            "P" => dice.of(PATTERNS).to_vec(),
+            "C" => random.pick(CHANNELS).to_vec(),
+            "P" => random.pick(PATTERNS).to_vec(),
             word => word.into(),
         });
     });
