@@ -190,10 +190,9 @@ fn sampled(len: usize) -> usize {
 
 /// The distance between the places that a check of every place tries.
 pub(crate) fn stride() -> usize {
-    #[cfg(feature = "sampled")]
-    return esker_test_depth::by_depth(11, 1);
-    #[cfg(not(feature = "sampled"))]
-    1
+    // This crate is published, so it cannot ask `esker-test-depth`.
+    let is_thorough = std::env::var_os("THOROUGH").is_some_and(|value| !value.is_empty() && value != "0");
+    if cfg!(feature = "sampled") && !is_thorough { 11 } else { 1 }
 }
 
 /// Up to `max` bytes, each below `alphabet`.

@@ -19,7 +19,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("formats/plain", &["esker-table"]),
     ("formats/leveldb", &["esker-table"]),
     ("formats/rocksdb", &["esker-table", "esker-format-leveldb"]),
-    ("formats/conformance", &["esker-table", "esker-test-depth"]),
+    ("formats/conformance", &["esker-table"]),
     (
         "src/engine",
         &[

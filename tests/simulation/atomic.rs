@@ -6,13 +6,13 @@
 //! answers promise nothing: reads are left out, and writes count as unknown. Every later answer must be linearizable.
 
 use crate::history::{KeyIndex, OpId};
-use crate::linearizability::{self, Call};
 use crate::random::Random;
 use esker::Slice;
 use esker_cluster::causality::Dot;
 use esker_cluster::consensus::Group;
 use esker_cluster::request::{AtomicKey, Condition, Operation, Request, Response, Version};
 use esker_cluster::store::Change;
+use esker_linearizability::Call;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -176,6 +176,6 @@ impl AtomicClients {
         for (keys, call) in self.calls.values().chain(&self.expiries) {
             groups.entry(Group::of(&self.keys[keys[0]])).or_default().push(call.clone());
         }
-        groups.into_values().filter_map(|calls| linearizability::check(calls).err()).collect()
+        groups.into_values().filter_map(|calls| esker_linearizability::check(calls).err()).collect()
     }
 }

@@ -18,9 +18,6 @@ mod faults;
 mod gone_for_good;
 mod history;
 mod leavers;
-#[allow(unreachable_pub, reason = "the file is part of another package")]
-#[path = "../support/linearizability.rs"]
-mod linearizability;
 mod linearizable;
 mod machine;
 mod modes;

@@ -3,10 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails here")]
 
 mod at_once;
-#[path = "../backup/mod.rs"]
 mod backup;
 mod bypass;
-#[path = "../changes/mod.rs"]
 mod changes;
 mod checkpoints;
 mod controls;

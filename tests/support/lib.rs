@@ -12,7 +12,6 @@ pub mod fuzz_server;
 pub mod held;
 mod history;
 pub mod hooks;
-pub mod linearizability;
 pub mod model;
 pub mod op;
 pub mod run;

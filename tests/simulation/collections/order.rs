@@ -1,6 +1,6 @@
 //! [`Transcript`]: the commands of a schedule and their replies, and the search for an order in which the model gives those replies.
 //!
-//! It is the search of [`linearizability`](crate::linearizability), on the states of the model instead of single values. Each call with
+//! It is the search of [`esker_linearizability`], on the states of the model instead of single values. Each call with
 //! an unknown outcome would double its states. So an order must also fit the [`Headers`] that the calls have run on. That rules
 //! out orders, and admits none: the model and the times alone justify the one that is found.
 

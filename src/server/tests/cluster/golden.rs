@@ -112,7 +112,11 @@ fn the_messages_of_linearizable_keyspaces_keep_their_bytes() {
         Message::Wanted(WantedChange::DefineKeyspace { name: "locks".to_owned(), mode, replicas: 3 }),
         Message::EarlyPromise(EarlyPromise { quoted: question, keyspace, epoch: 7, ballot, records }),
     ];
-    let frames = include_str!("../../../../tests/golden/linearizable-v1.frames");
+    let frames = std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/golden/linearizable-v1.frames"
+    ))
+    .unwrap();
     let frames: Vec<&str> = frames.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(frames.len(), messages.len());
     for (frame, message) in frames.into_iter().zip(messages) {

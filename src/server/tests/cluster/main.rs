@@ -29,9 +29,6 @@ mod golden;
 mod growing;
 mod health;
 mod history;
-#[allow(unreachable_pub, reason = "the file is part of another package")]
-#[path = "../../../../tests/support/linearizability.rs"]
-mod linearizability;
 mod linearizable;
 mod load;
 mod lost;

@@ -141,8 +141,11 @@ fn the_status_has_recent_requests_and_the_work_of_each_tree() {
 fn the_alert_rules_name_only_metrics_that_a_node_has() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &[]);
-    let (metrics, rules) =
-        (get(server.http, "/metrics").1, include_str!("../../../../examples/monitoring/alerts.yml"));
+    let (metrics, rules) = (
+        get(server.http, "/metrics").1,
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/monitoring/alerts.yml"))
+            .unwrap(),
+    );
     let words = rules.split(|letter: char| !letter.is_ascii_lowercase() && letter != '_');
     let names: Vec<&str> = words.filter(|word| word.starts_with("esker_")).collect();
     assert!(names.len() > 15);

@@ -136,7 +136,9 @@ fn groups_survive_a_crash_and_an_export() {
 
 #[test]
 fn the_examples_of_the_manual_give_its_answers() {
-    let lines: Vec<&str> = include_str!("../../../../docs/server/streams.md").lines().collect();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/server/streams.md"))
+        .unwrap();
+    let lines: Vec<&str> = page.lines().collect();
     let examples: Vec<_> =
         lines.windows(2).filter_map(|pair| Some((pair[0].strip_prefix("> ")?, pair[1]))).collect();
     assert!(examples.len() > 10);

@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "a measurement that cannot go on fails here")]
 #![allow(dead_code, reason = "the tests use more of their modules")]
 
-#[path = "../../src/server/tests/cluster/cluster.rs"]
+#[path = "../tests/cluster/cluster.rs"]
 mod cluster;
-#[path = "../../src/server/tests/cluster/connection.rs"]
+#[path = "../tests/cluster/connection.rs"]
 mod connection;
-#[path = "../../src/server/tests/cluster/process.rs"]
+#[path = "../tests/cluster/process.rs"]
 mod process;
 
 use cluster::{Cluster, secured};
