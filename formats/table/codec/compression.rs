@@ -217,6 +217,7 @@ mod tests {
         let plain: Vec<u8> = (0..5000u32).flat_map(|i| (i / 7).to_le_bytes()).collect();
         for compression in [Compression::Lz4, Compression::Zstd(1), Compression::Zstd(9)] {
             if !compression.is_available() {
+                esker_test_depth::skip(&format!("{compression} needs the feature `zstd`"));
                 continue;
             }
             let mut stored = Vec::new();

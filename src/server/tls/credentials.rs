@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn files_of_openssl_are_accepted() {
         if Command::new("openssl").arg("version").output().is_err() {
-            return println!("openssl is not installed");
+            return esker_test_depth::skip("there is no `openssl` here");
         }
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();

@@ -8,6 +8,7 @@ use super::connection::Answer;
 use super::is_full;
 use super::network::Network;
 use super::process::{Addresses, Process, Settings};
+use esker_test_depth::skip;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -98,7 +99,7 @@ fn start(network: &Network, local: usize) -> Cluster {
 fn each_data_centre_continues_while_their_connection_is_cut() {
     let (local, seconds) = if is_full() { (3, 60) } else { (2, 3) };
     let Some(network) = Network::make(2 * local) else {
-        return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
+        return skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
     let mut cluster = start(&network, local);
     assert_eq!(cluster.nodes[0].say("SET first value").unwrap().text(), "OK");

@@ -4,6 +4,7 @@ use super::cluster::Cluster;
 use super::history::{History, Outcome};
 use super::load::Load;
 use super::process::{Addresses, Settings};
+use esker_test_depth::skip;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -42,7 +43,7 @@ impl Drop for Small {
 fn the_disk_of_one_node_is_full() {
     let mount = tempfile::tempdir().unwrap();
     let Some(small) = Small::mount(mount.path()) else {
-        return super::skip("this user cannot mount a small file system");
+        return skip("this user cannot mount a small file system");
     };
     let mut cluster = Cluster::start_at(3, |scratch, number| Settings {
         data: if number == 2 { small.0.join("node2") } else { scratch.join(format!("node{number}")) },

@@ -10,6 +10,7 @@ use super::is_full;
 use super::network::{Network, cluster_on};
 use super::process::{PATIENCE, Process};
 use esker_linearizability::{Call, Pairs, check};
+use esker_test_depth::skip;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -173,7 +174,7 @@ fn assert_absent(node: &mut Process, key: &str) {
 #[test]
 fn histories_with_one_way_partitions_are_linearizable() {
     let Some(network) = Network::make(3) else {
-        return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
+        return skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
     let round = Cell::new(0);
     check_under(cluster_on(&network, &FLAGS), "linearizable-cuts", |cluster, node, progress| {

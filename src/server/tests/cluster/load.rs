@@ -5,6 +5,7 @@ use super::connection::{Answer, Connection};
 use super::history::{History, Operation, Outcome, elements};
 use super::is_full;
 use esker::random::Random;
+use esker_test_depth::skip;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -40,7 +41,7 @@ fn crowd(nodes: &[SocketAddr]) -> Vec<Child> {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        command.spawn().ok()
+        command.spawn().inspect_err(|_| skip("the extra load needs the program `redis-benchmark`")).ok()
     };
     nodes.iter().filter_map(begin).collect()
 }

@@ -60,12 +60,3 @@ fn is_full() -> bool {
 fn pause() -> std::time::Duration {
     std::time::Duration::from_millis(esker_test_depth::by_depth(20, 0))
 }
-
-/// Reports that a test is skipped. The harness hides the output of a passing test, so this writes directly to standard error.
-/// Panics instead if `ESKER_CLUSTER_FULL` is set.
-fn skip(why: &str) {
-    use std::io::Write as _;
-    assert!(!is_full(), "{why}");
-    let thread = std::thread::current();
-    let _ = writeln!(std::io::stderr(), "SKIPPED {}: {why}", thread.name().unwrap_or("a test"));
-}

@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, esker_cluster};
 use super::growing::{own_id, text, wait_until_grown};
 use super::process::{Addresses, Process, Settings};
+use esker_test_depth::skip;
 use std::net::{Ipv6Addr, TcpListener};
 use std::os::unix::fs::{FileExt as _, symlink};
 use std::path::Path;
@@ -46,7 +47,7 @@ fn shrinks(mut cluster: Cluster, host: &str) {
 #[test]
 fn a_cluster_grows_and_shrinks_over_ipv6() {
     if TcpListener::bind("[::1]:0").is_err() {
-        return super::skip("this machine has no IPv6");
+        return skip("this machine has no IPv6");
     }
     let cluster = grown(tempfile::tempdir().unwrap(), |settings, _| {
         let Addresses { resp, peer, http } = &mut settings.addresses;
@@ -68,7 +69,7 @@ fn a_host_name_is_resolved_anew() {
     let mounts =
         Command::new("unshare").args(["--mount", "mount", "--bind", "/etc/hosts", "/etc/hosts"]).output();
     if !mounts.is_ok_and(|output| output.status.success()) {
-        return super::skip("private host names need root, and the program `unshare`");
+        return skip("private host names need root, and the program `unshare`");
     }
     let scratch = tempfile::tempdir().unwrap();
     symlink(env!("CARGO_BIN_EXE_esker"), scratch.path().join("esker")).unwrap();

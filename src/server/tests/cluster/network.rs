@@ -11,7 +11,7 @@ use super::history::{History, Outcome};
 use super::is_full;
 use super::load::Load;
 use super::process::{Addresses, Settings};
-use esker_test_depth::by_depth;
+use esker_test_depth::{by_depth, skip};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -125,7 +125,7 @@ pub(super) fn cluster_on(network: &Network, flags: &[&str]) -> Cluster {
 /// to block. The nodes that still have a quorum must keep accepting writes.
 fn cut_and_heal(name: &str, nodes: usize, cuts: &[&[(usize, usize)]]) {
     let Some(network) = Network::make(nodes) else {
-        return super::skip("network namespaces need root, and the programs `ip` and `iptables`");
+        return skip("network namespaces need root, and the programs `ip` and `iptables`");
     };
     let mut cluster = cluster_on(&network, &[]);
     let history = Arc::new(History::begin(cluster.scratch.path(), name));

@@ -1,6 +1,7 @@
 //! Tests of invalid input and system errors: each gives one clear sentence, and no data is lost.
 
 use crate::process::{Ended, Scratch, command, esker, esker_with, file_of, picture};
+use esker_test_depth::skip;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -209,21 +210,21 @@ fn files_whose_creation_was_interrupted() {
 struct Mount(String);
 
 impl Mount {
-    /// Prints a message and returns `None` if mounting is not allowed.
+    /// Skips the test and returns `None` if mounting is not allowed.
     fn new(arguments: &[&str], at: &str) -> Option<Mount> {
         std::fs::create_dir_all(at).unwrap();
         let output = Command::new("mount").args(arguments).arg(at).output();
         match output {
             Ok(output) if output.status.success() => Some(Mount(at.to_owned())),
             Ok(output) => {
-                println!(
-                    "skipped: mounting is not allowed here: {}",
+                skip(&format!(
+                    "mounting is not allowed here: {}",
                     String::from_utf8_lossy(&output.stderr).trim()
-                );
+                ));
                 None
             }
             Err(e) => {
-                println!("skipped: there is no `mount` here: {e}");
+                skip(&format!("there is no `mount` here: {e}"));
                 None
             }
         }
@@ -303,7 +304,7 @@ fn a_read_only_directory() {
     };
     let remounted = Command::new("mount").args(["-o", "remount,bind,ro", &view]).status().unwrap();
     if !remounted.success() {
-        println!("skipped: a read-only bind mount is not allowed here");
+        skip("a read-only bind mount is not allowed here");
         return;
     }
     let read_only = format!("{view}/db");
@@ -402,12 +403,12 @@ fn a_system_without_threads() {
                 .args(&work[1..])
                 .output();
             let Ok(output) = output else {
-                println!("skipped: there is no `strace` here");
+                skip("there is no `strace` here");
                 return;
             };
             let said = String::from_utf8_lossy(&output.stderr);
             if said.contains("PTRACE") || said.contains("ptrace") {
-                println!("skipped: tracing is not allowed here: {said}");
+                skip(&format!("tracing is not allowed here: {said}"));
                 return;
             }
             let is_clear = match output.status.code() {
@@ -432,7 +433,7 @@ fn a_table_is_mapped_without_asking_for_the_auxiliary_vector() {
         .output();
     let Some(ended) = output.ok().map(Ended::of).filter(|ended| !ended.err.to_lowercase().contains("ptrace"))
     else {
-        println!("skipped: `strace` is missing or not allowed here");
+        skip("`strace` is missing or not allowed here");
         return;
     };
     assert!(

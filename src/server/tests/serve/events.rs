@@ -2,6 +2,7 @@
 
 use crate::client::{Client, request, words};
 use crate::process::Server;
+use esker_test_depth::skip;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -337,8 +338,7 @@ fn replies_and_messages_are_those_of_redis() {
     let mut command = Command::new("redis-server");
     command.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&path).current_dir(&dirs[0]);
     let Ok(_redis) = command.stdout(Stdio::null()).spawn().map(Running) else {
-        assert!(std::env::var_os("CI").is_none(), "there is no `redis-server` to compare with");
-        return eprintln!("NOT CHECKED: there is no `redis-server` to compare with");
+        return skip("there is no `redis-server` to compare with");
     };
     let server = Server::start(&dirs[1], &BUFFERED);
     let began = Instant::now();

@@ -4,6 +4,7 @@
 use crate::client::{Client, request};
 use crate::process::Server;
 use esker::random::Random;
+use esker_test_depth::skip;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -181,8 +182,8 @@ fn a_node_without_a_password_warns() {
 
 #[test]
 fn a_server_continues_when_it_gets_no_more_threads() {
-    if Command::new("strace").arg("-V").stdout(Stdio::null()).status().is_err() {
-        println!("  skipped: there is no strace, which takes threads away");
+    if !Command::new("strace").arg("true").output().is_ok_and(|traced| traced.status.success()) {
+        skip("`strace` is missing or not allowed here");
         return;
     }
     let dir = tempfile::tempdir().unwrap();
@@ -227,7 +228,7 @@ impl Small {
         let mounted =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m", "tmpfs"]).arg(dir.path()).output();
         if !mounted.is_ok_and(|mounted| mounted.status.success()) {
-            println!("  skipped: this user cannot mount a small file system");
+            skip("this user cannot mount a small file system");
             return None;
         }
         Some(Small(dir.path().to_owned()))

@@ -21,12 +21,11 @@ mod subscribers;
 use crate::process::Server;
 use answers::Connection;
 use esker::random::Random;
-use esker_test_depth::by_depth;
+use esker_test_depth::{by_depth, skip};
 use pair::{Pair, words};
 use requests::{SHAPES, request};
 use server::Redis;
 use std::collections::BTreeSet;
-use std::io::Write as _;
 
 /// The number of requests in a sequence.
 const LENGTH: usize = 60;
@@ -35,14 +34,11 @@ fn rounds() -> u64 {
     std::env::var("ESKER_REDIS_ROUNDS").map_or(by_depth(8, 40), |rounds| rounds.parse().unwrap())
 }
 
-/// Starts a Redis server. Returns `None` if `redis-server` is not installed, and the test is then skipped. In CI, panics instead.
+/// Starts a Redis server. Returns `None` if `redis-server` is not installed, and the test is then skipped.
 fn redis() -> Option<Redis> {
     let redis = Redis::start();
     if redis.is_none() {
-        let sentence = "NOT CHECKED: there is no `redis-server` on this machine to compare answers with; install it (Debian: apt-get install redis-server)";
-        assert!(std::env::var_os("CI").is_none(), "{sentence}");
-        // Written directly, because the test harness captures the usual output.
-        let _ = writeln!(std::io::stderr(), "\n{sentence}");
+        skip("there is no `redis-server` to compare with");
     }
     redis
 }
