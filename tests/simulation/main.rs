@@ -42,7 +42,7 @@ use seeds::{Report, from_environment, run_many, run_seed};
 use trace::TraceMode;
 
 /// The number of schedules in a thorough run.
-const PLAIN: u64 = 100;
+const PLAIN: u64 = 200;
 
 /// The number of schedules in which a checker must notice that a safety mechanism is off.
 const PATIENCE: u64 = 500;
@@ -126,36 +126,36 @@ fn partitions_move_to_further_nodes() {
 
 #[test]
 fn nodes_leave_a_cluster_with_more_nodes_than_copies() {
-    changes_lose_nothing(Focus::Leavers, PLAIN / 8, &["drain done"]);
+    changes_lose_nothing(Focus::Leavers, PLAIN / 16, &["drain done"]);
 }
 
 #[test]
 fn the_number_of_copies_changes() {
-    changes_lose_nothing(Focus::Copies, PLAIN / 5, &["resize done"]);
+    changes_lose_nothing(Focus::Copies, PLAIN / 10, &["resize done"]);
 }
 
 #[test]
 fn a_cluster_goes_on_without_machines_that_are_gone_for_good() {
-    changes_lose_nothing(Focus::GoneForGood, PLAIN / 8, &["removal done"]);
+    changes_lose_nothing(Focus::GoneForGood, PLAIN / 16, &["removal done"]);
 }
 
 #[test]
 fn two_operators_change_the_cluster_at_once() {
     changes_lose_nothing(
         Focus::Operators,
-        PLAIN / 8,
+        PLAIN / 16,
         &["join done", "join aborted", "drain done", "drain aborted"],
     );
 }
 
 #[test]
 fn another_member_leads_if_the_leader_is_away() {
-    changes_lose_nothing(Focus::Leaders, PLAIN / 5, &[]);
+    changes_lose_nothing(Focus::Leaders, PLAIN / 10, &[]);
 }
 
 #[test]
 fn the_advice_leads_out_of_any_two_or_three_failures() {
-    all_pass(recovery::plan, PLAIN / 4, &["an operator accepted a loss", "faults in join, copying"]);
+    all_pass(recovery::plan, PLAIN / 8, &["an operator accepted a loss", "faults in join, copying"]);
 }
 
 #[test]

@@ -19,16 +19,10 @@ impl Drop for Context {
     }
 }
 
-/// The distance between damaged bytes. Each costs a read of the whole table, so a sampled run tries them all only on request.
-fn byte_stride() -> usize {
-    let is_full = !cfg!(feature = "sampled") || std::env::var_os("ESKER_CORRUPTION_FULL").is_some();
-    if is_full { 1 } else { stride().max(3) }
-}
-
 pub(crate) fn cuts(subject: &Subject<'_>) {
     let content = subject.small();
     let written = subject.write(&content);
-    for len in (0..written.bytes.len()).step_by(byte_stride()) {
+    for len in (0..written.bytes.len()).step_by(stride()) {
         let _context = Context(format!("the file was cut to {len} of {} bytes", written.bytes.len()));
         interrogate(subject, &written.bytes[..len], &content);
     }
@@ -38,7 +32,7 @@ pub(crate) fn flips(subject: &Subject<'_>) {
     let content = subject.small();
     let written = subject.write(&content);
     let mut random = Random::new(3);
-    for at in (0..written.bytes.len()).step_by(byte_stride()) {
+    for at in (0..written.bytes.len()).step_by(stride()) {
         for pattern in [0xff, 1 << random.index(8)] {
             let _context = Context(format!("byte {at} was changed by {pattern:#04x}"));
             let mut bytes = written.bytes.clone();
