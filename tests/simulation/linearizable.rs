@@ -2,8 +2,7 @@
 
 use crate::atomic::LINEARIZABLE;
 use crate::plan::{FOCUSES, Focus, NetworkPlan, Plan};
-use crate::seeds::{from_environment, run_many};
-use crate::{is_noticed_in, print, replay, schedules};
+use crate::{ENOUGH_FOR_AVERAGES, all_pass_until, is_noticed_in};
 use esker_cluster::Protection;
 use esker_cluster::causality::ConflictMode;
 use esker_test_depth::by_depth;
@@ -17,7 +16,7 @@ pub(crate) fn plan(seed: u64, focuses: &[Focus], unprotected: Option<Protection>
 }
 
 /// A plan in which the keyspace becomes linearizable while clients use it.
-fn plan_of_change(seed: u64, unprotected: Option<Protection>) -> Plan {
+pub(crate) fn plan_of_change(seed: u64, unprotected: Option<Protection>) -> Plan {
     let focuses = [Focus::PartialWrites, Focus::Absence, Focus::Clocks, Focus::Moves, Focus::Everything];
     let first_mode = [ConflictMode::Causal, ConflictMode::LastWriteWins][seed as usize % 2];
     let plan = plan(seed, &focuses, unprotected);
@@ -43,15 +42,13 @@ fn a_keyspace_becomes_linearizable_while_it_is_used() {
 }
 
 fn are_accepted(count: u64, plan: impl Fn(u64) -> Plan + Sync) {
-    if let Some(seed) = from_environment("ESKER_SIM_SEED") {
-        return replay(plan(seed));
+    let Some(report) = all_pass_until(plan, count, |counts| counts.acknowledged > by_depth(0, 30 * count))
+    else {
+        return;
+    };
+    if report.schedules >= ENOUGH_FOR_AVERAGES {
+        assert!(report.event_counts.acknowledged > 30 * report.schedules, "too few writes succeeded");
     }
-    let count = schedules(count);
-    let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
-    let report = run_many(first, count, plan);
-    print(&report);
-    assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
-    assert!(report.event_counts.acknowledged > by_depth(0, 30 * count), "too few writes succeeded");
 }
 
 fn is_noticed(begin: u64, protection: Protection, focuses: &[Focus]) {

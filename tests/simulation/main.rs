@@ -15,6 +15,7 @@ mod collections;
 mod copies;
 mod driver;
 mod faults;
+mod fresh;
 mod gone_for_good;
 mod history;
 mod leavers;
@@ -38,14 +39,17 @@ use esker_cluster::Protection;
 use esker_test_depth::{by_depth, is_thorough};
 use history::Violation;
 use plan::{Focus, Plan};
-use seeds::{Report, from_environment, run_many, run_seed};
+use seeds::{EventCounts, Report, from_environment, run_many, run_seed};
 use trace::TraceMode;
 
 /// The number of schedules in a thorough run.
 const PLAIN: u64 = 200;
 
-/// The number of schedules in which a checker must notice that a safety mechanism is off.
-const PATIENCE: u64 = 500;
+/// The most schedules that a test searches for a state. The rarest states come about once in 700 schedules.
+const PATIENCE: u64 = 5000;
+
+/// An average over fewer schedules than this says more about their seeds than about the cluster.
+const ENOUGH_FOR_AVERAGES: u64 = 20;
 
 /// The number of schedules to run, for a test that runs `thorough` of them at full depth.
 fn schedules(thorough: u64) -> u64 {
@@ -53,7 +57,8 @@ fn schedules(thorough: u64) -> u64 {
 }
 
 fn print(report: &Report) {
-    let Report { schedules, event_counts, failing, per_minute } = report;
+    let Report { schedules, event_counts, failing, began } = report;
+    let per_minute = *schedules as f64 * 60.0 / began.elapsed().as_secs_f64();
     println!("{schedules} schedules, {per_minute:.0} a minute, {} failing", failing.len());
     println!("{} events, {} faults", event_counts.events, event_counts.faults);
     println!(
@@ -94,24 +99,17 @@ fn replay(plan: Plan) {
 
 #[test]
 fn no_checker_is_violated() {
-    if let Some(seed) = from_environment("ESKER_SIM_SEED") {
-        return replay(Plan::of(seed));
+    let Some(report) = all_pass_until(Plan::of, PLAIN, |counts| {
+        counts.acknowledged > 0 && counts.reads > 0 && (counts.clears > 0 || !is_thorough())
+    }) else {
+        return;
+    };
+    let Report { schedules, event_counts: counts, .. } = report;
+    if schedules >= ENOUGH_FOR_AVERAGES {
+        assert!(counts.acknowledged > 50 * schedules, "too few writes succeeded");
+        assert!(counts.reads > 50 * schedules, "too few reads succeeded");
+        assert!(counts.removed > schedules / 4, "hardly anything was deleted for good");
     }
-    let count = schedules(PLAIN);
-    let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
-    println!("seeds {first} to {}", first + count - 1);
-    let report = run_many(first, count, Plan::of);
-    print(&report);
-    let event_counts = report.event_counts;
-    assert!(
-        event_counts.acknowledged > 50 * count && event_counts.reads > 50 * count,
-        "too little came of it: {event_counts:?}"
-    );
-    if count >= 20 {
-        assert!(event_counts.clears > 0, "nothing was ever deleted with everything");
-        assert!(event_counts.removed > count / 4, "hardly anything was deleted for good: {event_counts:?}");
-    }
-    assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
 }
 
 #[test]
@@ -160,40 +158,64 @@ fn the_advice_leads_out_of_any_two_or_three_failures() {
 
 #[test]
 fn without_force_and_accepted_losses_a_checker_fails() {
-    let report = run_many(1, by_depth(2, 4), |seed| Plan { is_timid: true, ..recovery::plan(seed) });
-    assert!(report.failing.values().flatten().any(|violation| violation.checker == recovery::WAY_OUT));
+    let is_stuck = |seed| {
+        let (violations, _) = run_seed(Plan { is_timid: true, ..recovery::plan(seed) });
+        violations.iter().any(|violation| violation.checker == recovery::WAY_OUT)
+    };
+    assert!((1..=PATIENCE).any(is_stuck), "a timid operator always found a way out");
 }
 
 fn changes_lose_nothing(focus: Focus, count: u64, endings: &[&str]) {
     all_pass(|seed| Plan::with(seed, focus, None), count, endings);
 }
 
-/// Runs `count` schedules. No checker may fail, and each of the `endings` must occur.
+/// Runs `count` schedules. No checker may fail. A thorough run goes on until each of the `endings` has occurred.
 fn all_pass(plan: impl Fn(u64) -> Plan + Sync, count: u64, endings: &[&str]) {
+    all_pass_until(plan, count, |counts| !is_thorough() || endings.iter().all(|ending| counts.has(ending)));
+}
+
+/// Runs `count` schedules, and more until `is_enough`. Returns `None` if it has replayed `ESKER_SIM_SEED` instead.
+fn all_pass_until(
+    plan: impl Fn(u64) -> Plan + Sync,
+    count: u64,
+    is_enough: impl Fn(&EventCounts) -> bool,
+) -> Option<Report> {
+    all_pass_from(1, plan, schedules(count), is_enough)
+}
+
+/// Like [`all_pass_until`], from the seed `first` on, and with `count` schedules at any depth.
+fn all_pass_from(
+    first: u64,
+    plan: impl Fn(u64) -> Plan + Sync,
+    count: u64,
+    is_enough: impl Fn(&EventCounts) -> bool,
+) -> Option<Report> {
     if let Some(seed) = from_environment("ESKER_SIM_SEED") {
-        return replay(plan(seed));
+        replay(plan(seed));
+        return None;
     }
-    let count = schedules(count);
-    let first = from_environment("ESKER_SIM_FIRST").unwrap_or(1);
-    let report = run_many(first, count, plan);
+    let first = from_environment("ESKER_SIM_FIRST").unwrap_or(first);
+    let mut report = run_many(first, count, &plan);
+    // One at a time, so that the same seeds run on every machine.
+    while report.failing.is_empty() && !is_enough(&report.event_counts) && report.schedules < count + PATIENCE
+    {
+        let seed = first + report.schedules;
+        report.add(seed, run_seed(plan(seed)));
+    }
+    println!("seeds {first} to {}", first + report.schedules - 1);
     print(&report);
     assert!(report.failing.is_empty(), "seeds {:?} fail", report.failing.keys());
-    // A few schedules need not reach every ending.
-    for ending in endings.iter().filter(|_| is_thorough()) {
-        assert!(report.event_counts.changes.contains_key(*ending), "no schedule had `{ending}`");
-    }
+    assert!(is_enough(&report.event_counts), "no schedule reached what this test is about");
+    Some(report)
 }
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    for seed in [3, 15, 21].into_iter().take(by_depth(1, 3)) {
-        let hash = |seed| {
-            let ended = schedule::run(Plan::of(seed), TraceMode::Hash);
-            (ended.trace.hash(), ended.events)
-        };
-        let (first, events) = hash(seed);
-        assert!(events > 1_000, "seed {seed} had {events} events");
-        assert_eq!(hash(seed).0, first, "seed {seed} went another way");
+    let run = |seed| schedule::run(Plan::of(seed), TraceMode::Hash);
+    for first in [3, 15, 21].into_iter().take(by_depth(1, 3)) {
+        let mut runs = (first..first + PATIENCE).map(|seed| (seed, run(seed)));
+        let (seed, ended) = runs.find(|(_, ended)| ended.events > 1_000).expect("all schedules are short");
+        assert_eq!(run(seed).trace.hash(), ended.trace.hash(), "seed {seed} went another way");
     }
 }
 
@@ -207,8 +229,7 @@ fn is_noticed(protection: Protection, focus: Focus, by: &[&str]) {
 }
 
 /// Like [`is_noticed`], but begins at a later seed. The lack of some mechanisms shows only after hundreds of schedules, so this
-/// saves time. If the behaviour of nodes changes, other seeds may be better. `--nocapture` prints them, `ESKER_SIM_FIRST` and
-/// `ESKER_SIM_SCHEDULES` search others.
+/// saves time. If the behaviour of nodes changes, the search only takes longer. `--nocapture` then prints a better seed.
 fn is_noticed_from(begin: u64, protection: Protection, focus: Focus, by: &[&str]) {
     is_noticed_in(begin, protection, by, |seed, unprotected| Plan::with(seed, focus, unprotected));
 }
@@ -222,8 +243,7 @@ fn is_noticed_in(
     // Runs in small batches, so that little runs after the first violation.
     let piece = by_depth(1, 4);
     let begin = from_environment("ESKER_SIM_FIRST").unwrap_or(begin);
-    let patience = from_environment("ESKER_SIM_SCHEDULES").unwrap_or(PATIENCE);
-    for first in (begin..begin + patience).step_by(piece as usize) {
+    for first in (begin..begin + PATIENCE).step_by(piece as usize) {
         let report = run_many(first, piece, |seed| plan(seed, Some(protection)));
         let noticed =
             |violations: &[Violation]| violations.iter().any(|violation| by.contains(&violation.checker));
@@ -239,7 +259,7 @@ fn is_noticed_in(
         assert!(sound.is_empty(), "seed {seed} fails with {protection:?} too: {sound:?}");
         return;
     }
-    panic!("without {protection:?} none of {by:?} was violated in {patience} schedules");
+    panic!("without {protection:?} none of {by:?} was violated in {PATIENCE} schedules");
 }
 
 #[test]

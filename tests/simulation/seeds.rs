@@ -8,7 +8,6 @@ use crate::trace::TraceMode;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 /// The results of many seeds.
@@ -17,7 +16,18 @@ pub(crate) struct Report {
     pub(crate) event_counts: EventCounts,
     /// The seeds that failed, with their violations.
     pub(crate) failing: BTreeMap<u64, Vec<Violation>>,
-    pub(crate) per_minute: f64,
+    pub(crate) began: Instant,
+}
+
+impl Report {
+    /// Adds a result of [`run_seed`].
+    pub(crate) fn add(&mut self, seed: u64, (violations, counts): (Vec<Violation>, EventCounts)) {
+        self.schedules += 1;
+        self.event_counts.add(counts);
+        if !violations.is_empty() {
+            self.failing.insert(seed, violations);
+        }
+    }
 }
 
 /// Counts events, which reveals a run in which little happened.
@@ -81,6 +91,11 @@ impl EventCounts {
         counts
     }
 
+    /// Whether this one of the `changes` has occurred.
+    pub(crate) fn has(&self, event: &str) -> bool {
+        self.changes.get(event).is_some_and(|count| *count > 0)
+    }
+
     fn add(&mut self, other: EventCounts) {
         self.events += other.events;
         self.faults += other.faults;
@@ -127,34 +142,32 @@ pub(crate) fn run_seed(plan: Plan) -> (Vec<Violation>, EventCounts) {
 
 /// Runs `count` seeds from `first` on.
 pub(crate) fn run_many(first: u64, count: u64, plan_of: impl Fn(u64) -> Plan + Sync) -> Report {
+    run_all(first..first + count, plan_of)
+}
+
+/// Runs seeds until `seeds` ends. It takes each seed only when a processor is free.
+pub(crate) fn run_all(
+    seeds: impl Iterator<Item = u64> + Send,
+    plan_of: impl Fn(u64) -> Plan + Sync,
+) -> Report {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let (next, done) = (AtomicU64::new(first), AtomicU64::new(0));
-    let event_counts = Mutex::new(EventCounts::default());
-    let failing = Mutex::new(BTreeMap::new());
-    let began = Instant::now();
+    let seeds = Mutex::new(seeds);
+    let next = || seeds.lock().unwrap().next();
+    let report = Mutex::new(Report {
+        schedules: 0,
+        event_counts: EventCounts::default(),
+        failing: BTreeMap::new(),
+        began: Instant::now(),
+    });
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= first + count {
-                        break;
-                    }
-                    let (violations, happened) = run_seed(plan_of(seed));
-                    done.fetch_add(1, Ordering::Relaxed);
-                    event_counts.lock().unwrap().add(happened);
-                    if !violations.is_empty() {
-                        failing.lock().unwrap().insert(seed, violations);
-                    }
+                while let Some(seed) = next() {
+                    let result = run_seed(plan_of(seed));
+                    report.lock().unwrap().add(seed, result);
                 }
             });
         }
     });
-    let schedules = done.into_inner();
-    Report {
-        schedules,
-        event_counts: event_counts.into_inner().unwrap(),
-        failing: failing.into_inner().unwrap(),
-        per_minute: schedules as f64 * 60.0 / began.elapsed().as_secs_f64().max(0.001),
-    }
+    report.into_inner().unwrap()
 }

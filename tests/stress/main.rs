@@ -37,7 +37,7 @@ const EVENTS: &[&str] = &[
 ];
 
 /// Within this many seeds, every method must have been called and every event reached.
-const ENOUGH_SEEDS: u64 = 600;
+const ENOUGH_SEEDS: u64 = 3000;
 
 fn number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
@@ -50,7 +50,7 @@ fn whole_library() {
     if campaign.run_on_request() {
         return;
     }
-    let mut seeds = by_depth(40, ENOUGH_SEEDS);
+    let mut seeds = by_depth(40, 600);
     let mut tally = campaign.run(0..seeds, None);
     let mut missing = surface::required();
     missing.extend(EVENTS.iter().map(ToString::to_string));

@@ -22,11 +22,11 @@ use crate::linearizable::{CHANGES, plan as plan_of_keys};
 use crate::plan::{FOCUSES, Plan};
 use crate::seeds::run_seed;
 use crate::trace::TraceMode;
-use crate::{all_pass, schedule};
+use crate::{all_pass, all_pass_from, schedule};
 use std::time::Duration;
 
 /// A plan with few requests beside the commands. It is short, because a command takes several requests.
-fn plan(seed: u64, flaw: Option<Flaw>) -> Plan {
+pub(crate) fn plan(seed: u64, flaw: Option<Flaw>) -> Plan {
     let plan = plan_of_keys(seed, &[FOCUSES, &CHANGES].concat(), None).with_all_faults();
     let (run_for, fault_every) = (plan.run_for / 3, plan.fault_every / 3);
     let thinking = Duration::from_millis(10) + plan.thinking / 2;
@@ -46,10 +46,12 @@ fn collections_and_streams_are_linearizable() {
     all_pass(|seed| plan(seed, None), 20, &events);
 }
 
-/// Few schedules have a reader whose page a writer has removed. These two do.
+/// Few schedules have a reader whose page a writer has removed. The search begins where it is short.
 #[test]
 fn a_reader_that_misses_a_page_stays_linearizable() {
-    all_pass(|turn| plan([68, 133][turn as usize % 2], None), 2, &["pages not found"]);
+    for first in [68, 133] {
+        all_pass_from(first, |seed| plan(seed, None), 1, |counts| counts.has("pages not found"));
+    }
 }
 
 #[test]

@@ -1,0 +1,45 @@
+//! A run on fresh seeds for a given time. The other tests always run the same seeds, so they miss a new fault that is rare.
+
+use crate::linearizable::CHANGES;
+use crate::plan::{FOCUSES, Focus, Plan};
+use crate::seeds::{from_environment, run_all};
+use crate::{collections, linearizable, print, recovery, replay};
+use esker::random::Random;
+use std::time::{Duration, Instant, SystemTime};
+
+const DEFAULT_SECONDS: u64 = 60;
+
+/// A plan of any kind that the other tests run. The seed decides the kind too.
+fn any_plan(seed: u64) -> Plan {
+    let mut random = Random::new(seed);
+    match random.below(16) {
+        0..4 => Plan::of(seed),
+        4..8 => Plan::with(seed, random.pick(&CHANGES), None),
+        8 => Plan::with(seed, Focus::Leaders, None),
+        9 => recovery::plan(seed),
+        10..12 => linearizable::plan(seed, &[FOCUSES, &CHANGES].concat(), None),
+        12 => linearizable::plan(seed, &CHANGES, None).with_all_faults(),
+        13 => linearizable::plan_of_change(seed, None),
+        _ => collections::plan(seed, None),
+    }
+}
+
+#[test]
+#[ignore = "runs other seeds each time, for ESKER_SIM_SECONDS"]
+fn fresh_seeds() {
+    if let Some(seed) = from_environment("ESKER_SIM_SEED") {
+        return replay(any_plan(seed));
+    }
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    let first = from_environment("ESKER_SIM_FIRST").unwrap_or(now);
+    let time = Duration::from_secs(from_environment("ESKER_SIM_SECONDS").unwrap_or(DEFAULT_SECONDS));
+    println!("seeds from {first} on, for {time:?}");
+    let began = Instant::now();
+    let report = run_all((first..).take_while(|seed| *seed == first || began.elapsed() < time), any_plan);
+    print(&report);
+    assert!(
+        report.failing.is_empty(),
+        "seeds {:?} fail. Replay one: ESKER_SIM_SEED=n cargo test -p esker-simulation -- --ignored fresh_seeds",
+        report.failing.keys()
+    );
+}
