@@ -1,7 +1,7 @@
 //! Tests of converting a plain keyspace to a replicated one (adoption) in a cluster that is already in use.
 
 use super::cluster::{Cluster, esker, esker_cluster, http};
-use super::process::{Addresses, Process, Settings};
+use super::process::{Process, Settings};
 
 /// Starts two nodes. The first has one pair in the plain keyspace `old`, which is database 1.
 fn with_plain_keyspace() -> Cluster {
@@ -12,14 +12,7 @@ fn with_plain_keyspace() -> Cluster {
             assert!(put.status.success(), "{put:?}");
         }
         let flags = vec!["--databases=default,old".to_owned()];
-        Settings {
-            data,
-            addresses: Addresses::free(),
-            join: Vec::new(),
-            flags,
-            namespace: None,
-            binary: None,
-        }
+        Settings { flags, ..Settings::new(data) }
     })
 }
 

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, certify, esker, esker_cluster, flags, http, printed};
 use super::connection::{Answer, request};
-use super::process::{Addresses, Process, Settings};
+use super::process::{Process, Settings};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -180,14 +180,7 @@ fn a_restored_linearizable_keyspace_goes_on_counting() {
 
 fn alone(data: PathBuf, flags: &[&str]) -> Process {
     let flags = flags.iter().map(|&flag| flag.to_owned()).collect();
-    let settings = Settings {
-        data,
-        addresses: Addresses::free(),
-        join: Vec::new(),
-        flags,
-        namespace: None,
-        binary: None,
-    };
+    let settings = Settings { flags, ..Settings::new(data) };
     let mut node = Process::start(settings);
     node.until("be ready", |node| node.log().contains("/status"));
     node

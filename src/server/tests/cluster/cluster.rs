@@ -1,6 +1,6 @@
 //! [`Cluster`]: several nodes that know each other.
 
-use super::process::{Addresses, Process, Settings};
+use super::process::{Process, Settings};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -68,14 +68,7 @@ pub(crate) fn secured(nodes: usize) -> Cluster {
         if number == 0 {
             certify(&tls);
         }
-        Settings {
-            data: scratch.join(format!("node{number}")),
-            addresses: Addresses::free(),
-            join: Vec::new(),
-            flags: flags(&tls),
-            namespace: None,
-            binary: None,
-        }
+        Settings { flags: flags(&tls), ..Settings::new(scratch.join(format!("node{number}"))) }
     })
 }
 
@@ -87,12 +80,8 @@ impl Cluster {
 
     pub(crate) fn start_with(nodes: usize, flags: &[&str]) -> Cluster {
         Cluster::start_at(nodes, |scratch, number| Settings {
-            data: scratch.join(format!("node{number}")),
-            addresses: Addresses::free(),
-            join: Vec::new(),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
-            namespace: None,
-            binary: None,
+            ..Settings::new(scratch.join(format!("node{number}")))
         })
     }
 

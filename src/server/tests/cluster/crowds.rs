@@ -4,7 +4,7 @@
 use super::cluster::{Cluster, esker, http};
 use super::connection::{Answer, Connection, request};
 use super::growing::own_id;
-use super::process::{Addresses, PATIENCE, Process, Settings};
+use super::process::{PATIENCE, Process, Settings};
 use esker_cluster::ring::Token;
 use esker_server::rpc::proto::esker_client::EskerClient;
 use esker_server::rpc::proto::{GetRequest, PutRequest, get_answer, write_answer};
@@ -324,14 +324,7 @@ fn crowd_a_single_node(is_plain: bool) {
         }
         // With little memory, the store makes writers wait.
         let flags = FLAGS.into_iter().chain(["--memory-budget=16MiB"]).map(str::to_owned).collect();
-        Settings {
-            data,
-            addresses: Addresses::free(),
-            join: Vec::new(),
-            flags,
-            namespace: None,
-            binary: None,
-        }
+        Settings { flags, ..Settings::new(data) }
     });
     assert_eq!(cluster.nodes[0].say("SET first 1").unwrap().text(), "OK");
     let tags = Vec::from_iter(tags().take(clients(MANY)));

@@ -81,9 +81,7 @@ fn check_missed(reader: &Process, writer: &Process, writes: usize) {
 /// Starts two data centres of `local` nodes each. Each node is in its own zone, and stores every key.
 fn start(network: &Network, local: usize) -> Cluster {
     Cluster::start_at(2 * local, |scratch, number| Settings {
-        data: scratch.join(format!("node{number}")),
         addresses: Addresses::at(network.ip(number)),
-        join: Vec::new(),
         flags: vec![
             format!("--dc=dc{}", number / local),
             format!("--zone=zone{number}"),
@@ -91,7 +89,7 @@ fn start(network: &Network, local: usize) -> Cluster {
             "--level=LOCAL_QUORUM".to_owned(),
         ],
         namespace: Some(network.space(number)),
-        binary: None,
+        ..Settings::new(scratch.join(format!("node{number}")))
     })
 }
 

@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::history::{History, Outcome};
 use super::load::Load;
-use super::process::{Addresses, Settings};
+use super::process::Settings;
 use esker_test_depth::skip;
 use std::fs::File;
 use std::io::Write as _;
@@ -45,13 +45,8 @@ fn the_disk_of_one_node_is_full() {
     let Some(small) = Small::mount(mount.path()) else {
         return skip("this user cannot mount a small file system");
     };
-    let mut cluster = Cluster::start_at(3, |scratch, number| Settings {
-        data: if number == 2 { small.0.join("node2") } else { scratch.join(format!("node{number}")) },
-        addresses: Addresses::free(),
-        join: Vec::new(),
-        flags: Vec::new(),
-        namespace: None,
-        binary: None,
+    let mut cluster = Cluster::start_at(3, |scratch, number| {
+        Settings::new(if number == 2 { small.0.join("node2") } else { scratch.join(format!("node{number}")) })
     });
     let history = Arc::new(History::begin(cluster.scratch.path(), "full-disk"));
     let load = Load::start(&cluster, &history, 4);

@@ -9,12 +9,8 @@ use std::time::{Duration, Instant};
 
 fn settings(cluster: &Cluster, name: &str) -> Settings {
     Settings {
-        data: cluster.scratch.path().join(name),
-        addresses: Addresses::free(),
         join: vec![cluster.nodes[0].settings.addresses.peer],
-        flags: Vec::new(),
-        namespace: None,
-        binary: None,
+        ..Settings::new(cluster.scratch.path().join(name))
     }
 }
 
@@ -131,15 +127,7 @@ fn a_founder_that_took_a_write_after_it_lost_its_disk_takes_no_node_when_it_is_s
 #[test]
 fn a_new_node_takes_commands_as_soon_as_it_takes_connections() {
     let scratch = tempfile::tempdir().unwrap();
-    let (data, addresses) = (scratch.path().join("node"), Addresses::free());
-    let node = Process::spawn(Settings {
-        data,
-        addresses,
-        join: Vec::new(),
-        flags: Vec::new(),
-        namespace: None,
-        binary: None,
-    });
+    let node = Process::spawn(Settings::new(scratch.path().join("node")));
     let end = Instant::now() + PATIENCE;
     let mut connection = std::iter::repeat_with(|| node.connect())
         .take_while(|_| Instant::now() < end)

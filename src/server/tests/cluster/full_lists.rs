@@ -1,7 +1,7 @@
 //! 0.1.1 took any list that fits into one pair. Every command must still make such a list, in every kind of keyspace.
 
 use super::cluster::{Cluster, esker, esker_cluster, http, printed};
-use super::process::{Addresses, Process, Settings};
+use super::process::{Process, Settings};
 
 /// What 0.1.1 stored of a list with one element, besides its key and the element.
 const LIST_BYTES: usize = 27 + 4;
@@ -70,14 +70,7 @@ fn check_limit(limit: usize, paged: &[usize], whole: &[usize]) {
     let single = Cluster::start_at(1, |scratch, _| {
         let (data, flags) = (scratch.join("plain"), flags.map(str::to_owned).to_vec());
         assert!(esker(&["put", "--db", data.to_str().unwrap(), "first", "1"]).status.success());
-        Settings {
-            data,
-            addresses: Addresses::free(),
-            join: Vec::new(),
-            flags,
-            namespace: None,
-            binary: None,
-        }
+        Settings { flags, ..Settings::new(data) }
     });
     run_all(&single.nodes[0]);
     operate(&single.nodes[0], &["adopt", "default"]);

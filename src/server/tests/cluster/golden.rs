@@ -23,8 +23,7 @@ fn a_directory_of_0_1_0_grows_to_three_nodes() {
     let (keyspaces, flags) = (["default", "second"], vec!["--databases=default,second".to_owned()]);
     let mut cluster = Cluster::start_at(1, |scratch, _| {
         unpack(&scratch);
-        let (data, addresses) = (scratch.join("block-lz4"), Addresses::free());
-        Settings { data, addresses, join: Vec::new(), flags: flags.clone(), namespace: None, binary: None }
+        Settings { flags: flags.clone(), ..Settings::new(scratch.join("block-lz4")) }
     });
     for keyspace in keyspaces {
         let adopted = esker_cluster(cluster.nodes[0].settings.addresses.http, &["adopt", keyspace]);
@@ -64,14 +63,7 @@ fn a_stored_linearizable_keyspace_completes_its_transaction_and_goes_on() {
     let start = |number: usize| {
         let (data, join) = (scratch.path().join(format!("n{}", number + 1)), vec![places[0].peer]);
         let join = if number == 0 { Vec::new() } else { join };
-        Process::start(Settings {
-            data,
-            addresses: places[number],
-            join,
-            flags: Vec::new(),
-            namespace: None,
-            binary: None,
-        })
+        Process::start(Settings { addresses: places[number], join, ..Settings::new(data) })
     };
     let mut cluster = Cluster { nodes: (0..3).map(start).collect(), scratch };
     cluster.heal();

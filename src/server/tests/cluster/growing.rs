@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, esker_cluster, http, info};
 use super::connection::request;
-use super::process::{Addresses, Process, Settings};
+use super::process::{Process, Settings};
 use super::repair::own_keys;
 use esker_test_depth::by_depth;
 use std::net::SocketAddr;
@@ -12,12 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) fn joins(cluster: &Cluster, name: &str) -> Settings {
     Settings {
-        data: cluster.scratch.path().join(name),
-        addresses: Addresses::free(),
         join: vec![cluster.nodes[0].settings.addresses.peer],
-        flags: Vec::new(),
-        namespace: None,
-        binary: None,
+        ..Settings::new(cluster.scratch.path().join(name))
     }
 }
 

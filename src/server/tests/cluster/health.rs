@@ -42,7 +42,7 @@ fn no_node_may_stop_while_one_could_not_start_again_with_its_certificate() {
         flags[1] = own.display().to_string();
         flags.extend(["--tls-optional".to_owned(), "http".to_owned()]);
         let (data, addresses) = (scratch.join(format!("node{number}")), Addresses::free());
-        Settings { data, addresses, join: Vec::new(), flags, namespace: None, binary: None }
+        Settings { addresses, flags, ..Settings::new(data) }
     });
     let may_stop = |node: &Process| http(node, "/safe-to-stop");
     cluster.nodes[0].until("be whole", |node| may_stop(node).0 == 200);

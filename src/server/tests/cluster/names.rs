@@ -15,8 +15,7 @@ fn grown(scratch: tempfile::TempDir, adapt: impl Fn(&mut Settings, usize) -> Str
     let (mut cluster, mut flags) = (Cluster { nodes: Vec::new(), scratch }, Vec::new());
     for number in 0..2 {
         let (data, addresses) = (cluster.scratch.path().join(format!("node{number}")), Addresses::free());
-        let mut settings =
-            Settings { data, addresses, join: Vec::new(), flags, namespace: None, binary: None };
+        let mut settings = Settings { addresses, flags, ..Settings::new(data) };
         let peer = format!("{}:{}", adapt(&mut settings, number), addresses.peer.port());
         settings.flags.push(format!("--advertise-peer={peer}"));
         flags = vec![format!("--join={peer}")];

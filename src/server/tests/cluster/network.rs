@@ -112,12 +112,10 @@ impl Drop for Network {
 
 pub(super) fn cluster_on(network: &Network, flags: &[&str]) -> Cluster {
     Cluster::start_at(network.nodes, |scratch, number| Settings {
-        data: scratch.join(format!("node{number}")),
         addresses: Addresses::at(network.ip(number)),
-        join: Vec::new(),
         flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
         namespace: Some(network.space(number)),
-        binary: None,
+        ..Settings::new(scratch.join(format!("node{number}")))
     })
 }
 

@@ -136,8 +136,7 @@ fn nodes_with_the_same_join_form_a_cluster() {
     let join: Vec<_> = places.iter().map(|place| place.peer).collect();
     let start = |(number, addresses): (usize, &Addresses)| {
         let data = scratch.path().join(format!("node{number}"));
-        let (flags, namespace, binary) = (Vec::new(), None, None);
-        Process::start(Settings { data, addresses: *addresses, join: join.clone(), flags, namespace, binary })
+        Process::start(Settings { addresses: *addresses, join: join.clone(), ..Settings::new(data) })
     };
     // A node that cannot join reports which addresses it has tried.
     let mut nodes = vec![start((2, &places[2]))];

@@ -63,6 +63,18 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// A node of this checkout on free ports, which has no flags and joins nobody.
+    pub(crate) fn new(data: PathBuf) -> Settings {
+        Settings {
+            data,
+            addresses: Addresses::free(),
+            join: Vec::new(),
+            flags: Vec::new(),
+            namespace: None,
+            binary: None,
+        }
+    }
+
     /// Returns the path of the CA certificate, if the node uses TLS.
     pub(crate) fn authority(&self) -> Option<&Path> {
         let flag = self.flags.iter().position(|flag| flag == "--tls-ca")?;

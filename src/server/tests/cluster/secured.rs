@@ -95,12 +95,9 @@ fn secured_as_documented(tls: &Path) -> Cluster {
             address.set_ip(HOSTS[number].parse().unwrap());
         }
         Settings {
-            data: scratch.join(format!("node{number}")),
             addresses,
-            join: Vec::new(),
             flags: words.map(|word| word.replace("/etc/esker/tls", &folder)).collect(),
-            namespace: None,
-            binary: None,
+            ..Settings::new(scratch.join(format!("node{number}")))
         }
     })
 }

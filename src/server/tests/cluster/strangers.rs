@@ -125,7 +125,7 @@ fn plain_clients_are_told_to_use_tls() {
 fn joining(cluster: &Cluster, scratch: &Path, flags: Vec<String>) -> Settings {
     let join = vec![cluster.nodes[0].settings.addresses.peer];
     let data = scratch.join("stranger");
-    Settings { data, addresses: Addresses::free(), join, flags, namespace: None, binary: None }
+    Settings { join, flags, ..Settings::new(data) }
 }
 
 #[test]

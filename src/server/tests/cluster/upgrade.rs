@@ -5,7 +5,7 @@
 use super::cluster::{Cluster, esker_cluster, http, info};
 use super::collections::{add, contents};
 use super::growing::{drain, joins, members, own_id, wait_until_grown};
-use super::process::{Addresses, Process, Settings};
+use super::process::{Process, Settings};
 use super::repair::{own_keys, repair};
 
 /// How many keys the test writes at each step.
@@ -15,12 +15,9 @@ const KEYS: usize = 500;
 fn start_old(variable: &str, flags: &[&str]) -> Cluster {
     let old = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} must name the old binary"));
     Cluster::start_at(3, |scratch, number| Settings {
-        data: scratch.join(format!("node{number}")),
-        addresses: Addresses::free(),
-        join: Vec::new(),
         flags: flags.iter().map(|flag| flag.to_string()).collect(),
-        namespace: None,
         binary: Some(old.clone().into()),
+        ..Settings::new(scratch.join(format!("node{number}")))
     })
 }
 

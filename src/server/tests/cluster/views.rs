@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, info};
 use super::connection::{Answer, Connection};
-use super::process::{Addresses, Process, Settings};
+use super::process::{Process, Settings};
 use std::collections::BTreeSet;
 
 /// The slot ranges of `CLUSTER SLOTS`, each with the ports of its nodes. The master's port is first.
@@ -183,14 +183,7 @@ fn a_plain_keyspace_is_reported_by_its_node_only_and_scans_survive_a_restart() {
             (0..300).for_each(|n| db.put(format!("a:common:beginning:{n}"), "v").unwrap());
             db.close().unwrap();
         }
-        Settings {
-            data,
-            addresses: Addresses::free(),
-            join: Vec::new(),
-            flags: Vec::new(),
-            namespace: None,
-            binary: None,
-        }
+        Settings::new(data)
     });
     let node = &cluster.nodes[0];
     assert_eq!(slots(node), [(0, 16383, vec![port(node)])]);
