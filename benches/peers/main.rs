@@ -13,10 +13,6 @@
 //! | [`workload`] | the workloads by name, and what each needs |
 //! | [`work`] | runs a workload, with the operations and the runner of `esker_tools::bench` |
 //! | [`pace`] | the workload with paced writes |
-//! | [`late`] | why paced writes were late |
-//! | [`scheduled`] | processor time of a thread |
-//! | [`stolen`] | processor time that the host of a virtual machine took |
-//! | [`told`] | a file of the kernel that is read repeatedly |
 //! | [`series`] | measurements second by second |
 //! | [`latency`] | quantiles |
 //! | [`mod@child`] | the process that runs and measures a workload |
@@ -46,7 +42,6 @@ mod device;
 mod example;
 mod files;
 mod header;
-mod late;
 mod latency;
 mod lines;
 mod machine;
@@ -56,12 +51,9 @@ mod named;
 mod pace;
 mod peer;
 mod plot;
-mod scheduled;
 mod series;
 mod spent;
-mod stolen;
 mod table;
-mod told;
 mod work;
 mod workload;
 

@@ -72,29 +72,6 @@ pub(crate) struct Paced {
     pub(crate) reads: Quantiles,
     /// The same reads after background work was done.
     pub(crate) idle_reads: Quantiles,
-    /// Why writes were late. Older measurements do not have this.
-    #[serde(default)]
-    pub(crate) slow: Option<Slow>,
-}
-
-/// Writes that were done or given up more than 50 ms after they were due. Times are sums over the episodes with such writes. An
-/// episode lasts from one moment without a due write to the next. `None` means unknown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Slow {
-    pub(crate) writes: u64,
-    pub(crate) episodes: u64,
-    /// The longest episode.
-    pub(crate) longest_ms: f64,
-    /// The store made the thread wait for background work.
-    pub(crate) stalled_ms: Option<f64>,
-    /// The thread was ready to run, but had no processor.
-    pub(crate) waiting_for_processor_ms: Option<f64>,
-    /// The thread was running.
-    pub(crate) on_processor_ms: Option<f64>,
-    /// The host of the virtual machine took this much time from all processors together. Some of it may count as running time.
-    pub(crate) stolen_ms: Option<f64>,
-    /// The rest: the thread waited for the log, locks or reads, or for something that is `None` above.
-    pub(crate) other_ms: f64,
 }
 
 impl Measured {
@@ -103,21 +80,5 @@ impl Measured {
         let paced =
             self.paced.as_ref().map_or(0, |paced| paced.writes.done - paced.missed + paced.reads.done);
         self.operations + paced
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::example;
-
-    #[test]
-    fn what_was_measured_before_slow_writes_were_told_is_read() {
-        let paced = example::measured().into_iter().find_map(|one| one.paced).unwrap();
-        assert!(paced.slow.is_some());
-        let mut json = serde_json::to_value(&paced).unwrap();
-        assert_eq!(serde_json::from_value::<Paced>(json.clone()).unwrap(), paced);
-        json.as_object_mut().unwrap().remove("slow").unwrap();
-        assert_eq!(serde_json::from_value::<Paced>(json).unwrap(), Paced { slow: None, ..paced });
     }
 }

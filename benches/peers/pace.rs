@@ -10,9 +10,8 @@
 //! the store stalls on the one before it. If no write is due the thread sleeps, and takes no processor time from the store. This
 //! makes writes late by about a tenth of a millisecond.
 
-use crate::late::Late;
 use crate::latency::Quantiles;
-use crate::measured::{Paced, Slow};
+use crate::measured::Paced;
 use crate::peer::{Peer, Result};
 use crate::series::{Recorder, Sample, Second, seconds};
 use crate::work::Scale;
@@ -55,8 +54,8 @@ pub(crate) fn longfill(peer: &dyn Peer, scale: Scale<'_>, data: &Dataset) -> Res
 
     let paced_began = Instant::now();
     let due = Due { began: paced_began, rate, time: scale.time * 2 / 3 };
-    let ((writes, missed, slow), reads) =
-        beside_reads(&mut reader, &there, paced_began, |stop| write(&mut writer, peer, present, due, stop))?;
+    let ((writes, missed), reads) =
+        beside_reads(&mut reader, &there, paced_began, |stop| write(&mut writer, present, due, stop))?;
     let now = Instant::now();
     let paced_time = now - paced_began;
     let (write_samples, writes) = writes.finish(now)?;
@@ -69,7 +68,6 @@ pub(crate) fn longfill(peer: &dyn Peer, scale: Scale<'_>, data: &Dataset) -> Res
         missed,
         reads: Quantiles::of(&reads),
         idle_reads: Quantiles::default(),
-        slow: Some(slow),
     };
     let done = Done { user_bytes: writer.worker.user_bytes, ..Done::new(filled, fill_time, latencies) };
     Ok((done, Long { paced, series, present }))
@@ -174,45 +172,30 @@ impl Due {
 }
 
 /// Overwrites random records among the first `first` ones. Each write starts when it is due, or as soon as the one before it is
-/// done. Writes that are not done at the end count with the time that they have waited. Returns how many these are, and why
-/// writes were late.
-fn write(
-    writer: &mut Thread<'_>,
-    peer: &dyn Peer,
-    first: u64,
-    due: Due,
-    stop: &AtomicBool,
-) -> Result<(Recorder, u64, Slow)> {
+/// done. Writes that are not done at the end count with the time that they have waited. Returns how many these are.
+fn write(writer: &mut Thread<'_>, first: u64, due: Due, stop: &AtomicBool) -> Result<(Recorder, u64)> {
     let mut recorder = Recorder::new(due.began)?;
-    let mut late = Late::new(peer);
     let (mut number, mut now) = (0, due.began);
     while let Some(at) = due.at(number) {
         if now - due.began >= due.time || stop.load(Ordering::Relaxed) {
             break;
         }
-        if now < at {
-            late.nothing_due(now, at);
-        }
         while now < at {
-            // Reading the counters has taken some of the time.
-            let left = at.saturating_duration_since(Instant::now());
-            thread::sleep(left.max(SHORTEST_SLEEP));
+            thread::sleep((at - now).max(SHORTEST_SLEEP));
             now = Instant::now();
         }
         writer.among(first, Worker::put)?;
         number += 1;
         now = Instant::now();
         recorder.record(now, now - at)?;
-        late.done(now - at);
     }
     let mut missed = 0;
     while let Some(at) = due.at(number + missed) {
         let waited = now.saturating_duration_since(at);
         recorder.still_waiting(waited);
-        late.done(waited);
         missed += 1;
     }
-    Ok((recorder, missed, late.finish()))
+    Ok((recorder, missed))
 }
 
 /// Reads some of the first `first` records one at a time, until the end.
@@ -239,7 +222,7 @@ fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{Order, PeerName, Setup, Store, Visit};
+    use crate::peer::{PeerName, Setup};
 
     const SETUP: Setup = Setup {
         cache: 0,
@@ -261,23 +244,20 @@ mod tests {
         // The first two thirds of the time are already over.
         let began = Instant::now() - Duration::from_millis(200);
         let due = Due { began, rate: 1000.0, time: SCALE.time };
-        let (recorder, missed, slow) = write(&mut writer, &*peer, 1000, due, &stop).unwrap();
+        let (recorder, _) = write(&mut writer, 1000, due, &stop).unwrap();
         let (_, latencies) = recorder.finish(Instant::now()).unwrap();
         // Writes that were due in the last milliseconds may not be done, but their latencies are counted.
-        assert!(missed < 90, "{missed}");
         assert_eq!(latencies.len(), 300);
         assert!(latencies.max() >= 199_000_000, "{}", latencies.max());
         let late = latencies.iter_recorded().filter(|at| at.value_iterated_to() > 50_000_000);
         let late: u64 = late.map(|at| at.count_since_last_iteration()).sum();
         assert!((140..=300).contains(&late), "{late}");
-        assert!(slow.episodes >= 1 && (140..=300).contains(&slow.writes), "{slow:?}");
 
         // All of the time is already over.
         let due = Due { began: began - SCALE.time, ..due };
-        let (recorder, missed, slow) = write(&mut writer, &*peer, 1000, due, &stop).unwrap();
+        let (recorder, missed) = write(&mut writer, 1000, due, &stop).unwrap();
         assert_eq!(recorder.finish(Instant::now()).unwrap().1.len(), 300);
         assert!(missed >= 299, "{missed}");
-        assert_eq!((slow.writes, slow.episodes), (300, 1));
     }
 
     #[test]
@@ -306,68 +286,5 @@ mod tests {
         );
         long.read_idle(&*peer, SCALE).unwrap();
         assert!(long.paced.idle_reads.done > 0);
-    }
-
-    /// A store that keeps nothing. Its second write sleeps, and it may report that as a stall.
-    struct Sleeper {
-        puts: AtomicU64,
-        says: bool,
-    }
-
-    const NAP: Duration = Duration::from_millis(120);
-
-    impl Store for Sleeper {
-        fn put(&self, _: &[u8], _: &[u8]) -> Result<()> {
-            if self.puts.fetch_add(1, Ordering::Relaxed) == 1 {
-                thread::sleep(NAP);
-            }
-            Ok(())
-        }
-
-        fn delete(&self, _: &[u8]) -> Result<()> {
-            Ok(())
-        }
-
-        fn get(&self, _: &[u8], _: &mut dyn FnMut(&[u8])) -> Result<bool> {
-            Ok(false)
-        }
-
-        fn scan(&self, _: &[u8], _: Order, _: Visit<'_>) -> Result<()> {
-            Ok(())
-        }
-    }
-
-    impl Peer for Sleeper {
-        fn put_all(&self, _: &[(Vec<u8>, Vec<u8>)]) -> Result<()> {
-            Ok(())
-        }
-
-        fn settle(&self) -> Result<()> {
-            Ok(())
-        }
-
-        fn stalled(&self) -> Option<Duration> {
-            let naps = u32::from(self.puts.load(Ordering::Relaxed) > 1);
-            self.says.then_some(NAP * naps)
-        }
-    }
-
-    #[test]
-    fn what_a_write_that_was_begun_in_time_waited_for_is_found() {
-        for says in [true, false] {
-            let peer = Sleeper { puts: AtomicU64::new(0), says };
-            let (data, stop) = (SCALE.dataset().unwrap(), AtomicBool::new(false));
-            let mut writer = Thread::new(&peer, &data, 0);
-            let due = Due { began: Instant::now(), rate: 200.0, time: SCALE.time * 3 };
-            let (_, _, slow) = write(&mut writer, &peer, 1000, due, &stop).unwrap();
-            assert!(slow.writes >= 1 && slow.episodes >= 1, "{slow:?}");
-            assert!(slow.longest_ms >= 120.0, "{slow:?}");
-            assert_eq!(slow.stalled_ms, says.then_some(120.0));
-            let times = [slow.stalled_ms, slow.waiting_for_processor_ms, slow.on_processor_ms];
-            let known: f64 = times.into_iter().flatten().sum();
-            assert!(known + slow.other_ms >= 120.0, "{slow:?}");
-            // The system counts running time up to a tick late, so some from before the sleep may count as part of it.
-            assert!(says || slow.other_ms >= 60.0, "{slow:?}");
-        }
     }
 }

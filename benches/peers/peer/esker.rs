@@ -7,7 +7,6 @@ use esker_tools::bench::Engine;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
 
 /// Esker seals a memtable at this fraction of its budget.
 const MEMTABLES_IN_BUDGET: usize = 7;
@@ -129,9 +128,5 @@ impl Peer for Esker {
 
     fn syncs(&self) -> Option<u64> {
         Some(self.db.stats().fsyncs)
-    }
-
-    fn stalled(&self) -> Option<Duration> {
-        Some(Duration::from_micros(self.db.stats().stalled_micros))
     }
 }

@@ -101,11 +101,6 @@ pub(crate) trait Peer: Store {
     fn syncs(&self) -> Option<u64> {
         None
     }
-
-    /// How long writers have waited for background work since it was opened. `None` if it does not report this.
-    fn stalled(&self) -> Option<Duration> {
-        None
-    }
 }
 
 /// The settings of a store.
