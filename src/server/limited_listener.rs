@@ -248,14 +248,14 @@ mod tests {
     async fn a_connection_without_a_complete_handshake_is_closed() {
         let (bounded, address) = bounded(1, IdleTimeout::Handshake(4 * SHORT, 3)).await;
         let mut client = TcpStream::connect(address).await.unwrap();
+        client.write_all(b"ab").await.unwrap();
         let mut held = bounded.next().await;
         let mut byte = [0];
-        for said in [b"a", b"b"] {
-            tokio::time::sleep(SHORT).await;
-            client.write_all(said).await.unwrap();
+        for _ in 0..2 {
             held.read_exact(&mut byte).await.unwrap();
         }
-        let end = tokio::time::timeout(40 * SHORT, held.read(&mut byte)).await.expect("it is let go");
+        let end =
+            tokio::time::timeout(Duration::from_secs(60), held.read(&mut byte)).await.expect("it is let go");
         assert_eq!(end.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 }

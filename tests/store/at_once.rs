@@ -3,11 +3,14 @@
 
 use esker::{CompactionStrategy, Db, Durability, Error, Keyspace, KeyspaceOptions, WriteBatch};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long the threads go on before the store is closed under them.
+/// How long the threads go on at least, before the store is closed under them.
 const TIME: Duration = Duration::from_millis(1500);
+
+/// How long they go on if one of them never gets through its first round.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Keyspaces that nobody drops, the last one without a log.
 const KEPT: [&str; 3] = ["default", "logged", "unlogged"];
@@ -34,10 +37,13 @@ fn done<T>(result: Result<T, Error>, what: &str) -> Result<bool, Error> {
     }
 }
 
-/// Repeats `what` until the store is closed. Returns how often it succeeded.
-fn until_closed(mut what: impl FnMut(u64) -> Result<(), Error>) -> u64 {
+/// Repeats `what` until the store is closed. Returns how often it succeeded. The first success adds one to `under_way`.
+fn until_closed(under_way: &AtomicUsize, mut what: impl FnMut(u64) -> Result<(), Error>) -> u64 {
     let mut rounds = 0;
     while what(rounds).is_ok() {
+        if rounds == 0 {
+            under_way.fetch_add(1, Ordering::Relaxed);
+        }
         rounds += 1;
     }
     rounds
@@ -87,18 +93,19 @@ fn whatever_goes_on_at_once_nothing_fails_and_nothing_is_lost() {
     db.create_keyspace("logged", options()).unwrap();
     db.create_keyspace("unlogged", options().log(false)).unwrap();
     let current = AtomicU64::new(0);
+    let under_way = &AtomicUsize::new(0);
     let (mut written, mut ingested) = ([0; KEPT.len()], [0; KEPT.len()]);
     std::thread::scope(|scope| {
         let (db, current, dir) = (&db, &current, dir.path());
         let keep = |name: &str| db.keyspace(name).unwrap();
         let writers = KEPT.map(|name| {
             let keyspace = keep(name);
-            scope.spawn(move || until_closed(|i| write(db, &keyspace, i)))
+            scope.spawn(move || until_closed(under_way, |i| write(db, &keyspace, i)))
         });
         let ingesters = KEPT.map(|name| {
             let keyspace = keep(name);
             scope.spawn(move || {
-                until_closed(|i| {
+                until_closed(under_way, |i| {
                     std::thread::sleep(Duration::from_millis(3));
                     ingest(&keyspace, "i", i).map(drop)
                 })
@@ -106,7 +113,7 @@ fn whatever_goes_on_at_once_nothing_fails_and_nothing_is_lost() {
         });
         let others = [
             scope.spawn(move || {
-                until_closed(|i| {
+                until_closed(under_way, |i| {
                     let name = format!("passing{i}");
                     let keyspace = match db.create_keyspace(&name, KeyspaceOptions::new()) {
                         Ok(keyspace) => keyspace,
@@ -120,7 +127,7 @@ fn whatever_goes_on_at_once_nothing_fails_and_nothing_is_lost() {
                 })
             }),
             scope.spawn(move || {
-                until_closed(|i| {
+                until_closed(under_way, |i| {
                     let Some(keyspace) = passing(db, current.load(Ordering::Relaxed)) else {
                         std::thread::yield_now();
                         return db.sync();
@@ -131,13 +138,13 @@ fn whatever_goes_on_at_once_nothing_fails_and_nothing_is_lost() {
                 })
             }),
             scope.spawn(move || {
-                until_closed(|_| {
+                until_closed(under_way, |_| {
                     done(db.flush(), "flush")?;
                     done(db.compact(..), "compaction").map(drop)
                 })
             }),
             scope.spawn(move || {
-                until_closed(|_| {
+                until_closed(under_way, |_| {
                     let report = match db.verify() {
                         Ok(report) => report,
                         failed => return done(failed, "verify").map(drop),
@@ -147,7 +154,7 @@ fn whatever_goes_on_at_once_nothing_fails_and_nothing_is_lost() {
                 })
             }),
             scope.spawn(move || {
-                until_closed(|i| {
+                until_closed(under_way, |i| {
                     let copy = dir.join(format!("copy{i}"));
                     done(db.checkpoint(&copy), "checkpoint")?;
                     check_copy(&copy);
@@ -155,8 +162,9 @@ fn whatever_goes_on_at_once_nothing_fails_and_nothing_is_lost() {
                 })
             }),
         ];
-        let end = Instant::now() + TIME;
-        while Instant::now() < end && !others.iter().any(|thread| thread.is_finished()) {
+        let (began, threads) = (Instant::now(), writers.len() + ingesters.len() + others.len());
+        let time = || if under_way.load(Ordering::Relaxed) == threads { TIME } else { PATIENCE };
+        while began.elapsed() < time() && !others.iter().any(|thread| thread.is_finished()) {
             std::thread::sleep(Duration::from_millis(10));
         }
         assert_eq!(db.stats().read_only, None);

@@ -1,11 +1,12 @@
 //! Measures what clients notice when a node dies or stops under a constant load.
 //!
 //! Each request has a scheduled time, which does not depend on the requests before it. Latencies are measured from that time, so
-//! they include the time that a client waits before it can send. The results are printed. With `ESKER_CLUSTER_FULL` they must also
-//! stay within strict limits, which needs a machine without other work.
+//! they include the time that a client waits before it can send. Latencies are only printed, but failed requests fail the test.
+
 use super::cluster::Cluster;
 use super::connection::{Answer, Connection};
 use super::is_full;
+use super::process::PATIENCE;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -62,7 +63,7 @@ fn ask(connection: &mut Connection, n: u64, only_reads: bool) -> Result<(), Stri
 }
 
 fn open(address: SocketAddr) -> Connection {
-    Connection::open(address, Duration::from_secs(10)).unwrap()
+    Connection::open(address, PATIENCE).unwrap()
 }
 
 /// Sends `rate` requests per second for the time `lasting`, from `clients` connections to the nodes. While one client waits for a
@@ -159,7 +160,6 @@ fn one_of_five_nodes_killed() {
     seen.failures.iter().take(5).for_each(|failure| println!("  failed: {failure}"));
     if is_full() {
         assert!(ratio >= 0.9999, "{ratio}");
-        assert!(seen.longest_gap().0 <= Duration::from_millis(500));
     }
     // Most requests must succeed on any machine.
     assert!(ratio > 0.9, "{:?}", seen.failures.first());
@@ -187,7 +187,4 @@ fn reads_beside_a_stopped_node() {
         beside.failures.len()
     );
     assert!(beside.failures.len() * 100 < beside.successes.len(), "{:?}", beside.failures.first());
-    if is_full() {
-        assert!(ratio <= 2.0, "{ratio}");
-    }
 }

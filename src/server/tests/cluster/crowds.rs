@@ -125,9 +125,13 @@ fn check_health(node: &Process) -> TcpStream {
     stream
 }
 
-/// The runtime never ends a thread, so this sees the peak. Only Linux tells the number.
+/// The runtime never ends a thread, so this sees the peak.
 fn check_threads(node: &Process) -> usize {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).map_or(0, Iterator::count);
+    if !cfg!(target_os = "linux") {
+        esker_test_depth::skip("only Linux tells the number of threads");
+        return 0;
+    }
+    let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().count();
     assert!(threads <= MOST_THREADS, "the node has {threads} threads");
     threads
 }

@@ -1,7 +1,7 @@
 //! Tests of a node whose disk is full.
 
 use super::cluster::Cluster;
-use super::history::{History, Outcome};
+use super::history::History;
 use super::load::Load;
 use super::process::Settings;
 use esker_test_depth::skip;
@@ -57,9 +57,8 @@ fn the_disk_of_one_node_is_full() {
         node.say(&format!("EK.SET probe {} LEVEL ALL", "x".repeat(60_000)))
             .is_ok_and(|answer| matches!(answer, super::connection::Answer::Error(_)))
     });
-    let before = history.count("add", Outcome::Ok);
     std::thread::sleep(Duration::from_secs(2));
-    assert!(history.count("add", Outcome::Ok) > before + 10, "the others do not go on");
+    history.wait_for("add", 10);
     println!("  {}", cluster.nodes[2].last_words());
     assert!(cluster.nodes[2].log().contains("no writes are taken here"), "{}", cluster.nodes[2].log());
     assert!(cluster.nodes[2].is_running(), "{}", cluster.nodes[2].log());

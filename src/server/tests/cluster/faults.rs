@@ -1,7 +1,7 @@
 //! Tests of nodes that are killed or paused under load.
 
 use super::cluster::Cluster;
-use super::history::{History, Outcome};
+use super::history::History;
 use super::is_full;
 use super::load::Load;
 use std::sync::Arc;
@@ -24,12 +24,8 @@ fn kill_in_turn(nodes: usize, name: &str) {
     for round in 0..rounds() {
         let number = (round + 1) % nodes;
         cluster.nodes[number].kill();
-        let before = history.count("add", Outcome::Ok);
         pause(if is_full() { 8 } else { 2 });
-        assert!(
-            history.count("add", Outcome::Ok) > before,
-            "nothing is acknowledged with {number} of {nodes} dead"
-        );
+        history.wait_for("add", 10);
         cluster.restart(number);
         pause(1);
     }
@@ -61,9 +57,8 @@ fn a_node_paused_for_longer_than_the_failure_timeout() {
         cluster.nodes[watcher].until("see it down", |node| {
             super::cluster::info(node, "cluster_nodes_down").as_deref() == Some("1")
         });
-        let before = history.count("add", Outcome::Ok);
         pause(1);
-        assert!(history.count("add", Outcome::Ok) > before, "nothing is acknowledged beside a paused node");
+        history.wait_for("add", 10);
         cluster.nodes[paused].signal("CONT");
         pause(2);
     }

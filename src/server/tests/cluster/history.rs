@@ -11,6 +11,7 @@
 
 use super::cluster::Cluster;
 use super::connection::Answer;
+use super::process::PATIENCE;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -116,6 +117,16 @@ impl History {
     pub(crate) fn count(&self, op: &'static str, outcome: Outcome) -> u64 {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         known.counts.get(&(op, outcome.word())).copied().unwrap_or(0)
+    }
+
+    /// Waits until `more` further operations of this kind have been acknowledged.
+    #[track_caller]
+    pub(crate) fn wait_for(&self, op: &'static str, more: u64) {
+        let (goal, end) = (self.count(op, Outcome::Ok) + more, Instant::now() + PATIENCE);
+        while self.count(op, Outcome::Ok) < goal {
+            assert!(Instant::now() < end, "the cluster does not acknowledge {more} more of `{op}`");
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Reads every key once at QUORUM, through the running nodes in turn, and checks that no acknowledged write is lost. A quorum

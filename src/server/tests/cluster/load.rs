@@ -59,6 +59,7 @@ struct Client {
 
 impl Load {
     /// Starts this many clients. They are spread over the nodes. When its connection fails, a client changes to the next node.
+    /// Returns once there are acknowledged writes that a fault could lose.
     pub(crate) fn start(cluster: &Cluster, history: &Arc<History>, clients: usize) -> Load {
         let nodes: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.settings.addresses.resp).collect();
         let stop = Arc::new(AtomicBool::new(false));
@@ -82,7 +83,10 @@ impl Load {
             })
         });
         let clients = clients.collect();
-        Load { clients, stop, crowd: if is_full() { crowd(&nodes) } else { Vec::new() } }
+        let load = Load { clients, stop, crowd: if is_full() { crowd(&nodes) } else { Vec::new() } };
+        history.wait_for("add", 1);
+        history.wait_for("set", 1);
+        load
     }
 
     /// Stops the clients after their last reply.

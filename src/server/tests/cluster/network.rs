@@ -7,7 +7,7 @@
 //! ```
 
 use super::cluster::Cluster;
-use super::history::{History, Outcome};
+use super::history::History;
 use super::is_full;
 use super::load::Load;
 use super::process::{Addresses, Settings};
@@ -132,9 +132,8 @@ fn cut_and_heal(name: &str, nodes: usize, cuts: &[&[(usize, usize)]]) {
     for cut in cuts {
         cut.iter().for_each(|(from, to)| network.cut(*from, *to));
         std::thread::sleep(Duration::from_secs(1));
-        let before = history.count("add", Outcome::Ok);
         std::thread::sleep(Duration::from_secs(if is_full() { 10 } else { 3 }));
-        assert!(history.count("add", Outcome::Ok) > before, "nobody goes on when {cut:?} are cut");
+        history.wait_for("add", 10);
         network.heal();
         std::thread::sleep(Duration::from_secs(1));
     }

@@ -136,7 +136,7 @@ impl Process {
 
     /// Connects to the node with these settings.
     pub(crate) fn connect_to(settings: &Settings) -> std::io::Result<Connection> {
-        let (address, patience) = (settings.addresses.resp, Duration::from_secs(10));
+        let (address, patience) = (settings.addresses.resp, PATIENCE / 2);
         match settings.authority() {
             Some(authority) => Connection::secured(address, patience, authority),
             None => Connection::open(address, patience),

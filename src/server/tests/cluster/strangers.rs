@@ -106,7 +106,7 @@ fn plain_clients_are_told_to_use_tls() {
     let mut cluster = secured(1);
     let node = &mut cluster.nodes[0];
     let Addresses { resp, http, .. } = node.settings.addresses;
-    let mut plain = Connection::open(resp, Duration::from_secs(10)).unwrap();
+    let mut plain = Connection::open(resp, PATIENCE).unwrap();
     has(
         &plain.say("PING").unwrap().text(),
         "this port takes only TLS: connect with it, as in redis-cli --tls",
@@ -135,7 +135,7 @@ fn tls_clients_of_a_plain_node_are_told() {
     certify(&tls);
     let Addresses { resp, http, .. } = cluster.nodes[0].settings.addresses;
     has(&refusal(&format!("https://{http}"), &tls.join("ca.pem")), "it does not use TLS");
-    let mut client = Connection::secured(resp, Duration::from_secs(10), &tls.join("ca.pem")).unwrap();
+    let mut client = Connection::secured(resp, PATIENCE, &tls.join("ca.pem")).unwrap();
     has(&client.say("PING").unwrap_err().to_string(), "corrupt message");
     let node = &cluster.nodes[0];
     logged(node, "to the http port is refused: it uses TLS, and this node has no `tls-cert`");

@@ -7,7 +7,7 @@ use redis_protocol::resp2::types::OwnedFrame as Frame2;
 use redis_protocol::resp3::types::OwnedFrame as Frame3;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
@@ -127,6 +127,7 @@ impl Client {
     /// with `...` matches as a prefix.
     #[track_caller]
     pub(crate) fn play(&mut self, script: &str) {
+        let began = Instant::now();
         for line in script.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let (command, expected) =
                 line.split_once("=>").unwrap_or_else(|| panic!("no answer in `{line}`"));
@@ -134,6 +135,9 @@ impl Client {
             // Plain keyspaces return keys sorted by key, and replicated ones sorted by token.
             let is_walk = command.starts_with("KEYS") || command.starts_with("SCAN");
             if is_walk && words_of(&answer) == words_of(expected) {
+                continue;
+            }
+            if command.starts_with("TTL") && has_run_down(expected, &answer, began.elapsed()) {
                 continue;
             }
             match expected.strip_suffix("...") {
@@ -144,6 +148,23 @@ impl Client {
             }
         }
     }
+}
+
+/// Whether a reply of `TTL` is below the expected one by no more than the time that has `passed`.
+fn has_run_down(expected: &str, answer: &str, passed: Duration) -> bool {
+    let seconds = |reply: &str| reply.strip_prefix(':')?.parse::<u64>().ok();
+    let (Some(expected), Some(left)) = (seconds(expected), seconds(answer)) else { return false };
+    // The server rounds to the nearest second.
+    let most = (passed + Duration::from_millis(501)).as_secs();
+    left < expected && expected - left <= most
+}
+
+/// Calls `attempt` with a key's lifetime in milliseconds. If the key expires too early for the test, `attempt` returns `None`,
+/// and gets twice the lifetime.
+#[track_caller]
+pub(crate) fn with_enough_lifetime<T>(first: u64, attempt: impl FnMut(u64) -> Option<T>) -> T {
+    let lifetimes = std::iter::successors(Some(first), |millis| Some(2 * millis));
+    lifetimes.take_while(|millis| *millis < 60_000).find_map(attempt).expect("the key is always gone")
 }
 
 /// Returns the sorted words of a reply, so that lists of keys can be compared regardless of their order.

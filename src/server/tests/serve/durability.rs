@@ -56,6 +56,11 @@ fn acknowledged_writes_survive_a_kill() {
                 })
                 .collect();
             std::thread::sleep(Duration::from_millis(300));
+            // A writer gets this far only after a reply.
+            let further = format!("EXISTS 0:{}", acknowledged[0] + 5);
+            while client.say(&further) == ":0" && !writers[0].is_finished() {
+                std::thread::sleep(Duration::from_millis(10));
+            }
             path = server.kill();
             for (count, writer) in acknowledged.iter_mut().zip(writers) {
                 *count = writer.join().unwrap();

@@ -1,6 +1,6 @@
 //! Tests of publish and subscribe, keyspace notifications and `CLIENT TRACKING`.
 
-use crate::client::{Client, request, words};
+use crate::client::{Client, request, with_enough_lifetime, words};
 use crate::process::Server;
 use esker_test_depth::skip;
 use std::os::unix::net::UnixStream;
@@ -120,12 +120,15 @@ fn users_hear_only_of_their_keyspaces() {
 #[test]
 fn keys_that_expire_are_announced_also_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(&dir, &BUFFERED);
-    server.client().play("SET old 1 EX 8 => +OK\nSET lasting 1 => +OK");
-    assert!(server.stop().0.success());
-    let server = Server::start(&dir, &["--durability", "buffered", "--notify-keyspace-events", "Ex"]);
-    let (mut expired, mut client) =
-        (subscriber(&server, "SUBSCRIBE __keyevent@0__:expired"), server.client());
+    let (server, mut expired) = with_enough_lifetime(8000, |millis| {
+        let server = Server::start(&dir, &BUFFERED);
+        server.client().play(&format!("SET old 1 PX {millis} => +OK\nSET lasting 1 => +OK"));
+        assert!(server.stop().0.success());
+        let server = Server::start(&dir, &["--durability", "buffered", "--notify-keyspace-events", "Ex"]);
+        let expired = subscriber(&server, "SUBSCRIBE __keyevent@0__:expired");
+        (server.client().say("EXISTS old") == ":1").then_some((server, expired))
+    });
+    let mut client = server.client();
     let (_cache, mut invalidated) = tracker(&server, "BCAST PREFIX short");
     client.say("MULTI");
     for command in
@@ -145,9 +148,12 @@ fn keys_that_expire_are_announced_also_after_a_restart() {
 fn a_tracked_key_is_invalidated_when_it_expires() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir, &BUFFERED);
-    server.client().play("SET k 1 EX 3 => +OK");
-    let (mut cache, mut invalidated) = tracker(&server, "");
-    cache.play("GET absent => _\nGET k => $1");
+    let (mut cache, mut invalidated) = with_enough_lifetime(3000, |millis| {
+        server.client().play(&format!("SET k 1 PX {millis} => +OK"));
+        let (mut cache, invalidated) = tracker(&server, "");
+        cache.play("GET absent => _");
+        (cache.say("GET k") == "$1").then_some((cache, invalidated))
+    });
     assert_eq!(invalidated.answer(), invalidation("[$k]"));
     cache.play("GET k => _");
 }

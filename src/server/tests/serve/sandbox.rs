@@ -6,7 +6,7 @@
 use crate::client::{Client, request};
 use crate::http::get;
 use crate::process::Server;
-use crate::scripts::{eval, play};
+use crate::scripts::{eval, eval_quick, play};
 use esker::random::Random;
 use esker_test_depth::by_depth;
 use std::time::{Duration, Instant};
@@ -271,7 +271,7 @@ fn a_step_that_cannot_be_interrupted_holds_neither_its_client_nor_the_server() {
             for low = 1, 16384 do t[2^52 + high * 2^32 + low * (2^18 - 1) - high] = true end
         end";
     assert!(eval(&mut client, script, &[], &[]).contains("took longer than the 1000 ms"));
-    assert_eq!(eval(&mut client, "return redis.call('incr', 'a')", &[], &[]), ":1");
+    assert_eq!(eval_quick(&mut client, "return redis.call('incr', 'a')"), ":1");
     assert_eq!(get(server.http, "/healthz").0, 200);
     assert!(server.stop().0.success());
 }

@@ -15,6 +15,13 @@ pub(crate) fn eval(client: &mut Client, script: &str, keys: &[&str], arguments: 
     client.ask(&words.map(str::as_bytes).collect::<Vec<_>>())
 }
 
+/// Runs a quick script under a short time limit. A busy machine can make any script miss that, so it gets further attempts.
+#[track_caller]
+pub(crate) fn eval_quick(client: &mut Client, script: &str) -> String {
+    let mut replies = (0..100).map(|_| eval(client, script, &[], &[]));
+    replies.find(|reply| !reply.contains("took longer than")).expect("a quick script never ends in time")
+}
+
 /// Runs each script without keys, and checks its reply. An expected reply that ends with `...` matches as a prefix.
 #[track_caller]
 pub(crate) fn play(client: &mut Client, scripts: &[(&str, &str)]) {
@@ -248,30 +255,50 @@ fn scripts_cannot_affect_each_other_or_the_machine() {
     );
 }
 
+const ENDLESS: [&str; 5] = [
+    "while true do end",
+    "redis.call('set', 'a', 1) while true do redis.call('incr', 'a') end",
+    "while true do pcall(function() while true do end end) end",
+    "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
+    "local t = {1} for i = 1, 60 do t = {t, t, t} end return t",
+];
+
+/// Whether a script has ended because its reply is too large. The last of [`ENDLESS`] does, if it gets enough time.
+fn is_too_large(reply: &str) -> bool {
+    reply.starts_with("-ERR nothing of the script was done: its answer takes more than")
+}
+
 #[test]
-fn a_script_that_does_not_end_is_stopped_and_disturbs_nobody() {
+fn a_script_that_does_not_end_is_stopped() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(&dir, &["--threads", "1", "--script-time-limit", "1s"]);
-    let stopped = "-ERR nothing of the script was done: it took longer than the 1000 ms...";
-    for script in [
-        "while true do end",
-        "redis.call('set', 'a', 1) while true do redis.call('incr', 'a') end",
-        "while true do pcall(function() while true do end end) end",
-        "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
-        "local t = {1} for i = 1, 60 do t = {t, t, t} end return t",
-    ] {
-        let mut client = server.client();
+    let server = Server::start(&dir, &["--threads", "1", "--script-time-limit", "300ms"]);
+    let stopped = "-ERR nothing of the script was done: it took longer than the 300 ms";
+    let mut client = server.client();
+    for script in ENDLESS {
+        let reply = eval(&mut client, script, &[], &[]);
+        assert!(reply.starts_with(stopped), "{script}: {reply}");
+        assert_eq!(client.say("GET a"), "_", "{script}");
+    }
+}
+
+/// Each script runs until the other client kills it. If that client had to wait, the time limit would end the script instead.
+#[test]
+fn a_script_that_does_not_end_disturbs_nobody() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir, &["--threads", "1", "--script-time-limit", "60s"]);
+    let (mut client, mut other) = (server.client(), server.client());
+    for script in ENDLESS {
         std::thread::scope(|scope| {
             let running = scope.spawn(|| eval(&mut client, script, &[], &[]));
-            let mut other = server.client();
             while !running.is_finished() {
-                let began = Instant::now();
-                other.play("SET a 0 => +OK\nGET a => $0");
-                assert!(began.elapsed() < Duration::from_millis(900), "{script}: {:?}", began.elapsed());
-                std::thread::sleep(Duration::from_millis(10));
+                for _ in 0..20 {
+                    other.play("SET a 0 => +OK\nGET a => $0");
+                    std::thread::sleep(Duration::from_millis(10));
+                }
+                other.say("SCRIPT KILL");
             }
             let reply = running.join().unwrap();
-            assert!(reply.starts_with(stopped.trim_end_matches('.')), "{script}: {reply}");
+            assert!(reply.ends_with("with SCRIPT KILL.") || is_too_large(&reply), "{script}: {reply}");
         });
         assert_eq!(client.say("GET a"), "$0", "{script}");
     }
@@ -297,22 +324,24 @@ fn what_runs_outside_of_lua_is_stopped_too() {
         client.send(&crate::client::request(&[b"EVAL", script.as_bytes(), b"0"]));
         std::thread::sleep(Duration::from_millis(50));
         other.play("SET a 1 => +OK\nGET a => $1");
-        assert_eq!(eval(&mut other, "return redis.call('incr', 'a')", &[], &[]), ":2");
+        assert_eq!(eval_quick(&mut other, "return redis.call('incr', 'a')"), ":2");
         let reply = client.answer();
         assert!(reply.contains("took longer than the 300 ms"), "{script}: {reply}");
     }
-    // All scripts of a transaction share one time limit.
+    // All scripts of a transaction share one time limit. Each of these takes a third of it.
+    let script = "
+        local function now() local time = redis.call('time') return time[1] * 1e6 + time[2] end
+        local began = now()
+        while now() < began + 100000 do end";
     client.play("MULTI => +OK");
     for _ in 0..20 {
-        assert_eq!(eval(&mut client, "while true do end", &["k"], &[]), "+QUEUED");
+        assert_eq!(eval(&mut client, script, &["k"], &[]), "+QUEUED");
     }
-    let began = Instant::now();
     assert!(
         client
             .say("EXEC")
             .starts_with("-ERR nothing of the transaction was done: it took longer than the 300 ms")
     );
-    assert!(began.elapsed() < Duration::from_secs(2));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests of `MULTI`, `EXEC` and `WATCH` on a single node, with a plain and with a replicated keyspace: transactions are atomic
 //! and isolated.
 
-use crate::client::request;
+use crate::client::{request, with_enough_lifetime};
 use crate::process::Server;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,12 +24,12 @@ fn queued_commands_run_at_exec() {
         other.play("GET a => _\nDBSIZE => :0");
         client.play(
             "
-            SET b x EX 100 => +QUEUED
+            SET b x EXAT 33177117420 => +QUEUED
             INCR b => +QUEUED
-            TTL b => +QUEUED
+            EXPIRETIME b => +QUEUED
             DEL a b a => +QUEUED
             SETNX c 3 => +QUEUED
-            EXEC => [+OK, :2, $2, [$2, _], +OK, -ERR value is not an integer or out of range, :100, :2, :1]
+            EXEC => [+OK, :2, $2, [$2, _], +OK, -ERR value is not an integer or out of range, :33177117420, :2, :1]
             EXEC => -ERR EXEC without MULTI
             DISCARD => -ERR DISCARD without MULTI
             ",
@@ -111,8 +111,12 @@ fn a_watch_notices_every_kind_of_change() {
             client.play("EXISTS done => :0\nMULTI => +OK\nPING => +QUEUED\nEXEC => [+PONG]");
         }
         // An expiry counts as a change, and a read does not.
-        client.play("SET k 1 PX 20 => +OK\nWATCH k => +OK");
-        std::thread::sleep(std::time::Duration::from_millis(40));
+        with_enough_lifetime(20, |millis| {
+            client.play(&format!("UNWATCH => +OK\nSET k 1 PX {millis} => +OK\nWATCH k => +OK"));
+            let was_watched_in_time = client.say("EXISTS k") == ":1";
+            std::thread::sleep(std::time::Duration::from_millis(millis + 20));
+            was_watched_in_time.then_some(())
+        });
         client.play("MULTI => +OK\nSET done 1 => +QUEUED\nEXEC => _");
         client.play("SET k 1 => +OK\nWATCH k none => +OK");
         other.play("GET k => $1\nDEL none => :0\nSETNX k 2 => :0\nSET other 1 => +OK\nPERSIST k => :0");
