@@ -135,8 +135,3 @@ pub use {
     stats::*,
     tools::*,
 };
-
-/// Makes the example in the repository's README a test.
-#[cfg(doctest)]
-#[doc = include_str!("../../README.md")]
-pub struct Readme;

@@ -12,7 +12,7 @@ const FLOORS: &[(&str, &str)] = &[
          reader salvage < index_walk < cursor verify < table_reader",
     ),
     ("formats/block/dict", "values < rows < builder"),
-    ("formats/conformance", "random sources < subject < model < promises"),
+    ("formats/conformance", "sources < subject < model < promises"),
     (
         "formats/conformance/promises",
         "block_copy cursor damage device_failures equal_bytes estimates filter lookups order properties \
@@ -31,7 +31,7 @@ const FLOORS: &[(&str, &str)] = &[
     ("formats/rocksdb/filter", "hash < bits"),
     (
         "formats/table",
-        "error format_id key slice < codec cursor range_tombstone source < footer properties < layout \
+        "error format_id key random slice < codec cursor range_tombstone source < footer properties < layout \
          writer < filter reader < counted format",
     ),
     ("formats/table/codec", "checksum error lz4 varint < zstandard < compression"),
@@ -307,7 +307,9 @@ const FLOORS: &[(&str, &str)] = &[
 /// The module of `folder` that a file belongs to, unless the file is a door or a test.
 fn room<'a>(file: &'a str, folder: &str) -> Option<&'a str> {
     let name = file.strip_prefix(folder)?.strip_prefix('/')?.split('/').next()?.trim_end_matches(".rs");
-    (!["mod", "lib", "main", "examples"].contains(&name) && !is_test_file(file) && name != "testing")
+    (!["mod", "lib", "main", "examples", "benches"].contains(&name)
+        && !is_test_file(file)
+        && name != "testing")
         .then_some(name)
 }
 

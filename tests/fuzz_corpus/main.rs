@@ -7,8 +7,8 @@
 
 mod seeds;
 
-use esker_tests::{fuzz, fuzz_server};
 use esker::random::Random;
+use esker_tests::{fuzz, fuzz_server};
 use std::path::PathBuf;
 
 /// The number of changed copies that are tried for each seed. For `db_operations`, a sixth of it.

@@ -18,3 +18,8 @@ pub mod run;
 pub mod settings;
 pub mod shrink;
 pub mod tally;
+
+/// Makes the example in the repository's README a test.
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+pub struct Readme;
