@@ -82,6 +82,8 @@ def ingest(store, r, family, path):
     library.checked("sstfilewriter_finish", writer)
     names = (ctypes.c_char_p * 1)(path.encode())
     library.checked("ingest_external_file_cf", store.db, store.families[family], names, 1, library.call("ingestexternalfileoptions_create"))
+    # RocksDB 6 caches blocks by inode. If the next table overwrote this file, it could get wrong bounds in the MANIFEST.
+    os.remove(path)
 
 
 def write(library, path, text, seed, operations="3000"):
