@@ -11,7 +11,7 @@ use esker_format_leveldb::LevelDbFormat;
 use esker_format_rocksdb::{Facts, RocksDbFormat, SEQNO_SHIFT, blob_file_len};
 use esker_table::key::MAX_SEQNO;
 use esker_table::{
-    BlockSource, FormatId, LookupKey, Properties, ReadOptions, TableError, TableFormat, TableReader,
+    BlockSource, FormatId, LookupKey, Properties, ReadOptions, Run, TableError, TableFormat, TableReader,
 };
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -52,6 +52,25 @@ fn check_len(disk: &Disk, path: &Path, recorded: u64) -> Result<()> {
         )),
         Err(error) => Err(io(path, "look at")(error)),
     }
+}
+
+/// Checks that the entries of an ingested table lie within the bounds that the MANIFEST records. RocksDB reads such bounds from the
+/// file, and version 6 can get them wrong if a program writes one table over another.
+fn check_bounds(path: &Path, table: Arc<dyn TableReader>, record: &TableRecord) -> Result<()> {
+    let mut cursor = table.cursor(&ReadOptions::default());
+    let (mut first, mut last) = (Run::new(), Run::new());
+    cursor.first(&mut first, 1).map_err(in_file(path))?;
+    cursor.last(&mut last, 1).map_err(in_file(path))?;
+    if first.is_empty() || last.is_empty() {
+        return Ok(());
+    }
+    if first.key(0) < record.smallest.0.as_slice() || last.key(last.len() - 1) > record.largest.0.as_slice() {
+        return Err(refused(
+            path,
+            "it has keys outside the range that the MANIFEST records; compact the whole store with RocksDB first",
+        ));
+    }
+    Ok(())
 }
 
 /// The tables of a column family.
@@ -174,6 +193,9 @@ impl Tables {
                 &path,
                 format!("it has a key that is longer than Esker's limit of {MAX_KEY_LEN} bytes"),
             ));
+        }
+        if facts.is_ingested() {
+            check_bounds(&path, table, record)?;
         }
         let is_empty = properties.is_empty()
             || (properties.largest_exclusive && properties.largest <= properties.smallest);

@@ -1,8 +1,11 @@
 //! Stores that an import or a take-over must refuse before it changes anything.
 
 use super::*;
+use crate::files::{Edit, TableRecord};
 use crate::{OldBatches, take_over};
 use esker_format_leveldb::family::masked_crc;
+use esker_format_rocksdb::{Purpose, RocksDbFormat, SEQNO_SHIFT};
+use esker_table::{Kind, TableFormat, Trailer, WriteOptions};
 
 fn refusal(env: &SimEnv) -> String {
     env.write_file("db/LOCK", b"").unwrap();
@@ -110,5 +113,39 @@ fn every_block_of_a_large_store_is_read_before_the_take_over() {
         env.flip(&path, len - (1 << 19), 1).unwrap();
         assert!(refusal(&env).contains(path.trim_start_matches("/db/")));
         env.flip(&path, len - (1 << 19), 1).unwrap();
+    }
+}
+
+/// A store that has ingested a table with `c` and `e`, and has recorded these bounds for it.
+fn with_ingested(smallest: &str, largest: &str) -> SimEnv {
+    let mut bytes = Vec::new();
+    let format = RocksDbFormat::writing_for(Purpose::Ingest);
+    let mut writer = format.writer(Box::new(&mut bytes), &WriteOptions::default()).unwrap();
+    for key in [b"c", b"e"] {
+        writer.add(key, Trailer::new(SEQNO_SHIFT, Kind::Put), key).unwrap();
+    }
+    let size = writer.finish(Vec::new()).unwrap().file_size;
+    let bound = |key: &str| (key.into(), Trailer::new(0, Kind::Put));
+    let table = TableRecord {
+        number: 20,
+        size,
+        smallest: bound(smallest),
+        largest: bound(largest),
+        seqnos: Some((2, 2)),
+        ..TableRecord::default()
+    };
+    let record = frame([Edit { added: vec![table], ..Edit::default() }.encode()]);
+    let (env, manifest) = (with_rocksdb(), "db/MANIFEST-000001");
+    env.write_file("db/000020.sst", &bytes).unwrap();
+    env.write_file(manifest, &[env.read_file(manifest).unwrap(), record].concat()).unwrap();
+    env
+}
+
+#[test]
+fn an_ingested_table_must_lie_within_its_bounds() {
+    assert_eq!(their_keys("db", &options(&with_ingested("c", "e"))).unwrap(), "a c e z");
+    for (smallest, largest) in [("", ""), ("d", "e"), ("c", "d")] {
+        let said = refusal(&with_ingested(smallest, largest));
+        assert!(said.contains("000020.sst") && said.contains("outside the range"), "{said}");
     }
 }
