@@ -187,6 +187,14 @@ def lost_logs():
             assert pairs(WORK / "db") == {"default": [(b"flushed", b"")], "other": []}
 
 
+def cut_in_half(name, intact):
+    """A MANIFEST that ends between two records is an intact older one, so that cut moves into the next record."""
+    half, header, boundary = len(intact) // 2, 7, 0
+    while name.startswith("MANIFEST") and boundary < half:
+        boundary += header + int.from_bytes(intact[boundary + 4 : boundary + 6], "little")
+    return intact[: half + header if boundary == half else half]
+
+
 def refusals():
     lost_logs()
     subprocess.check_call(library(11, "long key", fresh("source"), ""))
@@ -204,7 +212,7 @@ def refusals():
             intact = victim.read_bytes()
             flipped = intact[: len(intact) // 3] + bytes([intact[len(intact) // 3] ^ 1]) + intact[len(intact) // 3 + 1 :]
             # A log that is cut looks like one whose writer was killed.
-            for damaged in [flipped] + [intact[: len(intact) // 2]] * (pattern != "*.log"):
+            for damaged in [flipped] + [cut_in_half(victim.name, intact)] * (pattern != "*.log"):
                 victim.write_bytes(damaged)
                 print(refused(whole, victim.name, commands=[["verify"]]))
             victim.write_bytes(intact)
