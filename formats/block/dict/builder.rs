@@ -118,6 +118,8 @@ impl RowsBuilder {
                 0
             }
             count if count % GROUP == 0 => {
+                // The block is not full yet.
+                debug_assert!(self.rows.len().max(self.values.len()) <= usize::from(u16::MAX));
                 self.groups.extend(
                     [self.rows.len(), self.values.len()].map(|at| (at as u16).to_le_bytes()).as_flattened(),
                 );
