@@ -116,7 +116,7 @@ fn production(text: &str) -> &str {
 
 fn is_test_file(name: &str) -> bool {
     let file = name.rsplit('/').next().unwrap();
-    file.contains("test") || name.starts_with("tests/") || name.contains("/tests/") || name.contains("/loom")
+    file.contains("test") || name.starts_with("tests/") || name.contains("/test") || name.contains("/loom")
 }
 
 #[test]

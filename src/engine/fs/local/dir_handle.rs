@@ -26,7 +26,7 @@ const DIR_MODE: Mode = Mode::from_raw_mode(0o777);
 
 /// An open directory.
 #[derive(Debug)]
-pub(super) struct DirHandle {
+pub(in crate::fs) struct DirHandle {
     /// The path under which the store was opened. Paths of its files begin with it.
     path: PathBuf,
     /// The same path, absolute, as it was when the directory was opened.
@@ -39,7 +39,7 @@ struct PathAt<'a>(BorrowedFd<'a>, &'a Path);
 
 impl DirHandle {
     /// Opens the directory at `path`.
-    pub(super) fn open(path: &Path) -> io::Result<DirHandle> {
+    pub(in crate::fs) fn open(path: &Path) -> io::Result<DirHandle> {
         let absolute = LocalEnv.absolute(path)?;
         let dir = File::open(&absolute)?;
         if !dir.metadata()?.is_dir() {
