@@ -213,3 +213,18 @@ fn an_open_range_delete_covers_keys_that_have_left_the_tables() {
         );
     }
 }
+
+#[test]
+fn the_feed_of_a_reader_gets_a_deferred_write_that_was_flushed() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path()).unwrap();
+    let reader = Db::open_reader(dir.path()).unwrap();
+    let mut feed = reader.changes(reader.seqno() + 1).unwrap().durability(esker::Durability::Buffered);
+    let mut batch = esker::WriteBatch::new();
+    batch.put("k", "v");
+    let _commit = db.submit(&batch, esker::WriteOptions::default().deferred(true)).unwrap();
+    db.compact(..).unwrap();
+    assert!(reader.catch_up().unwrap());
+    let kinds = kinds(&mut feed);
+    assert!(matches!(&kinds[..], [ChangeKind::Put { .. }]), "{kinds:?}");
+}

@@ -229,6 +229,9 @@ fn ready_log(core: &Core, flushes: &[KeyspaceFlush<'_>]) -> Result<u64> {
         // A subscription reads the log. So a power loss must not leave entries in tables that the log has lost.
         core.sync_log()?;
     }
+    // A submitted write may still be in the log's buffer. The feed of another process would find it only in a table, and call it unlogged.
+    let lsn = flushes.iter().flat_map(|flush| &flush.sealed).map(|sealed| sealed.lsn).max();
+    core.committer.write_to_os(lsn.unwrap_or(0))?;
     Ok(oldest)
 }
 

@@ -201,7 +201,7 @@ impl World {
                     }
                     Some(keyspace) => {
                         return wrong!(
-                            "a feed of {:?} misses a commit ({:?}) to keyspace {keyspace} at {:?}",
+                            "a feed of {:?} misses a commit ({:?}) to keyspace {keyspace} at {:?}; it has {own:?}",
                             feed.only,
                             record.path,
                             record.seqnos

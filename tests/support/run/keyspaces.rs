@@ -29,6 +29,8 @@ pub(super) struct Open {
     pub(super) least_limit: Option<u64>,
     /// Whether entries may leave its tables for another reason than a limit: an expiry, a range delete or `drop_tables`.
     pub(super) shrinks: bool,
+    /// Whether its format, blocks or compression have ever changed. Then a table may shrink when it is written anew.
+    pub(super) is_recoded: bool,
     /// Whether it ever had an entry with an expiry of its own.
     pub(super) had_expiries: bool,
     /// Whether it ever had a FIFO limit. Then values are missing that a fold would have carried.
@@ -72,6 +74,8 @@ impl Open {
             Some(least) => Some(least.min(choice.most_bytes().unwrap_or(0))),
             None => choice.most_bytes(),
         };
+        let coding = |choice: &KeyspaceChoice| (choice.format, choice.block, choice.compression);
+        self.is_recoded |= coding(&choice) != coding(&self.choice);
         self.was_bare |= choice.is_bare();
         self.least_ttl = self.least_ttl.min(choice.live_seconds().unwrap_or(u64::MAX));
         self.had_limit |= self.liberties.evicts;
@@ -110,6 +114,7 @@ impl World {
             liberties: Liberties::default(),
             least_limit: None,
             shrinks: false,
+            is_recoded: false,
             had_expiries: false,
             had_limit: false,
             was_bare: false,

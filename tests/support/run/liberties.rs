@@ -48,7 +48,9 @@ impl Open {
     /// How the store of `handle` may have changed the entries. A FIFO limit explains a loss only if three quarters of it are still in use.
     pub(super) fn liberties_in(&self, handle: &Keyspace) -> Check<Liberties> {
         let Some(limit) = self.least_limit else { return Ok(self.liberties) };
-        let is_used = table_bytes(handle)? + TABLE_OVERHEAD >= limit / 4 * 3;
+        // An entry that is too large to go is written anew, after older ones have gone.
+        let saved = if self.is_recoded { self.largest_entry } else { 0 };
+        let is_used = table_bytes(handle)? + saved + TABLE_OVERHEAD >= limit / 4 * 3;
         Ok(Liberties { evicts: is_used || self.shrinks, ..self.liberties })
     }
 }
