@@ -8,7 +8,7 @@ use super::plain_text::{inside_quotes, is_plain, is_quoted};
 /// Appends a pair in the canonical form.
 pub fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) {
     // Escape the quotes around a key. If all fields were quoted, `load` would mistake them for spreadsheet cells.
-    if inside_quotes(key).is_some() {
+    if inside_quotes(key.trim_ascii()).is_some() {
         escape_as_hex_into(key, out)
     } else if value.is_empty() && key.eq_ignore_ascii_case(b"sep=") {
         // Escape the `=`. Otherwise `load` could mistake this line for Excel's `sep=` line, which names the separator.

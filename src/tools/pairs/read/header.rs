@@ -32,7 +32,7 @@ pub(super) fn find(trial: &Trial, choices: &Choices) -> Result<Header, Malformed
         return Ok(Header::At(named.unwrap_or(0)));
     }
     match named {
-        Some(at) if may_be_below_pairs(trial, at) => Err(question(&trial.head[at])),
+        Some(at) if may_be_below_pairs(trial, choices, at) => Err(question(&trial.head[at])),
         Some(at) => Ok(Header::At(at)),
         None => guess(trial, choices),
     }
@@ -43,7 +43,7 @@ pub(super) fn row_with_names(rows: &[Row], choices: &Choices) -> Option<usize> {
     if choices.header == Some(false) {
         return None;
     }
-    let has = |row: &Row, name: &str| row.cells().any(|cell| is_called(cell, name));
+    let has = |row: &Row, name: &str| row.cells().any(|cell| cell.len() < HEAD_CELL && is_called(cell, name));
     let mut rows = rows.iter().take(MOST_TITLES);
     if choices.names().next().is_some() {
         return rows.position(|row| choices.names().all(|name| has(row, name)));
@@ -55,12 +55,16 @@ pub(super) fn row_with_names(rows: &[Row], choices: &Choices) -> Option<usize> {
 }
 
 /// Whether the rows above row `at` may be pairs rather than titles. To skip them would then lose data.
-fn may_be_below_pairs(trial: &Trial, at: usize) -> bool {
+fn may_be_below_pairs(trial: &Trial, choices: &Choices, at: usize) -> bool {
     let (above, width) = (&trial.head[..at], trial.head[at].width());
     let is_filled = |row: &Row| row.width() == width;
-    // Releases up to 0.1.2 exported the two names without an escape, and a value may be empty.
-    let may_be_exported = |row: &Row| trial.has_form_of_export() && row.ends.len() == width;
-    above.iter().any(is_filled) && above.iter().all(|row| is_filled(row) || may_be_exported(row))
+    // Releases up to 0.1.2 exported the two names without an escape.
+    let is_export = trial.has_form_of_export();
+    // Empty cells pad a title. But in an export, or in columns that were chosen by number, they may be empty values.
+    let may_be_pair = |row: &Row| (is_export || choices.has_columns()) && row.ends.len() == width;
+    let are_sorted_keys = is_export && at > 1 && matches!(order(&trial.head, choices), Order::Ascending);
+    (are_sorted_keys || above.iter().any(is_filled))
+        && above.iter().all(|row| is_filled(row) || may_be_pair(row))
 }
 
 /// Judges by its looks whether the first row is a header.

@@ -166,7 +166,15 @@ fn key_and_value_are_a_header_whatever_follows() {
 
 #[test]
 fn an_exported_pair_of_the_two_names_stays_a_pair() {
-    for names in [("key", "value"), ("KEY", "Value"), ("value", "key"), (" key ", "value\n")] {
+    let long = format!("value{}x", " ".repeat(2000));
+    check(&format!("key\t{long}\nz\t1\n"), "", &format!("key={long} z=1"));
+    for names in [
+        ("key", "value"),
+        (" \"key\"", "\"value\""),
+        ("KEY", "Value"),
+        ("value", "key"),
+        (" key ", "value\n"),
+    ] {
         for pairs in [&[names][..], &[names, ("z", "1")], &[("z", ""), names], &[names, (" ", "1")]] {
             let mut text = Vec::new();
             let pairs: Vec<Pair> = pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect();
@@ -196,6 +204,8 @@ fn two_readings_get_a_question() {
         ("id\tpath\r\n1\tdir\\new\r\n", "", "<…--escaped or --raw…>"),
         ("a\t\"Miller, Jim\"\r\n", "", "<…--quoted…>"),
         ("a\t\nb\t1\nkey\tvalue\n", "", ASKS_HEADER),
+        ("a\t\nb\t\nkey\tvalue\nz\t1\n", "", ASKS_HEADER),
+        ("a,x,1\nb,y,\nc,key,value\nd,z,2\n", "key=1 value=3", ASKS_HEADER),
         // Only one reading fits these.
         ("key,value\na,x\ty\n", "", "a=x\\ty"),
         ("{3F25-04E0},x\n{3F25-04E1},y\n", "", "{3F25-04E0}=x {3F25-04E1}=y"),
