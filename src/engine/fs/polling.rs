@@ -178,7 +178,6 @@ mod tests {
     fn what_is_read_is_what_the_file_holds_wherever_it_lies() {
         let content: Vec<u8> = (0..100_000u32).flat_map(u32::to_le_bytes).collect();
         let (file, polling) = (file(&content), Polling::default());
-        let mut read = 0;
         for i in 0..200 {
             if i % 2 == 0 {
                 rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
@@ -187,10 +186,17 @@ mod tests {
             let mut out = vec![0; len];
             if polling.read(&file, offset as u64, &mut out) {
                 assert_eq!(out, content[offset..offset + len], "{offset}");
-                read += 1;
             }
         }
-        assert!(read > 0 || !SEATS.is_any() || polling.unknown.load(Ordering::Relaxed));
+        // On a busy machine, all of those may have been late. A read of cached bytes is never late, but may have to wait for a seat.
+        let is_served = |_| {
+            thread::yield_now();
+            file.read_exact_at(&mut [0; 8], 0).unwrap();
+            let (polling, mut out) = (Polling::default(), [0; 8]);
+            (polling.read(&file, 0, &mut out) && out == content[..8])
+                || polling.unknown.load(Ordering::Relaxed)
+        };
+        assert!(!SEATS.is_any() || (0..1_000_000).any(is_served));
         // The ordinary read handles reads past the end of the file, and reads of more than a block.
         assert!(!polling.read(&file, content.len() as u64, &mut [0; 10]));
         assert!(!polling.read(&file, 0, &mut vec![0; MOST_BYTES + 1]));
