@@ -341,7 +341,8 @@ fn wait_in_queue(
     Ok(())
 }
 
-#[cfg(all(test, not(loom)))]
+#[cfg(test)]
+#[cfg(not(loom))]
 mod tests {
     use super::LockFailure::{Deadlock, Limit, Timeout};
     use super::*;
